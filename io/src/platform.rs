@@ -14,8 +14,6 @@ pub type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 pub type WatchOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Watch;
 /// Changes a value that others follow.
 pub type SenderOf<P, T> = <WatchOf<P> as Watch>::Sender<T>;
-/// Follows a value.
-pub type ReceiverOf<P, T> = <WatchOf<P> as Watch>::Receiver<T>;
 
 /// What a node runs on: tokio, files and sockets in production, the simulator's world in a simulation. Everything
 /// else in this crate is generic over it, and is the same code in both.

@@ -4,7 +4,7 @@
 //! where it stopped:
 //!
 //! ```text
-//!   sender    Sending: the view that was sent, and in the log what comes after it (`node/compaction.rs`);
+//!   sender    Sending: the view that was sent, and in the log what comes after it (`node/disk/compaction.rs`);
 //!             openraft, which asks for the newest snapshot at every attempt, gets that one
 //!   receiver  PartialSnapshot: the half of a store file that it has, on its disk
 //!   between   a ResumePoint: how far the receiver has got

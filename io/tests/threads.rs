@@ -31,13 +31,13 @@ mod own_writes;
 #[path = "../src/transport/queue.rs"]
 #[expect(dead_code, reason = "only what threads do with it is tested here")]
 mod queue;
-#[path = "../src/node/single_flight.rs"]
+#[path = "../src/node/reads/single_flight.rs"]
 mod single_flight;
 #[path = "../src/watch.rs"]
 mod watch;
 #[path = "../src/tokio/worker.rs"]
 mod worker;
-#[path = "../src/node/write_limit.rs"]
+#[path = "../src/node/writes/limit.rs"]
 mod write_limit;
 
 use error::Written;

@@ -142,7 +142,7 @@ pub struct NodeConfig {
     /// An invalid value that a method of this type was given: the start returns it as an error.
     mistake: Option<String>,
     /// A listener that is open already.
-    pub(super) listener: Option<BoundListener>,
+    pub(crate) listener: Option<BoundListener>,
 }
 
 impl NodeConfig {
@@ -222,7 +222,7 @@ impl NodeConfig {
     }
 
     /// With the defaults that depend on other settings filled in.
-    pub(super) fn settled(mut self) -> Result<Self, StartError> {
+    pub(crate) fn settled(mut self) -> Result<Self, StartError> {
         if let Some(mistake) = self.mistake {
             return Err(StartError::Config(mistake));
         }
@@ -244,14 +244,14 @@ impl NodeConfig {
     }
 
     /// Replaces the address to listen at, whose port was 0, by the one that was bound.
-    pub(super) fn bound_to(&mut self, addr: &str) {
+    pub(crate) fn bound_to(&mut self, addr: &str) {
         let Some(asked) = self.peer_listen.replace(addr.to_owned()) else { return };
         let listed = self.initial_cluster.members.get_mut(&self.name).into_iter().flatten();
         listed.chain(&mut self.peer_addrs).filter(|known| **known == asked).for_each(|known| addr.clone_into(known));
     }
 
     /// Whether peers can dial the addresses that this node advertises.
-    pub(super) fn check_addresses(&self) -> Result<(), StartError> {
+    pub(crate) fn check_addresses(&self) -> Result<(), StartError> {
         let is_nowhere = |addr: &&String| {
             let (host, port) = addr.rsplit_once(':').unwrap_or((addr, ""));
             matches!(host, "" | "0.0.0.0" | "[::]") || matches!(port, "" | "0")
@@ -265,18 +265,18 @@ impl NodeConfig {
     }
 
     /// The addresses of each other node on the list of the initial cluster.
-    pub(super) fn listed_peers(&self) -> impl Iterator<Item = Vec<String>> {
+    pub(crate) fn listed_peers(&self) -> impl Iterator<Item = Vec<String>> {
         self.initial_cluster.members.iter().filter(|(name, _)| **name != self.name).map(|(_, addrs)| addrs.clone())
     }
 
     /// The name that the list of the initial cluster has for these addresses, or else the addresses.
-    pub(super) fn name_at(&self, addrs: &[String]) -> String {
+    pub(crate) fn name_at(&self, addrs: &[String]) -> String {
         let listed = self.initial_cluster.members.iter().find(|(_, listed)| *listed == addrs);
         listed.map_or_else(|| addrs.join(","), |(name, _)| name.clone())
     }
 
     /// The addresses of `join`, one by one.
-    pub(super) fn told_peers(&self) -> impl Iterator<Item = Vec<String>> {
+    pub(crate) fn told_peers(&self) -> impl Iterator<Item = Vec<String>> {
         self.join.iter().map(|addr| vec![addr.clone()])
     }
 
@@ -293,7 +293,7 @@ impl NodeConfig {
     }
 
     /// Whether the reserve is large enough for what `reserve_bytes` names.
-    pub(super) fn check_reserve(&self) -> Result<(), StartError> {
+    pub(crate) fn check_reserve(&self) -> Result<(), StartError> {
         let transport = &self.transport;
         let window = transport.stream_bytes_max.saturating_add(transport.append_bytes_max.max(self.command_bytes_max));
         let needed = self.command_bytes_max.max(window);

@@ -9,9 +9,9 @@ use futures_util::Stream;
 use quorate_core::StateMachine;
 
 pub(crate) use crate::tokio::RealDisk;
-pub(super) use crate::tokio::{BoundListener, TokioPlatform};
+pub(crate) use crate::tokio::{BoundListener, TokioPlatform};
 
-use super::backup::restore_on;
+use super::disk::backup::restore_on;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
 
 impl Node {

@@ -22,9 +22,9 @@ use quorate_core::wire::{
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 
-use super::backlog::Unchecked;
-use super::leader_contact::End;
 use super::Node;
+use super::leadership::contact::End;
+use super::writes::backlog::Unchecked;
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2, WatchReceiver};
 use crate::raft::consensus::Consensus;
@@ -33,7 +33,7 @@ use crate::transfer::Progress;
 use crate::transport::{PeerIdentity, PeerService};
 
 /// See the [module](self).
-pub(super) struct Service<P: Platform> {
+pub(crate) struct Service<P: Platform> {
     node: Node<P>,
     /// No votes before: a node that has restarted does not remember which leader's lease it acknowledged.
     quiet_until: Moment<P>,
@@ -58,7 +58,7 @@ fn storage(e: io::Error) -> WriteError {
 
 impl<P: Platform> Service<P> {
     /// Votes and pre-votes are answered with an error for the first `quiet`.
-    pub(super) fn new(node: &Node<P>, quiet: Option<Duration>) -> Self {
+    pub(crate) fn new(node: &Node<P>, quiet: Option<Duration>) -> Self {
         let quiet_until = Moment::<P>::now() + quiet.unwrap_or_default();
         Self { node: node.clone(), quiet_until, doubles: Mutex::default() }
     }
@@ -125,7 +125,7 @@ const DOUBLES_TOLD_MAX: usize = 64;
 impl<P: Platform> Service<P> {
     /// The answer to a node with the id of this one. Of two members on copies of one disk, the other members know which was there
     /// first. Of two that belong to no cluster, one has to stop. Two that are each alone in their cluster both go on, since neither
-    /// knows whose data is needed; [`other_clusters`](super::other_clusters) keeps them from being ready.
+    /// knows whose data is needed; that keeps them from being ready (`peers/other_clusters.rs`).
     fn same_id(&self, hello: &Hello) -> Refusal {
         let own = self.node.inner.identity.get();
         if hello.process.run == own.process.run {
@@ -169,7 +169,7 @@ impl<P: Platform> Service<P> {
     }
 
     /// The requests up to the first command that a full disk cannot take, and whether there was such a command. They come no faster than
-    /// this node [applies](super::backlog) them.
+    /// this node [applies](super::writes::backlog) them.
     fn until_full(
         &self,
         requests: BoxStream<'static, AppendRequest>,
@@ -287,11 +287,7 @@ impl<P: Platform> PeerService for Service<P> {
             // Consensus installs it after what is to be applied, and does nothing else meanwhile: this node would answer no heartbeat.
             let mut applied = self.node.inner.store.applied_watch();
             let _ = applied.wait_until(|applied| log.to_apply(*applied).entries == 0).await;
-            if has_it() {
-                vote
-            } else {
-                consensus.install(&vote, &meta, snapshot).await?
-            }
+            if has_it() { vote } else { consensus.install(&vote, &meta, snapshot).await? }
         };
         // The leader relies on everything in the snapshot being durable here. Consensus does not install what this node has
         // committed already, and then answers before the log is durable.

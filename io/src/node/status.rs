@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use quorate_core::{ClusterId, MemberStatus, NodeId, Observation, classify};
 
-use super::{MissingPeer, Node, Seen};
-use crate::jobs::lock;
-use crate::platform::{Platform, WatchSender};
+use super::{MissingPeer, Node};
+use crate::platform::Platform;
 use crate::raft::consensus::RolesWatch;
 
 /// The cluster as one node sees it.
@@ -100,7 +99,14 @@ impl<P: Platform> Node<P> {
         let progress = inner.consensus.progress();
         let mut membership = progress.members().membership();
         let mut observed = BTreeMap::new();
-        for (id, peer) in lock(&inner.seen).iter() {
+        let (mut unreachable, mut differ) = (BTreeMap::new(), BTreeSet::new());
+        for (id, peer) in inner.tracker.members().iter() {
+            if let Some(why) = peer.missing.why_for(Duration::ZERO).filter(|_| !peer.reachable) {
+                unreachable.insert(*id, why);
+            }
+            if peer.differs.is_some() {
+                differ.insert(*id);
+            }
             observed.insert(*id, Observation { reachable: peer.reachable, candidate: false });
             if let Some(member) = membership.members.get_mut(id).filter(|_| peer.has_answered) {
                 member.api_addrs.clone_from(&peer.api_addrs);
@@ -110,13 +116,9 @@ impl<P: Platform> Node<P> {
         if let Some(own) = membership.members.get_mut(&self.node_id()) {
             own.api_addrs.clone_from(&inner.config.api_addrs);
         }
-        let unreachable = observed.iter().filter(|(_, observed)| !observed.reachable);
-        let unreachable =
-            unreachable.filter_map(|(id, _)| Some((*id, inner.silent.why_for(&id.to_string(), Duration::ZERO)?)));
         let is_member = |peer: &MissingPeer| {
             membership.members.values().any(|m| m.peer_addrs.iter().any(|addr| peer.peer_addrs.contains(addr)))
         };
-        let differ = lock(&inner.seen).iter().filter(|(_, peer)| peer.differs.is_some()).map(|(id, _)| *id).collect();
         ClusterStatus {
             differ,
             too_slow: self
@@ -124,8 +126,8 @@ impl<P: Platform> Node<P> {
                 .into_iter()
                 .filter(|id| membership.members.contains_key(id))
                 .collect(),
-            unreachable: unreachable.collect(),
-            missing: inner.missing.all().into_iter().filter(|peer| !is_member(peer)).collect(),
+            unreachable,
+            missing: inner.tracker.missing().into_iter().filter(|peer| !is_member(peer)).collect(),
             cluster_id: inner.identity.get().cluster_id,
             node_id: inner.identity.get().node_id,
             term: progress.term(),
@@ -138,9 +140,9 @@ impl<P: Platform> Node<P> {
     fn too_slow(&self, leader: Option<NodeId>) -> BTreeSet<NodeId> {
         match leader {
             Some(leader) if leader != self.node_id() => {
-                lock(&self.inner.seen).get(&leader).map(|peer| peer.too_slow.clone()).unwrap_or_default()
+                self.inner.tracker.members().get(&leader).map(|peer| peer.too_slow.clone()).unwrap_or_default()
             }
-            _ => self.inner.slow_followers.all(),
+            _ => self.inner.log_limit.slow_followers.all(),
         }
     }
 
@@ -153,12 +155,12 @@ impl<P: Platform> Node<P> {
     /// reads, and the leader decides about each write whether there is space for it.
     pub fn health(&self) -> Health {
         let failed = self.failure().map_or(Ok(()), |e| Err(e.to_string()));
-        let live = failed.and_then(|()| match *lock(&self.inner.finished).borrow_watched() {
-            None if self.inner.platform.has_ended() => {
+        let live = failed.and_then(|()| match self.inner.life.has_ended() {
+            false if self.inner.platform.has_ended() => {
                 Err("the runtime that this node was started in has ended, and all of its tasks with it".to_owned())
             }
-            None => Ok(()),
-            Some(_) => Err("the node has stopped".to_owned()),
+            false => Ok(()),
+            true => Err("the node has stopped".to_owned()),
         });
         let ready = live.clone().and_then(|()| {
             if self.is_stopping() {
@@ -174,7 +176,7 @@ impl<P: Platform> Node<P> {
                     None if self.listens() => "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone",
                     None => "the cluster is not bootstrapped yet: waiting for the others of the initial cluster",
                 };
-                let missing = self.inner.missing.all();
+                let missing = self.inner.tracker.missing();
                 let missing = missing.iter().map(|peer| format!("; {} is missing: {}", peer.name, peer.why));
                 return Err(why.to_owned() + &missing.collect::<String>());
             }
@@ -203,17 +205,20 @@ impl<P: Platform> Node<P> {
 
     /// Whether this node can forward requests to the leader, and knows where clients reach it.
     fn reaches(&self, leader: NodeId) -> Result<(), String> {
-        if let Some(why) = self.inner.silent.why_for(&leader.to_string(), self.patience()) {
-            return Err(format!("the leader, {}, does not answer: {why}", self.named(leader)));
-        }
-        match lock(&self.inner.seen).get(&leader) {
-            Some(Seen { has_answered: true, .. }) => Ok(()),
-            _ => Err(format!("the leader, {}, has not answered yet", self.named(leader))),
+        let (has_answered, missing) = {
+            let peers = self.inner.tracker.members();
+            let peer = peers.get(&leader);
+            (peer.is_some_and(|it| it.has_answered), peer.and_then(|it| it.missing.why_for(self.patience())))
+        };
+        match missing {
+            Some(why) => Err(format!("the leader, {}, does not answer: {why}", self.named(leader))),
+            None if has_answered => Ok(()),
+            None => Err(format!("the leader, {}, has not answered yet", self.named(leader))),
         }
     }
 
     /// A member's name and id, for messages.
-    pub(super) fn named(&self, id: NodeId) -> String {
+    pub(crate) fn named(&self, id: NodeId) -> String {
         self.record_of(id).map_or_else(|| id.to_string(), |member| format!("{} ({id})", member.name))
     }
 }

@@ -55,13 +55,13 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         enable_elect: !quiet,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(compaction.snapshot_every_entries.saturating_add(later)),
         // openraft would purge entries that the receiver of a snapshot needs next, and then send another snapshot,
-        // repeatedly. So the node purges the log: see `node/compaction.rs`.
+        // repeatedly. So the node purges the log: see `node/disk/compaction.rs`.
         max_in_snapshot_log_to_keep: u64::MAX,
         // Idle time between two chunks of a snapshot; the default of 200 ms is less than one slow sync.
         install_snapshot_timeout: 5_000,
         max_payload_entries: 1024,
         // openraft's core waits when the channel to the state machine is full, or the one on which it hears of what was applied, and
-        // sends no heartbeats meanwhile. So they never are: `node/backlog.rs` limits what is to be applied. Room that is not used takes
+        // sends no heartbeats meanwhile. So they never are: `node/writes/backlog.rs` limits what is to be applied. Room that is not used takes
         // no memory.
         state_machine_channel_size: Some(CHANNEL_MAX),
         notification_channel_size: Some(CHANNEL_MAX),

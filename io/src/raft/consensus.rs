@@ -336,9 +336,7 @@ impl Roles {
 }
 
 /// Follows [`Roles`].
-pub(crate) struct RolesWatch<P: Platform>(
-    WatchReceiverOf<Types<P::Runtime>, RaftServerMetrics<Types<P::Runtime>>>,
-);
+pub(crate) struct RolesWatch<P: Platform>(WatchReceiverOf<Types<P::Runtime>, RaftServerMetrics<Types<P::Runtime>>>);
 
 impl<P: Platform> RolesWatch<P> {
     pub(crate) fn now(&self) -> Roles {

@@ -11,7 +11,8 @@ use openraft::raft::{
 };
 use quorate_core::Vote;
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, Reason, SnapshotMeta, TransferLeader, TransferRefusal, VoteRequest, VoteResponse, WriteError,
+    AppendRequest, AppendResponse, Reason, SnapshotMeta, TransferLeader, TransferRefusal, VoteRequest, VoteResponse,
+    WriteError,
 };
 
 use super::consensus::Consensus;

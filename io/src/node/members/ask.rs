@@ -11,19 +11,19 @@ use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, Refusa
 use super::{ChangeError, MemberChange, MemberError};
 use crate::error::Consistency;
 use crate::node::Node;
-use crate::node::requests::Retry;
+use crate::node::retry::Retry;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::Attempt;
 use crate::store;
 use crate::transport::{CallError, Target};
 
 impl<P: Platform> Node<P> {
-    pub(super) async fn change(&self, action: MemberAction) -> Result<NodeId, MemberError> {
+    pub(crate) async fn change(&self, action: MemberAction) -> Result<NodeId, MemberError> {
         Ok(self.change_somewhere(action).await?.node)
     }
 
     /// Lets the leader make a change, on this node or another.
-    pub(super) async fn change_somewhere(&self, action: MemberAction) -> Result<MemberDone, ChangeError> {
+    pub(crate) async fn change_somewhere(&self, action: MemberAction) -> Result<MemberDone, ChangeError> {
         if let Some(reason) = self.refusal() {
             return Err(WriteError::NotApplied(reason).into());
         }

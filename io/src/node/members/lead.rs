@@ -16,6 +16,7 @@ use quorate_core::{LogId, Member, Membership, NodeId};
 use super::{ChangeError, MemberChange};
 use crate::jobs::lock;
 use crate::node::Node;
+use crate::node::peers::Peer;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::consensus::{Attempt, Changed};
 use crate::transport::Target;
@@ -31,7 +32,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// What asked for a change of the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::node) enum Origin {
+pub(crate) enum Origin {
     /// An operator: a second such change is refused while one is under way.
     Operator,
     /// A node by itself: such a change waits for its turn, and so does a leader that hands leadership over.
@@ -39,7 +40,7 @@ pub(in crate::node) enum Origin {
 }
 
 /// The turn to change the membership, given up when dropped.
-pub(in crate::node) struct Turn<'a>(&'a Mutex<Option<Origin>>);
+pub(crate) struct Turn<'a>(&'a Mutex<Option<Origin>>);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
@@ -101,7 +102,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// Makes a change, if this node leads.
-    pub(super) async fn lead_change(&self, action: &MemberAction, timeout: Duration) -> MemberChange {
+    pub(crate) async fn lead_change(&self, action: &MemberAction, timeout: Duration) -> MemberChange {
         let deadline = Moment::<P>::now() + timeout;
         let at = self.inner.consensus.members().at();
         let done = match action {
@@ -197,7 +198,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// The turn to change the membership; `None` if another change is under way.
-    pub(in crate::node) async fn turn(&self, origin: Origin, deadline: Moment<P>) -> Option<Turn<'_>> {
+    pub(crate) async fn turn(&self, origin: Origin, deadline: Moment<P>) -> Option<Turn<'_>> {
         loop {
             let taken = {
                 let mut changing = lock(&self.inner.changing);
@@ -216,7 +217,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// The members that answer when they are asked now, this one included.
-    pub(in crate::node) async fn who_answers(&self) -> BTreeSet<NodeId> {
+    pub(crate) async fn who_answers(&self) -> BTreeSet<NodeId> {
         let roles = self.inner.consensus.roles();
         let ping = &Request::Bootstrap(self.own_announcement());
         let asked = roles.others().map(|(id, member)| async move {
@@ -248,7 +249,7 @@ impl<P: Platform> Node<P> {
     /// Refuses a node that was started with a different initial cluster token, however it asks to join.
     fn check_token(&self, announcement: &Announcement) -> Result<(), ChangeError> {
         let (own, is_initial_member) = {
-            let announcement = lock(&self.inner.announcement);
+            let announcement = lock(&self.inner.cluster.announcement);
             (announcement.token.clone(), announcement.record.is_some())
         };
         // A member that was admitted without a token does not know that of its cluster.
@@ -389,7 +390,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// Finishes changes and promotes learners without a request. Runs as long as the node does.
-    pub(in crate::node) async fn tend_members(&self) {
+    pub(crate) async fn tend_members(&self) {
         loop {
             P::Runtime::sleep(TEND_EVERY).await;
             self.tend().await;
@@ -431,7 +432,7 @@ impl<P: Platform> Node<P> {
         let heir = match to {
             Some(who) => find(&seen.membership, who)?,
             None => {
-                let fit = |id: &NodeId, peer: &crate::node::Seen, _| answering.contains(id) && !peer.disk_full;
+                let fit = |id: &NodeId, peer: &Peer<Moment<P>>, _| answering.contains(id) && !peer.disk_full;
                 self.heir(fit).ok_or_else(|| {
                     ChangeError::refused(RefusalKind::Unreachable, "no other voter answers that could lead")
                 })?

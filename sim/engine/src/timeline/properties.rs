@@ -317,7 +317,7 @@ const PROPERTIES: [Property; 46] = [
         demands: "A member whose removal was answered with \"not applied\" stays a member.",
         broken: "An operator who was told that nothing was done removes another member, and later both are gone. Look at what became of \
                  the request: it was perhaps given up while it could still take effect.",
-        source: "the errors of changes of members in the module io/src/node/members.rs",
+        source: "the errors of changes of members in the module io/src/node/members/mod.rs",
     },
     Property {
         name: ALIVE,

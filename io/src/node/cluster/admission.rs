@@ -1,0 +1,231 @@
+//! Becoming a member of a cluster that others have bootstrapped.
+//!
+//! A blank node that bootstraps nothing *waits*. It repeatedly asks the addresses in its configuration to be admitted
+//! ([`NodeConfig::join`](crate::NodeConfig), or the list of the initial cluster); or an operator tells the cluster to add it, and
+//! the leader contacts it. Either way the leader has put it into a committed membership by the time it learns of that. It
+//! then makes the [`Admission`] durable, and only then takes part in consensus. It never initializes consensus.
+
+use std::io;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_core::admission::{Admission, FILE_NAME};
+use quorate_core::bootstrap::{BootstrapError, BootstrapRecord, PROMISE_FILE_NAME, Promise};
+use quorate_core::log::format::LogIdentity;
+use quorate_core::wire::{
+    MemberAction, MemberDone, MemberRefusal, MemberRequest, Reason, RefusalKind, Request, Response, WriteError,
+};
+use quorate_core::{ClusterId, LogId, Member};
+use tracing::Level;
+
+use super::bootstrap::{read_bootstrap, read_record};
+use crate::jobs::{Jobs, lock};
+use crate::node::peers::missing::why;
+use crate::node::{Directory, Inner, Node, StartError, StopError, Storage};
+use crate::platform::{AsyncRuntime, Platform};
+use crate::reserve::{Reserve, replace_spending};
+use crate::transport::Target;
+
+/// Between two rounds of asking all addresses.
+pub(crate) const ASK_EVERY: Duration = Duration::from_millis(300);
+/// How long a node may take to make its admission durable before it answers the leader "not yet".
+const KEEP_WITHIN: Duration = Duration::from_secs(5);
+
+/// What a data directory says of the cluster that its node belongs to.
+#[derive(Default)]
+pub(crate) struct Records {
+    /// Of a node that was among the initial members.
+    pub(crate) bootstrap: Option<BootstrapRecord>,
+    /// What it has promised to the nodes that it is to bootstrap a cluster with; unused once there is a cluster.
+    pub(crate) promise: Option<Promise>,
+    /// Of a node that was admitted.
+    pub(crate) admission: Option<Admission>,
+}
+
+impl Records {
+    /// Reads them, and writes them again as they are.
+    pub(crate) async fn read<P: Platform>(
+        jobs: &Jobs<P::Disk>,
+        dir: &Path,
+        reserve: &Reserve<P::Disk>,
+    ) -> Result<Self, StartError> {
+        let bootstrap = read_bootstrap::<P>(jobs, dir, reserve).await?;
+        let admission = read_record::<P, _>(jobs, dir.join(FILE_NAME), reserve, Admission::from_file).await?;
+        let mut records = Self { bootstrap, promise: None, admission };
+        if records.cluster() == ClusterId::NONE {
+            let path = dir.join(PROMISE_FILE_NAME);
+            records.promise = read_record::<P, _>(jobs, path, reserve, Promise::from_file).await?;
+        }
+        Ok(records)
+    }
+
+    /// The cluster, once there is one.
+    pub(crate) fn cluster(&self) -> ClusterId {
+        let bootstrapped =
+            self.bootstrap.as_ref().filter(|record| record.bootstrapped).map(BootstrapRecord::cluster_id);
+        bootstrapped.or(self.admission.map(|admission| admission.cluster)).unwrap_or_default()
+    }
+
+    /// Whether they are about the node that the log belongs to.
+    pub(crate) fn are_of(&self, identity: &LogIdentity) -> bool {
+        let id = identity.node_id;
+        let initial_member = |record: &BootstrapRecord| record.membership().members.contains_key(&id);
+        self.bootstrap.as_ref().is_none_or(initial_member)
+            && self.promise.as_ref().is_none_or(|promise| promise.node_id == id.0)
+            && self.admission.is_none_or(|admission| admission.node == id)
+    }
+}
+
+impl<P: Platform> Node<P> {
+    /// Asks the nodes at these addresses to be admitted, until one of them confirms it, or refuses permanently. `bootstrapped` is a
+    /// peer of the initial cluster that belongs to a cluster already, and that cluster.
+    pub(crate) async fn join(&self, addrs: Vec<Vec<String>>, bootstrapped: Option<(String, ClusterId)>) {
+        let request = self.join_request();
+        while self.waits() && self.ask_each(&addrs, &request, bootstrapped.as_ref()).await {
+            P::Runtime::sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// Asks to be admitted.
+    pub(crate) fn join_request(&self) -> Request {
+        let announcement = lock(&self.inner.cluster.announcement).clone();
+        let member = Member {
+            name: announcement.name,
+            peer_addrs: announcement.peer_addrs,
+            api_addrs: announcement.api_addrs,
+            in_memory: announcement.in_memory,
+            machine_version: announcement.machine_version,
+            feature_level: announcement.feature_level,
+            ..Member::default()
+        };
+        let Inner { config, .. } = &*self.inner;
+        let listed_as = match config.join.is_empty() && !config.begins_alone {
+            true => config.initial_cluster.members.get(&config.name).unwrap_or(&config.peer_addrs).clone(),
+            false => Vec::new(),
+        };
+        let deadline_ms = u64::try_from(config.request_timeout.as_millis()).unwrap_or(u64::MAX);
+        let action = MemberAction::Join { id: self.node_id(), member, listed_as };
+        Request::Member(MemberRequest { deadline_ms, action })
+    }
+
+    /// Sends this request once to each of the nodes. Returns whether this node still waits.
+    pub(crate) async fn ask_each(
+        &self,
+        nodes: &[Vec<String>],
+        request: &Request,
+        bootstrapped: Option<&(String, ClusterId)>,
+    ) -> bool {
+        for addrs in nodes {
+            let why = match self.ask_to_join(addrs, request, self.inner.config.request_timeout).await {
+                Joined::In(done) => {
+                    self.admit(done.cluster, done.at).await;
+                    return false;
+                }
+                Joined::Never(text) => {
+                    let error = match bootstrapped.cloned() {
+                        Some((peer, cluster)) => BootstrapError::AlreadyBootstrapped { peer, cluster },
+                        None => BootstrapError::NotAdmitted(text),
+                    };
+                    self.fail(StopError::Bootstrap(error));
+                    return false;
+                }
+                Joined::NotYet(why) => why,
+            };
+            self.miss(addrs, format!("it does not admit this node to a cluster yet: {why}"), Some(Level::INFO));
+            if !self.waits() {
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn ask_to_join(&self, addrs: &[String], request: &Request, timeout: Duration) -> Joined {
+        let target = Target { node: None, addrs: addrs.to_vec() };
+        let answer = self.inner.peers.call(&target, request, timeout).await;
+        if matches!(answer, Ok(Response::Failed(_) | Response::NotLeader(_))) {
+            // One name may stand for all nodes, and others of them may have a cluster, or a leader.
+            self.inner.peers.try_elsewhere(&target);
+        }
+        match answer {
+            Ok(Response::Member(Ok(done))) => Joined::In(done),
+            Ok(Response::Member(Err(MemberRefusal { kind: RefusalKind::Taken | RefusalKind::OtherToken, text }))) => {
+                Joined::Never(text)
+            }
+            Ok(Response::Member(Err(refusal))) => Joined::NotYet(refusal.text),
+            Ok(Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))) => Joined::NotYet(why),
+            Ok(Response::Failed(failure)) => Joined::NotYet(failure.to_string()),
+            Ok(Response::NotLeader(_)) => Joined::NotYet("no leader is known there".to_owned()),
+            Ok(_) => Joined::NotYet("an answer to another question".to_owned()),
+            Err(error) => Joined::NotYet(why(&error)),
+        }
+    }
+
+    /// Whether this node has no cluster, bootstraps none, and has not been admitted yet.
+    pub(crate) fn waits(&self) -> bool {
+        self.inner.cluster.waits.load(Ordering::Acquire) && !self.is_stopping()
+    }
+
+    /// This node is blank and bootstraps nothing.
+    pub(crate) fn begin_to_wait(&self) {
+        lock(&self.inner.cluster.announcement).waits = true;
+        self.inner.cluster.waits.store(true, Ordering::Release);
+    }
+
+    /// The leader of a cluster says that this node is a member.
+    pub(crate) async fn handle_admit(&self, cluster: ClusterId, at: LogId) -> Response {
+        self.admit(cluster, at).await;
+        if self.inner.identity.cluster() == cluster {
+            return Response::Member(Ok(MemberDone { cluster, node: self.node_id(), at }));
+        }
+        let why = "this node does not wait to be admitted, or could not make its admission durable".to_owned();
+        Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))
+    }
+
+    /// Belongs to the cluster from now on, if it waited for one. Returns when that is durable, or after a while.
+    async fn admit(&self, cluster: ClusterId, at: LogId) {
+        if self.inner.cluster.waits.swap(false, Ordering::AcqRel) {
+            // In a task of its own: the caller may stop waiting.
+            let node = self.clone();
+            self.spawn(async move {
+                let admission = Admission { cluster, node: node.node_id(), at };
+                if let Err(error) = node.keep(FILE_NAME, admission.to_file()).await {
+                    return node.fail(error);
+                }
+                node.inner.identity.know_membership(Some(at));
+                node.inner.identity.set_cluster(cluster);
+                {
+                    let mut announcement = lock(&node.inner.cluster.announcement);
+                    announcement.cluster = cluster.0;
+                    announcement.waits = false;
+                }
+                node.inner.tracker.are_named(|_| false);
+                tracing::info!("this node, {}, was admitted to cluster {cluster}", node.named(node.node_id()));
+            });
+        }
+        let kept = async {
+            while self.inner.identity.cluster() == ClusterId::NONE && self.failure().is_none() {
+                P::Runtime::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        // If it takes longer, the leader tells this node again.
+        let _ = P::Runtime::timeout(KEEP_WITHIN, kept).await;
+    }
+
+    /// Makes a small file of the data directory durable; does nothing in memory mode.
+    pub(crate) async fn keep(&self, name: &str, bytes: Vec<u8>) -> Result<(), StopError> {
+        let Inner { config, dir: Directory { jobs, reserve, .. }, .. } = &*self.inner;
+        let (Storage::Dir(dir), Some(jobs)) = (&config.storage, jobs) else { return Ok(()) };
+        let (path, reserve) = (dir.join(name), reserve.clone());
+        let kept = jobs.run(move |disk| replace_spending(disk, reserve.as_ref(), &path, &bytes)).await;
+        kept.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(|e| StopError::Storage(e.to_string()))
+    }
+}
+
+/// The outcome of asking once.
+enum Joined {
+    In(MemberDone),
+    NotYet(String),
+    /// It will not be admitted, unless an operator acts.
+    Never(String),
+}

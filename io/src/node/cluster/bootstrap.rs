@@ -1,0 +1,283 @@
+//! Drives [`Bootstrap`]: asks the peers, makes what it decides durable, and starts consensus with the result.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use prost::Message;
+use quorate_core::ClusterId;
+use quorate_core::bootstrap::{
+    Announcement, Bootstrap, BootstrapError, BootstrapRecord, Decision, DigestAt, FILE_NAME, FORMER_FILE_NAME,
+    LeaderAnnouncement, PROMISE_FILE_NAME, RecordDamage,
+};
+use quorate_core::disk::Disk;
+use quorate_core::wire::{RefusalCode, Request, Response};
+use tracing::Level;
+
+use crate::jobs::{Jobs, lock};
+use crate::node::peers::missing::why;
+use crate::node::{Node, StartError, StopError};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::reread::read_decoded;
+use crate::reserve::{Reserve, replace_spending};
+use crate::transport::{PeerIdentity, Target};
+
+/// Between two rounds of asking all peers: the shortest pause while all of them answer, since then it is soon over; doubled
+/// each time while some do not.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// How often the first initial member checks whether the others can vote, before it leaves the election to the timeouts.
+const LOOKS: u32 = 20;
+/// For one peer's answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// Reads a record of a data directory, and writes it again as it is: if a sync of it had failed in an earlier process,
+/// what is read is not yet on the medium.
+pub(crate) async fn read_record<P: Platform, R: Send + 'static>(
+    jobs: &Jobs<P::Disk>,
+    path: PathBuf,
+    reserve: &Reserve<P::Disk>,
+    decode: fn(&[u8]) -> Result<R, RecordDamage>,
+) -> Result<Option<R>, StartError> {
+    let (job_path, reserve) = (path.clone(), reserve.clone());
+    let read = jobs.run(move |disk| {
+        let decoded = read_decoded(disk, &job_path, |bytes| decode(bytes).map(|record| (record, bytes.to_vec())))?;
+        if let Ok((_, bytes)) = &decoded {
+            replace_spending(disk, Some(&reserve), &job_path, bytes)?;
+        }
+        io::Result::Ok(decoded.map(|(record, _)| record))
+    });
+    match read.await.unwrap_or_else(|e| Err(io::Error::other(e))) {
+        Ok(Ok(record)) => Ok(Some(record)),
+        Ok(Err(error)) => Err(StartError::Record { path, error }),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(StartError::Io { path, error }),
+    }
+}
+
+/// Reads the bootstrap record of a data directory. In one of the first release (f27805c) it has another name, and gets that of today before
+/// anything else changes there. It is copied, since a power loss can take both names from a file that was only renamed.
+#[doc(hidden)]
+pub async fn read_bootstrap<P: Platform>(
+    jobs: &Jobs<P::Disk>,
+    dir: &Path,
+    reserve: &Reserve<P::Disk>,
+) -> Result<Option<BootstrapRecord>, StartError> {
+    let (path, former) = (dir.join(FILE_NAME), dir.join(FORMER_FILE_NAME));
+    if let Some(record) = read_record::<P, _>(jobs, path.clone(), reserve, BootstrapRecord::from_file).await? {
+        return Ok(Some(record));
+    }
+    let Some(record) = read_record::<P, _>(jobs, former.clone(), reserve, BootstrapRecord::from_file).await? else {
+        return Ok(None);
+    };
+    tracing::info!(dir = %dir.display(), "an earlier release has written this data: {FORMER_FILE_NAME} becomes {FILE_NAME}");
+    let (job_path, reserve, bytes) = (path.clone(), reserve.clone(), record.to_file());
+    let copied = jobs.run(move |disk| {
+        replace_spending(disk, Some(&reserve), &job_path, &bytes)?;
+        disk.remove(&former)?;
+        former.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
+    });
+    copied.await.map_err(io::Error::other).flatten().map_err(|error| StartError::Io { path, error })?;
+    Ok(Some(record))
+}
+
+impl<P: Platform> Node<P> {
+    /// Answers any node with this node's announcement. The announcement of a member says where it can be reached.
+    pub(crate) fn handle_bootstrap(&self, from: &PeerIdentity, shown: Bytes) -> Bytes {
+        if let Ok(shown) = Announcement::decode(shown)
+            && shown.node_id == from.node_id.0
+            && from.cluster_id != ClusterId::NONE
+        {
+            self.inner.peers.hint(Some(from.node_id), &shown.peer_addrs);
+            if let Some(peer) = self.inner.tracker.members().get_mut(&from.node_id) {
+                peer.hears();
+            }
+            self.inner.identity.known().promised(from.node_id, shown.promises());
+        }
+        self.own_announcement()
+    }
+
+    /// The announcement that this node sends to others.
+    pub(crate) fn own_announcement(&self) -> Bytes {
+        let digests = self.inner.store.digests().into_iter();
+        let digests = digests.map(|(index, digest)| DigestAt { index, digest: digest.to_number() }).collect();
+        let (disk_full, misses_leader) = (self.disk_full(), self.misses_leader());
+        let announcement =
+            Announcement { disk_full, misses_leader, digests, ..lock(&self.inner.cluster.announcement).clone() };
+        let mut bytes = announcement.with_promises(&self.inner.log.promises()).encode_to_vec();
+        let too_slow = self.inner.log_limit.slow_followers.all().into_iter().map(|id| id.0).collect();
+        // In this format, more fields can follow.
+        bytes.extend(LeaderAnnouncement { too_slow }.encode_to_vec());
+        bytes.into()
+    }
+
+    /// Bootstraps the cluster. Returns when that is done, or cannot be done, or the node stops.
+    pub(crate) async fn found(&self, mut bootstrap: Bootstrap) {
+        if self.finds_its_cluster(&mut bootstrap).await {
+            return;
+        }
+        let begun = Moment::<P>::now();
+        let (mut waiting_for, mut pause) = (Vec::new(), PAUSE_MIN);
+        while !self.is_stopping() {
+            bootstrap.handle_time(Moment::<P>::now().saturating_duration_since(begun));
+            self.show(bootstrap.announcement().clone());
+            let result = match bootstrap.decide() {
+                Decision::Ask { missing } => {
+                    if missing != waiting_for {
+                        if !missing.is_empty() {
+                            tracing::info!("waiting for {} to bootstrap the cluster", missing.join(", "));
+                        }
+                        (waiting_for, pause) = (missing, PAUSE_MIN);
+                    }
+                    let result = self.ask(&mut bootstrap).await;
+                    P::Runtime::sleep(pause).await;
+                    pause = if waiting_for.is_empty() { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
+                    result
+                }
+                Decision::Keep(promise) => {
+                    let durable = self.keep(PROMISE_FILE_NAME, promise.to_file()).await;
+                    bootstrap.kept(promise);
+                    durable
+                }
+                Decision::Found(record) => {
+                    let record = self.in_doubt(record);
+                    match self.keep(FILE_NAME, record.to_file()).await {
+                        Ok(()) => {
+                            self.say_who_is_absent(&record);
+                            self.enter(&record).await;
+                            return self.ask_for_first_votes(&record).await;
+                        }
+                        failed => failed,
+                    }
+                }
+                Decision::Join { peer, cluster } => {
+                    tracing::info!(peer, %cluster, "a listed peer belongs to a cluster: asking to be admitted there");
+                    self.begin_to_wait();
+                    return self.join(self.inner.config.listed_peers().collect(), Some((peer, cluster))).await;
+                }
+            };
+            if let Err(error) = result {
+                self.fail(error);
+                return;
+            }
+        }
+    }
+
+    /// A node that was down while the cluster was bootstrapped may have data of an older one: an operator must not delete it.
+    fn say_who_is_absent(&self, record: &BootstrapRecord) {
+        let initial_members = record.membership().members;
+        let listed = self.inner.config.initial_cluster.members.keys();
+        let absent = listed.filter(|name| initial_members.values().all(|member| member.name != **name));
+        let absent: Vec<_> = absent.map(String::as_str).collect();
+        if !absent.is_empty() {
+            tracing::warn!(
+                "this is a new, empty cluster without {}, which did not answer in time: if a node that did not answer has data \
+                 that is needed, stop the others, move their new data directories away, and start that node first",
+                absent.join(", ")
+            );
+        }
+    }
+
+    /// Makes this node a member of the cluster of a bootstrapped record, and initializes consensus if that has not been done.
+    /// All members do so with the same membership, which is what makes it safe.
+    pub(crate) async fn enter(&self, record: &BootstrapRecord) {
+        let cluster = record.cluster_id();
+        // Before any peer's vote request is taken: a node that has voted cannot be initialized any more.
+        self.inner.consensus.begin(&record.membership().members).await;
+        self.inner.identity.set_cluster(cluster);
+        {
+            let mut announcement = lock(&self.inner.cluster.announcement);
+            announcement.cluster = cluster.0;
+            announcement.record = Some(record.clone());
+            record.token().clone_into(&mut announcement.token);
+        }
+        self.settle_doubt(record);
+        tracing::info!("this node, {}, belongs to cluster {cluster}", self.named(self.node_id()));
+    }
+
+    /// All initial members have the same log. The one with the lowest id campaigns as soon as the others can vote. Otherwise all
+    /// of them would wait for an election timeout, and some would campaign at the same time.
+    async fn ask_for_first_votes(&self, record: &BootstrapRecord) {
+        let initial_members = record.membership().members;
+        if initial_members.keys().next() != Some(&self.node_id()) {
+            return;
+        }
+        let request = &Request::Bootstrap(self.own_announcement());
+        for _ in 0..LOOKS {
+            let others = initial_members.iter().filter(|(id, _)| **id != self.node_id());
+            let can_vote = join_all(others.map(|(id, initial_member)| async move {
+                let target = Target { node: Some(*id), addrs: initial_member.peer_addrs.clone() };
+                let Ok(Response::Bootstrap(announcement)) =
+                    self.inner.peers.call(&target, request, ANSWER_WITHIN).await
+                else {
+                    return false;
+                };
+                Announcement::decode(announcement)
+                    .is_ok_and(|announcement| announcement.cluster == record.cluster_id().0)
+            }));
+            let all_can = can_vote.await.into_iter().all(|can| can);
+            if self.inner.consensus.leader().is_some() || self.is_stopping() {
+                return;
+            }
+            if all_can {
+                return self.inner.consensus.campaign().await;
+            }
+            P::Runtime::sleep(PAUSE_MIN).await;
+        }
+    }
+
+    fn show(&self, announcement: Announcement) {
+        *lock(&self.inner.cluster.announcement) = announcement;
+    }
+
+    /// Asks all peers for their announcements. A peer with a wrong name counts as missing: it notices its mistake by itself, since
+    /// one of the listed addresses is its own.
+    async fn ask(&self, bootstrap: &mut Bootstrap) -> Result<(), StopError> {
+        let request = Request::Bootstrap(bootstrap.announcement().encode_to_vec().into());
+        let request = &request;
+        let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
+        let calls = peers.iter().map(|(_, addrs)| async move {
+            let target = Target { node: None, addrs: addrs.clone() };
+            self.inner.peers.call(&target, request, ANSWER_WITHIN).await
+        });
+        let mut refused = Ok(());
+        for ((name, addrs), answer) in peers.iter().zip(join_all(calls).await) {
+            let announcement = match answer {
+                Ok(Response::Bootstrap(bytes)) => Announcement::decode(bytes).map_err(|error| error.to_string()),
+                Ok(_) => Err("an answer to another question".to_owned()),
+                Err(error) if error.refusal().is_some_and(|refusal| refusal.code == RefusalCode::Itself) => {
+                    let (listed, own) = (name.clone(), self.inner.config.name.clone());
+                    return Err(BootstrapError::OwnAddress { listed, own }.into());
+                }
+                Err(error) => Err(why(&error)),
+            };
+            match announcement {
+                Ok(announcement) if announcement.waits && announcement.cluster == 0 => {
+                    let why = "it was started to join a cluster (join, or an initial state of existing), not to bootstrap one";
+                    self.miss(addrs, why.to_owned(), Some(Level::INFO));
+                    bootstrap.handle_silence(name);
+                }
+                Ok(announcement) => match bootstrap.handle_announcement(name, announcement) {
+                    Err(error @ BootstrapError::OtherName { .. }) => {
+                        self.miss(addrs, error.to_string(), Some(Level::WARN));
+                        bootstrap.handle_silence(name);
+                    }
+                    handled => {
+                        self.inner.tracker.found(name);
+                        refused = refused.and(handled);
+                    }
+                },
+                Err(why) => {
+                    self.miss(addrs, why, Some(Level::INFO));
+                    bootstrap.handle_silence(name);
+                }
+            }
+        }
+        match bootstrap.decide() {
+            Decision::Ask { .. } => Ok(refused?),
+            _ => Ok(()),
+        }
+    }
+}

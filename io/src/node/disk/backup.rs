@@ -1,0 +1,290 @@
+//! A backup of a running cluster, and a new cluster from one.
+//!
+//! A backup is a snapshot as one sequence of bytes ([`quorate_core::snapshot::PartReader`]). Its state has every write that
+//! was acknowledged before the backup began. If the cluster has lost its quorum, a backup can still be made of what one node
+//! has.
+//!
+//! Restoring bootstraps a cluster of one node: a new identity, a new cluster id, and the state under a log id of term 0, so
+//! that every entry of the new cluster is newer. Others join it.
+//!
+//! ```text
+//! mark ──► bootstrap record ──► store with the state ──► log and identity ──► no mark
+//! ```
+//!
+//! A directory with the mark belongs to no node: a start refuses it, and the next restore begins again there. Opening the empty log
+//! resets it to the store, as after any snapshot that was installed.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
+use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
+use quorate_core::disk::{Disk, File, OpenMode};
+use quorate_core::snapshot::{Manifest, Part, PartReader, SnapshotError};
+use quorate_core::{ClusterId, FEATURE_LEVEL, LogId, NodeId, StoredMembership};
+
+use crate::error::{Consistency, ReadError};
+use crate::jobs::Jobs;
+use crate::node::start::directory::{HALF_RESTORED, fresh_identity, lock_dir, open_reserve, store_home};
+use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf};
+use crate::raft::log_store::{self, LogDir};
+use crate::reserve::{Reserve, replace_spending};
+use crate::snapshot::{Received, SnapshotParts, SnapshotReceiver};
+use crate::store::StoreError;
+use crate::store::redb::StoreDirectory;
+use quorate_core::wire::Reason;
+
+/// Longest wait for the state to be durable up to where a backup begins.
+const DURABLE_WITHIN: Duration = Duration::from_secs(60);
+/// Longest wait for space on a full disk.
+const SPACE_WITHIN: Duration = Duration::from_secs(5);
+/// Between two requests for a snapshot, if the first was of an older state.
+const ASK_EVERY: Duration = Duration::from_millis(200);
+
+impl<P: Platform> Node<P> {
+    /// A consistent backup: the concatenation of what [`SnapshotParts::next_bytes`] returns. Any node can make one. As long as
+    /// the value is held, the store does not reuse the space that writes free. A linearizable backup has every write that
+    /// was acknowledged before; a stale one has what this node has applied, asks no other node, and needs no quorum.
+    ///
+    /// # Errors
+    /// As of a [read](Self::read); or the state does not become durable, for example because the disk is full.
+    pub async fn backup(&self, consistency: Consistency) -> Result<SnapshotParts, ReadError> {
+        let wanted = self.read(consistency).await?.applied();
+        let mut snapshots = self.inner.consensus.snapshots();
+        let begun = Moment::<P>::now();
+        loop {
+            let state = self.inner.store.durable_state();
+            if state.0.applied >= wanted {
+                return Ok(SnapshotParts::new(state));
+            }
+            let waited = begun.elapsed();
+            if self.disk_full() && waited >= SPACE_WITHIN {
+                return Err(ReadError(Reason::DiskFull(self.named(self.node_id()))));
+            }
+            if waited >= DURABLE_WITHIN {
+                return Err(ReadError(Reason::Timeout));
+            }
+            self.inner.consensus.make_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;
+            let built = snapshots.reach(wanted.map(|id| id.index));
+            if let Ok(Err(_)) = P::Runtime::timeout(ASK_EVERY, built).await {
+                return Err(ReadError(Reason::Stopping));
+            }
+        }
+    }
+}
+
+/// Why a backup cannot be restored.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RestoreError {
+    /// The directory is not empty.
+    #[error(
+        "{} is not empty; a backup is restored into an empty directory, or one that does not exist", .0.display()
+    )]
+    NotEmpty(PathBuf),
+    /// The bytes are not a complete, undamaged backup.
+    #[error("the backup cannot be used: {error}. {} has no data yet: restore another backup there", dir.display())]
+    Backup {
+        /// The data directory. The next attempt deletes what has been written there.
+        dir: PathBuf,
+        /// What is wrong.
+        error: SnapshotError,
+    },
+    /// The backup cannot be read.
+    #[error("the backup cannot be read: {error}. {} has no data yet: restore it there again", dir.display())]
+    Read {
+        /// The data directory. The next attempt deletes what has been written there.
+        dir: PathBuf,
+        /// The error of the source of the bytes.
+        error: io::Error,
+    },
+    /// The directory cannot be used.
+    #[error(transparent)]
+    Dir(#[from] StartError),
+}
+
+impl RestoreError {
+    /// The exit code for a process that only restores: see [`exit_code`].
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::NotEmpty(_) | Self::Read { .. } => exit_code::FAILED,
+            Self::Backup { .. } => exit_code::DAMAGED,
+            Self::Dir(error) => error.exit_code(),
+        }
+    }
+}
+
+/// The new cluster that was made from a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restored {
+    /// The new cluster.
+    pub cluster_id: ClusterId,
+    /// Its only member.
+    pub node_id: NodeId,
+    /// How many key-value pairs the state has.
+    pub pairs: u64,
+}
+
+/// See [`restore`](crate::restore).
+pub(crate) async fn restore_on<P: Platform>(
+    platform: &P,
+    config: &NodeConfig,
+    backup: impl Stream<Item = io::Result<Bytes>>,
+) -> Result<Restored, RestoreError> {
+    let config = &config.clone().settled()?;
+    let Storage::Dir(dir) = &config.storage else {
+        return Err(StartError::Config("a backup is restored into a data directory, not into memory".to_owned()).into());
+    };
+    config.check_reserve()?;
+    let jobs = Jobs::start(platform.disk(), "store");
+    let held = Held::<P> { lock: Some(lock_dir::<P>(&jobs, dir).await?), jobs: jobs.clone() };
+    let restored = restore_into(platform, config, dir, &jobs, backup).await;
+    jobs.finish().await;
+    drop(held);
+    restored
+}
+
+/// Holds the lock of a directory until all jobs that write there have ended.
+struct Held<P: Platform> {
+    lock: Option<<P::Disk as Disk>::Lock>,
+    jobs: Jobs<P::Disk>,
+}
+
+impl<P: Platform> Drop for Held<P> {
+    fn drop(&mut self) {
+        let lock = self.lock.take();
+        self.jobs.post(move |_| drop(lock));
+    }
+}
+
+async fn restore_into<P: Platform>(
+    platform: &P,
+    config: &NodeConfig,
+    dir: &Path,
+    jobs: &Jobs<P::Disk>,
+    backup: impl Stream<Item = io::Result<Bytes>>,
+) -> Result<Restored, RestoreError> {
+    let dir = &dir.to_owned();
+    let (place, io_error) = (dir.clone(), |error| StartError::Io { path: dir.clone(), error });
+    let is_ours = jobs.run(move |disk| take_place(disk, &place)).await.map_err(io::Error::other).flatten();
+    if !is_ours.map_err(io_error)? {
+        return Err(RestoreError::NotEmpty(dir.clone()));
+    }
+    let reserve = open_reserve::<P>(jobs, dir, config).await?;
+    let fresh = fresh_identity::<P>();
+    let record = BootstrapRecord::alone(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs);
+    let home = store_home(jobs, dir, &reserve, config);
+    let (path, bytes, spent, store) = (dir.join(FILE_NAME), record.to_file(), reserve.clone(), home.dir.clone());
+    let kept = jobs.run(move |disk| {
+        replace_spending(disk, Some(&spent), &path, &bytes)?;
+        disk.create_dir_all(&store)
+    });
+    kept.await.map_err(io::Error::other).flatten().map_err(io_error)?;
+    let pairs = take_backup::<P>(&home, dir, &record, backup).await?;
+    make_log(platform, config, dir, &reserve, fresh).await?;
+    let place = dir.clone();
+    let unmarked =
+        jobs.run(move |disk| disk.remove(&place.join(HALF_RESTORED)).and_then(|()| disk.sync_dir(&place))).await;
+    unmarked.map_err(io::Error::other).flatten().map_err(io_error)?;
+    Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })
+}
+
+/// Marks a directory that is empty, or that an earlier attempt has left; false if it holds something else.
+fn take_place<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
+    let names = disk.list(dir)?;
+    // The lock's file is there already, and a new ext4 volume has a `lost+found`.
+    let mut others = names.iter().filter(|name| !["lock", "lost+found", HALF_RESTORED].contains(&name.as_str()));
+    if !names.iter().any(|name| name == HALF_RESTORED) {
+        if others.next().is_some() {
+            return Ok(false);
+        }
+        let mark = disk.open(&dir.join(HALF_RESTORED), OpenMode::Create)?;
+        mark.sync()?;
+        disk.sync_dir(dir)?;
+    }
+    for name in others {
+        let path = dir.join(name);
+        if name == "store" {
+            disk.list(&path)?.iter().try_for_each(|name| disk.remove(&path.join(name)))?;
+        } else {
+            disk.remove(&path)?;
+        }
+    }
+    Ok(true)
+}
+
+/// Puts the state of a backup into a new store, as the state of the cluster that `record` bootstraps. Returns how many pairs
+/// it has.
+async fn take_backup<P: Platform>(
+    home: &StoreDirectory<P::Disk>,
+    dir: &Path,
+    record: &BootstrapRecord,
+    backup: impl Stream<Item = io::Result<Bytes>>,
+) -> Result<u64, RestoreError> {
+    let damaged = |error| RestoreError::Backup { dir: dir.to_owned(), error };
+    let failed = |error: StoreError| match error {
+        StoreError::Snapshot(error) => damaged(error),
+        error => RestoreError::Dir(error.into()),
+    };
+    let mut backup = pin!(backup);
+    let mut reader = PartReader::default();
+    let (mut receiver, mut received, mut pairs) = (None, None, 0);
+    while let Some(bytes) = backup.next().await {
+        reader.push(&bytes.map_err(|error| RestoreError::Read { dir: dir.to_owned(), error })?);
+        while let Some(part) = reader.next_part().map_err(damaged)? {
+            match (part, receiver.take()) {
+                (Part::Manifest(manifest), _) => {
+                    let manifest = restored(&manifest, record);
+                    receiver = Some(SnapshotReceiver::<P>::into_file(home.clone(), 1, manifest));
+                }
+                (Part::Chunk(chunk), Some(mut taking)) => {
+                    pairs += taking.take(chunk).await.map_err(failed)?;
+                    receiver = Some(taking);
+                }
+                (Part::Trailer(trailer), Some(mut taking)) => {
+                    received = Some(taking.complete(trailer).await.map_err(failed)?);
+                }
+                // The reader returns the manifest first, and nothing behind the trailer.
+                (Part::Chunk(_) | Part::Trailer(_), None) => {}
+            }
+        }
+    }
+    reader.finish().map_err(damaged)?;
+    let Some(Received::File(built)) = received else {
+        return Err(failed(StoreError::Stopped));
+    };
+    let owner = home.clone();
+    let installed = home.jobs.run(move |disk| built.install(disk, &owner).map(drop)).await;
+    installed.map_err(StoreError::from).flatten().map_err(failed)?;
+    Ok(pairs)
+}
+
+/// The manifest of the state in the new cluster: applied up to an entry before its first, with the membership that bootstraps it.
+fn restored(manifest: &Manifest, record: &BootstrapRecord) -> Manifest {
+    // The entry at 0 is the first one of every cluster.
+    let applied = Some(LogId::new(0, manifest.applied.map_or(1, |id| id.index.max(1))));
+    // The cluster goes on with the version of the state machine that has made this state, at least.
+    let made_by = &manifest.membership.membership;
+    let record = record.clone().of_program(made_by.machine_version(), made_by.feature_level().max(FEATURE_LEVEL));
+    let membership = StoredMembership { log_id: applied, membership: record.membership() };
+    Manifest { applied, membership, digest: manifest.digest }
+}
+
+/// Makes the log, with the identity of the node that the directory belongs to from now on.
+async fn make_log<P: Platform>(
+    platform: &P,
+    config: &NodeConfig,
+    dir: &Path,
+    reserve: &Reserve<P::Disk>,
+    fresh: quorate_core::log::format::LogIdentity,
+) -> Result<(), StartError> {
+    let readers = Jobs::start(platform.disk(), "log reads");
+    let (durable, _) = WatchOf::<P>::channel(None::<LogId>);
+    let place = LogDir { disk: platform.disk(), jobs: &readers, path: dir, reserve };
+    let log = log_store::open::<P>(place, config.log, fresh, None, durable).await?;
+    log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })
+}

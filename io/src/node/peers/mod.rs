@@ -1,0 +1,190 @@
+//! The other nodes: whether they answer, and what they say.
+
+mod copied_disk;
+pub(crate) mod missing;
+mod other_clusters;
+mod tracker;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use prost::Message;
+use quorate_core::bootstrap::{Announcement, DigestAt, LeaderAnnouncement};
+use quorate_core::wire::{RefusalCode, Request, Response};
+use quorate_core::{Digest, NodeId};
+use tracing::Level;
+
+pub use missing::MissingPeer;
+pub(crate) use tracker::{Peer, Tracker};
+
+use super::Node;
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::transport::{CallError, Target};
+use missing::why;
+
+/// How often peers are pinged, so that `/cluster/nodes` shows on every node which members can be reached.
+pub(crate) const PING_EVERY: Duration = Duration::from_secs(1);
+/// The shortest pause between two rounds of pings.
+const PING_AGAIN: Duration = Duration::from_millis(100);
+/// After this many late answers in a row a peer counts as far away, and not just as busy.
+const FAR_AFTER: u32 = 5;
+/// After this many rounds in which most voters could not connect to it, a leader hands over.
+const MISSED_AFTER: u32 = 3;
+
+impl<P: Platform> Node<P> {
+    pub(crate) async fn ping_peers(&self) {
+        let mut watch = self.inner.consensus.watch();
+        let mut missed = 0;
+        loop {
+            let roles = watch.now();
+            let others = roles.others().map(|(id, m)| (id, Target { node: Some(id), addrs: m.peer_addrs.clone() }));
+            let peers: Vec<(NodeId, Target)> = others.collect();
+            // There are none until consensus has read them.
+            let is_member = roles.members.all().next().is_some();
+            self.look_for_members();
+            // Any node answers with its announcement. This node's own says where it is now.
+            let ping = Request::Bootstrap(self.own_announcement());
+            let pings = peers.iter().map(|(id, target)| async {
+                let asked = Moment::<P>::now();
+                let answer = self.inner.peers.call(target, &ping, PING_EVERY).await;
+                let took = Moment::<P>::now().saturating_duration_since(asked);
+                // At once: another peer may delay the end of this round.
+                self.saw(*id, target, &answer);
+                if answer.is_ok() {
+                    self.is_far(*id, took);
+                }
+                answer
+            });
+            let answers = join_all(pings).await;
+            if answers.iter().any(|answer| answer.as_ref().is_err_and(CallError::is_removal)) {
+                return self.leave().await;
+            }
+            // A peer that is busy has yet to find out whether another process runs with this node's identity.
+            let was_admitted = self.inner.identity.get().membership.is_some();
+            let knows_peers = is_member || (self.inner.log.last_index().is_none() && !was_admitted);
+            if knows_peers && !answers.iter().any(doubts_disk) {
+                self.inner.tracker.have_accepted();
+            }
+            missed = if self.is_missed_by_most() { missed + 1 } else { 0 };
+            if missed == MISSED_AFTER {
+                tracing::warn!(
+                    "most voters cannot connect to this leader, so they cannot forward requests to it: it hands over"
+                );
+                self.step_aside().await;
+                missed = 0;
+            }
+            let is_peer = |id: &NodeId| peers.iter().any(|(peer, _)| peer == id);
+            self.inner.tracker.members().retain(|id, _| is_peer(id));
+            P::Runtime::sleep(PING_AGAIN).await;
+            // A new member is asked soon, and so is a leader: until the leader has answered, this node is not ready.
+            let is_missed = watch.until(|roles| {
+                roles.others().any(|(id, _)| !is_peer(&id))
+                    || roles.other_leader().is_some_and(|id| is_peer(&id) && !self.inner.tracker.has_answered(id))
+            });
+            if let Ok(Err(_)) = P::Runtime::timeout(PING_EVERY - PING_AGAIN, is_missed).await {
+                // Consensus has ended.
+                return;
+            }
+        }
+    }
+
+    /// Whether this node follows a leader that it cannot connect to.
+    pub(crate) fn misses_leader(&self) -> bool {
+        let leader = self.inner.consensus.roles().other_leader();
+        leader.is_some_and(|id| self.inner.tracker.members().get(&id).is_some_and(|peer| !peer.reachable))
+    }
+
+    /// Whether this node leads, and the voters that can connect to it are no quorum. Its heartbeats may arrive all the same, on
+    /// connections that it has opened itself: a firewall does that.
+    fn is_missed_by_most(&self) -> bool {
+        self.leads() && self.too_many(|peer| peer.misses_leader)
+    }
+
+    /// Notes how long a peer took to answer. If every answer takes longer than a leader waits for it, no leader stays in office.
+    fn is_far(&self, id: NodeId, took: Duration) {
+        let timing = &self.inner.config.timing;
+        let mut peers = self.inner.tracker.members();
+        let peer = peers.entry(id).or_default();
+        peer.late_answers = if took.as_millis() < timing.answer_ms().into() { 0 } else { peer.late_answers + 1 };
+        if peer.late_answers == FAR_AFTER {
+            drop(peers);
+            let (took, wanted) = (took.as_millis(), took.as_millis() * 4);
+            tracing::warn!(
+                "{} is far away: its answers take {took} ms, but a leader waits only {} ms for one; give every \
+                 node election timeouts of at least {wanted} ms",
+                self.named(id),
+                timing.answer_ms(),
+            );
+        }
+    }
+
+    /// Notes what a peer answered to a ping.
+    fn saw(&self, id: NodeId, target: &Target, answer: &Result<Response, CallError>) {
+        let name = self.named(id);
+        let mut peers = self.inner.tracker.members();
+        let peer = peers.entry(id).or_default();
+        match answer {
+            Ok(_) => peer.missing.found(),
+            Err(error) => {
+                let level = if error.refusal().is_some() { Level::WARN } else { Level::INFO };
+                peer.missing.miss(MissingPeer { name, peer_addrs: target.addrs.clone(), why: why(error) }, Some(level));
+            }
+        }
+        peer.reachable = answer.is_ok();
+        match answer {
+            Ok(_) => peer.hears(),
+            Err(_) => peer.misses(),
+        }
+        peer.misses_leader = false;
+        peer.refusal = answer.as_ref().err().and_then(CallError::refusal).cloned();
+        if let Ok(Response::Bootstrap(bytes)) = answer
+            && let Ok(announcement) = Announcement::decode(bytes.clone())
+        {
+            self.inner.identity.known().promised(id, announcement.promises());
+            peer.has_answered = true;
+            peer.disk_full = announcement.disk_full;
+            peer.misses_leader = announcement.misses_leader;
+            peer.api_addrs = announcement.api_addrs;
+            let of_leader = LeaderAnnouncement::decode(bytes.clone()).unwrap_or_default();
+            peer.too_slow = of_leader.too_slow.into_iter().map(NodeId).collect();
+            if let Some((at, differs)) = self.differs(&announcement.digests)
+                && std::mem::replace(&mut peer.differs, differs.then_some(at)).is_none()
+                && differs
+            {
+                drop(peers);
+                tracing::error!(
+                    "the state of this node differs from that of {}: their state machines got different results from the \
+                     same commands. Either `apply` depends on more than its arguments, or the two nodes run different programs \
+                     that have the same version",
+                    self.named(id)
+                );
+            }
+        }
+    }
+
+    /// Whether a replica with these digests has another state than this one, and the entry at which they were compared; `None` if
+    /// they have no entry in common.
+    fn differs(&self, digests: &[DigestAt]) -> Option<(DigestAt, bool)> {
+        let both = digests.iter().map(|at| (*at, self.inner.store.digest_at(at.index), Digest::from_number(at.digest)));
+        let mut known = both.filter(|(_, here, there)| *here != Digest::UNKNOWN && *there != Digest::UNKNOWN);
+        known.next_back().map(|(at, here, there)| (at, here != there))
+    }
+
+    /// Whether a quorum of voters has one and the same state, and this node has another.
+    pub(crate) fn is_odd_one(&self) -> bool {
+        let others: Vec<_> =
+            self.inner.tracker.members().iter().filter_map(|(id, peer)| Some((*id, peer.differs?))).collect();
+        if others.is_empty() {
+            return false;
+        }
+        let membership = self.inner.consensus.members().membership();
+        let agree = |at: &DigestAt| membership.has_quorum(|id| others.contains(&(id, *at)));
+        others.iter().any(|(_, at)| agree(at))
+    }
+}
+
+/// Whether a peer still has to check this node's disk, or says that it is a copy or an older state.
+fn doubts_disk(answer: &Result<Response, CallError>) -> bool {
+    let refusal = answer.as_ref().err().and_then(CallError::refusal);
+    refusal.is_some_and(|refusal| refusal.code == RefusalCode::Busy || refusal.is_of_disk())
+}

@@ -1,0 +1,109 @@
+//! Trying a request again until its deadline, at whichever node leads.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use quorate_core::NodeId;
+use quorate_core::wire::{Reason, WriteError};
+
+use super::Node;
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::raft::consensus::RolesWatch;
+
+/// Shortest and longest pause before a request that was not applied is tried again.
+const RETRY_MIN: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_millis(200);
+/// How often a node that waits for an answer checks whether there is another leader. Nearly every answer comes before that.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// The pauses between attempts at one request.
+pub(crate) struct Retry<P: Platform> {
+    node: Node<P>,
+    roles: RolesWatch<P>,
+    /// The leader when the last attempt began.
+    leader: Option<NodeId>,
+    deadline: Moment<P>,
+    pause: Duration,
+}
+
+impl<P: Platform> Retry<P> {
+    pub(crate) fn left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Moment::<P>::now())
+    }
+
+    /// Waits until there is another leader, or for a short time: an unreachable leader may soon answer again.
+    pub(crate) async fn pause(&mut self, reason: Reason) -> Result<(), WriteError> {
+        let left = self.left();
+        if left.is_zero() {
+            return Err(WriteError::NotApplied(reason));
+        }
+        tracing::debug!(%reason, "trying again");
+        let known = self.leader;
+        let news = self.roles.until(|roles| roles.leader != known);
+        // After the pause without another leader it is tried again as well.
+        if let Ok(Err(_)) = P::Runtime::timeout(self.pause.min(left), news).await {
+            // Consensus has ended: there will be no other leader, so there is nothing to wait for.
+            return Err(WriteError::NotApplied(self.node.why_stopping(Reason::Stopping)));
+        }
+        self.leader = self.roles.newest().leader;
+        self.pause = (self.pause * 2).min(RETRY_MAX);
+        if self.node.is_stopping() {
+            return Err(WriteError::NotApplied(Reason::Stopping));
+        }
+        // Without time left no attempt is begun: its outcome would be unknown.
+        if self.left().is_zero() { Err(WriteError::NotApplied(reason)) } else { Ok(()) }
+    }
+}
+
+impl<P: Platform> Node<P> {
+    pub(crate) fn retry(&self) -> Result<Retry<P>, WriteError> {
+        if self.is_stopping() {
+            return Err(WriteError::NotApplied(Reason::Stopping));
+        }
+        let mut roles = self.inner.consensus.watch();
+        let leader = roles.newest().leader;
+        let deadline = Moment::<P>::now() + self.inner.config.request_timeout;
+        Ok(Retry { node: self.clone(), roles, leader, deadline, pause: RETRY_MIN })
+    }
+
+    /// Waits for the answer to a proposal to `leader`. If the command can be proposed again, not longer than until this node knows of another
+    /// leader.
+    pub(crate) async fn answer<T: Send>(
+        &self,
+        leader: NodeId,
+        is_repeatable: bool,
+        within: Duration,
+        mut answer: Pin<&mut (impl Future<Output = T> + Send)>,
+    ) -> Result<T, Reason> {
+        let until = Moment::<P>::now() + within;
+        loop {
+            let left = until.saturating_duration_since(Moment::<P>::now());
+            // A timer, and no watch: that would be one more lock for each write.
+            let wait = if is_repeatable { left.min(LOOK_EVERY) } else { left };
+            if let Ok(answer) = P::Runtime::timeout(wait, answer.as_mut()).await {
+                return Ok(answer);
+            }
+            if wait == left {
+                return Err(Reason::Timeout);
+            }
+            if self.inner.consensus.leader().is_some_and(|current| current != leader) {
+                return Err(Reason::LeaderChanged);
+            }
+        }
+    }
+
+    /// Why this node no longer takes requests, if it has stopped or is about to.
+    pub(crate) fn refusal(&self) -> Option<Reason> {
+        let cluster = self.inner.identity.cluster();
+        let leaves = || self.is_leaving().then_some(Reason::Removed(cluster));
+        self.failure().map(Reason::from).or_else(leaves).or_else(|| self.claimed().map(Reason::NotAdmitted))
+    }
+
+    /// The reason why the node stops, for a request that fails because it does.
+    pub(crate) fn why_stopping(&self, reason: Reason) -> Reason {
+        match reason {
+            Reason::Stopping => self.refusal().unwrap_or(reason),
+            _ => reason,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! A node's data directory before the node runs: its lock, its reserve, and what opening it returns.
+
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_core::NodeId;
+use quorate_core::disk::Disk;
+use quorate_core::log::format::LogIdentity;
+use quorate_core::process::Process;
+use rand::Rng;
+
+use crate::jobs::Jobs;
+use crate::node::cluster::admission::Records;
+use crate::node::{NodeConfig, StartError};
+use crate::platform::{AsyncRuntime, Platform};
+use crate::raft::log_store::LogStore;
+use crate::raft::state_machine::StateMachineStore;
+use crate::reserve::{self, Reserve};
+use crate::store::redb::StoreDirectory;
+
+/// Name of a file that marks a data directory in which a restore was not completed.
+pub(crate) const HALF_RESTORED: &str = "restoring";
+
+/// A node that is started waits this long for the process that uses its data directory.
+const LOCKED_MAX: Duration = Duration::from_secs(5);
+const LOCKED_PAUSE: Duration = Duration::from_millis(50);
+
+/// What a node starts with: read from its data directory, or new in memory mode.
+pub(crate) struct Opened<P: Platform> {
+    pub(crate) log: LogStore<P>,
+    pub(crate) store: StateMachineStore<P>,
+    pub(crate) identity: LogIdentity,
+    pub(crate) process: Process,
+    pub(crate) has_history: bool,
+    pub(crate) records: Records,
+    pub(crate) jobs: Option<Jobs<P::Disk>>,
+    pub(crate) reserve: Option<Reserve<P::Disk>>,
+    pub(crate) lock: DirLock<P>,
+}
+
+/// The lock of a data directory, until it is released.
+pub(crate) type DirLock<P> = Arc<Mutex<Option<<<P as Platform>::Disk as Disk>::Lock>>>;
+
+/// What works in a data directory. The directory is in use until all of it has ended.
+pub(crate) struct InUse<P: Platform> {
+    pub(crate) lock: DirLock<P>,
+    pub(crate) jobs: Vec<Jobs<P::Disk>>,
+}
+
+impl<P: Platform> Default for InUse<P> {
+    fn default() -> Self {
+        Self { lock: Arc::default(), jobs: Vec::new() }
+    }
+}
+
+/// Locks a data directory. While another process has it, this tries again for some seconds: a node that is restarted may still be stopping.
+pub(crate) async fn lock_dir<P: Platform>(
+    jobs: &Jobs<P::Disk>,
+    dir: &Path,
+) -> Result<<P::Disk as Disk>::Lock, StartError> {
+    let mut waited = Duration::ZERO;
+    loop {
+        let path = dir.to_owned();
+        let locked = jobs.run(move |disk| {
+            disk.create_dir_all(&path).map_err(|error| (path.clone(), error))?;
+            let taken = disk.lock(&path).and_then(|mut lock| disk.take(&mut lock).map(|()| lock));
+            taken.map_err(|error| (path.join("lock"), error))
+        });
+        match locked.await.unwrap_or_else(|e| Err((dir.to_owned(), io::Error::other(e)))) {
+            Ok(lock) => return Ok(lock),
+            Err((path, error)) if error.kind() != io::ErrorKind::WouldBlock => {
+                return Err(StartError::Io { path, error });
+            }
+            Err(_) if waited >= LOCKED_MAX => return Err(StartError::Locked(dir.to_owned())),
+            Err(_) => {}
+        }
+        if waited.is_zero() {
+            tracing::info!("waiting for the process that uses {}", dir.display());
+        }
+        P::Runtime::sleep(LOCKED_PAUSE).await;
+        waited += LOCKED_PAUSE;
+    }
+}
+
+pub(crate) async fn open_reserve<P: Platform>(
+    jobs: &Jobs<P::Disk>,
+    dir: &Path,
+    config: &NodeConfig,
+) -> Result<Reserve<P::Disk>, StartError> {
+    let path = dir.to_owned();
+    let (bytes, segment_bytes) = (config.reserve_bytes, config.log.options.segment_bytes);
+    let opened = jobs.run(move |disk| Reserve::open(disk, &path, bytes, segment_bytes)).await;
+    opened
+        .unwrap_or_else(|e| Err(io::Error::other(e)))
+        .map_err(|error| StartError::Io { path: dir.join(reserve::FILE_NAME), error })
+}
+
+/// Where the state machine's store is.
+pub(crate) fn store_home<D: Disk>(
+    jobs: &Jobs<D>,
+    dir: &Path,
+    reserve: &Reserve<D>,
+    config: &NodeConfig,
+) -> StoreDirectory<D> {
+    StoreDirectory {
+        jobs: jobs.clone(),
+        dir: dir.join("store"),
+        reserve: Some(reserve.clone()),
+        cache_bytes: config.store.cache_bytes,
+    }
+}
+
+/// A new random identity: never derived from a name, never used again.
+pub(crate) fn fresh_identity<P: Platform>() -> LogIdentity {
+    let mut rng = P::Runtime::thread_rng();
+    let uuid = u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64());
+    LogIdentity { uuid, node_id: NodeId(rng.next_u64().max(1)) }
+}

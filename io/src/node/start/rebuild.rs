@@ -1,0 +1,370 @@
+//! Rebuilds a store that is damaged, or behind its log, before consensus starts. The node keeps its identity.
+//!
+//! ```text
+//!   damage found by a read ──► marker in the store's directory ──► the node stops, exit code 6 ──► next start ─┐
+//!   damage found by opening the store, or a store behind the purged part of the log ───────────────────────────┤
+//!                                      no damage is found when all of the store is read again: it goes on ◄────┤
+//!                                                                                                              ▼
+//!             the log has all: an empty store                the log goes on from a snapshot, at P, or was
+//!                                  │                         behind it: a peer's snapshot at or above P
+//!                                  └───────────────────┬──────────────────────────┘
+//!                                        the usual start: replay of the log
+//! ```
+//!
+//! Why this is safe. The vote and the log are not touched, so this node keeps every vote and every entry that it
+//! acknowledged. A snapshot has committed entries only. So if the log has a different entry at the snapshot's last index,
+//! that entry and those after it were never committed; and if the log ends before that index, all its entries
+//! are in the snapshot. In these two cases opening the log resets it to the snapshot, as after any other
+//! snapshot. In all others the log keeps every entry after the snapshot. An empty store replays everything that this
+//! node ever acknowledged: a snapshot is acknowledged only once the log has a record of it.
+//!
+//! Until it is done the node has no server and no consensus: it does not vote, serves nothing, and does not learn new
+//! addresses of peers. If all peers move meanwhile, it has to be started again with the new addresses (`--join`). If it was
+//! removed from its cluster, the peers that it asks say so, and it does not start.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use quorate_core::bootstrap::BootstrapRecord;
+use quorate_core::process::Process;
+use quorate_core::snapshot::{Manifest, Trailer};
+use quorate_core::wire::{Begun, PulledPart, Reason, WriteError};
+use quorate_core::{ClusterId, LogId, Membership, NodeId};
+
+use super::force;
+use crate::jobs::Jobs;
+use crate::node::cluster::admission::Records;
+use crate::node::{Node, NodeConfig, StartError, StopError};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::raft::log_store::{self, Peeked};
+use crate::snapshot::{EncodedPart, Received, SnapshotParts, SnapshotReceiver};
+use crate::store::StoreError;
+use crate::store::redb::{self, Building, StoreDirectory};
+use crate::transfer::{Progress, Send};
+use crate::transport::{CallError, Identity, LocalIdentity, PeerIdentity, Peers, PullStream, Target};
+
+/// Between two rounds of asking all peers.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+/// How long a peer that has sent a part is asked for the rest, before other peers are asked, which begin from the start.
+const REST_WITHIN: Duration = Duration::from_secs(3);
+
+/// What a rebuild needs to know.
+pub(crate) struct Rebuild<'a, P: Platform> {
+    pub(crate) platform: &'a P,
+    pub(crate) config: &'a NodeConfig,
+    /// The data directory.
+    pub(crate) dir: &'a Path,
+    pub(crate) home: &'a StoreDirectory<P::Disk>,
+    pub(crate) records: &'a Records,
+}
+
+impl<P: Platform> Rebuild<'_, P> {
+    /// Replaces a damaged store by a new one. Waits for a peer that has the state for as long as it takes.
+    pub(crate) async fn run(&self, readers: &Jobs<P::Disk>, damage: StoreError) -> Result<(), StartError> {
+        let Some(log) = log_store::peek(readers, self.dir).await? else {
+            // A store without a log belongs to no node.
+            return Err(damage.into());
+        };
+        let home = self.home.clone();
+        let generation = self.home.jobs.run(move |disk| redb::next_generation(disk, &home)).await;
+        let generation = generation.map_err(StoreError::from).flatten()?;
+        tracing::warn!(%damage, "the state machine's store is damaged: this node rebuilds it; the log is intact");
+        match log.snapshot {
+            None => self.empty(generation).await?,
+            Some(snapshot) => {
+                let sources = self.sources(&log);
+                if sources.is_empty() {
+                    let (dir, damage) = (self.dir.to_owned(), Box::new(damage));
+                    return Err(StartError::StateLost { dir, damage, snapshot });
+                }
+                if !self.pull_from(&sources, &log, snapshot, generation).await? {
+                    let (dir, damage) = (self.dir.to_owned(), Box::new(damage));
+                    return Err(StartError::StateLost { dir, damage, snapshot });
+                }
+            }
+        }
+        tracing::info!(generation, "the state machine's store is rebuilt");
+        Ok(())
+    }
+
+    /// Makes an empty store: the log has everything from the first entry on.
+    async fn empty(&self, generation: u64) -> Result<(), StoreError> {
+        let home = self.home.clone();
+        let made = self.home.jobs.run(move |disk| {
+            redb::remove_others(disk, &home, generation)?;
+            let built = Building::begin(disk, &home, generation)?.finish(&Manifest::default())?;
+            built.install(disk, &home).map(drop)
+        });
+        made.await.map_err(StoreError::from).flatten()
+    }
+
+    /// The nodes that may have the state: the members of the newest known configuration, those of the bootstrap record, and the
+    /// addresses of the list of the initial cluster, in this order. None if this node is alone in a forced cluster.
+    fn sources(&self, log: &Peeked) -> Vec<Target> {
+        if force::is_alone(self.config, self.records) {
+            return Vec::new();
+        }
+        let own = log.identity.node_id;
+        let initial_members = self.records.bootstrap.as_ref().map(BootstrapRecord::membership);
+        let members = log.membership.iter().chain(&initial_members).flat_map(members).filter(|(id, _)| *id != own);
+        let known = members.map(|(id, addrs)| Target { node: Some(id), addrs });
+        let mut seen = BTreeSet::new();
+        let told = self.config.listed_peers().chain(self.config.told_peers());
+        known
+            .chain(told.map(|addrs| Target { node: None, addrs }))
+            // An initial member and the node that has replaced it may have the same address.
+            .filter(|target| !target.addrs.is_empty() && seen.insert((target.node, target.addrs.clone())))
+            .collect()
+    }
+
+    /// Returns whether a peer had the state. Gives up only if this node is to force a new cluster, after the time for
+    /// which it looks for the old one.
+    async fn pull_from(
+        &self,
+        sources: &[Target],
+        log: &Peeked,
+        at_least: LogId,
+        generation: u64,
+    ) -> Result<bool, StartError> {
+        let begun_at = Moment::<P>::now();
+        let may_give_up = force::begins(self.config, self.records);
+        let identity = Identity::new(LocalIdentity {
+            cluster_id: self.records.cluster(),
+            node_id: log.identity.node_id,
+            // The epoch of this start is durable only once the log is opened.
+            process: Process { boot_epoch: log.boot_epoch, ..Process::default() },
+            name: self.config.name.clone(),
+            membership: self.records.admission.map(|admission| admission.at),
+        });
+        let peers = Peers::new(self.platform.clone(), identity, self.config.transport.clone());
+        loop {
+            for source in sources {
+                let mut begun: Option<SnapshotReceiver<P>> = None;
+                let (mut bytes, mut cut_at) = (0, Moment::<P>::now());
+                loop {
+                    match self.pull(&peers, source, at_least, generation, &mut begun).await {
+                        Ok(()) => {
+                            peers.shutdown();
+                            return Ok(true);
+                        }
+                        Err(PullError::Removed) => {
+                            return Err(StartError::Consensus(StopError::Removed(self.records.cluster())));
+                        }
+                        Err(PullError::Disk(error)) if !error.is_full() => return Err(error.into()),
+                        Err(error) => {
+                            tracing::warn!(from = ?source.addrs, %error, "no snapshot to rebuild the store from yet")
+                        }
+                    }
+                    begun = begun.and_then(|mut part| part.resume().is_some().then_some(part));
+                    let reached = begun.as_ref().map_or(0, SnapshotReceiver::bytes);
+                    if reached > bytes {
+                        (bytes, cut_at) = (reached, Moment::<P>::now());
+                    }
+                    if reached == 0 || cut_at.elapsed() >= REST_WITHIN {
+                        break;
+                    }
+                    P::Runtime::sleep(ASK_EVERY / 4).await;
+                }
+            }
+            if may_give_up && begun_at.elapsed() >= self.config.bootstrap_grace {
+                return Ok(false);
+            }
+            P::Runtime::sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// Pulls a snapshot from a peer. If that is interrupted, what has been received stays in `begun`.
+    async fn pull(
+        &self,
+        peers: &Peers<P>,
+        source: &Target,
+        at_least: LogId,
+        generation: u64,
+        begun: &mut Option<SnapshotReceiver<P>>,
+    ) -> Result<(), PullError> {
+        let config = peers.config();
+        let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
+        let rest = begun.as_mut().and_then(|receiver| {
+            let manifest = receiver.manifest().encode();
+            receiver.resume().map(|point| Begun { manifest, point })
+        });
+        let goes_on = rest.is_some();
+        let mut stream = peers.open_pull_stream(source, at_least, rest, dial).await?;
+        let PulledPart::Begin(manifest) = part(&mut stream).await? else { return Err(peer("it sent no manifest")) };
+        let manifest = Manifest::decode(&manifest).map_err(peer)?;
+        if manifest.applied < Some(at_least) {
+            return Err(peer("its snapshot is older than the one that this node had"));
+        }
+        if !goes_on || begun.as_ref().is_none_or(|receiver| *receiver.manifest() != manifest) {
+            // What was received of another snapshot is deleted first: it has the same name.
+            *begun = None;
+            // Only now: as long as no peer has the state, what is left of the damaged store stays.
+            let home = self.home.clone();
+            let removed = home.jobs.clone().run(move |disk| redb::remove_others(disk, &home, generation)).await;
+            removed.map_err(StoreError::from).flatten()?;
+        }
+        let fresh = || SnapshotReceiver::into_file(self.home.clone(), generation, manifest);
+        let receiver = begun.get_or_insert_with(fresh);
+        let mut progress = Progress::<P::Runtime>::begin(format!("from {}", source.addrs.join(" ")), receiver.bytes());
+        let received = receive(&mut stream, receiver, &mut progress).await;
+        let Received::File(built) = received.inspect_err(|error| progress.give_up(error))? else {
+            return Err(StoreError::Stopped.into());
+        };
+        progress.done();
+        let home = self.home.clone();
+        let installed = home.jobs.clone().run(move |disk| built.install(disk, &home).map(drop)).await;
+        Ok(installed.map_err(StoreError::from).flatten()?)
+    }
+}
+
+/// Receives everything after the manifest.
+async fn receive<P: Platform>(
+    stream: &mut PullStream<P::Runtime>,
+    receiver: &mut SnapshotReceiver<P>,
+    progress: &mut Progress<P::Runtime>,
+) -> Result<Received, PullError> {
+    let trailer = loop {
+        match part(stream).await? {
+            PulledPart::Chunk(chunk) => {
+                progress.add(chunk.len());
+                receiver.take(chunk).await?;
+            }
+            PulledPart::End(trailer) => break Trailer::decode(&trailer).map_err(peer)?,
+            PulledPart::Begin(_) | PulledPart::Failed(_) => return Err(peer("a snapshot that begins twice")),
+        }
+    };
+    progress.arrived();
+    Ok(receiver.complete(trailer).await?)
+}
+
+fn members(membership: &Membership) -> impl Iterator<Item = (NodeId, Vec<String>)> {
+    membership.members.iter().map(|(id, member)| (*id, member.peer_addrs.clone()))
+}
+
+/// Why a pull did not succeed.
+#[derive(Debug, thiserror::Error)]
+enum PullError {
+    /// Another peer may have it, or the same one later.
+    #[error("{0}")]
+    Peer(String),
+    /// No peer will send the state to this node any more.
+    #[error("this node was removed from its cluster")]
+    Removed,
+    #[error(transparent)]
+    Disk(StoreError),
+}
+
+fn peer(why: impl ToString) -> PullError {
+    PullError::Peer(why.to_string())
+}
+
+impl From<CallError> for PullError {
+    fn from(error: CallError) -> Self {
+        if error.is_removal() { Self::Removed } else { peer(error) }
+    }
+}
+
+impl From<StoreError> for PullError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Snapshot(error) => peer(error),
+            error => Self::Disk(error),
+        }
+    }
+}
+
+async fn part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<PulledPart, PullError> {
+    match stream.next().await {
+        Ok(PulledPart::Failed(failure)) => Err(peer(failure)),
+        Ok(part) => Ok(part),
+        Err(error) => Err(peer(error)),
+    }
+}
+
+/// A snapshot that a peer pulls from this node.
+struct Pulled<R: AsyncRuntime> {
+    parts: SnapshotParts,
+    progress: Progress<R>,
+    /// Dropped when the last part is on its way.
+    sending: Option<Send<R>>,
+}
+
+impl<R: AsyncRuntime> Pulled<R> {
+    /// The next part to send; `None` after the last.
+    fn next(mut self) -> Option<(PulledPart, Self)> {
+        let part = match self.parts.next() {
+            Ok(part) => part?,
+            Err(error) => {
+                self.progress.give_up(&error);
+                let failure = WriteError::NotApplied(Reason::Storage(error.to_string()));
+                return Some((PulledPart::Failed(failure), self));
+            }
+        };
+        let part = match part {
+            EncodedPart::Manifest(manifest) => PulledPart::Begin(manifest),
+            EncodedPart::Chunk(chunk) => {
+                self.progress.add(chunk.len());
+                PulledPart::Chunk(chunk)
+            }
+            EncodedPart::Trailer(trailer) => {
+                self.progress.done();
+                if let Some(sending) = self.sending.take() {
+                    sending.done();
+                }
+                PulledPart::End(trailer)
+            }
+        };
+        Some((part, self))
+    }
+}
+
+impl<P: Platform> Node<P> {
+    /// Sends this node's durable state to a member whose own is lost.
+    pub(crate) fn serve_pull(
+        &self,
+        from: &PeerIdentity,
+        at_least: LogId,
+        begun: Option<Begun>,
+    ) -> BoxStream<'static, PulledPart> {
+        let (node, from) = (self.clone(), from.clone());
+        let parts = async move {
+            match node.pulled(&from, at_least, begun).await {
+                Ok(pulled) => stream::unfold(pulled, |pulled| async move { pulled.next() }).boxed(),
+                Err(failure) => stream::iter([PulledPart::Failed(failure)]).boxed(),
+            }
+        };
+        stream::once(parts).flatten().boxed()
+    }
+
+    async fn pulled(
+        &self,
+        from: &PeerIdentity,
+        at_least: LogId,
+        begun: Option<Begun>,
+    ) -> Result<Pulled<P::Runtime>, WriteError> {
+        let not_ready = |why: &str| WriteError::NotApplied(Reason::NotReady(why.to_owned()));
+        let cluster = self.inner.identity.cluster();
+        if cluster == ClusterId::NONE || from.cluster_id != cluster {
+            return Err(not_ready("not members of the same cluster"));
+        }
+        let store = &self.inner.store;
+        let rest = begun.and_then(|begun| {
+            let manifest = Manifest::decode(&begun.manifest).ok()?;
+            let mut chunks = store.state_at(&manifest)?;
+            chunks.go_on(begun.point);
+            Some((manifest, chunks))
+        });
+        let (manifest, chunks) = rest.unwrap_or_else(|| store.durable_state());
+        if manifest.applied < Some(at_least) {
+            // The peer asks again.
+            let _ = self.inner.consensus.make_snapshot().await;
+            return Err(not_ready("this node has no snapshot that is new enough yet"));
+        }
+        let way = format!("to node {}, which has lost its state,", from.node_id);
+        let sending = store.sending().begin(from.node_id, manifest.clone().into(), chunks.base().clone());
+        let progress = Progress::begin(way, chunks.trailer().bytes);
+        Ok(Pulled { parts: SnapshotParts::new((manifest, chunks)), progress, sending: Some(sending) })
+    }
+}

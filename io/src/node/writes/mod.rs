@@ -1,0 +1,195 @@
+//! Writes, on any node: a node that does not lead forwards them to the leader.
+//!
+//! A write is proposed until its deadline. After an attempt whose outcome is uncertain it is proposed again under the same
+//! [stamp](quorate_core::exactly_once), so it is applied once. It ends as *unknown* if the deadline comes first, or if this node got a snapshot
+//! instead of the entry (design: FoundationDB's `commit_unknown_result`, and its idempotency ids).
+
+pub(crate) mod backlog;
+mod begin;
+mod limit;
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use quorate_core::Command;
+use quorate_core::wire::{ForwardWrite, Reason, Request, Response, WriteError};
+
+use super::retry::Retry;
+use super::{Node, NodeConfig};
+use crate::error::Written;
+use crate::own_writes::{OwnWrite, OwnWrites};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
+use crate::raft::consensus::{Applied, Attempt};
+use crate::transport::CallError;
+use begin::Overload;
+use limit::WriteLimit;
+
+/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know stamps.
+const STAMPS: u32 = 1;
+
+/// The writes that are under way.
+pub(crate) struct Writes<I> {
+    /// Limits this node's writes, and those that other nodes forward to it.
+    pub(crate) limit: Arc<WriteLimit>,
+    /// Those of its own clients.
+    own: Arc<OwnWrites>,
+    overload: Mutex<Overload<I>>,
+}
+
+impl<I> Writes<I> {
+    pub(crate) fn new(config: &NodeConfig, own: Arc<OwnWrites>) -> Self {
+        let limit = WriteLimit::new(config.writes_in_flight_max, config.in_flight_bytes_max());
+        Self { limit, own, overload: Mutex::default() }
+    }
+}
+
+impl<P: Platform> Node<P> {
+    /// Commits a command and returns the state machine's response. Works on any node.
+    ///
+    /// It is applied at most once, however often the leader changes meanwhile.
+    ///
+    /// # Errors
+    /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command twice.
+    pub async fn write(&self, command: Bytes) -> Result<Written, WriteError> {
+        let written = self.write_while_there_is_time(command).await;
+        if let Err(WriteError::NotApplied(Reason::Overloaded)) = written {
+            self.tell_overload();
+        }
+        written
+    }
+
+    async fn write_while_there_is_time(&self, command: Bytes) -> Result<Written, WriteError> {
+        self.admit_write(command.len())?;
+        let mut retry = self.retry()?;
+        let _place = self.begin_write(command.len(), retry.left()).await?;
+        // A client that is merely faster than the disk waits for it. Its write has a permit by now, so not too many wait.
+        while self.is_overloaded() {
+            retry.pause(Reason::Overloaded).await?;
+        }
+        // In a cluster with a member that does not know stamps, no attempt follows an uncertain one.
+        let own = (self.inner.store.feature_level() >= STAMPS).then(|| self.inner.writes.own.begin());
+        let command = Command { stamp: own.as_ref().map(OwnWrite::stamp), ..command.into() };
+        loop {
+            match self.propose_somewhere(&command, &retry).await {
+                Attempt::Done((log_id, Some(response))) => return Ok(Written { log_id, response }),
+                // No earlier attempt can have been applied. So its number is not new, or the replicas know no member with this id.
+                Attempt::Done((_, None)) => {
+                    let why =
+                        "it was removed, or its disk was set back to an older state: restart it, and look at its log";
+                    return Err(WriteError::NotApplied(Reason::NotAdmitted(why.to_owned())));
+                }
+                Attempt::Failed(error) => {
+                    return match (error, &own) {
+                        // Boxed, since it is rare: the future of a write is moved several times, and should be small.
+                        (WriteError::Unknown(reason), Some(own)) => {
+                            self.settle(own, command, retry, reason).boxed().await
+                        }
+                        (error, _) => Err(error),
+                    };
+                }
+                Attempt::Again(reason) => retry.pause(reason).await?,
+            }
+        }
+    }
+
+    /// Waits until this node has applied a write whose outcome is uncertain. Until the leader is known to have applied it, proposes the
+    /// `command` again.
+    async fn settle(
+        &self,
+        own: &OwnWrite,
+        command: Command,
+        mut retry: Retry<P>,
+        uncertain: Reason,
+    ) -> Result<Written, WriteError> {
+        let propose = async {
+            let mut reason = uncertain.clone();
+            while retry.pause(reason).await.is_ok() {
+                reason = match self.propose_somewhere(&command, &retry).await {
+                    Attempt::Done((log_id, Some(response))) => return Some(Written { log_id, response }),
+                    // This copy came after the one that was applied. A node that has applied both has the response, unless it got a
+                    // snapshot instead of the first: then nobody can tell it any more.
+                    Attempt::Done((log_id, None)) => {
+                        let _ = self.wait_applied(log_id, retry.left()).await;
+                        return None;
+                    }
+                    Attempt::Failed(error) => error.reason().clone(),
+                    Attempt::Again(reason) => reason,
+                };
+            }
+            None
+        };
+        match P::Runtime::select2(own.applied(), propose).await {
+            Select2::First(written) | Select2::Second(Some(written)) => Ok(written),
+            // It may have been applied in the last moment.
+            Select2::Second(None) => {
+                let written = own.applied().now_or_never();
+                written.ok_or_else(|| WriteError::Unknown(self.why_uncommitted(uncertain)))
+            }
+        }
+    }
+
+    /// One attempt: here, if this node leads, else at the leader.
+    async fn propose_somewhere(&self, command: &Command, retry: &Retry<P>) -> Attempt<Applied> {
+        match self.leads_in() {
+            Some(term) => self.propose(term, command.clone(), retry.left()).await,
+            None => self.forward_write(command.clone(), retry.left()).await,
+        }
+    }
+
+    /// Handles a write that another node forwarded. It is not forwarded further.
+    pub(crate) async fn handle_write(&self, forwarded: ForwardWrite) -> Response {
+        let timeout = Duration::from_millis(forwarded.deadline_ms).min(self.inner.config.request_timeout);
+        let begun = Moment::<P>::now();
+        // Within half of the time: the other node must learn that it was not applied before its own time is over.
+        let _place = match self.begin_forwarded(forwarded.command.bytes.len(), timeout / 2).await {
+            Ok(place) => place,
+            Err(error) => return Response::Failed(error),
+        };
+        let timeout = timeout.saturating_sub(begun.elapsed());
+        let Some(term) = self.leads_in() else { return Response::NotLeader(self.leader_hint()) };
+        match self.propose(term, forwarded.command, timeout).await {
+            Attempt::Done((log_id, response)) => Response::Written { log_id, response },
+            Attempt::Again(_) => Response::NotLeader(self.leader_hint()),
+            Attempt::Failed(e) => Response::Failed(e),
+        }
+    }
+
+    /// Has a command committed and applied, if this node leads in `term`: the time in a command counts only there.
+    pub(crate) async fn propose(&self, term: u64, command: Command, timeout: Duration) -> Attempt<Applied> {
+        // Before consensus sees it: an entry that it has been given must be written.
+        if self.no_space_to_commit() {
+            return Attempt::Failed(WriteError::NotApplied(Reason::DiskFull(self.who_is_full())));
+        }
+        // A tick can be proposed again, too.
+        let is_repeatable = command.stamp.is_some() || command.is_tick;
+        let proposal = pin!(self.inner.consensus.propose(term, self.timed(term, command)));
+        let answer = self.answer(self.node_id(), is_repeatable, timeout, proposal).await;
+        answer.unwrap_or_else(|reason| Attempt::Failed(WriteError::Unknown(reason)))
+    }
+
+    async fn forward_write(&self, command: Command, left: Duration) -> Attempt<Applied> {
+        let Some((leader, target)) = self.other_leader() else { return Attempt::Again(Reason::NoLeader) };
+        let deadline_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        let has_stamp = command.stamp.is_some();
+        let request = Request::Write(ForwardWrite { origin: self.node_id(), hops: 1, deadline_ms, command });
+        let call = pin!(self.inner.peers.call(&target, &request, left));
+        let answer = self.answer(leader, has_stamp, left, call).await;
+        match answer.unwrap_or_else(|reason| Ok(Response::Failed(WriteError::Unknown(reason)))) {
+            Ok(Response::Written { log_id, response }) => Attempt::Done((log_id, response)),
+            Ok(Response::NotLeader(_)) => Attempt::Again(Reason::NoLeader),
+            Ok(Response::Failed(WriteError::NotApplied(reason))) => match reason {
+                Reason::TooLarge { .. } | Reason::Invalid(_) | Reason::DiskFull(_) => {
+                    Attempt::Failed(WriteError::NotApplied(reason))
+                }
+                reason => Attempt::Again(reason.of_peer()),
+            },
+            Ok(Response::Failed(unknown)) => Attempt::Failed(unknown),
+            Ok(_) => Attempt::Failed(WriteError::Unknown(Reason::Invalid("an answer to another question".into()))),
+            Err(CallError::NotSent(e)) => Attempt::Again(Reason::Unreachable(e.to_string())),
+            Err(CallError::Unknown(e)) => Attempt::Failed(WriteError::Unknown(Reason::Unreachable(e.to_string()))),
+        }
+    }
+}
