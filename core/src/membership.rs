@@ -21,6 +21,7 @@
 //! A voter that is replaced counts until its successor has caught up and the joint change is committed. So a lost
 //! minority can be replaced, but a lost majority cannot.
 
+pub mod correction;
 pub mod repeat;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,14 +162,18 @@ pub fn find(membership: &Membership, who: &str) -> Result<NodeId, MemberRefusal>
 
 /// The members as their leader sees them.
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+pub struct LeaderView<'a> {
     /// The membership in force, committed.
     pub membership: &'a Membership,
     /// What is seen of each member. A member that is not in it has not been seen.
     pub seen: &'a BTreeMap<NodeId, MemberProgress>,
 }
 
-impl View<'_> {
+/// The former name of [`LeaderView`].
+#[deprecated = "use `LeaderView`"]
+pub type View<'a> = LeaderView<'a>;
+
+impl LeaderView<'_> {
     /// What to do about a request: see the [module](self).
     pub fn decide(self, change: Change) -> Verdict {
         if self.membership.is_joint() {
@@ -199,7 +204,7 @@ impl View<'_> {
 
     /// What a leader proposes by itself: the end of a joint configuration, and promotions of learners that are ready. Learners
     /// that replace a voter come first: a larger configuration with a lost voter in it tolerates fewer failures.
-    pub fn tend(self) -> Option<Proposal> {
+    pub fn next_step(self) -> Option<Proposal> {
         if self.membership.is_joint() {
             return Some(Proposal::Finish);
         }
@@ -210,6 +215,12 @@ impl View<'_> {
             Verdict::Propose(proposal) => Some(proposal),
             _ => None,
         })
+    }
+
+    /// The former name of [`next_step`](Self::next_step).
+    #[deprecated = "use `next_step`"]
+    pub fn tend(self) -> Option<Proposal> {
+        self.next_step()
     }
 
     fn sight(self, id: NodeId) -> MemberProgress {

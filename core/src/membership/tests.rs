@@ -29,7 +29,7 @@ fn seen(sights: &[MemberProgress]) -> BTreeMap<NodeId, MemberProgress> {
 }
 
 fn decide(membership: &Membership, sights: &[MemberProgress], change: Change) -> Verdict {
-    View { membership, seen: &seen(sights) }.decide(change)
+    LeaderView { membership, seen: &seen(sights) }.decide(change)
 }
 
 fn refused(verdict: Verdict) -> RefusalKind {
@@ -78,8 +78,8 @@ fn nothing_is_changed_while_the_configuration_is_joint() {
     for change in [add(3, named("c")), remove(2, true), Change::Promote { id: NodeId(2) }] {
         assert_eq!(decide(&membership, &[READY, READY], change), Verdict::Wait);
     }
-    let view = View { membership: &membership, seen: &seen(&[READY, LOST]) };
-    assert_eq!(view.tend(), Some(Proposal::Finish));
+    let view = LeaderView { membership: &membership, seen: &seen(&[READY, LOST]) };
+    assert_eq!(view.next_step(), Some(Proposal::Finish));
 }
 
 #[test]
@@ -116,17 +116,17 @@ fn a_member_in_memory_is_replaced_once_it_is_gone() {
     // Until the successor has caught up, the old voter counts.
     membership.members.insert(NodeId(4), successor(3));
     sights.push(MemberProgress { behind: None, ..READY });
-    assert_eq!(View { membership: &membership, seen: &seen(&sights) }.tend(), None);
+    assert_eq!(LeaderView { membership: &membership, seen: &seen(&sights) }.next_step(), None);
     sights[3] = READY;
     let swap = Proposal::Voters { add: Some(NodeId(4)), remove: Some(NodeId(3)) };
-    assert_eq!(View { membership: &membership, seen: &seen(&sights) }.tend(), Some(swap.clone()));
+    assert_eq!(LeaderView { membership: &membership, seen: &seen(&sights) }.next_step(), Some(swap.clone()));
 
     // It is promoted before a learner that replaces no voter.
     let mut crowded = membership.clone();
     crowded.members.insert(NodeId(0), in_memory("d"));
     let mut with_zero = seen(&sights);
     with_zero.insert(NodeId(0), READY);
-    assert_eq!(View { membership: &crowded, seen: &with_zero }.tend(), Some(swap));
+    assert_eq!(LeaderView { membership: &crowded, seen: &with_zero }.next_step(), Some(swap));
 
     // The successor is lost, too: its record is removed, and the next one replaces the old voter.
     sights[3] = LOST;
@@ -134,8 +134,8 @@ fn a_member_in_memory_is_replaced_once_it_is_gone() {
     // A member that is no voter any more is not replaced.
     membership.configs[0].remove(&NodeId(3));
     sights[3] = READY;
-    let view = View { membership: &membership, seen: &seen(&sights) };
-    assert_eq!(view.tend(), Some(Proposal::Voters { add: Some(NodeId(4)), remove: None }));
+    let view = LeaderView { membership: &membership, seen: &seen(&sights) };
+    assert_eq!(view.next_step(), Some(Proposal::Voters { add: Some(NodeId(4)), remove: None }));
 
     // The successor of a learner that was to stay one stays one, too.
     let learner = Member { stays_learner: true, ..in_memory("l") };
@@ -175,10 +175,10 @@ fn a_learner_is_promoted_when_it_is_ready() {
         assert_eq!(refused(promote(3, MemberProgress { behind, ..READY })), RefusalKind::Conflict);
     }
     // By itself the leader promotes only learners that are not to stay learners, and none that cannot be reached.
-    let tend = |sights: &[MemberProgress]| View { membership: &membership, seen: &seen(sights) }.tend();
-    assert_eq!(tend(&[READY; 4]), Some(Proposal::Voters { add: Some(NodeId(3)), remove: None }));
-    assert_eq!(tend(&[READY, READY, LOST, READY]), None);
-    assert_eq!(tend(&[READY, LOST, READY, READY]), Some(Proposal::Voters { add: Some(NodeId(3)), remove: None }));
+    let next_step = |sights: &[MemberProgress]| LeaderView { membership: &membership, seen: &seen(sights) }.next_step();
+    assert_eq!(next_step(&[READY; 4]), Some(Proposal::Voters { add: Some(NodeId(3)), remove: None }));
+    assert_eq!(next_step(&[READY, READY, LOST, READY]), None);
+    assert_eq!(next_step(&[READY, LOST, READY, READY]), Some(Proposal::Voters { add: Some(NodeId(3)), remove: None }));
     let verdict = decide(&membership, &[LOST, LOST, READY, READY], Change::Promote { id: NodeId(3) });
     assert_eq!(refused(verdict), RefusalKind::WouldLoseQuorum);
 }
@@ -274,7 +274,7 @@ proptest! {
         let before: Vec<u64> = (1..=voting).collect();
         let change = if removes { remove(who, false) } else { Change::Promote { id: NodeId(who) } };
         let verdict = decide(&membership, &sights, change);
-        let unasked = View { membership: &membership, seen: &seen(&sights) }.tend().map(Verdict::Propose);
+        let unasked = LeaderView { membership: &membership, seen: &seen(&sights) }.next_step().map(Verdict::Propose);
         for verdict in [Some(verdict), unasked].into_iter().flatten() {
             if let Verdict::Propose(Proposal::Voters { add, remove }) = verdict {
                 let after: Vec<u64> = (1..=8).filter(|id| {

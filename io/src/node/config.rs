@@ -276,7 +276,7 @@ impl NodeConfig {
     }
 
     /// The addresses of `join`, one by one.
-    pub(crate) fn told_peers(&self) -> impl Iterator<Item = Vec<String>> {
+    pub(crate) fn join_peers(&self) -> impl Iterator<Item = Vec<String>> {
         self.join.iter().map(|addr| vec![addr.clone()])
     }
 

@@ -11,7 +11,7 @@ use quorate_core::StateMachine;
 pub(crate) use crate::tokio::RealDisk;
 pub(crate) use crate::tokio::{BoundListener, TokioPlatform};
 
-use super::disk::backup::restore_on;
+use super::backup::restore_on;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
 
 impl Node {

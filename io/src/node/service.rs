@@ -22,8 +22,8 @@ use quorate_core::wire::{
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 
-use super::Node;
 use super::leadership::contact::End;
+use super::parts::Parts;
 use super::writes::backlog::Unchecked;
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2, WatchReceiver};
@@ -34,7 +34,7 @@ use crate::transport::{PeerIdentity, PeerService};
 
 /// See the [module](self).
 pub(crate) struct Service<P: Platform> {
-    node: Node<P>,
+    node: Arc<Parts<P>>,
     /// No votes before: a node that has restarted does not remember which leader's lease it acknowledged.
     quiet_until: Moment<P>,
     /// The processes with the identity of this node that have been logged.
@@ -58,27 +58,27 @@ fn storage(e: io::Error) -> WriteError {
 
 impl<P: Platform> Service<P> {
     /// Votes and pre-votes are answered with an error for the first `quiet`.
-    pub(crate) fn new(node: &Node<P>, quiet: Option<Duration>) -> Self {
+    pub(crate) fn new(node: &Arc<Parts<P>>, quiet: Option<Duration>) -> Self {
         let quiet_until = Moment::<P>::now() + quiet.unwrap_or_default();
         Self { node: node.clone(), quiet_until, doubles: Mutex::default() }
     }
 
     /// For a request that `from` sends in the name of `vote`.
     fn consensus_for(&self, from: &PeerIdentity, vote: &Vote) -> Result<&Consensus<P>, WriteError> {
-        let cluster = self.node.inner.identity.cluster();
+        let cluster = self.node.base.identity.cluster();
         if cluster == ClusterId::NONE || from.cluster_id != cluster {
             return Err(not_ready("not members of the same cluster"));
         }
         if vote.node != from.node_id {
             return Err(invalid("the sender is not the candidate or leader that its request names"));
         }
-        Ok(&self.node.inner.consensus)
+        Ok(&self.node.base.consensus)
     }
 
     /// Not before the lease has run out that this node may have acknowledged to a leader, and not before the other members could
     /// say that its disk is a copy or an older state.
     fn may_vote(&self) -> bool {
-        Moment::<P>::now() >= self.quiet_until && self.node.has_asked_peers()
+        Moment::<P>::now() >= self.quiet_until && self.node.tracker.has_asked()
     }
 
     async fn vote(&self, from: &PeerIdentity, request: VoteRequest, pre: bool) -> Result<Response, WriteError> {
@@ -86,35 +86,35 @@ impl<P: Platform> Service<P> {
         if !pre {
             // A candidate makes its own vote durable before it asks others for theirs.
             let promises = Promises { term: request.vote.term, ..Promises::default() };
-            self.node.inner.identity.known().promised(from.node_id, promises);
+            self.node.base.identity.known().promised(from.node_id, promises);
         }
         if !self.may_vote() {
             return Err(not_ready("no votes so soon after the start"));
         }
         if request.leadership_transfer {
-            self.node.is_to_end(End::TakenOver);
+            self.node.leaders.is_to_end(End::TakenOver);
         }
         consensus.vote(request, pre).await.map(Response::Vote)
     }
 
     async fn append_one(&self, from: &PeerIdentity, mut request: AppendRequest) -> Result<Response, WriteError> {
         let consensus = self.consensus_for(from, &request.vote)?;
-        self.node.agrees_with(&request.vote, request.ids()).map_err(invalid)?;
-        if self.node.take_commands_off(&mut request) && request.entries.is_empty() {
+        self.node.peers.agrees_with(&request.vote, request.ids()).map_err(invalid)?;
+        if self.node.space.take_commands_off(&mut request) && request.entries.is_empty() {
             return Ok(Response::Append(AppendResponse::DiskFull));
         }
         let vote = request.vote;
-        self.node.hears(&vote);
+        self.node.leaders.hears(&vote);
         let response = consensus.append(request).await?;
         if !matches!(response, AppendResponse::HigherVote(_)) {
-            self.node.heard_of(vote.node, vote.term);
+            self.node.leaders.heard_of(vote.node, vote.term);
         }
         Ok(Response::Append(response))
     }
 
     async fn transfer(&self, from: &PeerIdentity, request: TransferLeader) -> Result<Response, WriteError> {
         let consensus = self.consensus_for(from, &request.from)?;
-        self.node.is_to_end(End::HandedOver);
+        self.node.leaders.is_to_end(End::HandedOver);
         consensus.transfer(request).await.map(Response::TransferLeader)
     }
 }
@@ -127,7 +127,7 @@ impl<P: Platform> Service<P> {
     /// first. Of two that belong to no cluster, one has to stop. Two that are each alone in their cluster both go on, since neither
     /// knows whose data is needed; that keeps them from being ready (`peers/other_clusters.rs`).
     fn same_id(&self, hello: &Hello) -> Refusal {
-        let own = self.node.inner.identity.get();
+        let own = self.node.base.identity.get();
         if hello.process.run == own.process.run {
             return Refusal::new(RefusalCode::Itself, "this is the node that dials");
         }
@@ -150,7 +150,7 @@ impl<P: Platform> Service<P> {
         meta: &SnapshotMeta,
         parts: &mut BoxStream<'static, SnapshotPart>,
     ) -> Result<SnapshotData, WriteError> {
-        let store = &self.node.inner.store;
+        let store = &self.node.base.store;
         let Some(called_off) = store.partial_snapshots().enter(from) else {
             return Err(not_ready("an earlier attempt has to end first"));
         };
@@ -181,10 +181,10 @@ impl<P: Platform> Service<P> {
                 return None;
             }
             let mut request = requests.next().await?;
-            if !node.has_room_for(&request, &mut unchecked).await {
+            if !node.writes.has_room_for(&request, &mut unchecked).await {
                 return None;
             }
-            if node.take_commands_off(&mut request) {
+            if node.space.take_commands_off(&mut request) {
                 refused.store(true, Ordering::Release);
                 if request.entries.is_empty() {
                     return None;
@@ -198,14 +198,14 @@ impl<P: Platform> Service<P> {
 
 impl<P: Platform> PeerService for Service<P> {
     fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
-        if hello.node_id == self.node.node_id() {
+        if hello.node_id == self.node.base.node_id() {
             return Err(self.same_id(hello));
         }
-        let cluster = self.node.inner.identity.cluster();
+        let cluster = self.node.base.identity.cluster();
         if hello.cluster_id == ClusterId::NONE {
             return Ok(());
         }
-        if hello.cluster_id == cluster && self.node.has_seen_removed(hello.node_id, hello.membership) {
+        if hello.cluster_id == cluster && self.node.members.has_seen_removed(hello.node_id, hello.membership) {
             let text = format!("cluster {cluster} has removed node {}", hello.node_id);
             return Err(Refusal::new(RefusalCode::Removed, text));
         }
@@ -213,26 +213,26 @@ impl<P: Platform> PeerService for Service<P> {
     }
 
     fn is_looked_for(&self, hello: &Hello, wanted: Option<&Wanted>) {
-        self.node.is_looked_for(hello, wanted);
+        self.node.cluster.is_looked_for(hello, wanted);
     }
 
     fn doubt(&self, hello: &Hello) {
         let (node, id, process) = (self.node.clone(), hello.node_id, hello.process);
-        self.node.spawn(async move { node.ask_known_process(id, process).await });
+        self.node.life.spawn(async move { node.peers.ask_known_process(id, process).await });
     }
 
     async fn call(&self, from: PeerIdentity, request: Request) -> Answer {
-        let member = from.cluster_id == self.node.inner.identity.cluster();
+        let member = from.cluster_id == self.node.base.identity.cluster();
         let result = match request {
             Request::Write(_) | Request::ReadIndex if !member => Err(not_ready("not members of the same cluster")),
             Request::Append(request) => self.append_one(&from, request).await,
             Request::Vote(request) => self.vote(&from, request, false).await,
             Request::PreVote(request) => self.vote(&from, request, true).await,
             Request::TransferLeader(request) => self.transfer(&from, request).await,
-            Request::Write(write) => Ok(self.node.handle_write(write).await),
-            Request::ReadIndex => return self.node.handle_read_index().await,
-            Request::Bootstrap(shown) => Ok(Response::Bootstrap(self.node.handle_bootstrap(&from, shown))),
-            Request::Member(request) => Ok(self.node.handle_member(&from, request).await),
+            Request::Write(write) => Ok(self.node.writes.handle_write(write).await),
+            Request::ReadIndex => return self.node.reads.handle_read_index().await,
+            Request::Bootstrap(shown) => Ok(Response::Bootstrap(self.node.cluster.handle_bootstrap(&from, shown))),
+            Request::Member(request) => Ok(self.node.members.handle_member(&from, request).await),
         };
         result.unwrap_or_else(Response::Failed).into()
     }
@@ -242,25 +242,25 @@ impl<P: Platform> PeerService for Service<P> {
         from: PeerIdentity,
         requests: BoxStream<'static, AppendRequest>,
     ) -> BoxStream<'static, AppendResponse> {
-        let (node, cluster, peer) = (self.node.clone(), self.node.inner.identity.cluster(), from);
+        let (node, cluster, peer) = (self.node.clone(), self.node.base.identity.cluster(), from);
         let (requests, refused) = self.until_full(requests);
         let requests = requests.take_while(move |request| {
             let member = cluster != ClusterId::NONE && peer.cluster_id == cluster;
             let speaks_for_itself = request.vote.node == peer.node_id;
-            let is_taken = member && speaks_for_itself && node.agrees_with(&request.vote, request.ids()).is_ok();
+            let is_taken = member && speaks_for_itself && node.peers.agrees_with(&request.vote, request.ids()).is_ok();
             // A node that is just being admitted refuses until it knows that it is a member, and the leader tries again.
             if !is_taken && cluster != ClusterId::NONE {
                 tracing::warn!(peer = %peer.node_id, member, speaks_for_itself, "append refused");
             }
             ready(is_taken)
         });
-        let responses = self.node.inner.consensus.append_all(requests.boxed());
+        let responses = self.node.base.consensus.append_all(requests.boxed());
         let last = once(async move { refused.load(Ordering::Acquire) }).filter(|refused| ready(*refused));
         responses.chain(last.map(|_| AppendResponse::DiskFull)).boxed()
     }
 
     fn begun(&self, from: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint> {
-        self.node.inner.store.partial_snapshots().begun(from.node_id, &manifest(meta))
+        self.node.base.store.partial_snapshots().begun(from.node_id, &manifest(meta))
     }
 
     async fn snapshot(
@@ -272,11 +272,11 @@ impl<P: Platform> PeerService for Service<P> {
             return Err(invalid("a snapshot without a beginning"));
         };
         let consensus = self.consensus_for(&from, &vote)?;
-        if self.node.disk_full() {
-            return Err(WriteError::NotApplied(Reason::DiskFull(self.node.who_is_full())));
+        if self.node.space.disk_full() {
+            return Err(WriteError::NotApplied(Reason::DiskFull(self.node.space.who_is_full())));
         }
-        self.node.agrees_with(&vote, meta.last_log_id).map_err(invalid)?;
-        let (last, log) = (meta.last_log_id, &self.node.inner.log);
+        self.node.peers.agrees_with(&vote, meta.last_log_id).map_err(invalid)?;
+        let (last, log) = (meta.last_log_id, &self.node.base.log);
         // This node may have installed it already, and the answer was lost. If it installed it again, consensus would forget that
         // it has written the entries after it.
         let has_it = || consensus.follows(&vote) && last.is_none_or(|last| log.holds(last));
@@ -285,7 +285,7 @@ impl<P: Platform> PeerService for Service<P> {
         } else {
             let snapshot = self.receive(from.node_id, &meta, &mut parts).await?;
             // Consensus installs it after what is to be applied, and does nothing else meanwhile: this node would answer no heartbeat.
-            let mut applied = self.node.inner.store.applied_watch();
+            let mut applied = self.node.base.store.applied_watch();
             let _ = applied.wait_until(|applied| log.to_apply(*applied).entries == 0).await;
             if has_it() { vote } else { consensus.install(&vote, &meta, snapshot).await? }
         };
@@ -301,12 +301,12 @@ impl<P: Platform> PeerService for Service<P> {
         // A node that has just restarted does not vote, and does not ask for votes.
         if self.may_vote() {
             let node = self.node.clone();
-            self.node.spawn(async move { node.miss_leader(peer).await });
+            self.node.life.spawn(async move { node.leaders.miss_leader(peer).await });
         }
     }
 
     fn pull(&self, from: PeerIdentity, at_least: LogId, begun: Option<Begun>) -> BoxStream<'static, PulledPart> {
-        self.node.serve_pull(&from, at_least, begun)
+        self.node.base.serve_pull(&from, at_least, begun)
     }
 }
 

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use quorate_core::{ClusterId, MemberStatus, NodeId, Observation, classify};
 
-use super::{MissingPeer, Node};
-use crate::platform::Platform;
+use super::{MissingPeer, Node, StopError};
+use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::RolesWatch;
+
+/// Between two checks whether a node is ready.
+const READY_EVERY: Duration = Duration::from_millis(10);
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,9 +97,18 @@ impl<P: Platform> LeadershipWatch<P> {
 
 impl<P: Platform> Node<P> {
     /// Every member and what it is doing, as this node sees it.
+    ///
+    /// ```
+    /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// for (id, why) in node.cluster().unreachable {
+    ///     println!("{id} does not answer: {why}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn cluster(&self) -> ClusterStatus {
         let inner = &self.inner;
-        let progress = inner.consensus.progress();
+        let progress = inner.base.consensus.progress();
         let mut membership = progress.members().membership();
         let mut observed = BTreeMap::new();
         let (mut unreachable, mut differ) = (BTreeMap::new(), BTreeSet::new());
@@ -114,7 +126,7 @@ impl<P: Platform> Node<P> {
         }
         observed.insert(self.node_id(), Observation { reachable: true, candidate: progress.is_candidate() });
         if let Some(own) = membership.members.get_mut(&self.node_id()) {
-            own.api_addrs.clone_from(&inner.config.api_addrs);
+            own.api_addrs.clone_from(&inner.base.config.api_addrs);
         }
         let is_member = |peer: &MissingPeer| {
             membership.members.values().any(|m| m.peer_addrs.iter().any(|addr| peer.peer_addrs.contains(addr)))
@@ -128,72 +140,88 @@ impl<P: Platform> Node<P> {
                 .collect(),
             unreachable,
             missing: inner.tracker.missing().into_iter().filter(|peer| !is_member(peer)).collect(),
-            cluster_id: inner.identity.get().cluster_id,
-            node_id: inner.identity.get().node_id,
+            cluster_id: inner.base.identity.get().cluster_id,
+            node_id: inner.base.identity.get().node_id,
             term: progress.term(),
             leader: progress.leader(),
             nodes: classify(&membership, progress.leader(), &observed),
-            disk_full: self.full_members().into_iter().filter(|id| membership.members.contains_key(id)).collect(),
-        }
-    }
-
-    fn too_slow(&self, leader: Option<NodeId>) -> BTreeSet<NodeId> {
-        match leader {
-            Some(leader) if leader != self.node_id() => {
-                self.inner.tracker.members().get(&leader).map(|peer| peer.too_slow.clone()).unwrap_or_default()
-            }
-            _ => self.inner.log_limit.slow_followers.all(),
+            disk_full: self
+                .inner
+                .space
+                .full_members()
+                .into_iter()
+                .filter(|id| membership.members.contains_key(id))
+                .collect(),
         }
     }
 
     /// Follows who leads. The first [`LeadershipWatch::changed`] returns at once if a leader is known.
+    ///
+    /// ```
+    /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut leadership = node.leadership();
+    /// while let Some(now) = leadership.changed().await {
+    ///     println!("term {}: {:?} leads", now.term, now.leader);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn leadership(&self) -> LeadershipWatch<P> {
-        LeadershipWatch { roles: self.inner.consensus.watch(), seen: Leadership::default() }
+        LeadershipWatch { roles: self.inner.base.consensus.watch(), seen: Leadership::default() }
     }
 
     /// Whether the node works, and whether it can serve. A node whose disk is full is ready as long as it has all that was written: it serves
     /// reads, and the leader decides about each write whether there is space for it.
+    ///
+    /// ```
+    /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let Err(why) = node.health().ready {
+    ///     println!("not ready: {why}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn health(&self) -> Health {
-        let failed = self.failure().map_or(Ok(()), |e| Err(e.to_string()));
+        let failed = self.inner.life.failure().map_or(Ok(()), |e| Err(e.to_string()));
         let live = failed.and_then(|()| match self.inner.life.has_ended() {
-            false if self.inner.platform.has_ended() => {
+            false if self.inner.base.platform.has_ended() => {
                 Err("the runtime that this node was started in has ended, and all of its tasks with it".to_owned())
             }
             false => Ok(()),
             true => Err("the node has stopped".to_owned()),
         });
         let ready = live.clone().and_then(|()| {
-            if self.is_stopping() {
+            if self.inner.life.is_stopping() {
                 return Err("the node is stopping".to_owned());
             }
-            if self.is_leaving() {
+            if self.inner.life.is_leaving() {
                 return Err("this node was removed from its cluster".to_owned());
             }
-            if self.inner.identity.get().cluster_id == ClusterId::NONE {
-                let waits = self.waits().then(|| self.why_it_waits());
+            if self.inner.base.identity.get().cluster_id == ClusterId::NONE {
+                let waits = self.inner.cluster.waits().then(|| self.inner.cluster.why_it_waits());
                 let why: &str = match &waits {
                     Some(why) => why,
-                    None if self.listens() => "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone",
+                    None if self.inner.cluster.listens() => "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone",
                     None => "the cluster is not bootstrapped yet: waiting for the others of the initial cluster",
                 };
                 let missing = self.inner.tracker.missing();
                 let missing = missing.iter().map(|peer| format!("; {} is missing: {}", peer.name, peer.why));
                 return Err(why.to_owned() + &missing.collect::<String>());
             }
-            self.has_its_place()?;
-            if self.lacks_commands() {
+            self.inner.members.has_its_place()?;
+            if self.inner.space.lacks_commands() {
                 return Err("the disk of this node is full, and others have written more since: free space there".to_owned());
             }
-            if self.is_odd_one() {
+            if self.inner.tracker.is_odd_one() {
                 return Err(
                     "the state of this node differs from that of most others: stop it, remove it from the cluster, and start \
                      it with an empty data directory and the same program as theirs"
                         .to_owned(),
                 );
             }
-            self.claimed().map_or(Ok(()), Err)?;
-            self.is_with_most()?;
-            self.led()?;
+            self.inner.cluster.claimed().map_or(Ok(()), Err)?;
+            self.inner.peers.is_with_most()?;
+            self.inner.leaders.led()?;
             // None during an election, which requests wait for.
             match self.leadership().current().leader {
                 Some(leader) if leader != self.node_id() => self.reaches(leader),
@@ -203,22 +231,51 @@ impl<P: Platform> Node<P> {
         Health { live, ready }
     }
 
+    /// Waits until this node is ready to serve: it belongs to a cluster that has a leader. That takes a quorum, so start all nodes
+    /// before you wait for one. Until then [`health`](Self::health) says why it is not ready.
+    ///
+    /// ```
+    /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// tokio::time::timeout(std::time::Duration::from_secs(30), node.ready()).await??;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Why it has stopped.
+    pub async fn ready(&self) -> Result<(), StopError> {
+        while self.health().ready.is_err() {
+            if let Ok(ended) = P::Runtime::timeout(READY_EVERY, self.stopped()).await {
+                ended?;
+                return Err(StopError::Stopped);
+            }
+        }
+        Ok(())
+    }
+
+    fn too_slow(&self, leader: Option<NodeId>) -> BTreeSet<NodeId> {
+        match leader {
+            Some(leader) if leader != self.node_id() => {
+                self.inner.tracker.members().get(&leader).map(|peer| peer.too_slow.clone()).unwrap_or_default()
+            }
+            _ => self.inner.compaction.slow_followers.all(),
+        }
+    }
+
     /// Whether this node can forward requests to the leader, and knows where clients reach it.
     fn reaches(&self, leader: NodeId) -> Result<(), String> {
         let (has_answered, missing) = {
             let peers = self.inner.tracker.members();
             let peer = peers.get(&leader);
-            (peer.is_some_and(|it| it.has_answered), peer.and_then(|it| it.missing.why_for(self.patience())))
+            (
+                peer.is_some_and(|it| it.has_answered),
+                peer.and_then(|it| it.missing.why_for(self.inner.leaders.patience())),
+            )
         };
         match missing {
-            Some(why) => Err(format!("the leader, {}, does not answer: {why}", self.named(leader))),
+            Some(why) => Err(format!("the leader, {}, does not answer: {why}", self.inner.base.named(leader))),
             None if has_answered => Ok(()),
-            None => Err(format!("the leader, {}, has not answered yet", self.named(leader))),
+            None => Err(format!("the leader, {}, has not answered yet", self.inner.base.named(leader))),
         }
-    }
-
-    /// A member's name and id, for messages.
-    pub(crate) fn named(&self, id: NodeId) -> String {
-        self.record_of(id).map_or_else(|| id.to_string(), |member| format!("{} ({id})", member.name))
     }
 }

@@ -1,75 +1,38 @@
 //! What a node does in the background. Every task ends when the node shuts down.
 
-use std::io;
-use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Inner, Node, StopError, Storage};
+use super::parts::Parts;
 use crate::platform::Platform;
-use crate::raft::log_store::LogStore;
-use crate::raft::state_machine::StateMachineStore;
 
-impl<P: Platform> Node<P> {
-    /// Starts the background tasks.
-    pub(crate) fn start_tasks(&self, quiet: Option<Duration>) {
-        let node = self.clone();
-        self.spawn(async move { node.watch_consensus().await });
-        let node = self.clone();
-        self.spawn(async move { node.send_heartbeats().await });
-        let node = self.clone();
-        self.spawn(async move { node.keep_time().await });
-        let node = self.clone();
-        self.spawn(async move { node.ping_peers().await });
-        let node = self.clone();
-        self.spawn(async move { node.watch_leaders().await });
-        let node = self.clone();
-        self.spawn(async move { node.watch_identity().await });
-        let node = self.clone();
-        self.spawn(async move { node.compare_lists().await });
-        let node = self.clone();
-        self.spawn(async move { node.compact().await });
-        let node = self.clone();
-        self.spawn(async move { node.watch_members().await });
-        let node = self.clone();
-        self.spawn(async move { node.tend_members().await });
-        let node = self.clone();
-        self.spawn(async move { node.campaign_or_not(quiet).await });
-        let node = self.clone();
-        self.spawn(async move { node.watch_hanging_disk().await });
-        let node = self.clone();
-        self.spawn(async move { node.watch_directory().await });
-        if self.inner.dir.reserve.is_some() {
-            let node = self.clone();
-            self.spawn(async move { node.watch_full_disk().await });
+impl<P: Platform> Parts<P> {
+    /// Starts the background tasks. For the first `quiet` this node does not ask for votes.
+    pub(crate) fn start_tasks(self: &Arc<Self>, quiet: Option<Duration>) {
+        self.run(|node| async move { node.life.watch_consensus().await });
+        self.run(|node| async move { node.leaders.send_heartbeats().await });
+        self.run(|node| async move { node.writes.keep_time().await });
+        self.run(|node| async move { node.peers.ping_peers().await });
+        self.run(|node| async move { node.leaders.watch_leaders().await });
+        self.run(|node| async move { node.peers.watch_identity().await });
+        self.run(|node| async move { node.peers.compare_lists().await });
+        self.run(|node| async move { node.compaction.compact().await });
+        self.run(|node| async move { node.members.watch_members().await });
+        self.run(|node| async move { node.members.follow_up().await });
+        self.run(|node| async move { node.leaders.campaign_or_not(quiet).await });
+        self.run(|node| async move { node.disk_watch.watch_hanging_disk().await });
+        self.run(|node| async move { node.disk_watch.watch_directory().await });
+        if self.base.dir.reserve.is_some() {
+            self.run(|node| async move { node.disk_watch.watch_full_disk().await });
         }
+        self.run(|node| async move { node.disk_watch.watch_store().await });
     }
 
-    /// Consensus stops permanently at the first storage error, and the node with it.
-    async fn watch_consensus(&self) {
-        self.inner.consensus.watch().ended().await;
-        if !self.is_stopping() {
-            let Inner { config, log, store, consensus, .. } = &*self.inner;
-            self.fail(why_ended(&config.storage, log, store, &consensus.why_ended()));
-        }
-    }
-}
-
-/// Why consensus has ended on this log and store. An error of the storage is clearer than its own.
-pub(crate) fn why_ended<P: Platform>(
-    storage: &Storage,
-    log: &LogStore<P>,
-    store: &StateMachineStore<P>,
-    raft: &str,
-) -> StopError {
-    if let Some(error) = log.failure() {
-        let dir = storage.dir().map(Path::to_owned).unwrap_or_default();
-        return match error.kind() {
-            io::ErrorKind::InvalidData => StopError::LogDamaged { dir, what: error.to_string() },
-            _ => StopError::Storage(error.to_string()),
-        };
-    }
-    match store.fault() {
-        Some(error) => StopError::from(&error),
-        None => StopError::Raft(raft.to_owned()),
+    /// Runs a task until it ends or the node shuts down.
+    pub(crate) fn run<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.life.spawn(task(self.clone()));
     }
 }

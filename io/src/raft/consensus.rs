@@ -38,7 +38,7 @@ pub(crate) enum Attempt<T, E = WriteError> {
 }
 
 /// The entry of a command that was applied, and the response; `None` if another copy had been applied before.
-pub(crate) type Applied = (LogId, Option<Bytes>);
+pub(crate) type AppliedCommand = (LogId, Option<Bytes>);
 
 /// The outcome of a proposal to change the members.
 pub(crate) enum Changed {
@@ -178,7 +178,7 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Has a command committed and applied, if this node leads in `term`.
-    pub(crate) async fn propose(&self, term: u64, command: Command) -> Attempt<Applied> {
+    pub(crate) async fn propose(&self, term: u64, command: Command) -> Attempt<AppliedCommand> {
         let unknown = |reason| Attempt::Failed(WriteError::Unknown(reason));
         let (responder, answer) = OneshotResponder::new_pair();
         let taken = self.0.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await;

@@ -12,13 +12,13 @@ use quorate_core::wire::{Refusal, RefusalCode};
 use crate::jobs::lock;
 
 /// More peers than this are remembered only while they are connected, or if they have promised anything.
-const STRANGERS_MAX: usize = 1000;
+const PEERS_MAX: usize = 1000;
 
 /// What this node remembers of its peers, for as long as it runs. Clones share it.
 #[derive(Clone, Default)]
-pub struct KnownPeers(Arc<Mutex<BTreeMap<NodeId, Peer>>>);
+pub struct KnownPeers(Arc<Mutex<BTreeMap<NodeId, Processes>>>);
 
-struct Peer {
+struct Processes {
     known: KnownProcess,
     /// Shared with every connection to or from the known process.
     presence: Arc<()>,
@@ -57,13 +57,13 @@ impl KnownPeers {
             return Ok(Presence(Arc::default()));
         }
         let mut peers = lock(&self.0);
-        if peers.len() >= STRANGERS_MAX && !peers.contains_key(&id) {
-            let is_of_use = |peer: &Peer| Arc::strong_count(&peer.presence) > 1 || peer.known.promises.term > 0;
+        if peers.len() >= PEERS_MAX && !peers.contains_key(&id) {
+            let is_of_use = |peer: &Processes| Arc::strong_count(&peer.presence) > 1 || peer.known.promises.term > 0;
             peers.retain(|_, peer| is_of_use(peer));
         }
         let peer = peers.entry(id).or_insert_with(|| {
             let known = KnownProcess { process: *process, promises: Promises::default() };
-            Peer { known, presence: Arc::default(), refused: None, rival: None, is_asked: false }
+            Processes { known, presence: Arc::default(), refused: None, rival: None, is_asked: false }
         });
         peer.admit(process).inspect_err(|refusal| {
             if refusal.is_of_disk() && peer.refused.replace(process.run) != Some(process.run) {
@@ -96,7 +96,7 @@ impl KnownPeers {
     }
 }
 
-impl Peer {
+impl Processes {
     fn admit(&mut self, process: &Process) -> Result<Presence, Refusal> {
         let is_other = process.run != self.known.process.run;
         if is_other && self.rival == Some(process.run) {
@@ -176,13 +176,13 @@ mod tests {
     }
 
     #[test]
-    fn strangers_do_not_fill_the_memory() {
+    fn unknown_nodes_do_not_fill_the_memory() {
         let known = KnownPeers::default();
         let held = known.admit(NodeId(0), &start(1, 1)).expect("no process is known");
         for id in 1..5_000 {
             drop(known.admit(NodeId(id), &start(1, 1)).expect("no process is known"));
         }
-        assert!(lock(&known.0).len() <= STRANGERS_MAX + 1);
+        assert!(lock(&known.0).len() <= PEERS_MAX + 1);
         assert!(lock(&known.0).contains_key(&NodeId(0)));
         drop(held);
     }

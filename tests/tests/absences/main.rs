@@ -28,7 +28,7 @@ struct Rule {
 const EVERYWHERE: &[&str] = &["core", "io", "server", "sim", "tests", "fuzz"];
 const SIMULATED: &[&str] = &["core", "io/src", "sim/check/src", "sim/engine/src", "sim/src"];
 /// The binding to the real operating system, and the tests that run against it.
-const REAL: &[&str] = &["io/src/tokio", "io/src/node/on_tokio.rs"];
+const REAL: &[&str] = &["io/src/tokio"];
 
 /// Where the real clock may be read: the binding, and the sweep and its progress line, which are outside of every run.
 const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep.rs", "sim/src/sweep"];
@@ -47,9 +47,17 @@ const RULES: &[Rule] = &[
     Rule {
         needles: &["tokio::"],
         within: SIMULATED,
-        except: REAL,
+        // The second one names the first as the platform of `Node::start`.
+        except: &["io/src/tokio", "io/src/node/on_tokio.rs"],
         tests_may: true,
         why: "go through the Runtime and Net seams: tokio's scheduler, clock, channels and sockets are not simulated",
+    },
+    Rule {
+        needles: &["openraft", "openraft_rt"],
+        within: &["io/src/node"],
+        except: &[],
+        tests_may: true,
+        why: "ask `raft/consensus.rs`: another version of openraft then changes nothing in a node",
     },
     Rule {
         needles: &["std::time::Instant", "std::time::SystemTime", "SystemTime", "UNIX_EPOCH"],

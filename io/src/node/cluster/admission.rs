@@ -5,8 +5,8 @@
 //! the leader contacts it. Either way the leader has put it into a committed membership by the time it learns of that. It
 //! then makes the [`Admission`] durable, and only then takes part in consensus. It never initializes consensus.
 
-use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -19,12 +19,13 @@ use quorate_core::wire::{
 use quorate_core::{ClusterId, LogId, Member};
 use tracing::Level;
 
+use super::OwnCluster;
 use super::bootstrap::{read_bootstrap, read_record};
 use crate::jobs::{Jobs, lock};
-use crate::node::peers::missing::why;
-use crate::node::{Directory, Inner, Node, StartError, StopError, Storage};
+use crate::node::tracker::missing::why;
+use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Platform};
-use crate::reserve::{Reserve, replace_spending};
+use crate::reserve::Reserve;
 use crate::transport::Target;
 
 /// Between two rounds of asking all addresses.
@@ -77,10 +78,10 @@ impl Records {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> OwnCluster<P> {
     /// Asks the nodes at these addresses to be admitted, until one of them confirms it, or refuses permanently. `bootstrapped` is a
     /// peer of the initial cluster that belongs to a cluster already, and that cluster.
-    pub(crate) async fn join(&self, addrs: Vec<Vec<String>>, bootstrapped: Option<(String, ClusterId)>) {
+    pub(crate) async fn join(self: &Arc<Self>, addrs: Vec<Vec<String>>, bootstrapped: Option<(String, ClusterId)>) {
         let request = self.join_request();
         while self.waits() && self.ask_each(&addrs, &request, bootstrapped.as_ref()).await {
             P::Runtime::sleep(ASK_EVERY).await;
@@ -89,7 +90,7 @@ impl<P: Platform> Node<P> {
 
     /// Asks to be admitted.
     pub(crate) fn join_request(&self) -> Request {
-        let announcement = lock(&self.inner.cluster.announcement).clone();
+        let announcement = lock(&self.announcement).clone();
         let member = Member {
             name: announcement.name,
             peer_addrs: announcement.peer_addrs,
@@ -99,25 +100,25 @@ impl<P: Platform> Node<P> {
             feature_level: announcement.feature_level,
             ..Member::default()
         };
-        let Inner { config, .. } = &*self.inner;
+        let config = &self.base.config;
         let listed_as = match config.join.is_empty() && !config.begins_alone {
             true => config.initial_cluster.members.get(&config.name).unwrap_or(&config.peer_addrs).clone(),
             false => Vec::new(),
         };
         let deadline_ms = u64::try_from(config.request_timeout.as_millis()).unwrap_or(u64::MAX);
-        let action = MemberAction::Join { id: self.node_id(), member, listed_as };
+        let action = MemberAction::Join { id: self.base.node_id(), member, listed_as };
         Request::Member(MemberRequest { deadline_ms, action })
     }
 
     /// Sends this request once to each of the nodes. Returns whether this node still waits.
     pub(crate) async fn ask_each(
-        &self,
+        self: &Arc<Self>,
         nodes: &[Vec<String>],
         request: &Request,
         bootstrapped: Option<&(String, ClusterId)>,
     ) -> bool {
         for addrs in nodes {
-            let why = match self.ask_to_join(addrs, request, self.inner.config.request_timeout).await {
+            let why = match self.ask_to_join(addrs, request, self.base.config.request_timeout).await {
                 Joined::In(done) => {
                     self.admit(done.cluster, done.at).await;
                     return false;
@@ -127,12 +128,12 @@ impl<P: Platform> Node<P> {
                         Some((peer, cluster)) => BootstrapError::AlreadyBootstrapped { peer, cluster },
                         None => BootstrapError::NotAdmitted(text),
                     };
-                    self.fail(StopError::Bootstrap(error));
+                    self.life.fail(StopError::Bootstrap(error));
                     return false;
                 }
                 Joined::NotYet(why) => why,
             };
-            self.miss(addrs, format!("it does not admit this node to a cluster yet: {why}"), Some(Level::INFO));
+            self.tracker.miss(addrs, format!("it does not admit this node to a cluster yet: {why}"), Some(Level::INFO));
             if !self.waits() {
                 return false;
             }
@@ -140,12 +141,33 @@ impl<P: Platform> Node<P> {
         true
     }
 
+    /// Whether this node has no cluster, bootstraps none, and has not been admitted yet.
+    pub(crate) fn waits(&self) -> bool {
+        self.waits.load(Ordering::Acquire) && !self.life.is_stopping()
+    }
+
+    /// This node is blank and bootstraps nothing.
+    pub(crate) fn begin_to_wait(&self) {
+        lock(&self.announcement).waits = true;
+        self.waits.store(true, Ordering::Release);
+    }
+
+    /// The leader of a cluster says that this node is a member.
+    pub(crate) async fn handle_admit(self: &Arc<Self>, cluster: ClusterId, at: LogId) -> Response {
+        self.admit(cluster, at).await;
+        if self.base.identity.cluster() == cluster {
+            return Response::Member(Ok(MemberDone { cluster, node: self.base.node_id(), at }));
+        }
+        let why = "this node does not wait to be admitted, or could not make its admission durable".to_owned();
+        Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))
+    }
+
     async fn ask_to_join(&self, addrs: &[String], request: &Request, timeout: Duration) -> Joined {
         let target = Target { node: None, addrs: addrs.to_vec() };
-        let answer = self.inner.peers.call(&target, request, timeout).await;
+        let answer = self.base.transport.call(&target, request, timeout).await;
         if matches!(answer, Ok(Response::Failed(_) | Response::NotLeader(_))) {
             // One name may stand for all nodes, and others of them may have a cluster, or a leader.
-            self.inner.peers.try_elsewhere(&target);
+            self.base.transport.try_elsewhere(&target);
         }
         match answer {
             Ok(Response::Member(Ok(done))) => Joined::In(done),
@@ -161,64 +183,37 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// Whether this node has no cluster, bootstraps none, and has not been admitted yet.
-    pub(crate) fn waits(&self) -> bool {
-        self.inner.cluster.waits.load(Ordering::Acquire) && !self.is_stopping()
-    }
-
-    /// This node is blank and bootstraps nothing.
-    pub(crate) fn begin_to_wait(&self) {
-        lock(&self.inner.cluster.announcement).waits = true;
-        self.inner.cluster.waits.store(true, Ordering::Release);
-    }
-
-    /// The leader of a cluster says that this node is a member.
-    pub(crate) async fn handle_admit(&self, cluster: ClusterId, at: LogId) -> Response {
-        self.admit(cluster, at).await;
-        if self.inner.identity.cluster() == cluster {
-            return Response::Member(Ok(MemberDone { cluster, node: self.node_id(), at }));
-        }
-        let why = "this node does not wait to be admitted, or could not make its admission durable".to_owned();
-        Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))
-    }
-
     /// Belongs to the cluster from now on, if it waited for one. Returns when that is durable, or after a while.
-    async fn admit(&self, cluster: ClusterId, at: LogId) {
-        if self.inner.cluster.waits.swap(false, Ordering::AcqRel) {
+    async fn admit(self: &Arc<Self>, cluster: ClusterId, at: LogId) {
+        if self.waits.swap(false, Ordering::AcqRel) {
             // In a task of its own: the caller may stop waiting.
-            let node = self.clone();
-            self.spawn(async move {
-                let admission = Admission { cluster, node: node.node_id(), at };
-                if let Err(error) = node.keep(FILE_NAME, admission.to_file()).await {
-                    return node.fail(error);
+            let this = self.clone();
+            self.life.spawn(async move {
+                let admission = Admission { cluster, node: this.base.node_id(), at };
+                if let Err(error) = this.base.keep(FILE_NAME, admission.to_file()).await {
+                    return this.life.fail(error);
                 }
-                node.inner.identity.know_membership(Some(at));
-                node.inner.identity.set_cluster(cluster);
+                this.base.identity.know_membership(Some(at));
+                this.base.identity.set_cluster(cluster);
                 {
-                    let mut announcement = lock(&node.inner.cluster.announcement);
+                    let mut announcement = lock(&this.announcement);
                     announcement.cluster = cluster.0;
                     announcement.waits = false;
                 }
-                node.inner.tracker.are_named(|_| false);
-                tracing::info!("this node, {}, was admitted to cluster {cluster}", node.named(node.node_id()));
+                this.tracker.are_named(|_| false);
+                tracing::info!(
+                    "this node, {}, was admitted to cluster {cluster}",
+                    this.base.named(this.base.node_id())
+                );
             });
         }
         let kept = async {
-            while self.inner.identity.cluster() == ClusterId::NONE && self.failure().is_none() {
+            while self.base.identity.cluster() == ClusterId::NONE && self.life.failure().is_none() {
                 P::Runtime::sleep(Duration::from_millis(5)).await;
             }
         };
         // If it takes longer, the leader tells this node again.
         let _ = P::Runtime::timeout(KEEP_WITHIN, kept).await;
-    }
-
-    /// Makes a small file of the data directory durable; does nothing in memory mode.
-    pub(crate) async fn keep(&self, name: &str, bytes: Vec<u8>) -> Result<(), StopError> {
-        let Inner { config, dir: Directory { jobs, reserve, .. }, .. } = &*self.inner;
-        let (Storage::Dir(dir), Some(jobs)) = (&config.storage, jobs) else { return Ok(()) };
-        let (path, reserve) = (dir.join(name), reserve.clone());
-        let kept = jobs.run(move |disk| replace_spending(disk, reserve.as_ref(), &path, &bytes)).await;
-        kept.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(|e| StopError::Storage(e.to_string()))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,9 +17,10 @@ use quorate_core::disk::Disk;
 use quorate_core::wire::{RefusalCode, Request, Response};
 use tracing::Level;
 
+use super::OwnCluster;
 use crate::jobs::{Jobs, lock};
-use crate::node::peers::missing::why;
-use crate::node::{Node, StartError, StopError};
+use crate::node::tracker::missing::why;
+use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::reread::read_decoded;
 use crate::reserve::{Reserve, replace_spending};
@@ -83,44 +85,43 @@ pub async fn read_bootstrap<P: Platform>(
     Ok(Some(record))
 }
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> OwnCluster<P> {
     /// Answers any node with this node's announcement. The announcement of a member says where it can be reached.
     pub(crate) fn handle_bootstrap(&self, from: &PeerIdentity, shown: Bytes) -> Bytes {
         if let Ok(shown) = Announcement::decode(shown)
             && shown.node_id == from.node_id.0
             && from.cluster_id != ClusterId::NONE
         {
-            self.inner.peers.hint(Some(from.node_id), &shown.peer_addrs);
-            if let Some(peer) = self.inner.tracker.members().get_mut(&from.node_id) {
+            self.base.transport.hint(Some(from.node_id), &shown.peer_addrs);
+            if let Some(peer) = self.tracker.members().get_mut(&from.node_id) {
                 peer.hears();
             }
-            self.inner.identity.known().promised(from.node_id, shown.promises());
+            self.base.identity.known().promised(from.node_id, shown.promises());
         }
         self.own_announcement()
     }
 
     /// The announcement that this node sends to others.
     pub(crate) fn own_announcement(&self) -> Bytes {
-        let digests = self.inner.store.digests().into_iter();
+        let digests = self.base.store.digests().into_iter();
         let digests = digests.map(|(index, digest)| DigestAt { index, digest: digest.to_number() }).collect();
-        let (disk_full, misses_leader) = (self.disk_full(), self.misses_leader());
-        let announcement =
-            Announcement { disk_full, misses_leader, digests, ..lock(&self.inner.cluster.announcement).clone() };
-        let mut bytes = announcement.with_promises(&self.inner.log.promises()).encode_to_vec();
-        let too_slow = self.inner.log_limit.slow_followers.all().into_iter().map(|id| id.0).collect();
+        let (disk_full, misses_leader) = (self.space.disk_full(), self.tracker.misses_leader());
+        let announcement = Announcement { disk_full, misses_leader, digests, ..lock(&self.announcement).clone() };
+        let mut bytes = announcement.with_promises(&self.base.log.promises()).encode_to_vec();
+        let too_slow = self.compaction.slow_followers.all().into_iter().map(|id| id.0).collect();
         // In this format, more fields can follow.
         bytes.extend(LeaderAnnouncement { too_slow }.encode_to_vec());
         bytes.into()
     }
 
     /// Bootstraps the cluster. Returns when that is done, or cannot be done, or the node stops.
-    pub(crate) async fn found(&self, mut bootstrap: Bootstrap) {
+    pub(crate) async fn bootstrap(self: &Arc<Self>, mut bootstrap: Bootstrap) {
         if self.finds_its_cluster(&mut bootstrap).await {
             return;
         }
         let begun = Moment::<P>::now();
         let (mut waiting_for, mut pause) = (Vec::new(), PAUSE_MIN);
-        while !self.is_stopping() {
+        while !self.life.is_stopping() {
             bootstrap.handle_time(Moment::<P>::now().saturating_duration_since(begun));
             self.show(bootstrap.announcement().clone());
             let result = match bootstrap.decide() {
@@ -137,13 +138,13 @@ impl<P: Platform> Node<P> {
                     result
                 }
                 Decision::Keep(promise) => {
-                    let durable = self.keep(PROMISE_FILE_NAME, promise.to_file()).await;
+                    let durable = self.base.keep(PROMISE_FILE_NAME, promise.to_file()).await;
                     bootstrap.kept(promise);
                     durable
                 }
                 Decision::Found(record) => {
                     let record = self.in_doubt(record);
-                    match self.keep(FILE_NAME, record.to_file()).await {
+                    match self.base.keep(FILE_NAME, record.to_file()).await {
                         Ok(()) => {
                             self.say_who_is_absent(&record);
                             self.enter(&record).await;
@@ -155,20 +156,37 @@ impl<P: Platform> Node<P> {
                 Decision::Join { peer, cluster } => {
                     tracing::info!(peer, %cluster, "a listed peer belongs to a cluster: asking to be admitted there");
                     self.begin_to_wait();
-                    return self.join(self.inner.config.listed_peers().collect(), Some((peer, cluster))).await;
+                    return self.join(self.base.config.listed_peers().collect(), Some((peer, cluster))).await;
                 }
             };
             if let Err(error) = result {
-                self.fail(error);
+                self.life.fail(error);
                 return;
             }
         }
     }
 
+    /// Makes this node a member of the cluster of a bootstrapped record, and initializes consensus if that has not been done.
+    /// All members do so with the same membership, which is what makes it safe.
+    pub(crate) async fn enter(self: &Arc<Self>, record: &BootstrapRecord) {
+        let cluster = record.cluster_id();
+        // Before any peer's vote request is taken: a node that has voted cannot be initialized any more.
+        self.base.consensus.begin(&record.membership().members).await;
+        self.base.identity.set_cluster(cluster);
+        {
+            let mut announcement = lock(&self.announcement);
+            announcement.cluster = cluster.0;
+            announcement.record = Some(record.clone());
+            record.token().clone_into(&mut announcement.token);
+        }
+        self.settle_doubt(record);
+        tracing::info!("this node, {}, belongs to cluster {cluster}", self.base.named(self.base.node_id()));
+    }
+
     /// A node that was down while the cluster was bootstrapped may have data of an older one: an operator must not delete it.
     fn say_who_is_absent(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
-        let listed = self.inner.config.initial_cluster.members.keys();
+        let listed = self.base.config.initial_cluster.members.keys();
         let absent = listed.filter(|name| initial_members.values().all(|member| member.name != **name));
         let absent: Vec<_> = absent.map(String::as_str).collect();
         if !absent.is_empty() {
@@ -180,37 +198,20 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// Makes this node a member of the cluster of a bootstrapped record, and initializes consensus if that has not been done.
-    /// All members do so with the same membership, which is what makes it safe.
-    pub(crate) async fn enter(&self, record: &BootstrapRecord) {
-        let cluster = record.cluster_id();
-        // Before any peer's vote request is taken: a node that has voted cannot be initialized any more.
-        self.inner.consensus.begin(&record.membership().members).await;
-        self.inner.identity.set_cluster(cluster);
-        {
-            let mut announcement = lock(&self.inner.cluster.announcement);
-            announcement.cluster = cluster.0;
-            announcement.record = Some(record.clone());
-            record.token().clone_into(&mut announcement.token);
-        }
-        self.settle_doubt(record);
-        tracing::info!("this node, {}, belongs to cluster {cluster}", self.named(self.node_id()));
-    }
-
     /// All initial members have the same log. The one with the lowest id campaigns as soon as the others can vote. Otherwise all
     /// of them would wait for an election timeout, and some would campaign at the same time.
     async fn ask_for_first_votes(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
-        if initial_members.keys().next() != Some(&self.node_id()) {
+        if initial_members.keys().next() != Some(&self.base.node_id()) {
             return;
         }
         let request = &Request::Bootstrap(self.own_announcement());
         for _ in 0..LOOKS {
-            let others = initial_members.iter().filter(|(id, _)| **id != self.node_id());
+            let others = initial_members.iter().filter(|(id, _)| **id != self.base.node_id());
             let can_vote = join_all(others.map(|(id, initial_member)| async move {
                 let target = Target { node: Some(*id), addrs: initial_member.peer_addrs.clone() };
                 let Ok(Response::Bootstrap(announcement)) =
-                    self.inner.peers.call(&target, request, ANSWER_WITHIN).await
+                    self.base.transport.call(&target, request, ANSWER_WITHIN).await
                 else {
                     return false;
                 };
@@ -218,18 +219,18 @@ impl<P: Platform> Node<P> {
                     .is_ok_and(|announcement| announcement.cluster == record.cluster_id().0)
             }));
             let all_can = can_vote.await.into_iter().all(|can| can);
-            if self.inner.consensus.leader().is_some() || self.is_stopping() {
+            if self.base.consensus.leader().is_some() || self.life.is_stopping() {
                 return;
             }
             if all_can {
-                return self.inner.consensus.campaign().await;
+                return self.base.consensus.campaign().await;
             }
             P::Runtime::sleep(PAUSE_MIN).await;
         }
     }
 
     fn show(&self, announcement: Announcement) {
-        *lock(&self.inner.cluster.announcement) = announcement;
+        *lock(&self.announcement) = announcement;
     }
 
     /// Asks all peers for their announcements. A peer with a wrong name counts as missing: it notices its mistake by itself, since
@@ -240,7 +241,7 @@ impl<P: Platform> Node<P> {
         let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
         let calls = peers.iter().map(|(_, addrs)| async move {
             let target = Target { node: None, addrs: addrs.clone() };
-            self.inner.peers.call(&target, request, ANSWER_WITHIN).await
+            self.base.transport.call(&target, request, ANSWER_WITHIN).await
         });
         let mut refused = Ok(());
         for ((name, addrs), answer) in peers.iter().zip(join_all(calls).await) {
@@ -248,7 +249,7 @@ impl<P: Platform> Node<P> {
                 Ok(Response::Bootstrap(bytes)) => Announcement::decode(bytes).map_err(|error| error.to_string()),
                 Ok(_) => Err("an answer to another question".to_owned()),
                 Err(error) if error.refusal().is_some_and(|refusal| refusal.code == RefusalCode::Itself) => {
-                    let (listed, own) = (name.clone(), self.inner.config.name.clone());
+                    let (listed, own) = (name.clone(), self.base.config.name.clone());
                     return Err(BootstrapError::OwnAddress { listed, own }.into());
                 }
                 Err(error) => Err(why(&error)),
@@ -256,21 +257,21 @@ impl<P: Platform> Node<P> {
             match announcement {
                 Ok(announcement) if announcement.waits && announcement.cluster == 0 => {
                     let why = "it was started to join a cluster (join, or an initial state of existing), not to bootstrap one";
-                    self.miss(addrs, why.to_owned(), Some(Level::INFO));
+                    self.tracker.miss(addrs, why.to_owned(), Some(Level::INFO));
                     bootstrap.handle_silence(name);
                 }
                 Ok(announcement) => match bootstrap.handle_announcement(name, announcement) {
                     Err(error @ BootstrapError::OtherName { .. }) => {
-                        self.miss(addrs, error.to_string(), Some(Level::WARN));
+                        self.tracker.miss(addrs, error.to_string(), Some(Level::WARN));
                         bootstrap.handle_silence(name);
                     }
                     handled => {
-                        self.inner.tracker.found(name);
+                        self.tracker.found(name);
                         refused = refused.and(handled);
                     }
                 },
                 Err(why) => {
-                    self.miss(addrs, why, Some(Level::INFO));
+                    self.tracker.miss(addrs, why, Some(Level::INFO));
                     bootstrap.handle_silence(name);
                 }
             }

@@ -2,6 +2,7 @@
 //! this node carries out what [`quorate_core::predecessor`] decides about that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,10 +15,12 @@ use quorate_core::predecessor::{Heard, Listening, Standing, Verdict, is_gone, ju
 use quorate_core::wire::{Contact, Hello, RefusalCode, Request, Response, Wanted};
 use quorate_core::{ClusterId, Member, NodeId};
 
+use super::OwnCluster;
 use super::admission::ASK_EVERY;
 use crate::jobs::lock;
-use crate::node::peers::{PING_EVERY, Peer};
-use crate::node::{Inner, Node, StopError};
+use crate::node::StopError;
+use crate::node::base::Base;
+use crate::node::tracker::{PING_EVERY, Peer};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::transport::Target;
 
@@ -28,7 +31,7 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 /// A member that has found the lost one elsewhere is believed for so long, though others miss that one.
 const BELIEVED_FOR: Duration = Duration::from_secs(5 * 60);
 /// At most so many foreign clusters are logged, and so many removed members remembered.
-const STRANGERS_MAX: usize = 16;
+const REMEMBERED_MAX: usize = 16;
 
 /// What a node knows of its predecessor, and of members that were removed.
 #[derive(Default)]
@@ -71,7 +74,7 @@ impl Predecessor {
             Verdict::Ignore => false,
             // Only the cluster that looked for this node can have found the other one.
             Verdict::Serve if self.claim().is_none_or(|before| before.cluster != claim.cluster) => false,
-            Verdict::Tell => self.told.len() < STRANGERS_MAX && self.told.insert(claim.cluster_id()),
+            Verdict::Tell => self.told.len() < REMEMBERED_MAX && self.told.insert(claim.cluster_id()),
             // Members that disagree must not turn this node off and on all the time.
             Verdict::Refuse
                 if self.found.as_ref().is_some_and(|by| by.cluster == claim.cluster && by.member != claim.member) =>
@@ -114,18 +117,18 @@ pub(crate) fn in_place_of_another(claim: &Claim) -> BootstrapError {
     BootstrapError::InPlaceOfAnother { member: claim.member.clone(), cluster: claim.cluster_id() }
 }
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> OwnCluster<P> {
     /// A member of another cluster has dialled this node, and looks for another one.
-    pub(crate) fn is_looked_for(&self, hello: &Hello, wanted: Option<&Wanted>) {
-        let Inner { config, identity, .. } = &*self.inner;
+    pub(crate) fn is_looked_for(self: &Arc<Self>, hello: &Hello, wanted: Option<&Wanted>) {
+        let Base { config, identity, .. } = &*self.base;
         if !config.begins_alone {
             return;
         }
-        let has_others = self.inner.consensus.members().all().count() > 1;
+        let has_others = self.base.consensus.members().all().count() > 1;
         let peer_addrs = wanted.map(|wanted| wanted.peer_addrs.clone()).unwrap_or_default();
         let claim = Claim { cluster: hello.cluster_id.0, member: hello.name.clone(), peer_addrs };
         let verdict = {
-            let mut state = lock(&self.inner.cluster.predecessor);
+            let mut state = lock(&self.predecessor);
             let Some(standing) = state.standing(identity.cluster(), has_others) else { return };
             let verdict = judge(standing, &config.name, &config.initial_cluster.token, wanted);
             if !state.take(verdict, &claim) {
@@ -149,71 +152,34 @@ impl<P: Platform> Node<P> {
                 );
             }
         }
-        let node = self.clone();
-        self.spawn(async move {
-            node.keep_doubt().await;
+        let this = self.clone();
+        self.life.spawn(async move {
+            this.keep_doubt().await;
             if verdict == Verdict::Refuse {
-                return node.watch_claim().await;
+                return this.watch_claim().await;
             }
             P::Runtime::sleep(BELIEVED_FOR).await;
-            lock(&node.inner.cluster.predecessor).found.take_if(|by| *by == claim);
+            lock(&this.predecessor).found.take_if(|by| *by == claim);
         });
-    }
-
-    /// While this node refuses requests: finds out whether the cluster that looks for it still exists.
-    async fn watch_claim(&self) {
-        let mut gone_since = None;
-        loop {
-            P::Runtime::sleep(PING_EVERY).await;
-            let claim = lock(&self.inner.cluster.predecessor).claim().cloned();
-            let Some(claim) = claim.filter(|claim| !claim.peer_addrs.is_empty()) else { return };
-            if self.is_gone(&claim, &mut gone_since).await {
-                if let Some(doubt) = &mut lock(&self.inner.cluster.predecessor).doubt {
-                    doubt.claim.take_if(|now| *now == claim);
-                }
-                tracing::warn!("this node takes requests again: cluster {} no longer exists", claim.cluster_id());
-                return self.keep_doubt().await;
-            }
-        }
-    }
-
-    /// Whether the cluster of a claim has been gone for a while; `since` is when that began.
-    async fn is_gone(&self, claim: &Claim, since: &mut Option<Moment<P>>) -> bool {
-        let request = &Request::Bootstrap(self.own_announcement());
-        let answers = claim.peer_addrs.iter().map(|addr| async move {
-            let target = Target { node: None, addrs: vec![addr.clone()] };
-            match self.inner.peers.call(&target, request, PING_EVERY).await {
-                Ok(Response::Bootstrap(bytes)) => {
-                    Announcement::decode(bytes).ok().map(|shown| ClusterId(shown.cluster))
-                }
-                Err(error) if error.refusal().is_some_and(|refusal| refusal.code == RefusalCode::OtherCluster) => {
-                    Some(claim.cluster_id())
-                }
-                _ => None,
-            }
-        });
-        let now = Moment::<P>::now();
-        *since = is_gone(&join_all(answers).await).then(|| since.unwrap_or(now));
-        since.is_some_and(|since| now.saturating_duration_since(since) >= self.inner.config.bootstrap_grace)
     }
 
     /// Why this node serves nothing, if it has bootstrapped a cluster beside the one that it belongs to.
     pub(crate) fn claimed(&self) -> Option<String> {
-        if !self.inner.config.begins_alone {
+        if !self.base.config.begins_alone {
             return None;
         }
-        let state = lock(&self.inner.cluster.predecessor);
-        state.claim().map(|claim| why_refused(claim, &self.inner.config.name))
+        let state = lock(&self.predecessor);
+        state.claim().map(|claim| why_refused(claim, &self.base.config.name))
     }
 
     /// Whether this node has not bootstrapped a cluster yet because it listens.
     pub(crate) fn listens(&self) -> bool {
-        lock(&self.inner.cluster.predecessor).listening.is_some()
+        lock(&self.predecessor).listening.is_some()
     }
 
     /// Why this node waits to be admitted, and what to do if that takes long.
     pub(crate) fn why_it_waits(&self) -> String {
-        match &lock(&self.inner.cluster.predecessor).asks {
+        match &lock(&self.predecessor).asks {
             Some(claim) => format!(
                 "this node had no data, and {:?}, a member of cluster {}, looked for it: it waits until that cluster admits it. If that \
                  cluster no longer exists, start this node once with an initial cluster that names only this node",
@@ -229,17 +195,125 @@ impl<P: Platform> Node<P> {
 
     /// For a node that is to bootstrap a cluster alone: finds out first whether it belongs to one, and then asks that one for its place.
     /// Returns whether it has got that, or stops.
-    pub(crate) async fn finds_its_cluster(&self, bootstrap: &mut Bootstrap) -> bool {
-        if !self.inner.config.begins_alone || bootstrap.promise().record().is_some() {
+    pub(crate) async fn finds_its_cluster(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> bool {
+        if !self.base.config.begins_alone || bootstrap.promise().record().is_some() {
             return false;
         }
         self.listens_and_asks(bootstrap).await.unwrap_or_else(|error| {
-            self.fail(error);
+            self.life.fail(error);
             true
         })
     }
 
-    async fn listens_and_asks(&self, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
+    /// The record of a cluster that this node bootstraps, in doubt if it does so alone and without a list.
+    pub(crate) fn in_doubt(&self, mut record: BootstrapRecord) -> BootstrapRecord {
+        record.doubt = self.base.config.begins_alone.then(Doubt::default);
+        record
+    }
+
+    /// This node belongs to the cluster of `record`. If that was in doubt, ends this after hours of service, or at once if the node has a
+    /// list by now.
+    pub(crate) fn settle_doubt(self: &Arc<Self>, record: &BootstrapRecord) {
+        let Some(doubt) = record.doubt.clone() else { return };
+        let this = self.clone();
+        if !self.base.config.begins_alone {
+            return self.life.spawn(async move { this.keep_doubt().await });
+        }
+        if doubt.claim.is_some() {
+            let this = self.clone();
+            self.life.spawn(async move { this.watch_claim().await });
+        }
+        lock(&self.predecessor).doubt = Some(doubt);
+        self.life.spawn(async move {
+            while lock(&this.predecessor).doubt.is_some() {
+                P::Runtime::sleep(HOUR).await;
+                {
+                    let mut state = lock(&this.predecessor);
+                    state.doubt = state.doubt.take().and_then(Doubt::after_an_hour);
+                }
+                this.keep_doubt().await;
+            }
+        });
+    }
+
+    /// From now on, handshakes say which members this node looks for.
+    pub(crate) fn look_for_members(&self) {
+        let membership = self.base.consensus.members().membership();
+        let own = self.base.node_id();
+        let token = lock(&self.announcement).token.clone();
+        let wanted = |name: &str, contact, without: Option<NodeId>| {
+            let others = membership.members.iter().filter(|(id, _)| **id != own && Some(**id) != without);
+            let others = others.flat_map(|(_, member)| &member.peer_addrs);
+            let peer_addrs = self.base.config.peer_addrs.iter().chain(others).cloned().collect();
+            Wanted { name: name.to_owned(), token: token.clone(), peer_addrs, contact }
+        };
+        let peers = self.tracker.members();
+        let contact = |id: &NodeId| peers.get(id).map_or(Contact::NotYet, Peer::contact);
+        let others = membership.members.iter().filter(|(id, _)| **id != own);
+        let members = others.map(|(id, member)| (*id, wanted(&member.name, contact(id), Some(*id)))).collect();
+        let state = lock(&self.predecessor);
+        let removed = state.removed.iter().filter(|(_, name)| membership.members.values().all(|m| m.name != **name));
+        // It may have been removed to be used for something else: so it is not told where to ask.
+        let removed = removed
+            .map(|(addr, name)| (addr.clone(), Wanted { peer_addrs: Vec::new(), ..wanted(name, Contact::Lost, None) }));
+        let removed = removed.collect();
+        self.base.identity.looks_for(members, removed);
+    }
+
+    /// Whether this node was told of an address at which a removed member was.
+    pub(crate) fn looks_for_removed(&self) -> bool {
+        let removed = &lock(&self.predecessor).removed;
+        !removed.is_empty()
+            && self.tracker.configured_non_members().iter().flatten().any(|addr| removed.contains_key(addr))
+    }
+
+    /// A member was removed. If its machine starts again without data, it is to hear of this cluster.
+    pub(crate) fn remember_removed(&self, member: &Member) {
+        let mut state = lock(&self.predecessor);
+        while state.removed.len() >= REMEMBERED_MAX {
+            state.removed.pop_first();
+        }
+        state.removed.extend(member.peer_addrs.iter().map(|addr| (addr.clone(), member.name.clone())));
+    }
+
+    /// While this node refuses requests: finds out whether the cluster that looks for it still exists.
+    async fn watch_claim(&self) {
+        let mut gone_since = None;
+        loop {
+            P::Runtime::sleep(PING_EVERY).await;
+            let claim = lock(&self.predecessor).claim().cloned();
+            let Some(claim) = claim.filter(|claim| !claim.peer_addrs.is_empty()) else { return };
+            if self.is_gone(&claim, &mut gone_since).await {
+                if let Some(doubt) = &mut lock(&self.predecessor).doubt {
+                    doubt.claim.take_if(|now| *now == claim);
+                }
+                tracing::warn!("this node takes requests again: cluster {} no longer exists", claim.cluster_id());
+                return self.keep_doubt().await;
+            }
+        }
+    }
+
+    /// Whether the cluster of a claim has been gone for a while; `since` is when that began.
+    async fn is_gone(&self, claim: &Claim, since: &mut Option<Moment<P>>) -> bool {
+        let request = &Request::Bootstrap(self.own_announcement());
+        let answers = claim.peer_addrs.iter().map(|addr| async move {
+            let target = Target { node: None, addrs: vec![addr.clone()] };
+            match self.base.transport.call(&target, request, PING_EVERY).await {
+                Ok(Response::Bootstrap(bytes)) => {
+                    Announcement::decode(bytes).ok().map(|shown| ClusterId(shown.cluster))
+                }
+                Err(error) if error.refusal().is_some_and(|refusal| refusal.code == RefusalCode::OtherCluster) => {
+                    Some(claim.cluster_id())
+                }
+                _ => None,
+            }
+        });
+        let now = Moment::<P>::now();
+        *since = is_gone(&join_all(answers).await).then(|| since.unwrap_or(now));
+        since.is_some_and(|since| now.saturating_duration_since(since) >= self.base.config.bootstrap_grace)
+    }
+
+    async fn listens_and_asks(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
         loop {
             if bootstrap.promise().claim.is_none() {
                 let (Heard::Join(claim) | Heard::Stop(claim)) = self.listen_first().await else { return Ok(false) };
@@ -260,20 +334,20 @@ impl<P: Platform> Node<P> {
         let mut promise = bootstrap.promise().clone();
         if promise.claim.as_ref() != claim {
             promise.claim = claim.cloned();
-            self.keep(PROMISE_FILE_NAME, promise.to_file()).await?;
+            self.base.keep(PROMISE_FILE_NAME, promise.to_file()).await?;
             bootstrap.kept(promise);
         }
         Ok(())
     }
 
     /// Asks the cluster that looks for this node to be admitted. Returns whether that cluster is gone.
-    async fn asks_in_vain(&self, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
-        lock(&self.inner.cluster.predecessor).asks.clone_from(&bootstrap.promise().claim);
+    async fn asks_in_vain(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
+        lock(&self.predecessor).asks.clone_from(&bootstrap.promise().claim);
         self.begin_to_wait();
         tracing::warn!("{}", self.why_it_waits());
         let (request, mut gone_since) = (self.join_request(), None);
         while self.waits() {
-            let Some(claim) = lock(&self.inner.cluster.predecessor).asks.clone() else { break };
+            let Some(claim) = lock(&self.predecessor).asks.clone() else { break };
             // Its members may have moved.
             self.keep_claim(bootstrap, Some(&claim)).await?;
             let nodes: Vec<_> = claim.peer_addrs.iter().map(|addr| vec![addr.clone()]).collect();
@@ -281,11 +355,11 @@ impl<P: Platform> Node<P> {
                 break;
             }
             // Unless it is being admitted at this moment.
-            if self.is_gone(&claim, &mut gone_since).await && self.inner.cluster.waits.swap(false, Ordering::AcqRel) {
+            if self.is_gone(&claim, &mut gone_since).await && self.waits.swap(false, Ordering::AcqRel) {
                 tracing::warn!("cluster {} no longer exists: this node waits no longer for it", claim.cluster_id());
-                lock(&self.inner.cluster.predecessor).asks = None;
-                lock(&self.inner.cluster.announcement).waits = false;
-                self.inner.tracker.are_named(|_| false);
+                lock(&self.predecessor).asks = None;
+                lock(&self.announcement).waits = false;
+                self.tracker.are_named(|_| false);
                 return Ok(true);
             }
             P::Runtime::sleep(ASK_EVERY).await;
@@ -295,7 +369,7 @@ impl<P: Platform> Node<P> {
 
     /// Listens for as long as a member that is up needs to dial this node: it does so for every ping, unless it has failed just before.
     async fn listen_first(&self) -> Heard {
-        let (config, predecessor) = (&self.inner.config, &self.inner.cluster.predecessor);
+        let (config, predecessor) = (&self.base.config, &self.predecessor);
         let round_trip = Duration::from_millis(config.timing.answer_ms());
         let within = PING_EVERY + Duration::from_millis(config.transport.backoff_max_ms) + round_trip;
         lock(predecessor).listening = Some(Listening::new(within));
@@ -312,90 +386,20 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// The record of a cluster that this node bootstraps, in doubt if it does so alone and without a list.
-    pub(crate) fn in_doubt(&self, mut record: BootstrapRecord) -> BootstrapRecord {
-        record.doubt = self.inner.config.begins_alone.then(Doubt::default);
-        record
-    }
-
-    /// This node belongs to the cluster of `record`. If that was in doubt, ends this after hours of service, or at once if the node has a
-    /// list by now.
-    pub(crate) fn settle_doubt(&self, record: &BootstrapRecord) {
-        let Some(doubt) = record.doubt.clone() else { return };
-        let node = self.clone();
-        if !self.inner.config.begins_alone {
-            return self.spawn(async move { node.keep_doubt().await });
-        }
-        if doubt.claim.is_some() {
-            let node = self.clone();
-            self.spawn(async move { node.watch_claim().await });
-        }
-        lock(&self.inner.cluster.predecessor).doubt = Some(doubt);
-        self.spawn(async move {
-            while lock(&node.inner.cluster.predecessor).doubt.is_some() {
-                P::Runtime::sleep(HOUR).await;
-                {
-                    let mut state = lock(&node.inner.cluster.predecessor);
-                    state.doubt = state.doubt.take().and_then(Doubt::after_an_hour);
-                }
-                node.keep_doubt().await;
-            }
-        });
-    }
-
     /// Makes it durable whether this node is certain of its cluster.
     async fn keep_doubt(&self) {
         loop {
-            let doubt = lock(&self.inner.cluster.predecessor).doubt.clone();
-            let Some(mut record) = lock(&self.inner.cluster.announcement).record.clone() else { return };
+            let doubt = lock(&self.predecessor).doubt.clone();
+            let Some(mut record) = lock(&self.announcement).record.clone() else { return };
             record.doubt.clone_from(&doubt);
-            if let Err(error) = self.keep(FILE_NAME, record.to_file()).await {
-                return self.fail(error);
+            if let Err(error) = self.base.keep(FILE_NAME, record.to_file()).await {
+                return self.life.fail(error);
             }
             // It may have changed meanwhile, and this write may have come last.
-            if lock(&self.inner.cluster.predecessor).doubt == doubt {
+            if lock(&self.predecessor).doubt == doubt {
                 return;
             }
         }
-    }
-
-    /// From now on, handshakes say which members this node looks for.
-    pub(crate) fn look_for_members(&self) {
-        let membership = self.inner.consensus.members().membership();
-        let own = self.node_id();
-        let token = lock(&self.inner.cluster.announcement).token.clone();
-        let wanted = |name: &str, contact, without: Option<NodeId>| {
-            let others = membership.members.iter().filter(|(id, _)| **id != own && Some(**id) != without);
-            let others = others.flat_map(|(_, member)| &member.peer_addrs);
-            let peer_addrs = self.inner.config.peer_addrs.iter().chain(others).cloned().collect();
-            Wanted { name: name.to_owned(), token: token.clone(), peer_addrs, contact }
-        };
-        let peers = self.inner.tracker.members();
-        let contact = |id: &NodeId| peers.get(id).map_or(Contact::NotYet, Peer::contact);
-        let others = membership.members.iter().filter(|(id, _)| **id != own);
-        let members = others.map(|(id, member)| (*id, wanted(&member.name, contact(id), Some(*id)))).collect();
-        let state = lock(&self.inner.cluster.predecessor);
-        let removed = state.removed.iter().filter(|(_, name)| membership.members.values().all(|m| m.name != **name));
-        // It may have been removed to be used for something else: so it is not told where to ask.
-        let removed = removed
-            .map(|(addr, name)| (addr.clone(), Wanted { peer_addrs: Vec::new(), ..wanted(name, Contact::Lost, None) }));
-        let removed = removed.collect();
-        self.inner.identity.looks_for(members, removed);
-    }
-
-    /// Whether this node was told of an address at which a removed member was.
-    pub(crate) fn looks_for_removed(&self) -> bool {
-        let removed = &lock(&self.inner.cluster.predecessor).removed;
-        !removed.is_empty() && self.told_and_no_members().iter().flatten().any(|addr| removed.contains_key(addr))
-    }
-
-    /// A member was removed. If its machine starts again without data, it is to hear of this cluster.
-    pub(crate) fn remember_removed(&self, member: &Member) {
-        let mut state = lock(&self.inner.cluster.predecessor);
-        while state.removed.len() >= STRANGERS_MAX {
-            state.removed.pop_first();
-        }
-        state.removed.extend(member.peer_addrs.iter().map(|addr| (addr.clone(), member.name.clone())));
     }
 }
 

@@ -1,13 +1,15 @@
 //! Makes snapshots, and purges the log up to them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_core::disk::Disk;
 use quorate_core::log::purge::Purgeable;
 
+use super::Space;
 use super::slow_followers::SlowFollowers;
-use crate::node::Node;
+use crate::node::base::Base;
 use crate::platform::{AsyncRuntime, Moment, Platform, WatchReceiver};
 use crate::raft::consensus::Ended;
 use crate::raft::streams::AppendStreams;
@@ -22,43 +24,49 @@ const LOG_PART_OF_VOLUME: u64 = 4;
 const BEHIND_PART_OF_LOG: usize = 4;
 
 /// How long the log may be, and who needs it.
-pub(crate) struct LogLimit<P: Platform> {
+pub(crate) struct Compaction<P: Platform> {
     /// The log is cut when it has more bytes. Writes wait while it has more than twice as many.
     bytes_max: AtomicUsize,
     /// What followers still need of it.
-    pub(super) streams: AppendStreams<P::Runtime>,
+    streams: AppendStreams<P::Runtime>,
     pub(crate) slow_followers: SlowFollowers<Moment<P>>,
+    base: Arc<Base<P>>,
+    space: Arc<Space<P>>,
 }
 
-impl<P: Platform> LogLimit<P> {
-    pub(crate) fn new(bytes_max: usize, streams: AppendStreams<P::Runtime>) -> Self {
-        Self { bytes_max: AtomicUsize::new(bytes_max), streams, slow_followers: SlowFollowers::default() }
+impl<P: Platform> Compaction<P> {
+    pub(crate) fn new(base: &Arc<Base<P>>, space: &Arc<Space<P>>, streams: AppendStreams<P::Runtime>) -> Self {
+        Self {
+            bytes_max: AtomicUsize::new(base.config.compaction.log_bytes_max),
+            streams,
+            slow_followers: SlowFollowers::default(),
+            base: base.clone(),
+            space: space.clone(),
+        }
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
         self.bytes_max.load(Ordering::Relaxed)
     }
-}
 
-impl<P: Platform> Node<P> {
     /// Consensus makes a snapshot after a number of entries. This task makes one because of bytes, since entries may be large: too many are
     /// applied and not durable, or too many are in the log.
     pub(crate) async fn compact(&self) {
         let bytes_max = self.log_bytes_max().await;
-        self.inner.log_limit.bytes_max.store(bytes_max, Ordering::Relaxed);
-        let (consensus, log, store) = (&self.inner.consensus, &self.inner.log, &self.inner.store);
+        self.bytes_max.store(bytes_max, Ordering::Relaxed);
+        let (consensus, log, store) = (&self.base.consensus, &self.base.log, &self.base.store);
         let (mut pressure, mut asked) = (store.pressure(), None);
         loop {
             let is_pressed = P::Runtime::timeout(PURGE_EVERY, pressure.wait_until(|high| *high)).await.is_ok();
             store.sending().expire();
-            store.partial_snapshots().expire(self.disk_full());
+            store.partial_snapshots().expire(self.space.disk_full());
             let snapshot = consensus.progress().snapshot();
             let excess = if log.bytes() > bytes_max { log.excess(bytes_max) } else { None };
             if (is_pressed || excess > snapshot) && consensus.make_snapshot().await.is_err() {
                 return;
             }
             let excess = excess.and_then(|least| Some((least, log.excess(bytes_max / 2)?)));
-            let purgeable = Purgeable::new(snapshot, self.inner.config.compaction.keep_entries, excess);
+            let purgeable = Purgeable::new(snapshot, self.base.config.compaction.keep_entries, excess);
             asked = match self.purge(purgeable, asked).await {
                 Ok(upto) => upto,
                 Err(Ended) => return,
@@ -71,12 +79,31 @@ impl<P: Platform> Node<P> {
         }
     }
 
+    /// Purges entries that the store has, and makes the store durable with the others.
+    pub(crate) async fn cut_log(&self) {
+        let Some(upto) = self.base.log.excess(self.base.config.reserve_bytes as usize / 2) else { return };
+        let consensus = &self.base.consensus;
+        let progress = consensus.progress();
+        let (snapshot, purged) = (progress.snapshot(), progress.purged());
+        // An error only says that consensus has ended.
+        // Followers without space take no snapshot, but may still take entries.
+        let needed = self.streams.first_needed(purged);
+        let upto = Purgeable { must: None, may: snapshot.min(Some(upto)) }.upto(needed);
+        if let Some(upto) = upto.filter(|upto| Some(*upto) > purged) {
+            let _ = self.base.store.sending().purging(upto);
+            let _ = consensus.purge(upto).await;
+        }
+        if self.base.store.applied() > self.base.store.durable() {
+            let _ = consensus.make_snapshot().await;
+        }
+    }
+
     /// Purges what no other node needs, and what has to go. All entries after a snapshot that is being sent are needed, also if
     /// sending was interrupted and will go on: otherwise its receiver would need another one at once. Returns up to which entry consensus
     /// was `asked` to purge; `None` if there was nothing to do.
     async fn purge(&self, purgeable: Purgeable, asked: Option<u64>) -> Result<Option<u64>, Ended> {
-        let (sending, streams) = (self.inner.store.sending(), &self.inner.log_limit.streams);
-        let purged = self.inner.consensus.progress().purged();
+        let (sending, streams) = (self.base.store.sending(), &self.streams);
+        let purged = self.base.consensus.progress().purged();
         if let Some(purged) = purged {
             // A stream has nothing to send after entries that are gone: its follower needs a snapshot.
             streams.end(None, purged);
@@ -88,16 +115,16 @@ impl<P: Platform> Node<P> {
         let overtaken = sending.purging(upto);
         // A leader that still sends these entries postpones the purge, and forgets it when it stops leading. After that consensus takes only a
         // request that goes further.
-        let is_forgotten = !self.leads() && asked == Some(upto);
-        self.inner.consensus.purge(upto + u64::from(is_forgotten)).await?;
+        let is_forgotten = !self.base.leads() && asked == Some(upto);
+        self.base.consensus.purge(upto + u64::from(is_forgotten)).await?;
         // Consensus purges when their streams have ended. If it opens one again before it knows of this purge, the next round ends that.
         let ended = purgeable.must.map_or_else(Vec::new, |must| streams.end(purged, must));
-        for follower in overtaken.into_iter().chain(ended).filter(|_| self.leads()) {
-            if self.inner.log_limit.slow_followers.add(follower) {
+        for follower in overtaken.into_iter().chain(ended).filter(|_| self.base.leads()) {
+            if self.slow_followers.add(follower) {
                 tracing::warn!(
                     "{} cannot keep up with what is written, and lacks more than the log may hold: it gets snapshots until it does. \
                      Its network, or its disk, is too slow",
-                    self.named(follower)
+                    self.base.named(follower)
                 );
             }
         }
@@ -106,23 +133,23 @@ impl<P: Platform> Node<P> {
 
     /// Finds out which slow followers keep up again.
     fn note_recovered(&self, log_bytes_max: usize) {
-        let slow = &self.inner.log_limit.slow_followers;
-        if !self.leads() {
+        let slow = &self.slow_followers;
+        if !self.base.leads() {
             return slow.clear();
         }
         let is_near_the_end = |follower| {
-            let needed = self.inner.log_limit.streams.needed_by(follower);
-            needed.is_some() && needed > self.inner.log.excess(log_bytes_max / BEHIND_PART_OF_LOG)
+            let needed = self.streams.needed_by(follower);
+            needed.is_some() && needed > self.base.log.excess(log_bytes_max / BEHIND_PART_OF_LOG)
         };
         for follower in slow.recovered(is_near_the_end) {
-            tracing::info!("{} keeps up again with what is written", self.named(follower));
+            tracing::info!("{} keeps up again with what is written", self.base.named(follower));
         }
     }
 
     /// Longest log, in bytes: as configured, but only a part of a small volume.
     async fn log_bytes_max(&self) -> usize {
-        let wanted = self.inner.config.compaction.log_bytes_max;
-        let (Some(dir), Some(jobs)) = (self.inner.config.storage.dir(), &self.inner.dir.jobs) else { return wanted };
+        let wanted = self.base.config.compaction.log_bytes_max;
+        let (Some(dir), Some(jobs)) = (self.base.config.storage.dir(), &self.base.dir.jobs) else { return wanted };
         let dir = dir.to_owned();
         let volume = jobs.run(move |disk| disk.volume_bytes(&dir)).await.ok().flatten();
         let part = volume.and_then(|bytes| usize::try_from(bytes / LOG_PART_OF_VOLUME).ok());

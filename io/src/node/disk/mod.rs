@@ -1,10 +1,8 @@
-//! What a node does about its disk while it runs: keeps the log short, makes room, hands over while the disk hangs, and stops when it has lost its
-//! directory.
+//! The space on a node's disk: keeps the log short, and says what a full disk still takes.
 
-pub(crate) mod backup;
 mod compaction;
 mod full;
 mod slow_followers;
-mod watch;
 
-pub(crate) use compaction::LogLimit;
+pub(crate) use compaction::Compaction;
+pub(crate) use full::Space;

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use quorate_core::{ClusterId, Membership, NodeId, Vote};
 
+use super::Leaders;
 use crate::jobs::lock;
 use crate::node::Node;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
@@ -49,26 +50,34 @@ impl<I: Instant> LeaderContact<I> {
 }
 
 impl<P: Platform> Node<P> {
+    /// Whether this node hears from its leader, or, if it leads itself, from a quorum. During an election it still counts as led for a moment.
+    /// [`Node::leadership`] may name a leader that this node does not reach any more.
+    pub fn is_led(&self) -> bool {
+        self.inner.leaders.led().is_ok()
+    }
+}
+
+impl<P: Platform> Leaders<P> {
     pub(crate) fn patience(&self) -> Duration {
-        Duration::from_millis(self.inner.config.timing.election_timeout_max_ms()) * PATIENCE
+        Duration::from_millis(self.base.config.timing.election_timeout_max_ms()) * PATIENCE
     }
 
     /// How long this node has not heard of a leader.
     pub(crate) fn silence(&self) -> Duration {
-        Moment::<P>::now().saturating_duration_since(lock(&self.inner.leaders.contact).at)
+        Moment::<P>::now().saturating_duration_since(lock(&self.contact).at)
     }
 
     /// An append came from a leader that this node follows already. Noted at once, since its answer may take as long as a sync.
     pub(crate) fn hears(&self, vote: &Vote) {
-        if self.inner.consensus.follows(vote) {
+        if self.base.consensus.follows(vote) {
             self.heard_of(vote.node, vote.term);
         }
     }
 
     /// A leader counts as hearing of itself.
     pub(crate) fn hears_itself(&self) {
-        if let Some(term) = self.leads_in() {
-            self.heard_of(self.node_id(), term);
+        if let Some(term) = self.base.leads_in() {
+            self.heard_of(self.base.node_id(), term);
         }
     }
 
@@ -76,7 +85,7 @@ impl<P: Platform> Node<P> {
     pub(crate) fn heard_of(&self, leader: NodeId, term: u64) {
         let now = Moment::<P>::now();
         let (before, silence, end) = {
-            let mut led = lock(&self.inner.leaders.contact);
+            let mut led = lock(&self.contact);
             let silence = now.saturating_duration_since(std::mem::replace(&mut led.at, now));
             if led.leader.is_some_and(|(_, newest, _)| newest >= term) {
                 return;
@@ -85,22 +94,26 @@ impl<P: Platform> Node<P> {
         };
         // An end that was expected and did not happen in time is not the reason.
         let end = end.filter(|(_, at)| now.saturating_duration_since(*at) <= self.patience()).map(|(end, _)| end);
-        let name = self.named(leader);
+        let name = self.base.named(leader);
         let why = match (before, end) {
             (None, _) => "the first leader since this node started".to_owned(),
-            (Some((before, ..)), Some(End::HandedOver)) => format!("{} handed leadership over", self.named(before)),
-            (Some((before, ..)), Some(End::ProcessEnded)) => format!("the process of {} has ended", self.named(before)),
-            (Some((before, ..)), Some(End::TakenOver)) if before == self.node_id() => {
+            (Some((before, ..)), Some(End::HandedOver)) => {
+                format!("{} handed leadership over", self.base.named(before))
+            }
+            (Some((before, ..)), Some(End::ProcessEnded)) => {
+                format!("the process of {} has ended", self.base.named(before))
+            }
+            (Some((before, ..)), Some(End::TakenOver)) if before == self.base.node_id() => {
                 "this node handed leadership over".to_owned()
             }
             (Some((before, ..)), Some(End::TakenOver)) => {
-                format!("the process of {} has ended, or it has handed leadership over", self.named(before))
+                format!("the process of {} has ended, or it has handed leadership over", self.base.named(before))
             }
-            (Some((before, ..)), None) if before == self.node_id() => {
+            (Some((before, ..)), None) if before == self.base.node_id() => {
                 "elected by others while this node led without a quorum".to_owned()
             }
             (Some((before, ..)), None) => {
-                format!("elected after {} was not heard for {} ms", self.named(before), silence.as_millis())
+                format!("elected after {} was not heard for {} ms", self.base.named(before), silence.as_millis())
             }
         };
         tracing::info!(term, "{name} leads: {why}");
@@ -109,7 +122,7 @@ impl<P: Platform> Node<P> {
     /// The current leader will soon no longer lead.
     pub(crate) fn is_to_end(&self, end: End) {
         let now = Moment::<P>::now();
-        let mut led = lock(&self.inner.leaders.contact);
+        let mut led = lock(&self.contact);
         // A node that takes over from a process that has ended asks for votes as after a handover: keep the known reason.
         let is_known = |at| now.saturating_duration_since(at) <= self.patience();
         if !matches!(led.end, Some((End::ProcessEnded, at)) if is_known(at)) {
@@ -120,21 +133,15 @@ impl<P: Platform> Node<P> {
     /// Whether this node has begun to hand leadership over, and no other node leads yet.
     pub(crate) fn is_handing_over(&self) -> bool {
         let now = Moment::<P>::now();
-        let end = lock(&self.inner.leaders.contact).end;
+        let end = lock(&self.contact).end;
         end.is_some_and(|(end, at)| end == End::HandedOver && now.saturating_duration_since(at) <= self.patience())
-    }
-
-    /// Whether this node hears from its leader, or, if it leads itself, from a quorum. During an election it still counts as led for a moment.
-    /// [`Node::leadership`] may name a leader that this node does not reach any more.
-    pub fn is_led(&self) -> bool {
-        self.led().is_ok()
     }
 
     /// Whether this node is led, or why not: see the [module](self).
     pub(crate) fn led(&self) -> Result<(), String> {
-        let (leader, patience) = (lock(&self.inner.leaders.contact).leader, self.patience());
+        let (leader, patience) = (lock(&self.contact).leader, self.patience());
         match leader {
-            _ if self.inner.consensus.roles().is_leader => self.is_answered(),
+            _ if self.base.consensus.roles().is_leader => self.is_answered(),
             Some(_) if self.silence() <= patience => Ok(()),
             Some(_) => {
                 let (ms, perhaps) = (patience.as_millis(), self.perhaps_unreached());
@@ -144,52 +151,16 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// Whether a quorum answers this leader.
-    fn is_answered(&self) -> Result<(), String> {
-        let (now, patience) = (Moment::<P>::now(), self.patience());
-        let is_late = |at: Moment<P>| now.saturating_duration_since(at) > patience;
-        let has_led = lock(&self.inner.leaders.contact).leader.filter(|(id, ..)| *id == self.node_id());
-        if has_led.is_none_or(|(.., since)| !is_late(since)) {
-            // It has not led for long enough to tell.
-            return Ok(());
-        }
-        let (progress, own) = (self.inner.consensus.progress(), self.node_id());
-        let membership = progress.members().membership();
-        let answers = |id: NodeId| id == own || progress.answered(id).is_some_and(|at| !is_late(at));
-        if membership.has_quorum(answers) {
-            return Ok(());
-        }
-        let (ms, silent) = (patience.as_millis(), silent_voters(&membership, answers));
-        Err(format!("this node leads, and has had no answer for more than {ms} ms from {silent}"))
-    }
-
     /// Whether other nodes answer this one, but it has not heard of a leader for long.
     pub(crate) fn hears_nobody(&self) -> bool {
-        let is_late = !self.leads() && self.silence() > self.patience();
-        is_late && self.inner.tracker.members().values().any(|peer| peer.reachable)
-    }
-
-    /// What an operator should check: voters that are missing, or this node's address if a quorum is there.
-    fn perhaps_unreached(&self) -> String {
-        let membership = self.inner.consensus.members().membership();
-        let own = self.node_id();
-        let answers = |id: NodeId| id == own || self.inner.tracker.is_reachable(id);
-        if !membership.members.is_empty() && !membership.has_quorum(answers) {
-            return format!("; too few voters answer: not {}", silent_voters(&membership, answers));
-        }
-        match self.hears_nobody() {
-            true => format!(
-                "; other nodes answer this one, so check that they can reach it at {}",
-                self.inner.config.peer_addrs.join(", ")
-            ),
-            false => String::new(),
-        }
+        let is_late = !self.base.leads() && self.silence() > self.patience();
+        is_late && self.tracker.members().values().any(|peer| peer.reachable)
     }
 
     /// Logs when there is no quorum any more, and when there is one again.
     pub(crate) async fn watch_leaders(&self) {
-        let look_every = Duration::from_millis(self.inner.config.timing.election_timeout_max_ms());
-        let mut watch = self.inner.consensus.watch();
+        let look_every = Duration::from_millis(self.base.config.timing.election_timeout_max_ms());
+        let mut watch = self.base.consensus.watch();
         let mut lost = None;
         loop {
             // A follower hears of its leader by appends.
@@ -197,10 +168,10 @@ impl<P: Platform> Node<P> {
             let now = Moment::<P>::now();
             if !self.is_member() {
                 // It has no leader to hear of yet.
-                lock(&self.inner.leaders.contact).at = now;
+                lock(&self.contact).at = now;
             }
             match (self.led(), lost) {
-                (Err(why), None) if self.is_member() && (self.leads() || self.silence() > self.patience()) => {
+                (Err(why), None) if self.is_member() && (self.base.leads() || self.silence() > self.patience()) => {
                     tracing::warn!("no quorum: {why}; writes and linearizable reads wait");
                     lost = Some(now);
                 }
@@ -218,8 +189,44 @@ impl<P: Platform> Node<P> {
         }
     }
 
+    /// Whether a quorum answers this leader.
+    fn is_answered(&self) -> Result<(), String> {
+        let (now, patience) = (Moment::<P>::now(), self.patience());
+        let is_late = |at: Moment<P>| now.saturating_duration_since(at) > patience;
+        let has_led = lock(&self.contact).leader.filter(|(id, ..)| *id == self.base.node_id());
+        if has_led.is_none_or(|(.., since)| !is_late(since)) {
+            // It has not led for long enough to tell.
+            return Ok(());
+        }
+        let (progress, own) = (self.base.consensus.progress(), self.base.node_id());
+        let membership = progress.members().membership();
+        let answers = |id: NodeId| id == own || progress.answered(id).is_some_and(|at| !is_late(at));
+        if membership.has_quorum(answers) {
+            return Ok(());
+        }
+        let (ms, silent) = (patience.as_millis(), silent_voters(&membership, answers));
+        Err(format!("this node leads, and has had no answer for more than {ms} ms from {silent}"))
+    }
+
+    /// What an operator should check: voters that are missing, or this node's address if a quorum is there.
+    fn perhaps_unreached(&self) -> String {
+        let membership = self.base.consensus.members().membership();
+        let own = self.base.node_id();
+        let answers = |id: NodeId| id == own || self.tracker.is_reachable(id);
+        if !membership.members.is_empty() && !membership.has_quorum(answers) {
+            return format!("; too few voters answer: not {}", silent_voters(&membership, answers));
+        }
+        match self.hears_nobody() {
+            true => format!(
+                "; other nodes answer this one, so check that they can reach it at {}",
+                self.base.config.peer_addrs.join(", ")
+            ),
+            false => String::new(),
+        }
+    }
+
     fn is_member(&self) -> bool {
-        self.inner.identity.cluster() != ClusterId::NONE && !self.is_stopping()
+        self.base.identity.cluster() != ClusterId::NONE && !self.life.is_stopping()
     }
 }
 

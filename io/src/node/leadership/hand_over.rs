@@ -6,32 +6,22 @@ use std::time::Duration;
 use quorate_core::NodeId;
 
 use super::contact::End;
-use crate::node::Node;
-use crate::node::members::Origin;
-use crate::node::peers::Peer;
+use super::{Leaders, Origin};
+use crate::node::tracker::Peer;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::transport::Target;
 
 /// Longest wait for another node to take leadership over when a leader stops.
-const HAND_OVER: Duration = Duration::from_secs(1);
+pub(crate) const HAND_OVER: Duration = Duration::from_secs(1);
 /// Between two looks for a follower that has the whole log.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-impl<P: Platform> Node<P> {
-    /// Hands leadership over, if this node leads and another voter can take it, and goes on as a follower: for a
-    /// process that will stop, but has requests to finish first. Writes under way get a moment to be committed before.
-    pub async fn resign(&self) {
-        if self.failure().is_none() && self.leads() {
-            let _ = P::Runtime::timeout(HAND_OVER / 4, self.idle()).await;
-            self.leave_leadership(|_, peer, _| peer.reachable).await;
-        }
-    }
-
+impl<P: Platform> Leaders<P> {
     /// Hands leadership over before this node stops. A node that has not heard of the new leader yet forwards to this one, which
     /// answers it to try again.
     pub(crate) async fn leave_leadership(&self, fit: impl Fn(&NodeId, &Peer<Moment<P>>, bool) -> bool) {
         if self.hand_over(fit).await {
-            P::Runtime::sleep(2 * Duration::from_millis(self.inner.config.timing.heartbeat_ms())).await;
+            P::Runtime::sleep(2 * Duration::from_millis(self.base.config.timing.heartbeat_ms())).await;
         }
     }
 
@@ -41,43 +31,22 @@ impl<P: Platform> Node<P> {
         let fit = |_: &NodeId, peer: &Peer<Moment<P>>, whole_log: bool| peer.reachable && !peer.disk_full && whole_log;
         // While there are writes, a follower has the whole log only now and then.
         let until = Moment::<P>::now() + HAND_OVER / 2;
-        while self.heir(fit).is_none() && self.leads() && Moment::<P>::now() < until {
+        while self.next_leader(fit).is_none() && self.base.leads() && Moment::<P>::now() < until {
             P::Runtime::sleep(LOOK_EVERY).await;
         }
         self.hand_over(fit).await;
     }
 
-    /// Hands leadership to the [heir](Self::heir), and returns whether there is one. Not while the membership is being changed:
-    /// that may remove the heir.
-    async fn hand_over(&self, fit: impl Fn(&NodeId, &Peer<Moment<P>>, bool) -> bool) -> bool {
-        let Some(_turn) = self.turn(Origin::Node, Moment::<P>::now() + HAND_OVER).await else {
-            return false;
-        };
-        // A node that has just stopped cannot take over.
-        let mut gone = BTreeSet::new();
-        loop {
-            let Some(heir) = self.heir(|id, peer, whole_log| !gone.contains(id) && fit(id, peer, whole_log)) else {
-                return false;
-            };
-            let addrs = self.record_of(heir).map(|member| member.peer_addrs).unwrap_or_default();
-            if !self.inner.peers.is_refused_by(&Target { node: Some(heir), addrs }).await {
-                self.hand_over_to(heir, HAND_OVER).await;
-                return true;
-            }
-            gone.insert(heir);
-        }
-    }
-
     /// The voter with the longest log, of those that are `fit` by what is known of them and by whether they have the whole
     /// log; `None` if there is none, or if this node does not lead.
-    pub(crate) fn heir(&self, fit: impl Fn(&NodeId, &Peer<Moment<P>>, bool) -> bool) -> Option<NodeId> {
-        let own = self.node_id();
-        let progress = self.inner.consensus.progress();
+    pub(crate) fn next_leader(&self, fit: impl Fn(&NodeId, &Peer<Moment<P>>, bool) -> bool) -> Option<NodeId> {
+        let own = self.base.node_id();
+        let progress = self.base.consensus.progress();
         if progress.leader() != Some(own) {
             return None;
         }
         let (members, last) = (progress.members(), progress.last_index());
-        let (peers, unknown) = (self.inner.tracker.members(), Peer::default());
+        let (peers, unknown) = (self.tracker.members(), Peer::default());
         let peer = |id: &NodeId| peers.get(id).unwrap_or(&unknown);
         let fit = |id: &NodeId| fit(id, peer(id), progress.matched(*id) >= last);
         let voters = members.voters().filter(|id| *id != own && fit(id));
@@ -87,14 +56,14 @@ impl<P: Platform> Node<P> {
     /// Asks a follower to lead until this node no longer leads: repeatedly, since the follower may still lack an entry. If
     /// it does not take over, consensus sends no more heartbeats (its transfer ends only when there is another
     /// leader), and the cluster elects a leader by itself.
-    pub(crate) async fn hand_over_to(&self, heir: NodeId, within: Duration) {
-        let (consensus, own) = (&self.inner.consensus, self.node_id());
-        tracing::info!("handing leadership over to {}", self.named(heir));
+    pub(crate) async fn hand_over_to(&self, next: NodeId, within: Duration) {
+        let (consensus, own) = (&self.base.consensus, self.base.node_id());
+        tracing::info!("handing leadership over to {}", self.base.named(next));
         self.is_to_end(End::HandedOver);
         self.end_leader_tasks().await;
         let asking = async {
             let mut roles = consensus.watch();
-            while consensus.hand_over_to(heir).await.is_ok() {
+            while consensus.hand_over_to(next).await.is_ok() {
                 let gone = roles.until(|roles| roles.leader != Some(own));
                 if P::Runtime::timeout(HAND_OVER / 5, gone).await.is_ok() {
                     return;
@@ -102,5 +71,27 @@ impl<P: Platform> Node<P> {
             }
         };
         let _ = P::Runtime::timeout(within, asking).await;
+    }
+
+    /// Hands leadership to the [best voter](Self::next_leader), and returns whether there is one. Not while the membership is being changed:
+    /// that may remove that voter.
+    async fn hand_over(&self, fit: impl Fn(&NodeId, &Peer<Moment<P>>, bool) -> bool) -> bool {
+        let Some(_turn) = self.turn(Origin::Node, Moment::<P>::now() + HAND_OVER).await else {
+            return false;
+        };
+        // A node that has just stopped cannot take over.
+        let mut gone = BTreeSet::new();
+        loop {
+            let Some(next) = self.next_leader(|id, peer, whole_log| !gone.contains(id) && fit(id, peer, whole_log))
+            else {
+                return false;
+            };
+            let addrs = self.base.record_of(next).map(|member| member.peer_addrs).unwrap_or_default();
+            if !self.base.transport.is_refused_by(&Target { node: Some(next), addrs }).await {
+                self.hand_over_to(next, HAND_OVER).await;
+                return true;
+            }
+            gone.insert(next);
+        }
     }
 }

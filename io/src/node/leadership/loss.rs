@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use quorate_core::{NodeId, Vote};
 
+use super::Leaders;
 use super::contact::End;
-use crate::node::Node;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::transport::Target;
 
@@ -31,12 +31,12 @@ struct Followed {
     rank: u32,
 }
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> Leaders<P> {
     /// Called when all connections that a peer had dialled are closed. Campaigns if that peer led and its process has ended.
     pub(crate) async fn miss_leader(&self, peer: NodeId) {
         let Some(Followed { vote, target, rank }) = self.followed(peer) else { return };
         let mut looks = 1;
-        while !self.inner.peers.is_refused_by(&target).await {
+        while !self.base.transport.is_refused_by(&target).await {
             if looks == LOOKS {
                 return;
             }
@@ -44,20 +44,20 @@ impl<P: Platform> Node<P> {
             P::Runtime::sleep(LOOK_EVERY).await;
         }
         self.is_to_end(End::ProcessEnded);
-        let heartbeat = Duration::from_millis(self.inner.config.timing.heartbeat_ms());
+        let heartbeat = Duration::from_millis(self.base.config.timing.heartbeat_ms());
         P::Runtime::sleep(heartbeat * STAGGER_HEARTBEATS * rank).await;
         if self.followed(peer).is_none_or(|now| now.vote != vote) {
             return;
         }
-        tracing::info!("the process of the leader, {}, has ended: this node asks for votes", self.named(peer));
-        self.inner.consensus.take_over(&vote, self.node_id()).await;
+        tracing::info!("the process of the leader, {}, has ended: this node asks for votes", self.base.named(peer));
+        self.base.consensus.take_over(&vote, self.base.node_id()).await;
     }
 
     /// The leadership of this peer, if it leads and this node could take over.
     fn followed(&self, peer: NodeId) -> Option<Followed> {
-        let own = self.node_id();
-        let roles = self.inner.consensus.roles();
-        if roles.leader != Some(peer) || peer == own || self.is_stopping() || self.disk_full() {
+        let own = self.base.node_id();
+        let roles = self.base.consensus.roles();
+        if roles.leader != Some(peer) || peer == own || self.life.is_stopping() || self.space.disk_full() {
             return None;
         }
         let rank = roles.members.voters().filter(|id| *id != peer).position(|id| id == own)?;

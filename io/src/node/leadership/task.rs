@@ -14,6 +14,7 @@ use futures_util::future::FutureExt;
 use quorate_core::config::CLOCK_DRIFT_PER_MILLE;
 use quorate_core::fenced;
 
+use super::Leaders;
 use crate::node::{Node, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
 
@@ -70,19 +71,61 @@ impl<P: Platform> Node<P> {
         F: Future<Output = T> + Send,
     {
         loop {
-            let fence = self.confirmed().await?;
+            let fence = self.inner.leaders.confirmed().await?;
             self.inner.leaders.tasks.fetch_add(1, Ordering::Acquire);
             let _running = Running(&self.inner.leaders.tasks);
-            if let Select2::First(done) = P::Runtime::select2(task(fence), self.unconfirmed(fence)).await {
+            if let Select2::First(done) = P::Runtime::select2(task(fence), self.inner.leaders.unconfirmed(fence)).await
+            {
                 return Ok(done);
             }
         }
     }
+}
+
+impl<P: Platform> Leaders<P> {
+    /// Waits until no task of [`while_leader`](Node::while_leader) runs here, but not for long.
+    pub(crate) async fn end_leader_tasks(&self) {
+        let every = Duration::from_millis(self.base.config.timing.heartbeat_ms()) / 4;
+        for _ in 0..8 {
+            if self.tasks.load(Ordering::Acquire) == 0 {
+                return;
+            }
+            P::Runtime::sleep(every).await;
+        }
+    }
+
+    /// Returns when it is no longer certain that this node leads in that term.
+    async fn unconfirmed(&self, fence: Fence) {
+        let every = Duration::from_millis(self.base.config.timing.heartbeat_ms());
+        while let Some((now, left)) = self.confirmation()
+            && now == fence
+            && !left.is_zero()
+        {
+            P::Runtime::sleep(left.min(every)).await;
+        }
+    }
+
+    /// The term in which this node leads, and for how long no other node can; `None` if it does not lead, is about to hand over, or
+    /// leads a cluster that it should not have bootstrapped.
+    fn confirmation(&self) -> Option<(Fence, Duration)> {
+        if self.life.is_stopping() || self.is_handing_over() || self.cluster.claimed().is_some() {
+            return None;
+        }
+        let timing = &self.base.config.timing;
+        let lease = timing.election_timeout_min_ms() * (1000 - CLOCK_DRIFT_PER_MILLE) / 1000;
+        let (term, confirmed) = self.base.consensus.progress().confirmed()?;
+        let state = self.base.store.view();
+        // Before that, what was done last may not be applied, such as a restore.
+        state.applied().filter(|applied| applied.term == term)?;
+        let token = fenced(state.restores(), term);
+        let until = confirmed + Duration::from_millis(lease);
+        Some((Fence { token }, until.saturating_duration_since(Moment::<P>::now())))
+    }
 
     /// Waits until this node leads, and a quorum has recently confirmed it.
     async fn confirmed(&self) -> Result<Fence, StopError> {
-        let mut stopped = self.stopped().boxed();
-        let every = Duration::from_millis(self.inner.config.timing.heartbeat_ms());
+        let mut stopped = self.life.stopped().boxed();
+        let every = Duration::from_millis(self.base.config.timing.heartbeat_ms());
         loop {
             if let Some((fence, left)) = self.confirmation()
                 && !left.is_zero()
@@ -96,45 +139,6 @@ impl<P: Platform> Node<P> {
                     return Err(StopError::Stopped);
                 }
             }
-        }
-    }
-
-    /// Returns when it is no longer certain that this node leads in that term.
-    async fn unconfirmed(&self, fence: Fence) {
-        let every = Duration::from_millis(self.inner.config.timing.heartbeat_ms());
-        while let Some((now, left)) = self.confirmation()
-            && now == fence
-            && !left.is_zero()
-        {
-            P::Runtime::sleep(left.min(every)).await;
-        }
-    }
-
-    /// The term in which this node leads, and for how long no other node can; `None` if it does not lead, is about to hand over, or
-    /// leads a cluster that it should not have bootstrapped.
-    fn confirmation(&self) -> Option<(Fence, Duration)> {
-        if self.is_stopping() || self.is_handing_over() || self.claimed().is_some() {
-            return None;
-        }
-        let timing = &self.inner.config.timing;
-        let lease = timing.election_timeout_min_ms() * (1000 - CLOCK_DRIFT_PER_MILLE) / 1000;
-        let (term, confirmed) = self.inner.consensus.progress().confirmed()?;
-        let state = self.inner.store.view();
-        // Before that, what was done last may not be applied, such as a restore.
-        state.applied().filter(|applied| applied.term == term)?;
-        let token = fenced(state.restores(), term);
-        let until = confirmed + Duration::from_millis(lease);
-        Some((Fence { token }, until.saturating_duration_since(Moment::<P>::now())))
-    }
-
-    /// Waits until no task of [`while_leader`](Self::while_leader) runs here, but not for long.
-    pub(crate) async fn end_leader_tasks(&self) {
-        let every = Duration::from_millis(self.inner.config.timing.heartbeat_ms()) / 4;
-        for _ in 0..8 {
-            if self.inner.leaders.tasks.load(Ordering::Acquire) == 0 {
-                return;
-            }
-            P::Runtime::sleep(every).await;
         }
     }
 }

@@ -8,26 +8,25 @@ use quorate_core::NodeId;
 use quorate_core::membership::{find, repeat};
 use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, RefusalKind, Request, Response, WriteError};
 
-use super::{ChangeError, MemberChange, MemberError};
+use super::{ChangeAttempt, ChangeError, MemberChanges, MemberError};
 use crate::error::Consistency;
-use crate::node::Node;
-use crate::node::retry::Retry;
+use crate::node::requests::Retry;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::consensus::Attempt;
 use crate::store;
 use crate::transport::{CallError, Target};
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> MemberChanges<P> {
     pub(crate) async fn change(&self, action: MemberAction) -> Result<NodeId, MemberError> {
         Ok(self.change_somewhere(action).await?.node)
     }
 
     /// Lets the leader make a change, on this node or another.
     pub(crate) async fn change_somewhere(&self, action: MemberAction) -> Result<MemberDone, ChangeError> {
-        if let Some(reason) = self.refusal() {
+        if let Some(reason) = self.requests.refusal() {
             return Err(WriteError::NotApplied(reason).into());
         }
-        let mut retry = self.retry()?;
+        let mut retry = self.requests.retry()?;
         let (action, is_repeatable) = self.identified(action, retry.left() / 2).await;
         loop {
             match self.ask_leader(&action, is_repeatable, retry.left()).await {
@@ -45,7 +44,7 @@ impl<P: Platform> Node<P> {
     /// newest members in time, say because its disk is full, the leader gets the name, and only once.
     async fn identified(&self, action: MemberAction, within: Duration) -> (MemberAction, bool) {
         // A name may look like an id.
-        let is_id = |who: &str| repeat::id_of(who).is_some_and(|id| self.record_of(id).is_some());
+        let is_id = |who: &str| repeat::id_of(who).is_some_and(|id| self.base.record_of(id).is_some());
         let Some(who) = repeat::names(&action).filter(|who| !is_id(who)) else {
             let is_repeatable = repeat::is_repeatable(&action);
             return (action, is_repeatable);
@@ -60,16 +59,16 @@ impl<P: Platform> Node<P> {
 
     /// A state that has every change of the members that was made before this call.
     async fn newest_state(&self, within: Duration) -> Option<store::View> {
-        let read = self.read(Consistency::Linearizable);
+        let read = self.reads.read(Consistency::Linearizable);
         P::Runtime::timeout(within, read).await.ok()?.ok()?;
-        Some(self.inner.store.view())
+        Some(self.base.store.view())
     }
 
     /// After an attempt whose outcome is uncertain: asks again, until the members show that it is done.
     async fn settle_change(
         &self,
         action: &MemberAction,
-        mut retry: Retry<P>,
+        mut retry: Retry<'_, P>,
         uncertain: Reason,
     ) -> Result<MemberDone, ChangeError> {
         let mut reason = uncertain.clone();
@@ -98,13 +97,13 @@ impl<P: Platform> Node<P> {
         let state = self.newest_state(within).await?;
         let members = state.membership();
         let node = repeat::done(action, &members.membership)?;
-        Some(MemberDone { cluster: self.inner.identity.cluster(), node, at: members.log_id? })
+        Some(MemberDone { cluster: self.base.identity.cluster(), node, at: members.log_id? })
     }
 
     /// One attempt: here, if this node leads, else at the leader.
-    async fn ask_leader(&self, action: &MemberAction, is_repeatable: bool, left: Duration) -> MemberChange {
-        let Some((leader, target)) = self.leader() else { return Attempt::Again(Reason::NoLeader) };
-        if leader == self.node_id() {
+    async fn ask_leader(&self, action: &MemberAction, is_repeatable: bool, left: Duration) -> ChangeAttempt {
+        let Some((leader, target)) = self.base.leader() else { return Attempt::Again(Reason::NoLeader) };
+        if leader == self.base.node_id() {
             return self.lead_change(action, left).await;
         }
         self.forward_change(leader, &target, action, is_repeatable, left).await
@@ -117,13 +116,13 @@ impl<P: Platform> Node<P> {
         action: &MemberAction,
         is_repeatable: bool,
         left: Duration,
-    ) -> MemberChange {
+    ) -> ChangeAttempt {
         // The leader gets less time than this node has left, so that its answer arrives in time.
         let deadline_ms = u64::try_from((left * 9 / 10).as_millis()).unwrap_or(u64::MAX);
         let request = Request::Member(MemberRequest { deadline_ms, action: action.clone() });
         let unknown = |reason| Attempt::Failed(WriteError::Unknown(reason).into());
-        let call = pin!(self.inner.peers.call(target, &request, left));
-        match self.answer(leader, is_repeatable, left, call).await {
+        let call = pin!(self.base.transport.call(target, &request, left));
+        match self.requests.answer(leader, is_repeatable, left, call).await {
             Err(reason) => unknown(reason),
             Ok(Ok(Response::Member(Ok(done)))) => Attempt::Done(done),
             Ok(Ok(Response::Member(Err(refusal)))) => Attempt::Failed(refusal.into()),

@@ -3,108 +3,36 @@
 //! promotes learners; so both survive a change of the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use prost::Message;
 use quorate_core::bootstrap::{Announcement, DEFAULT_TOKEN};
-use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, MemberProgress, Proposal, Verdict, View, find};
+use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, LeaderView, MemberProgress, Proposal, Verdict, find};
 use quorate_core::wire::{MemberAction, MemberDone, MemberRequest, Reason, RefusalKind, Request, Response, WriteError};
 use quorate_core::{LogId, Member, Membership, NodeId};
 
-use super::{ChangeError, MemberChange};
+use super::{ChangeAttempt, ChangeError, MemberChanges};
 use crate::jobs::lock;
-use crate::node::Node;
-use crate::node::peers::Peer;
+use crate::node::leadership::Origin;
+use crate::node::peers::PING_WITHIN;
+use crate::node::tracker::Peer;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::consensus::{Attempt, Changed};
 use crate::transport::Target;
 
 /// How often a leader checks whether there is a change to finish or a learner to promote.
-const TEND_EVERY: Duration = Duration::from_millis(200);
+const FOLLOW_UP_EVERY: Duration = Duration::from_millis(200);
 /// Between two checks of a change that is under way.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// How long a member that is up may take to answer.
-const PING_WITHIN: Duration = Duration::from_secs(1);
 /// How long a node that is added may take to answer: with its announcement, and to the news that it was admitted.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// What asked for a change of the membership.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
-    /// An operator: a second such change is refused while one is under way.
-    Operator,
-    /// A node by itself: such a change waits for its turn, and so does a leader that hands leadership over.
-    Node,
-}
-
-/// The turn to change the membership, given up when dropped.
-pub(crate) struct Turn<'a>(&'a Mutex<Option<Origin>>);
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        *lock(self.0) = None;
-    }
-}
-
-/// The membership as its leader sees it.
-struct Seen {
-    at: Option<LogId>,
-    committed: bool,
-    membership: Membership,
-    sights: BTreeMap<NodeId, MemberProgress>,
-}
-
-impl Seen {
-    fn reachable_are(&mut self, ids: &BTreeSet<NodeId>) {
-        self.sights.iter_mut().for_each(|(id, sight)| sight.reachable = ids.contains(id));
-    }
-
-    fn view(&self) -> View<'_> {
-        View { membership: &self.membership, seen: &self.sights }
-    }
-}
-
-fn left<P: Platform>(deadline: Moment<P>) -> Duration {
-    deadline.saturating_duration_since(Moment::<P>::now())
-}
-
-/// The change of this membership that an action asks for.
-fn change_of(
-    action: &MemberAction,
-    added: Option<&(NodeId, Member)>,
-    membership: &Membership,
-) -> Result<Change, ChangeError> {
-    Ok(match (action, added) {
-        (_, Some((id, member))) => Change::Add { id: *id, member: member.clone() },
-        (MemberAction::Remove { who, force }, _) => Change::Remove { id: find(membership, who)?, force: *force },
-        (MemberAction::Promote { who }, _) => Change::Promote { id: find(membership, who)? },
-        (MemberAction::Moved { id, name, peer_addrs, api_addrs, machine_version, feature_level }, _) => Change::Move {
-            id: *id,
-            name: name.clone(),
-            peer_addrs: peer_addrs.clone(),
-            api_addrs: api_addrs.clone(),
-            machine_version: *machine_version,
-            feature_level: *feature_level,
-        },
-        _ => return Err(ChangeError::refused(RefusalKind::Conflict, "the request is not a change of the membership")),
-    })
-}
-
-impl<P: Platform> Node<P> {
-    fn under_way(&self) -> ChangeError {
-        let why = match self.why_uncommitted(Reason::Timeout) {
-            Reason::DiskFull(whose) => format!(", and waits for disk space at {whose}: free some there"),
-            _ => "; try again when it is done".to_owned(),
-        };
-        ChangeError::refused(RefusalKind::Conflict, format!("another change of the membership is under way{why}"))
-    }
-
+impl<P: Platform> MemberChanges<P> {
     /// Makes a change, if this node leads.
-    pub(crate) async fn lead_change(&self, action: &MemberAction, timeout: Duration) -> MemberChange {
+    pub(crate) async fn lead_change(&self, action: &MemberAction, timeout: Duration) -> ChangeAttempt {
         let deadline = Moment::<P>::now() + timeout;
-        let at = self.inner.consensus.members().at();
+        let at = self.base.consensus.members().at();
         let done = match action {
             MemberAction::Transfer { to } => self.lead_transfer(to.as_deref(), deadline).await,
             _ => {
@@ -112,7 +40,9 @@ impl<P: Platform> Node<P> {
                     MemberAction::Join { .. } | MemberAction::Moved { .. } => Origin::Node,
                     _ => Origin::Operator,
                 };
-                let Some(_turn) = self.turn(origin, deadline).await else { return Attempt::Failed(self.under_way()) };
+                let Some(_turn) = self.leaders.turn(origin, deadline).await else {
+                    return Attempt::Failed(self.under_way());
+                };
                 self.lead_members(action, deadline).await
             }
         };
@@ -123,22 +53,39 @@ impl<P: Platform> Node<P> {
         }
     }
 
+    /// Finishes changes and promotes learners without a request. Runs as long as the node does.
+    pub(crate) async fn follow_up(&self) {
+        loop {
+            P::Runtime::sleep(FOLLOW_UP_EVERY).await;
+            self.take_next_step().await;
+            self.correct_own_record().await;
+        }
+    }
+
+    fn under_way(&self) -> ChangeError {
+        let why = match self.space.why_uncommitted(Reason::Timeout) {
+            Reason::DiskFull(whose) => format!(", and waits for disk space at {whose}: free some there"),
+            _ => "; try again when it is done".to_owned(),
+        };
+        ChangeError::refused(RefusalKind::Conflict, format!("another change of the membership is under way{why}"))
+    }
+
     /// A leader that was deposed, and does not know it yet, may refuse what its successor would do; and a node that is refused
     /// its place stops. So a leader that refuses first confirms that it still leads, and that it used the newest membership.
-    async fn confirm(&self, refused: ChangeError, at: Option<LogId>, deadline: Moment<P>) -> MemberChange {
+    async fn confirm(&self, refused: ChangeError, at: Option<LogId>, deadline: Moment<P>) -> ChangeAttempt {
         let left = left::<P>(deadline);
         if left.is_zero() {
             return Attempt::Failed(refused);
         }
-        match self.read_index(left).await {
-            Attempt::Done(_) if self.inner.consensus.members().at() == at => Attempt::Failed(refused),
+        match self.reads.read_index(left).await {
+            Attempt::Done(_) if self.base.consensus.members().at() == at => Attempt::Failed(refused),
             Attempt::Done(_) => Attempt::Again(Reason::LeaderChanged),
             Attempt::Again(reason) => Attempt::Again(reason),
             Attempt::Failed(error) => Attempt::Failed(error.into()),
         }
     }
 
-    async fn lead_members(&self, action: &MemberAction, deadline: Moment<P>) -> Result<MemberChange, ChangeError> {
+    async fn lead_members(&self, action: &MemberAction, deadline: Moment<P>) -> Result<ChangeAttempt, ChangeError> {
         let added = match action {
             MemberAction::Add { name, peer_addrs, stays_learner } => {
                 Some(self.newcomer(name, peer_addrs, *stays_learner).await?)
@@ -146,19 +93,19 @@ impl<P: Platform> Node<P> {
             MemberAction::Join { id, member, .. } => Some((*id, member.clone())),
             _ => None,
         };
-        let cluster = self.inner.identity.cluster();
+        let cluster = self.base.identity.cluster();
         // A member that has just died must not count towards a quorum, and one that is there must not be replaced.
         let answering = match action {
             MemberAction::Moved { .. } => None,
             MemberAction::Join { id, member, .. } => {
-                let (answering, there) = futures_util::join!(self.who_answers(), self.is_there(*id, member));
+                let (answering, there) = futures_util::join!(self.peers.who_answers(), self.is_there(*id, member));
                 there?;
                 Some(answering)
             }
-            _ => Some(self.who_answers().await),
+            _ => Some(self.peers.who_answers().await),
         };
         loop {
-            let Some(mut seen) = self.see_members() else { return Ok(Attempt::Again(Reason::NoLeader)) };
+            let Some(mut seen) = self.roster() else { return Ok(Attempt::Again(Reason::NoLeader)) };
             if let Some(answering) = &answering {
                 seen.reachable_are(answering);
             }
@@ -184,7 +131,7 @@ impl<P: Platform> Node<P> {
                 Changed::Committed(_) if finishes => {}
                 Changed::Committed(at) => {
                     if matches!(action, MemberAction::Add { .. }) {
-                        // Once here; `tend_members` tells it again until it has heard.
+                        // Once here; `follow_up` tells it again until it has heard.
                         self.tell_admitted(node, at).await;
                     }
                     return Ok(Attempt::Done(MemberDone { cluster, node, at }));
@@ -197,43 +144,13 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// The turn to change the membership; `None` if another change is under way.
-    pub(crate) async fn turn(&self, origin: Origin, deadline: Moment<P>) -> Option<Turn<'_>> {
-        loop {
-            let taken = {
-                let mut changing = lock(&self.inner.changing);
-                if changing.is_none() {
-                    *changing = Some(origin);
-                    return Some(Turn(&self.inner.changing));
-                }
-                *changing
-            };
-            let contradict = origin == Origin::Operator && taken == Some(Origin::Operator);
-            if contradict || left::<P>(deadline).is_zero() {
-                return None;
-            }
-            P::Runtime::sleep(LOOK_EVERY).await;
-        }
-    }
-
-    /// The members that answer when they are asked now, this one included.
-    pub(crate) async fn who_answers(&self) -> BTreeSet<NodeId> {
-        let roles = self.inner.consensus.roles();
-        let ping = &Request::Bootstrap(self.own_announcement());
-        let asked = roles.others().map(|(id, member)| async move {
-            let target = Target { node: Some(id), addrs: member.peer_addrs.clone() };
-            self.inner.peers.call(&target, ping, PING_WITHIN).await.is_ok().then_some(id)
-        });
-        join_all(asked).await.into_iter().flatten().chain([self.node_id()]).collect()
-    }
-
     /// A node that asked to be admitted may be gone when the leader handles its request. Then a node that was started in its place
     /// could not join.
     async fn is_there(&self, id: NodeId, member: &Member) -> Result<(), ChangeError> {
         // By its address alone: it may have asked before, from another one.
         let target = Target { node: None, addrs: member.peer_addrs.clone() };
-        let ping = Request::Bootstrap(self.own_announcement());
-        let why = match self.inner.peers.call(&target, &ping, PING_WITHIN).await {
+        let ping = Request::Bootstrap(self.cluster.own_announcement());
+        let why = match self.base.transport.call(&target, &ping, PING_WITHIN).await {
             Ok(Response::Bootstrap(bytes)) => match Announcement::decode(bytes) {
                 Ok(announcement) if announcement.node_id == id.0 => return self.check_token(&announcement),
                 Ok(announcement) => format!("node {} answers there", NodeId(announcement.node_id)),
@@ -249,7 +166,7 @@ impl<P: Platform> Node<P> {
     /// Refuses a node that was started with a different initial cluster token, however it asks to join.
     fn check_token(&self, announcement: &Announcement) -> Result<(), ChangeError> {
         let (own, is_initial_member) = {
-            let announcement = lock(&self.inner.cluster.announcement);
+            let announcement = lock(&self.cluster.announcement);
             (announcement.token.clone(), announcement.record.is_some())
         };
         // A member that was admitted without a token does not know that of its cluster.
@@ -266,11 +183,11 @@ impl<P: Platform> Node<P> {
     }
 
     /// `None` if this node does not lead, or is no longer a member.
-    fn see_members(&self) -> Option<Seen> {
+    fn roster(&self) -> Option<Roster> {
         // A member that has not answered for this long counts as gone: a follower acknowledges every heartbeat.
-        let silence_max = Duration::from_millis(2 * self.inner.config.timing.election_timeout_max_ms());
-        let (now, full, own) = (Moment::<P>::now(), self.full_members(), self.node_id());
-        let progress = self.inner.consensus.progress();
+        let silence_max = Duration::from_millis(2 * self.base.config.timing.election_timeout_max_ms());
+        let (now, full, own) = (Moment::<P>::now(), self.space.full_members(), self.base.node_id());
+        let progress = self.base.consensus.progress();
         if !progress.replicates() {
             return None;
         }
@@ -291,23 +208,23 @@ impl<P: Platform> Node<P> {
             return None;
         }
         let sights = membership.members.keys().map(|id| (*id, sight(*id))).collect();
-        Some(Seen { at: members.at(), committed, membership, sights })
+        Some(Roster { at: members.at(), committed, membership, sights })
     }
 
     async fn propose_members(&self, proposal: &Proposal, at: Option<LogId>, within: Duration) -> Changed {
         // A member that leaves has no name afterwards.
         let words = self.in_words(proposal);
         tracing::debug!("changing the membership: {words}");
-        let proposed = self.inner.consensus.change_members(proposal, at);
+        let proposed = self.base.consensus.change_members(proposal, at);
         let changed = P::Runtime::timeout(within, proposed).await;
         if let Ok(Changed::Committed(_)) = changed {
             tracing::info!("the membership has changed: {words}");
         }
-        changed.unwrap_or_else(|_| Changed::Failed(WriteError::Unknown(self.why_uncommitted(Reason::Timeout))))
+        changed.unwrap_or_else(|_| Changed::Failed(WriteError::Unknown(self.space.why_uncommitted(Reason::Timeout))))
     }
 
     fn in_words(&self, proposal: &Proposal) -> String {
-        let named = |id: &NodeId| self.named(*id);
+        let named = |id: &NodeId| self.base.named(*id);
         let parts: Vec<_> = match proposal {
             Proposal::Members { set, drop } => {
                 let set = set.iter().map(|(id, member)| format!("{member} ({id}) is a member"));
@@ -336,12 +253,12 @@ impl<P: Platform> Node<P> {
             let text = format!("no node that could be added answers at {addrs}: {why}; start it first");
             ChangeError::refused(RefusalKind::Unreachable, text)
         };
-        if peer_addrs.iter().any(|addr| self.inner.config.peer_addrs.contains(addr)) {
+        if peer_addrs.iter().any(|addr| self.base.config.peer_addrs.contains(addr)) {
             // It would take itself for a process on a copy of its disk.
             return conflict(format!("{addrs} is the address of the leader itself"));
         }
         let ask = Request::Bootstrap(Default::default());
-        let announcement = match self.inner.peers.call(&target, &ask, ANSWER_WITHIN).await {
+        let announcement = match self.base.transport.call(&target, &ask, ANSWER_WITHIN).await {
             Ok(Response::Bootstrap(bytes)) => Announcement::decode(bytes).map_err(|e| unreachable(e.to_string()))?,
             Ok(_) => return Err(unreachable("it answers another question".to_owned())),
             Err(error) => return Err(unreachable(error.to_string())),
@@ -350,7 +267,7 @@ impl<P: Platform> Node<P> {
         if announcement.name != name {
             return conflict(format!("the node at {addrs} is named {:?}, not {name:?}", announcement.name));
         }
-        if announcement.cluster == self.inner.identity.cluster().0 {
+        if announcement.cluster == self.base.identity.cluster().0 {
             return conflict(format!("{name:?} at {addrs} is a member already: {id}"));
         }
         if announcement.cluster != 0 {
@@ -381,41 +298,32 @@ impl<P: Platform> Node<P> {
 
     /// Tells a new member that it was admitted.
     async fn tell_admitted(&self, id: NodeId, at: LogId) {
-        let Some(member) = self.record_of(id) else { return };
-        let action = MemberAction::Admit { cluster: self.inner.identity.cluster(), at };
+        let Some(member) = self.base.record_of(id) else { return };
+        let action = MemberAction::Admit { cluster: self.base.identity.cluster(), at };
         let request = Request::Member(MemberRequest { deadline_ms: ANSWER_WITHIN.as_millis() as u64, action });
         let target = Target { node: Some(id), addrs: member.peer_addrs };
-        let told = self.inner.peers.call(&target, &request, ANSWER_WITHIN).await;
+        let told = self.base.transport.call(&target, &request, ANSWER_WITHIN).await;
         tracing::debug!(member = %id, ?told, "told a new member that it was admitted");
     }
 
-    /// Finishes changes and promotes learners without a request. Runs as long as the node does.
-    pub(crate) async fn tend_members(&self) {
-        loop {
-            P::Runtime::sleep(TEND_EVERY).await;
-            self.tend().await;
-            self.say_where().await;
-        }
-    }
-
-    async fn tend(&self) {
-        let Some(seen) = self.see_members().filter(|seen| seen.committed) else { return };
+    async fn take_next_step(&self) {
+        let Some(seen) = self.roster().filter(|seen| seen.committed) else { return };
         if let Some(at) = seen.at {
             // It has nothing of the log, so it may not know that it is a member. A voter has known it.
             let silent = seen.sights.iter().filter(|(id, s)| s.behind.is_none() && !seen.membership.is_voter(**id));
             let silent = silent.map(|(id, _)| *id);
             join_all(silent.map(|id| self.tell_admitted(id, at))).await;
         }
-        let within = self.inner.config.request_timeout;
-        if seen.view().tend().is_none() {
+        let within = self.base.config.request_timeout;
+        if seen.view().next_step().is_none() {
             return;
         }
-        let Some(_turn) = self.turn(Origin::Node, Moment::<P>::now() + within).await else { return };
+        let Some(_turn) = self.leaders.turn(Origin::Node, Moment::<P>::now() + within).await else { return };
         // Looked up only now that it is this task's turn. A member that has just died must not become a voter or count as one.
-        let answering = self.who_answers().await;
-        let Some(mut seen) = self.see_members().filter(|seen| seen.committed) else { return };
+        let answering = self.peers.who_answers().await;
+        let Some(mut seen) = self.roster().filter(|seen| seen.committed) else { return };
         seen.reachable_are(&answering);
-        let Some(proposal) = seen.view().tend() else { return };
+        let Some(proposal) = seen.view().next_step() else { return };
         if let Changed::Failed(error) = self.propose_members(&proposal, seen.at, within).await {
             let change = self.in_words(&proposal);
             tracing::warn!("a change of the membership is not complete yet, this node tries again: {change}: {error}");
@@ -423,34 +331,34 @@ impl<P: Platform> Node<P> {
     }
 
     /// Hands leadership over, and waits until another node leads.
-    async fn lead_transfer(&self, to: Option<&str>, deadline: Moment<P>) -> Result<MemberChange, ChangeError> {
+    async fn lead_transfer(&self, to: Option<&str>, deadline: Moment<P>) -> Result<ChangeAttempt, ChangeError> {
         // A change that is under way may remove the new leader: consensus would wait for it permanently.
-        let _turn = self.turn(Origin::Node, deadline).await.ok_or_else(|| self.under_way())?;
-        let answering = self.who_answers().await;
-        let Some(seen) = self.see_members() else { return Ok(Attempt::Again(Reason::NoLeader)) };
-        let (own, cluster, at) = (self.node_id(), self.inner.identity.cluster(), seen.at.unwrap_or_default());
-        let heir = match to {
+        let _turn = self.leaders.turn(Origin::Node, deadline).await.ok_or_else(|| self.under_way())?;
+        let answering = self.peers.who_answers().await;
+        let Some(seen) = self.roster() else { return Ok(Attempt::Again(Reason::NoLeader)) };
+        let (own, cluster, at) = (self.base.node_id(), self.base.identity.cluster(), seen.at.unwrap_or_default());
+        let next = match to {
             Some(who) => find(&seen.membership, who)?,
             None => {
                 let fit = |id: &NodeId, peer: &Peer<Moment<P>>, _| answering.contains(id) && !peer.disk_full;
-                self.heir(fit).ok_or_else(|| {
+                self.leaders.next_leader(fit).ok_or_else(|| {
                     ChangeError::refused(RefusalKind::Unreachable, "no other voter answers that could lead")
                 })?
             }
         };
-        if heir == own {
+        if next == own {
             return Ok(Attempt::Done(MemberDone { cluster, node: own, at }));
         }
-        if !seen.membership.is_voter(heir) {
+        if !seen.membership.is_voter(next) {
             let text = format!("{:?} is a learner: promote it first", to.unwrap_or_default());
             return Err(ChangeError::refused(RefusalKind::Conflict, text));
         }
-        if !answering.contains(&heir) {
+        if !answering.contains(&next) {
             let text = format!("{:?} does not answer: it cannot lead", to.unwrap_or_default());
             return Err(ChangeError::refused(RefusalKind::Unreachable, text));
         }
-        let sight = seen.sights.get(&heir).copied().unwrap_or_default();
-        if sight.disk_full && !self.disk_full() {
+        let sight = seen.sights.get(&next).copied().unwrap_or_default();
+        if sight.disk_full && !self.space.disk_full() {
             let text = format!("the disk of {:?} is full: it would refuse writes", to.unwrap_or_default());
             return Err(ChangeError::refused(RefusalKind::Conflict, text));
         }
@@ -458,8 +366,8 @@ impl<P: Platform> Node<P> {
             let text = format!("{:?} has not caught up; try again later", to.unwrap_or_default());
             return Err(ChangeError::refused(RefusalKind::Conflict, text));
         }
-        self.hand_over_to(heir, left::<P>(deadline)).await;
-        let mut watch = self.inner.consensus.watch();
+        self.leaders.hand_over_to(next, left::<P>(deadline)).await;
+        let mut watch = self.base.consensus.watch();
         let follows = watch.until(|roles| roles.other_leader().is_some());
         // An election may take a moment more.
         let _ = P::Runtime::timeout(left::<P>(deadline).max(LOOK_EVERY), follows).await;
@@ -468,4 +376,48 @@ impl<P: Platform> Node<P> {
             None => Err(WriteError::Unknown(Reason::Timeout).into()),
         }
     }
+}
+
+/// The membership as its leader sees it.
+struct Roster {
+    at: Option<LogId>,
+    committed: bool,
+    membership: Membership,
+    sights: BTreeMap<NodeId, MemberProgress>,
+}
+
+impl Roster {
+    fn reachable_are(&mut self, ids: &BTreeSet<NodeId>) {
+        self.sights.iter_mut().for_each(|(id, sight)| sight.reachable = ids.contains(id));
+    }
+
+    fn view(&self) -> LeaderView<'_> {
+        LeaderView { membership: &self.membership, seen: &self.sights }
+    }
+}
+
+fn left<P: Platform>(deadline: Moment<P>) -> Duration {
+    deadline.saturating_duration_since(Moment::<P>::now())
+}
+
+/// The change of this membership that an action asks for.
+fn change_of(
+    action: &MemberAction,
+    added: Option<&(NodeId, Member)>,
+    membership: &Membership,
+) -> Result<Change, ChangeError> {
+    Ok(match (action, added) {
+        (_, Some((id, member))) => Change::Add { id: *id, member: member.clone() },
+        (MemberAction::Remove { who, force }, _) => Change::Remove { id: find(membership, who)?, force: *force },
+        (MemberAction::Promote { who }, _) => Change::Promote { id: find(membership, who)? },
+        (MemberAction::Moved { id, name, peer_addrs, api_addrs, machine_version, feature_level }, _) => Change::Move {
+            id: *id,
+            name: name.clone(),
+            peer_addrs: peer_addrs.clone(),
+            api_addrs: api_addrs.clone(),
+            machine_version: *machine_version,
+            feature_level: *feature_level,
+        },
+        _ => return Err(ChangeError::refused(RefusalKind::Conflict, "the request is not a change of the membership")),
+    })
 }

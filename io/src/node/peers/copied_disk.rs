@@ -7,8 +7,9 @@ use quorate_core::process::Process;
 use quorate_core::wire::{Refusal, RefusalCode, Request, Response};
 use quorate_core::{LogId, NodeId, Vote};
 
+use super::PeerWatch;
 use crate::jobs::lock;
-use crate::node::{Node, StopError};
+use crate::node::StopError;
 use crate::platform::Platform;
 use crate::transport::Target;
 
@@ -23,27 +24,21 @@ fn refused_for_disk(refusal: Refusal) -> StopError {
     }
 }
 
-impl<P: Platform> Node<P> {
-    /// Whether this node has asked all members that it can reach whether its disk is a copy or an older state. Until then it does
-    /// not vote.
-    pub(crate) fn has_asked_peers(&self) -> bool {
-        self.inner.tracker.has_asked()
-    }
-
+impl<P: Platform> PeerWatch<P> {
     /// Stops this node once a peer says that it runs on a copy of its disk, or on an older state of it.
     pub(crate) async fn watch_identity(&self) {
-        let refusal = self.inner.identity.refused_for_disk().await;
-        self.fail(refused_for_disk(refusal));
+        let refusal = self.base.identity.refused_for_disk().await;
+        self.life.fail(refused_for_disk(refusal));
         // It neither leads nor votes from here on.
-        self.inner.consensus.shutdown().await;
+        self.base.consensus.shutdown().await;
     }
 
     /// Stops this node if its leader has other entries than those that this node has committed. Consensus relies on a correct leader, and
     /// would take them for the same ones.
     pub(crate) fn agrees_with(&self, leader: &Vote, ids: impl IntoIterator<Item = LogId>) -> Result<(), StopError> {
-        let Some(what) = self.inner.log.contradicted_by(leader, ids) else { return Ok(()) };
-        let error = StopError::Contradicted { leader: self.named(leader.node), what };
-        self.fail(error.clone());
+        let Some(what) = self.base.log.contradicted_by(leader, ids) else { return Ok(()) };
+        let error = StopError::Contradicted { leader: self.base.named(leader.node), what };
+        self.life.fail(error.clone());
         Err(error)
     }
 
@@ -51,21 +46,21 @@ impl<P: Platform> Node<P> {
     /// the earlier one answers, there are two. If not, for example because its machine has lost power, it is disconnected, and the
     /// new one may take its place.
     pub(crate) async fn ask_known_process(&self, id: NodeId, other: Process) {
-        let known = self.inner.identity.known();
+        let known = self.base.identity.known();
         if !known.begin_to_ask(id) {
             return;
         }
-        let addrs = self.record_of(id).map(|member| member.peer_addrs).unwrap_or_default();
-        let ping = Request::Bootstrap(self.own_announcement());
-        let answer = self.inner.peers.call(&Target { node: Some(id), addrs }, &ping, ANSWER_WITHIN).await;
+        let addrs = self.base.record_of(id).map(|member| member.peer_addrs).unwrap_or_default();
+        let ping = Request::Bootstrap(self.cluster.own_announcement());
+        let answer = self.base.transport.call(&Target { node: Some(id), addrs }, &ping, ANSWER_WITHIN).await;
         let runs = matches!(answer, Ok(Response::Bootstrap(_)));
         known.was_asked(id, &other, runs);
         if runs {
             return;
         }
-        if let Some(server) = &*lock(&self.inner.server) {
+        if let Some(server) = &*lock(&self.base.server) {
             server.disconnect(id);
         }
-        self.inner.peers.disconnect(id);
+        self.base.transport.disconnect(id);
     }
 }

@@ -1,10 +1,10 @@
-//! The other nodes: whether they answer, and what they say.
+//! Asks the other nodes how they are, and writes what they say into the [tracker](super::tracker).
 
 mod copied_disk;
-pub(crate) mod missing;
 mod other_clusters;
-mod tracker;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -14,16 +14,17 @@ use quorate_core::wire::{RefusalCode, Request, Response};
 use quorate_core::{Digest, NodeId};
 use tracing::Level;
 
-pub use missing::MissingPeer;
-pub(crate) use tracker::{Peer, Tracker};
-
-use super::Node;
+use super::base::Base;
+use super::cluster::OwnCluster;
+use super::leadership::Leaders;
+use super::lifecycle::Lifecycle;
+use super::tracker::missing::why;
+use super::tracker::{MissingPeer, PING_EVERY, Tracker};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::transport::{CallError, Target};
-use missing::why;
 
-/// How often peers are pinged, so that `/cluster/nodes` shows on every node which members can be reached.
-pub(crate) const PING_EVERY: Duration = Duration::from_secs(1);
+/// How long a member that is up may take to answer.
+pub(crate) const PING_WITHIN: Duration = Duration::from_secs(1);
 /// The shortest pause between two rounds of pings.
 const PING_AGAIN: Duration = Duration::from_millis(100);
 /// After this many late answers in a row a peer counts as far away, and not just as busy.
@@ -31,9 +32,18 @@ const FAR_AFTER: u32 = 5;
 /// After this many rounds in which most voters could not connect to it, a leader hands over.
 const MISSED_AFTER: u32 = 3;
 
-impl<P: Platform> Node<P> {
+/// See the [module](self).
+pub(crate) struct PeerWatch<P: Platform> {
+    pub(super) base: Arc<Base<P>>,
+    pub(super) life: Arc<Lifecycle<P>>,
+    pub(super) tracker: Arc<Tracker<P>>,
+    pub(super) cluster: Arc<OwnCluster<P>>,
+    pub(super) leaders: Arc<Leaders<P>>,
+}
+
+impl<P: Platform> PeerWatch<P> {
     pub(crate) async fn ping_peers(&self) {
-        let mut watch = self.inner.consensus.watch();
+        let mut watch = self.base.consensus.watch();
         let mut missed = 0;
         loop {
             let roles = watch.now();
@@ -41,12 +51,12 @@ impl<P: Platform> Node<P> {
             let peers: Vec<(NodeId, Target)> = others.collect();
             // There are none until consensus has read them.
             let is_member = roles.members.all().next().is_some();
-            self.look_for_members();
+            self.cluster.look_for_members();
             // Any node answers with its announcement. This node's own says where it is now.
-            let ping = Request::Bootstrap(self.own_announcement());
+            let ping = Request::Bootstrap(self.cluster.own_announcement());
             let pings = peers.iter().map(|(id, target)| async {
                 let asked = Moment::<P>::now();
-                let answer = self.inner.peers.call(target, &ping, PING_EVERY).await;
+                let answer = self.base.transport.call(target, &ping, PING_EVERY).await;
                 let took = Moment::<P>::now().saturating_duration_since(asked);
                 // At once: another peer may delay the end of this round.
                 self.saw(*id, target, &answer);
@@ -57,29 +67,29 @@ impl<P: Platform> Node<P> {
             });
             let answers = join_all(pings).await;
             if answers.iter().any(|answer| answer.as_ref().is_err_and(CallError::is_removal)) {
-                return self.leave().await;
+                return self.life.leave().await;
             }
             // A peer that is busy has yet to find out whether another process runs with this node's identity.
-            let was_admitted = self.inner.identity.get().membership.is_some();
-            let knows_peers = is_member || (self.inner.log.last_index().is_none() && !was_admitted);
+            let was_admitted = self.base.identity.get().membership.is_some();
+            let knows_peers = is_member || (self.base.log.last_index().is_none() && !was_admitted);
             if knows_peers && !answers.iter().any(doubts_disk) {
-                self.inner.tracker.have_accepted();
+                self.tracker.have_accepted();
             }
             missed = if self.is_missed_by_most() { missed + 1 } else { 0 };
             if missed == MISSED_AFTER {
                 tracing::warn!(
                     "most voters cannot connect to this leader, so they cannot forward requests to it: it hands over"
                 );
-                self.step_aside().await;
+                self.leaders.step_aside().await;
                 missed = 0;
             }
             let is_peer = |id: &NodeId| peers.iter().any(|(peer, _)| peer == id);
-            self.inner.tracker.members().retain(|id, _| is_peer(id));
+            self.tracker.members().retain(|id, _| is_peer(id));
             P::Runtime::sleep(PING_AGAIN).await;
             // A new member is asked soon, and so is a leader: until the leader has answered, this node is not ready.
             let is_missed = watch.until(|roles| {
                 roles.others().any(|(id, _)| !is_peer(&id))
-                    || roles.other_leader().is_some_and(|id| is_peer(&id) && !self.inner.tracker.has_answered(id))
+                    || roles.other_leader().is_some_and(|id| is_peer(&id) && !self.tracker.has_answered(id))
             });
             if let Ok(Err(_)) = P::Runtime::timeout(PING_EVERY - PING_AGAIN, is_missed).await {
                 // Consensus has ended.
@@ -88,22 +98,27 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    /// Whether this node follows a leader that it cannot connect to.
-    pub(crate) fn misses_leader(&self) -> bool {
-        let leader = self.inner.consensus.roles().other_leader();
-        leader.is_some_and(|id| self.inner.tracker.members().get(&id).is_some_and(|peer| !peer.reachable))
+    /// The members that answer when they are asked now, this one included.
+    pub(crate) async fn who_answers(&self) -> BTreeSet<NodeId> {
+        let roles = self.base.consensus.roles();
+        let ping = &Request::Bootstrap(self.cluster.own_announcement());
+        let asked = roles.others().map(|(id, member)| async move {
+            let target = Target { node: Some(id), addrs: member.peer_addrs.clone() };
+            self.base.transport.call(&target, ping, PING_WITHIN).await.is_ok().then_some(id)
+        });
+        join_all(asked).await.into_iter().flatten().chain([self.base.node_id()]).collect()
     }
 
     /// Whether this node leads, and the voters that can connect to it are no quorum. Its heartbeats may arrive all the same, on
     /// connections that it has opened itself: a firewall does that.
     fn is_missed_by_most(&self) -> bool {
-        self.leads() && self.too_many(|peer| peer.misses_leader)
+        self.base.leads() && self.tracker.too_many(|peer| peer.misses_leader)
     }
 
     /// Notes how long a peer took to answer. If every answer takes longer than a leader waits for it, no leader stays in office.
     fn is_far(&self, id: NodeId, took: Duration) {
-        let timing = &self.inner.config.timing;
-        let mut peers = self.inner.tracker.members();
+        let timing = &self.base.config.timing;
+        let mut peers = self.tracker.members();
         let peer = peers.entry(id).or_default();
         peer.late_answers = if took.as_millis() < timing.answer_ms().into() { 0 } else { peer.late_answers + 1 };
         if peer.late_answers == FAR_AFTER {
@@ -112,7 +127,7 @@ impl<P: Platform> Node<P> {
             tracing::warn!(
                 "{} is far away: its answers take {took} ms, but a leader waits only {} ms for one; give every \
                  node election timeouts of at least {wanted} ms",
-                self.named(id),
+                self.base.named(id),
                 timing.answer_ms(),
             );
         }
@@ -120,8 +135,8 @@ impl<P: Platform> Node<P> {
 
     /// Notes what a peer answered to a ping.
     fn saw(&self, id: NodeId, target: &Target, answer: &Result<Response, CallError>) {
-        let name = self.named(id);
-        let mut peers = self.inner.tracker.members();
+        let name = self.base.named(id);
+        let mut peers = self.tracker.members();
         let peer = peers.entry(id).or_default();
         match answer {
             Ok(_) => peer.missing.found(),
@@ -140,7 +155,7 @@ impl<P: Platform> Node<P> {
         if let Ok(Response::Bootstrap(bytes)) = answer
             && let Ok(announcement) = Announcement::decode(bytes.clone())
         {
-            self.inner.identity.known().promised(id, announcement.promises());
+            self.base.identity.known().promised(id, announcement.promises());
             peer.has_answered = true;
             peer.disk_full = announcement.disk_full;
             peer.misses_leader = announcement.misses_leader;
@@ -156,7 +171,7 @@ impl<P: Platform> Node<P> {
                     "the state of this node differs from that of {}: their state machines got different results from the \
                      same commands. Either `apply` depends on more than its arguments, or the two nodes run different programs \
                      that have the same version",
-                    self.named(id)
+                    self.base.named(id)
                 );
             }
         }
@@ -165,21 +180,9 @@ impl<P: Platform> Node<P> {
     /// Whether a replica with these digests has another state than this one, and the entry at which they were compared; `None` if
     /// they have no entry in common.
     fn differs(&self, digests: &[DigestAt]) -> Option<(DigestAt, bool)> {
-        let both = digests.iter().map(|at| (*at, self.inner.store.digest_at(at.index), Digest::from_number(at.digest)));
+        let both = digests.iter().map(|at| (*at, self.base.store.digest_at(at.index), Digest::from_number(at.digest)));
         let mut known = both.filter(|(_, here, there)| *here != Digest::UNKNOWN && *there != Digest::UNKNOWN);
         known.next_back().map(|(at, here, there)| (at, here != there))
-    }
-
-    /// Whether a quorum of voters has one and the same state, and this node has another.
-    pub(crate) fn is_odd_one(&self) -> bool {
-        let others: Vec<_> =
-            self.inner.tracker.members().iter().filter_map(|(id, peer)| Some((*id, peer.differs?))).collect();
-        if others.is_empty() {
-            return false;
-        }
-        let membership = self.inner.consensus.members().membership();
-        let agree = |at: &DigestAt| membership.has_quorum(|id| others.contains(&(id, *at)));
-        others.iter().any(|(_, at)| agree(at))
     }
 }
 

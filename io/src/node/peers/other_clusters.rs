@@ -13,10 +13,9 @@ use quorate_core::ClusterId;
 use quorate_core::wire::{RefusalCode, Request};
 use tracing::Level;
 
-use super::MissingPeer;
-use super::missing::why;
-use super::tracker::Elsewhere;
-use crate::node::Node;
+use super::PeerWatch;
+use crate::node::tracker::Elsewhere;
+use crate::node::tracker::missing::why;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::transport::{CallError, Target};
 
@@ -35,45 +34,64 @@ fn say_copied(addrs: &[String]) {
     tracing::error!(?addrs, "a node that this node's configuration names has the same identity: {COPIED}");
 }
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> PeerWatch<P> {
     /// Finds out which addresses of the initial cluster, or of `join`, belong to another cluster than this node's, and logs them.
     pub(crate) async fn compare_lists(&self) {
         let mut pause = ASK_EVERY;
         loop {
             // At once when it has a cluster: it must not count as ready before it has asked.
-            if self.inner.identity.cluster() != ClusterId::NONE {
+            if self.base.identity.cluster() != ClusterId::NONE {
                 self.compare_once().await;
-                pause =
-                    if self.inner.tracker.elsewhere().is_empty() { ASK_EVERY_MAX.min(pause * 2) } else { ASK_EVERY };
+                pause = if self.tracker.elsewhere().is_empty() { ASK_EVERY_MAX.min(pause * 2) } else { ASK_EVERY };
             }
             let mut waited = Duration::ZERO;
             while waited < pause {
                 P::Runtime::sleep(ASK_EVERY).await;
-                waited = if self.looks_for_removed() { pause } else { waited + ASK_EVERY };
+                waited = if self.cluster.looks_for_removed() { pause } else { waited + ASK_EVERY };
             }
         }
     }
 
+    /// Whether this node is in the same cluster as most of the nodes that its configuration names.
+    pub(crate) fn is_with_most(&self) -> Result<(), String> {
+        let elsewhere = self.tracker.elsewhere();
+        if let Some((addrs, _)) = elsewhere.iter().find(|(_, found)| found.is_copy) {
+            return Err(format!("{} has the identity of this node: {COPIED}", addrs.join(" ")));
+        }
+        let members = self.base.consensus.members().all().count();
+        if elsewhere.len() <= members {
+            return Ok(());
+        }
+        let addrs: Vec<_> = elsewhere.iter().map(|(addrs, _)| addrs.join(" ")).collect();
+        Err(format!(
+            "this node is in cluster {}, which has fewer members ({members}) than there are nodes of its list elsewhere: {}. \
+             If the data of this node is not needed, stop it, move its data directory away, and start it again; if it is needed, \
+             do that with the other nodes",
+            self.base.identity.cluster(),
+            addrs.join(", ")
+        ))
+    }
+
     async fn compare_once(&self) {
-        let told = self.told_and_no_members();
-        let names: Vec<_> = told.iter().map(|addrs| self.inner.config.name_at(addrs)).collect();
+        let told = self.tracker.configured_non_members();
+        let names: Vec<_> = told.iter().map(|addrs| self.base.config.name_at(addrs)).collect();
         let is_named = |name: &str| names.iter().any(|known| known == name);
-        self.inner.tracker.are_named(is_named);
+        self.tracker.are_named(is_named);
         let answers = join_all(told.iter().map(|addrs| async {
             let target = Target { node: None, addrs: addrs.clone() };
-            self.inner.peers.call(&target, &Request::Bootstrap(self.own_announcement()), ANSWER_WITHIN).await
+            self.base.transport.call(&target, &Request::Bootstrap(self.cluster.own_announcement()), ANSWER_WITHIN).await
         }));
         for ((addrs, name), answer) in told.iter().zip(&names).zip(answers.await) {
             match answer {
                 // The peer is blank, or in this cluster by now.
                 Ok(_) => {
-                    self.inner.tracker.found(name);
-                    self.inner.tracker.is_elsewhere(name, None);
+                    self.tracker.found(name);
+                    self.tracker.is_elsewhere(name, None);
                 }
                 Err(error) => self.is_not_here(addrs, name, &error),
             }
         }
-        self.inner.tracker.forget_elsewhere(is_named);
+        self.tracker.forget_elsewhere(is_named);
     }
 
     /// A node of the configuration is missing, or in another cluster.
@@ -81,10 +99,10 @@ impl<P: Platform> Node<P> {
         let code = error.refusal().map(|refusal| refusal.code);
         let is_copy = code == Some(RefusalCode::NotThisNode);
         let is_elsewhere = is_copy || code == Some(RefusalCode::OtherCluster);
-        self.miss(addrs, why(error), (!is_elsewhere).then_some(Level::INFO));
-        let Some(refusal) = error.refusal() else { return self.inner.tracker.is_silent(name) };
+        self.tracker.miss(addrs, why(error), (!is_elsewhere).then_some(Level::INFO));
+        let Some(refusal) = error.refusal() else { return self.tracker.is_silent(name) };
         let found = is_elsewhere.then(|| Elsewhere::new(is_copy, &refusal.text));
-        let before = self.inner.tracker.is_elsewhere(name, found);
+        let before = self.tracker.is_elsewhere(name, found);
         if is_elsewhere && before.is_none_or(|before| before.answer != refusal.text) {
             match is_copy {
                 true => say_copied(addrs),
@@ -96,47 +114,11 @@ impl<P: Platform> Node<P> {
     fn say_elsewhere(&self, addrs: &[String], answer: &str) {
         tracing::error!(
             ?addrs,
-            cluster = %self.inner.identity.cluster(),
+            cluster = %self.base.identity.cluster(),
             answer,
             "the initial cluster, or the list of addresses to join, names a node of another cluster: the two clusters share no \
              data. If they are to be one cluster, first find out which has the data that is needed (perhaps the smaller one). Stop \
              the node whose data is not needed, move its data directory away, and start it again; otherwise correct the list"
         );
-    }
-
-    /// Whether this node is in the same cluster as most of the nodes that its configuration names.
-    pub(crate) fn is_with_most(&self) -> Result<(), String> {
-        let elsewhere = self.inner.tracker.elsewhere();
-        if let Some((addrs, _)) = elsewhere.iter().find(|(_, found)| found.is_copy) {
-            return Err(format!("{} has the identity of this node: {COPIED}", addrs.join(" ")));
-        }
-        let members = self.inner.consensus.members().all().count();
-        if elsewhere.len() <= members {
-            return Ok(());
-        }
-        let addrs: Vec<_> = elsewhere.iter().map(|(addrs, _)| addrs.join(" ")).collect();
-        Err(format!(
-            "this node is in cluster {}, which has fewer members ({members}) than there are nodes of its list elsewhere: {}. \
-             If the data of this node is not needed, stop it, move its data directory away, and start it again; if it is needed, \
-             do that with the other nodes",
-            self.inner.identity.cluster(),
-            addrs.join(", ")
-        ))
-    }
-
-    /// Notes that no node of this node's cluster, or one that bootstraps it with this node, is at these addresses.
-    pub(crate) fn miss(&self, addrs: &[String], why: String, told: Option<Level>) {
-        let name = self.inner.config.name_at(addrs);
-        self.inner.tracker.miss(MissingPeer { name, peer_addrs: addrs.to_vec(), why }, told);
-    }
-
-    /// The addresses of other nodes in this node's configuration, without those of members.
-    pub(crate) fn told_and_no_members(&self) -> Vec<Vec<String>> {
-        let config = &self.inner.config;
-        let members = self.inner.consensus.members();
-        let is_member = |addr: &String| members.all().any(|(_, member)| member.peer_addrs.contains(addr));
-        let told = config.listed_peers().chain(config.told_peers());
-        told.filter(|addrs| !addrs.iter().any(is_member) && !addrs.iter().any(|addr| config.peer_addrs.contains(addr)))
-            .collect()
     }
 }

@@ -62,6 +62,6 @@ impl<P: Platform> Applied<P> {
 impl<P: Platform> Node<P> {
     /// Follows what this node applies. The first [`Applied::changed`] returns at once if anything was applied.
     pub fn applied(&self) -> Applied<P> {
-        Applied { applied: self.inner.store.applied_watch(), seen: None, roles: self.inner.consensus.watch() }
+        Applied { applied: self.inner.base.store.applied_watch(), seen: None, roles: self.inner.base.consensus.watch() }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::NodeId;
@@ -12,6 +12,7 @@ use quorate_core::process::Process;
 use rand::Rng;
 
 use crate::jobs::Jobs;
+use crate::node::base::DirLock;
 use crate::node::cluster::admission::Records;
 use crate::node::{NodeConfig, StartError};
 use crate::platform::{AsyncRuntime, Platform};
@@ -39,9 +40,6 @@ pub(crate) struct Opened<P: Platform> {
     pub(crate) reserve: Option<Reserve<P::Disk>>,
     pub(crate) lock: DirLock<P>,
 }
-
-/// The lock of a data directory, until it is released.
-pub(crate) type DirLock<P> = Arc<Mutex<Option<<<P as Platform>::Disk as Disk>::Lock>>>;
 
 /// What works in a data directory. The directory is in use until all of it has ended.
 pub(crate) struct InUse<P: Platform> {

@@ -103,25 +103,25 @@ impl<P: Platform> Node<P> {
     /// Whether the old cluster has a quorum, with this node. Asks for as long as it may take to start all its members together
     /// ([`NodeConfig::bootstrap_grace`]).
     pub(crate) async fn is_still_needed(&self) -> Result<bool, StartError> {
-        let within = self.inner.config.bootstrap_grace;
+        let within = self.inner.base.config.bootstrap_grace;
         let until = Moment::<P>::now() + within;
         tracing::warn!(
             "force a new cluster: looking for the members of the old cluster first, for {} s",
             within.as_secs()
         );
         loop {
-            if let Some(error) = self.failure() {
+            if let Some(error) = self.inner.life.failure() {
                 // It returns the same error.
                 let _ = self.stop().await;
                 return Err(StartError::Consensus(error));
             }
-            let membership = self.inner.consensus.members().membership();
-            let answering = self.who_answers().await;
+            let membership = self.inner.base.consensus.members().membership();
+            let answering = self.inner.peers.who_answers().await;
             let is_quorum = |voters: &BTreeSet<NodeId>| voters.intersection(&answering).count() > voters.len() / 2;
             // Consensus has not read its membership yet, if there is none.
             if !membership.configs.is_empty() && membership.configs.iter().all(is_quorum) {
                 tracing::error!(
-                    cluster = %self.inner.identity.cluster(),
+                    cluster = %self.inner.base.identity.cluster(),
                     "force a new cluster: nothing is forced, since the cluster has a quorum. This node goes on as a member of it. \
                      Remove the setting"
                 );
@@ -132,7 +132,7 @@ impl<P: Platform> Node<P> {
                 return Err(StartError::ForcedBefore(name));
             }
             if Moment::<P>::now() >= until {
-                let is_empty = self.inner.log.last_index().is_none() && self.inner.store.durable().is_none();
+                let is_empty = self.inner.base.log.last_index().is_none() && self.inner.base.store.durable().is_none();
                 if is_empty {
                     tracing::error!(
                         "force a new cluster: nothing is forced, since this node was admitted to its cluster and has no data of \

@@ -6,7 +6,7 @@ mod force;
 mod open;
 mod rebuild;
 
-use std::sync::atomic::AtomicBool;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,17 +16,13 @@ use quorate_core::bootstrap::{Announcement, Bootstrap, BootstrapRecord};
 use quorate_core::wire::FRAME_BYTES_MAX;
 use rand::Rng;
 
-use super::cluster::OwnCluster;
+use super::base::{Base, Directory};
 use super::cluster::predecessor::in_place_of_another;
-use super::disk::LogLimit;
-use super::leadership::Leaders;
-use super::lifecycle::{Lifecycle, end_writing};
-use super::peers::Tracker;
-use super::reads::Reads;
+use super::lifecycle::why_ended;
+use super::parts::Parts;
 use super::service::Service;
-use super::tasks::why_ended;
-use super::writes::Writes;
-use super::{Directory, InitialState, Inner, Node, NodeConfig, StartError, Storage};
+use super::stop::end_writing;
+use super::{InitialState, Node, NodeConfig, StartError, Storage};
 use crate::jobs::lock;
 use crate::own_writes::OwnWrites;
 use crate::platform::{AsyncRuntime, Platform, Select2};
@@ -106,7 +102,7 @@ struct Unclaimed<P: Platform>(Option<Node<P>>);
 impl<P: Platform> Drop for Unclaimed<P> {
     fn drop(&mut self) {
         if let Some(node) = self.0.take() {
-            let platform = node.inner.platform.clone();
+            let platform = node.inner.base.platform.clone();
             platform.spawn(async move { drop(node.stop().await) });
         }
     }
@@ -132,37 +128,76 @@ async fn go<P: Platform>(
         return Err(StartError::Config(why.to_owned()));
     }
     let run = P::Runtime::thread_rng().next_u64().max(1);
-    // `old_is_gone`: the node is to force a new cluster, has asked the members of the old one, and they are no quorum.
-    let (mut rebuilt, mut old_is_gone) = (false, false);
+    let mut attempt = StartAttempt::AsMember(Damage::Rebuilds);
     loop {
         *begun = Begun::new();
         let opened = match &config.storage {
             Storage::Dir(dir) => open_dir(&platform, dir, &config, machine.clone(), run, &mut begun.in_use).await?,
             Storage::Memory => open_memory(&platform, &config, machine.clone(), run).await?,
         };
+        attempt = match attempt.make(&platform, &config, opened, begun).await? {
+            ControlFlow::Break(node) => return Ok(node),
+            ControlFlow::Continue(next) => next,
+        };
+    }
+}
+
+/// One attempt to start on an opened directory. There are at most three.
+#[derive(Clone, Copy)]
+enum StartAttempt {
+    /// The usual one. A node that is to force a new cluster runs as a member of the old one first, and asks the others.
+    AsMember(Damage),
+    /// They are no quorum: it forces a new cluster.
+    Forced(Damage),
+}
+
+/// What a start does when it finds its store damaged.
+#[derive(Clone, Copy)]
+enum Damage {
+    Rebuilds,
+    /// It has rebuilt the store once already.
+    Fails,
+}
+
+impl StartAttempt {
+    /// The node, or the next attempt.
+    async fn make<P: Platform>(
+        self,
+        platform: &P,
+        config: &NodeConfig,
+        opened: Opened<P>,
+        begun: &mut Begun<P>,
+    ) -> Result<ControlFlow<Node<P>, Self>, StartError> {
         let (log, store) = (opened.log.clone(), opened.store.clone());
         begun.data = Some((log.clone(), store.clone()));
-        let asks_first = !old_is_gone && force::begins(&config, &opened.records);
-        match assemble(platform.clone(), config.clone(), opened, asks_first).await {
-            Ok((node, begin)) => {
-                (begun.data, begun.node) = (None, Some(node.clone()));
-                node.begin(begin).await?;
-                if !asks_first || node.is_still_needed().await? {
-                    return Ok(node);
-                }
-                node.stop().await.map_err(StartError::Consensus)?;
-                old_is_gone = true;
-            }
+        let asks_first = matches!(self, Self::AsMember(_)) && force::begins(config, &opened.records);
+        let (node, begin) = match assemble(platform.clone(), config.clone(), opened, asks_first).await {
+            Ok(assembled) => assembled,
             Err(error) => {
                 begun.end().await;
                 // Consensus replays the log as it starts, and reads the store for that. If it has found damage, the store is
-                // marked by now, and rebuilt when it is opened again.
-                let damaged = matches!(store.fault(), Some(StoreError::Damaged { .. }));
-                // If the log has failed as well, this process does not know what is on the disk, and must not go on.
-                if !damaged || log.failure().is_some() || std::mem::replace(&mut rebuilt, true) {
-                    return Err(error);
-                }
+                // marked by now, and rebuilt when it is opened again. If the log has failed as well, this process does not know
+                // what is on the disk, and must not go on.
+                let can_rebuild = matches!(store.fault(), Some(StoreError::Damaged { .. })) && log.failure().is_none();
+                return self.after_damage().filter(|_| can_rebuild).map(ControlFlow::Continue).ok_or(error);
             }
+        };
+        (begun.data, begun.node) = (None, Some(node.clone()));
+        node.begin(begin).await?;
+        match self {
+            Self::AsMember(damage) if asks_first && !node.is_still_needed().await? => {
+                node.stop().await.map_err(StartError::Consensus)?;
+                Ok(ControlFlow::Continue(Self::Forced(damage)))
+            }
+            _ => Ok(ControlFlow::Break(node)),
+        }
+    }
+
+    fn after_damage(self) -> Option<Self> {
+        match self {
+            Self::AsMember(Damage::Rebuilds) => Some(Self::AsMember(Damage::Fails)),
+            Self::Forced(Damage::Rebuilds) => Some(Self::Forced(Damage::Fails)),
+            Self::AsMember(Damage::Fails) | Self::Forced(Damage::Fails) => None,
         }
     }
 }
@@ -180,7 +215,7 @@ enum Entry {
     /// It was admitted to one.
     Admitted,
     /// It is to bootstrap one.
-    Found(Box<Bootstrap>),
+    Bootstrap(Box<Bootstrap>),
     /// It waits to be admitted, and asks at these addresses.
     Wait(Vec<Vec<String>>),
 }
@@ -223,57 +258,44 @@ async fn assemble<P: Platform>(
     let consensus =
         consensus.map_err(|why| StartError::Consensus(why_ended(&config.storage, &opened.log, &opened.store, &why)))?;
     let announcement = match &entry {
-        Entry::Found(bootstrap) => bootstrap.announcement().clone(),
+        Entry::Bootstrap(bootstrap) => bootstrap.announcement().clone(),
         _ => Announcement { cluster: opened.records.cluster().0, ..own_announcement(&config, &opened) },
     };
-    let inner = Inner {
-        tracker: Tracker::new(quiet.is_none() && !is_admitted),
-        cluster: OwnCluster::new(announcement),
-        writes: Writes::new(&config, own_writes),
-        reads: Reads::default(),
-        leaders: Leaders::new(),
-        changing: Mutex::new(None),
-        log_limit: LogLimit::new(config.compaction.log_bytes_max, streams),
-        life: Lifecycle::new(),
-        dir: Directory {
-            jobs: opened.jobs,
-            reserve: opened.reserve,
-            lock: opened.lock,
-            lacks_commands: AtomicBool::new(false),
-        },
+    let base = Base {
+        dir: Directory { jobs: opened.jobs, reserve: opened.reserve, lock: opened.lock },
         config,
         platform,
         identity,
         consensus,
         log: opened.log,
         store: opened.store,
-        peers,
+        transport: peers,
         server: Mutex::new(None),
     };
-    Ok((Node { inner: Arc::new(inner), owner: None }, Begin { quiet, entry }))
+    let parts = Parts::new(base, announcement, streams, own_writes, quiet.is_none() && !is_admitted);
+    Ok((Node { inner: Arc::new(parts), owner: None }, Begin { quiet, entry }))
 }
 
 impl<P: Platform> Node<P> {
     async fn begin(&self, begin: Begin) -> Result<(), StartError> {
         match &begin.entry {
-            Entry::Bootstrapped(record) => self.enter(record).await,
+            Entry::Bootstrapped(record) => self.inner.cluster.enter(record).await,
             // Before a leader can contact it to admit it.
-            Entry::Wait(_) => self.begin_to_wait(),
-            Entry::Admitted | Entry::Found(_) => {}
+            Entry::Wait(_) => self.inner.cluster.begin_to_wait(),
+            Entry::Admitted | Entry::Bootstrap(_) => {}
         }
-        self.inner.peers.hint(None, &self.inner.config.join);
+        self.inner.base.transport.hint(None, &self.inner.base.config.join);
         if let Err(error) = listen(self, begin.quiet).await {
             // An error here would only hide the reason.
             let _ = self.stop().await;
             return Err(error);
         }
-        self.start_tasks(begin.quiet);
-        let watcher = self.clone();
-        self.spawn(async move { watcher.watch_store().await });
-        let node = self.clone();
+        self.inner.start_tasks(begin.quiet);
         match begin.entry {
-            Entry::Found(bootstrap) => self.spawn(async move { node.found(*bootstrap).await }),
-            Entry::Wait(addrs) => self.spawn(async move { node.join(addrs, None).await }),
+            Entry::Bootstrap(bootstrap) => {
+                self.inner.run(|node| async move { node.cluster.bootstrap(*bootstrap).await })
+            }
+            Entry::Wait(addrs) => self.inner.run(|node| async move { node.cluster.join(addrs, None).await }),
             Entry::Bootstrapped(_) | Entry::Admitted => {}
         }
         Ok(())
@@ -282,12 +304,12 @@ impl<P: Platform> Node<P> {
 
 async fn listen<P: Platform>(node: &Node<P>, quiet: Option<Duration>) -> Result<(), StartError> {
     let inner = &node.inner;
-    let addr = inner.config.peer_listen.clone().unwrap_or_default();
-    let service = Arc::new(Service::new(node, quiet));
-    let transport = inner.config.transport.clone();
-    let server = Server::start(&inner.platform, &addr, inner.identity.clone(), transport, service).await;
+    let addr = inner.base.config.peer_listen.clone().unwrap_or_default();
+    let service = Arc::new(Service::new(inner, quiet));
+    let transport = inner.base.config.transport.clone();
+    let server = Server::start(&inner.base.platform, &addr, inner.base.identity.clone(), transport, service).await;
     let server = server.map_err(|error| StartError::Listen { addr, error })?;
-    *lock(&inner.server) = Some(server);
+    *lock(&inner.base.server) = Some(server);
     Ok(())
 }
 
@@ -311,7 +333,7 @@ fn entry<P: Platform>(config: &NodeConfig, opened: &Opened<P>) -> Result<Entry, 
         _ if opened.records.admission.is_some() => return Ok(Entry::Admitted),
         // It may have to bootstrap a cluster that it has accepted, whatever its settings say now.
         _ if opened.records.promise.as_ref().is_some_and(|promise| promise.record().is_some()) => {}
-        _ if !config.join.is_empty() => return Ok(Entry::Wait(config.told_peers().collect())),
+        _ if !config.join.is_empty() => return Ok(Entry::Wait(config.join_peers().collect())),
         _ if config.initial_state == InitialState::Existing => {
             return Ok(Entry::Wait(config.listed_peers().collect()));
         }
@@ -326,5 +348,5 @@ fn entry<P: Platform>(config: &NodeConfig, opened: &Opened<P>) -> Result<Entry, 
     }
     let announcement = own_announcement(config, opened);
     let bootstrap = Bootstrap::new(config.initial_cluster.clone(), announcement, kept, config.bootstrap_grace)?;
-    Ok(Entry::Found(Box::new(bootstrap)))
+    Ok(Entry::Bootstrap(Box::new(bootstrap)))
 }

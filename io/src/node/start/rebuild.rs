@@ -24,6 +24,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
@@ -35,8 +36,9 @@ use quorate_core::{ClusterId, LogId, Membership, NodeId};
 
 use super::force;
 use crate::jobs::Jobs;
+use crate::node::base::Base;
 use crate::node::cluster::admission::Records;
-use crate::node::{Node, NodeConfig, StartError, StopError};
+use crate::node::{NodeConfig, StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::log_store::{self, Peeked};
 use crate::snapshot::{EncodedPart, Received, SnapshotParts, SnapshotReceiver};
@@ -111,7 +113,7 @@ impl<P: Platform> Rebuild<'_, P> {
         let members = log.membership.iter().chain(&initial_members).flat_map(members).filter(|(id, _)| *id != own);
         let known = members.map(|(id, addrs)| Target { node: Some(id), addrs });
         let mut seen = BTreeSet::new();
-        let told = self.config.listed_peers().chain(self.config.told_peers());
+        let told = self.config.listed_peers().chain(self.config.join_peers());
         known
             .chain(told.map(|addrs| Target { node: None, addrs }))
             // An initial member and the node that has replaced it may have the same address.
@@ -320,10 +322,10 @@ impl<R: AsyncRuntime> Pulled<R> {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> Base<P> {
     /// Sends this node's durable state to a member whose own is lost.
     pub(crate) fn serve_pull(
-        &self,
+        self: &Arc<Self>,
         from: &PeerIdentity,
         at_least: LogId,
         begun: Option<Begun>,
@@ -345,11 +347,11 @@ impl<P: Platform> Node<P> {
         begun: Option<Begun>,
     ) -> Result<Pulled<P::Runtime>, WriteError> {
         let not_ready = |why: &str| WriteError::NotApplied(Reason::NotReady(why.to_owned()));
-        let cluster = self.inner.identity.cluster();
+        let cluster = self.identity.cluster();
         if cluster == ClusterId::NONE || from.cluster_id != cluster {
             return Err(not_ready("not members of the same cluster"));
         }
-        let store = &self.inner.store;
+        let store = &self.store;
         let rest = begun.and_then(|begun| {
             let manifest = Manifest::decode(&begun.manifest).ok()?;
             let mut chunks = store.state_at(&manifest)?;
@@ -359,7 +361,7 @@ impl<P: Platform> Node<P> {
         let (manifest, chunks) = rest.unwrap_or_else(|| store.durable_state());
         if manifest.applied < Some(at_least) {
             // The peer asks again.
-            let _ = self.inner.consensus.make_snapshot().await;
+            let _ = self.consensus.make_snapshot().await;
             return Err(not_ready("this node has no snapshot that is new enough yet"));
         }
         let way = format!("to node {}, which has lost its state,", from.node_id);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use quorate_core::wire::AppendRequest;
 
-use crate::node::Node;
+use super::Writes;
 use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
 use crate::raft::log_store::Amount;
 
@@ -36,10 +36,10 @@ impl Unchecked {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<P: Platform> Writes<P> {
     /// How many entries may wait at a leader: as many as writes may be under way.
     pub(crate) fn unapplied_max(&self) -> Amount {
-        let config = &self.inner.config;
+        let config = &self.base.config;
         Amount { entries: config.writes_in_flight_max, bytes: config.in_flight_bytes_max() }
     }
 
@@ -56,13 +56,13 @@ impl<P: Platform> Node<P> {
         }
         *unchecked = Unchecked(Amount { entries: 0, bytes: 0 });
         let most = most.times(FOLLOWER_TIMES);
-        let keeps_up = |applied| !self.inner.log.to_apply(applied).exceeds(most);
-        if keeps_up(self.inner.store.applied()) {
+        let keeps_up = |applied| !self.base.log.to_apply(applied).exceeds(most);
+        if keeps_up(self.base.store.applied()) {
             return true;
         }
-        let mut applied = self.inner.store.applied_watch();
+        let mut applied = self.base.store.applied_watch();
         // Sooner than the leader gives the stream up: otherwise it would begin another one, and each would hold what it has brought.
-        let within = Duration::from_millis(self.inner.config.transport.append_idle_ms / 2);
+        let within = Duration::from_millis(self.base.config.transport.append_idle_ms / 2);
         let caught_up = applied.wait_until(|applied| keeps_up(*applied));
         matches!(P::Runtime::timeout(within, caught_up).await, Ok(Ok(_)))
     }

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use quorate_core::wire::{Reason, WriteError};
 
+use super::Writes;
 use super::limit::WritePermit;
 use crate::jobs::lock;
-use crate::node::Node;
+use crate::node::requests::Retry;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 
 /// How often a node that refuses writes says so in its log.
@@ -27,54 +28,33 @@ impl<I> Default for Overload<I> {
     }
 }
 
-impl<P: Platform> Node<P> {
-    pub(crate) fn admit_write(&self, bytes: usize) -> Result<(), WriteError> {
-        let bytes_max = self.inner.config.command_bytes_max;
-        if bytes > bytes_max {
-            let (bytes, bytes_max) = (bytes as u64, bytes_max as u64);
-            return Err(WriteError::NotApplied(Reason::TooLarge { bytes, bytes_max }));
+impl<P: Platform> Writes<P> {
+    /// Waits until a write of this node's own client may begin. Its time runs from now on.
+    pub(crate) async fn begin_own(&self, bytes: usize) -> Result<(WritePermit, Retry<'_, P>), WriteError> {
+        self.admit_write(bytes)?;
+        let mut retry = self.requests.retry()?;
+        let permit = self.permit(bytes, retry.left()).await?;
+        // A client that is merely faster than the disk waits for it. Its write has a permit by now, so not too many wait.
+        while self.is_overloaded() {
+            retry.pause(Reason::Overloaded).await?;
         }
-        if let Some(reason) = self.refusal() {
-            return Err(WriteError::NotApplied(reason));
-        }
-        Ok(())
+        Ok((permit, retry))
     }
 
-    /// Waits until a write may begin.
-    pub(crate) async fn begin_write(&self, bytes: usize, within: Duration) -> Result<WritePermit, WriteError> {
-        let place = P::Runtime::timeout(within, self.inner.writes.limit.enter(bytes)).await;
-        match self.is_stopping() {
-            true => Err(WriteError::NotApplied(Reason::Stopping)),
-            false => place.map_err(|_| WriteError::NotApplied(Reason::Overloaded)),
-        }
-    }
-
+    /// Waits until a write that another node has forwarded may begin.
     pub(crate) async fn begin_forwarded(&self, bytes: usize, within: Duration) -> Result<WritePermit, WriteError> {
         self.admit_write(bytes)?;
         if self.is_overloaded() {
             // The node that forwarded it waits, and tries again.
             return Err(WriteError::NotApplied(Reason::Overloaded));
         }
-        self.begin_write(bytes, within).await
-    }
-
-    /// Whether the disk does not keep up, or the state machine of a leader. Either three times as many bytes are not durable in the
-    /// store as trigger a snapshot; or too many bytes wait for this node's own flush, which others may have committed; or the log grows
-    /// faster than it is purged; or too many entries wait to be [applied](super::backlog).
-    pub(crate) fn is_overloaded(&self) -> bool {
-        let config = &self.inner.config;
-        let (applied, dirty_bytes) = self.inner.store.progress();
-        let load = self.inner.log.load(applied);
-        dirty_bytes > config.store.dirty_bytes_max.saturating_mul(3)
-            || load.unflushed_bytes > config.in_flight_bytes_max()
-            || load.bytes > self.inner.log_limit.bytes_max().saturating_mul(2)
-            || (load.unapplied.exceeds(self.unapplied_max()) && self.leads())
+        self.permit(bytes, within).await
     }
 
     /// Logs that writes are refused, at most once a minute.
     pub(crate) fn tell_overload(&self) {
         let now = Moment::<P>::now();
-        let mut told = lock(&self.inner.writes.overload);
+        let mut told = lock(&self.overload);
         told.refused += 1;
         if told.at.is_none_or(|at| now.saturating_duration_since(at) >= TELL_OVERLOAD_EVERY) {
             let refused = std::mem::take(&mut told.refused);
@@ -84,5 +64,39 @@ impl<P: Platform> Node<P> {
                 "overloaded: this node refuses writes, since too many wait for a disk, a quorum or the state machine"
             );
         }
+    }
+
+    fn admit_write(&self, bytes: usize) -> Result<(), WriteError> {
+        let bytes_max = self.base.config.command_bytes_max;
+        if bytes > bytes_max {
+            let (bytes, bytes_max) = (bytes as u64, bytes_max as u64);
+            return Err(WriteError::NotApplied(Reason::TooLarge { bytes, bytes_max }));
+        }
+        if let Some(reason) = self.requests.refusal() {
+            return Err(WriteError::NotApplied(reason));
+        }
+        Ok(())
+    }
+
+    /// Waits until few enough writes are under way.
+    async fn permit(&self, bytes: usize, within: Duration) -> Result<WritePermit, WriteError> {
+        let place = P::Runtime::timeout(within, self.limit.enter(bytes)).await;
+        match self.life.is_stopping() {
+            true => Err(WriteError::NotApplied(Reason::Stopping)),
+            false => place.map_err(|_| WriteError::NotApplied(Reason::Overloaded)),
+        }
+    }
+
+    /// Whether the disk does not keep up, or the state machine of a leader. Either three times as many bytes are not durable in the
+    /// store as trigger a snapshot; or too many bytes wait for this node's own flush, which others may have committed; or the log grows
+    /// faster than it is purged; or too many entries wait to be [applied](super::backlog).
+    fn is_overloaded(&self) -> bool {
+        let config = &self.base.config;
+        let (applied, dirty_bytes) = self.base.store.progress();
+        let load = self.base.log.load(applied);
+        dirty_bytes > config.store.dirty_bytes_max.saturating_mul(3)
+            || load.unflushed_bytes > config.in_flight_bytes_max()
+            || load.bytes > self.compaction.bytes_max().saturating_mul(2)
+            || (load.unapplied.exceeds(self.unapplied_max()) && self.base.leads())
     }
 }

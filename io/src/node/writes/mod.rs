@@ -7,8 +7,10 @@
 pub(crate) mod backlog;
 mod begin;
 mod limit;
+mod ticks;
 
 use std::pin::pin;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -17,33 +19,40 @@ use futures_util::FutureExt;
 use quorate_core::Command;
 use quorate_core::wire::{ForwardWrite, Reason, Request, Response, WriteError};
 
-use super::retry::Retry;
-use super::{Node, NodeConfig};
+use super::Node;
+use super::base::Base;
+use super::disk::{Compaction, Space};
+use super::leadership::Leaders;
+use super::lifecycle::Lifecycle;
+use super::requests::{Requests, Retry};
 use crate::error::Written;
 use crate::own_writes::{OwnWrite, OwnWrites};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
-use crate::raft::consensus::{Applied, Attempt};
+use crate::raft::consensus::{AppliedCommand, Attempt};
 use crate::transport::CallError;
 use begin::Overload;
 use limit::WriteLimit;
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know stamps.
 const STAMPS: u32 = 1;
+/// Longest wait for requests under way when a node stops.
+const DRAIN: Duration = Duration::from_secs(5);
 
 /// The writes that are under way.
-pub(crate) struct Writes<I> {
+pub(crate) struct Writes<P: Platform> {
     /// Limits this node's writes, and those that other nodes forward to it.
-    pub(crate) limit: Arc<WriteLimit>,
+    limit: Arc<WriteLimit>,
     /// Those of its own clients.
     own: Arc<OwnWrites>,
-    overload: Mutex<Overload<I>>,
-}
-
-impl<I> Writes<I> {
-    pub(crate) fn new(config: &NodeConfig, own: Arc<OwnWrites>) -> Self {
-        let limit = WriteLimit::new(config.writes_in_flight_max, config.in_flight_bytes_max());
-        Self { limit, own, overload: Mutex::default() }
-    }
+    overload: Mutex<Overload<Moment<P>>>,
+    /// Whether a tick is under way. There is one at a time, however slowly it is applied.
+    is_ticking: AtomicBool,
+    base: Arc<Base<P>>,
+    life: Arc<Lifecycle<P>>,
+    space: Arc<Space<P>>,
+    compaction: Arc<Compaction<P>>,
+    leaders: Arc<Leaders<P>>,
+    requests: Arc<Requests<P>>,
 }
 
 impl<P: Platform> Node<P> {
@@ -51,9 +60,52 @@ impl<P: Platform> Node<P> {
     ///
     /// It is applied at most once, however often the leader changes meanwhile.
     ///
+    /// ```
+    /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// use quorate::WriteError;
+    ///
+    /// match node.write("hello".into()).await {
+    ///     Ok(written) => println!("entry {}: {:?}", written.log_id, written.response),
+    ///     Err(WriteError::NotApplied(why)) => println!("send it again: {why}"),
+    ///     Err(WriteError::Unknown(why)) => println!("read first whether it was applied: {why}"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command twice.
     pub async fn write(&self, command: Bytes) -> Result<Written, WriteError> {
+        self.inner.writes.write(command).await
+    }
+}
+
+impl<P: Platform> Writes<P> {
+    pub(crate) fn new(
+        base: &Arc<Base<P>>,
+        life: &Arc<Lifecycle<P>>,
+        space: &Arc<Space<P>>,
+        compaction: &Arc<Compaction<P>>,
+        leaders: &Arc<Leaders<P>>,
+        requests: &Arc<Requests<P>>,
+        own: Arc<OwnWrites>,
+    ) -> Self {
+        Self {
+            limit: WriteLimit::new(base.config.writes_in_flight_max, base.config.in_flight_bytes_max()),
+            own,
+            overload: Mutex::default(),
+            is_ticking: AtomicBool::new(false),
+            base: base.clone(),
+            life: life.clone(),
+            space: space.clone(),
+            compaction: compaction.clone(),
+            leaders: leaders.clone(),
+            requests: requests.clone(),
+        }
+    }
+
+    /// See [`Node::write`].
+    pub(crate) async fn write(&self, command: Bytes) -> Result<Written, WriteError> {
         let written = self.write_while_there_is_time(command).await;
         if let Err(WriteError::NotApplied(Reason::Overloaded)) = written {
             self.tell_overload();
@@ -61,16 +113,54 @@ impl<P: Platform> Node<P> {
         written
     }
 
-    async fn write_while_there_is_time(&self, command: Bytes) -> Result<Written, WriteError> {
-        self.admit_write(command.len())?;
-        let mut retry = self.retry()?;
-        let _place = self.begin_write(command.len(), retry.left()).await?;
-        // A client that is merely faster than the disk waits for it. Its write has a permit by now, so not too many wait.
-        while self.is_overloaded() {
-            retry.pause(Reason::Overloaded).await?;
+    /// Handles a write that another node forwarded. It is not forwarded further.
+    pub(crate) async fn handle_write(&self, forwarded: ForwardWrite) -> Response {
+        let timeout = Duration::from_millis(forwarded.deadline_ms).min(self.base.config.request_timeout);
+        let begun = Moment::<P>::now();
+        // Within half of the time: the other node must learn that it was not applied before its own time is over.
+        let _place = match self.begin_forwarded(forwarded.command.bytes.len(), timeout / 2).await {
+            Ok(place) => place,
+            Err(error) => return Response::Failed(error),
+        };
+        let timeout = timeout.saturating_sub(begun.elapsed());
+        let Some(term) = self.base.leads_in() else { return Response::NotLeader(self.base.leader_hint()) };
+        match self.propose(term, forwarded.command, timeout).await {
+            Attempt::Done((log_id, response)) => Response::Written { log_id, response },
+            Attempt::Again(_) => Response::NotLeader(self.base.leader_hint()),
+            Attempt::Failed(e) => Response::Failed(e),
         }
+    }
+
+    /// Has a command committed and applied, if this node leads in `term`: the time in a command counts only there.
+    pub(crate) async fn propose(&self, term: u64, command: Command, timeout: Duration) -> Attempt<AppliedCommand> {
+        // Before consensus sees it: an entry that it has been given must be written.
+        if self.space.no_space_to_commit() {
+            return Attempt::Failed(WriteError::NotApplied(Reason::DiskFull(self.space.who_is_full())));
+        }
+        // A tick can be proposed again, too.
+        let is_repeatable = command.stamp.is_some() || command.is_tick;
+        let proposal = pin!(self.base.consensus.propose(term, self.leaders.timed(term, command)));
+        let answer = self.requests.answer(self.base.node_id(), is_repeatable, timeout, proposal).await;
+        answer.unwrap_or_else(|reason| Attempt::Failed(WriteError::Unknown(reason)))
+    }
+
+    pub(crate) async fn drain(&self) {
+        if P::Runtime::timeout(DRAIN, self.idle()).await.is_err() {
+            tracing::warn!("this node stops while writes are under way: their clients do not learn the outcome");
+        }
+    }
+
+    /// Returns when no write is under way.
+    pub(crate) async fn idle(&self) {
+        while self.limit.writes() > 0 {
+            P::Runtime::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    async fn write_while_there_is_time(&self, command: Bytes) -> Result<Written, WriteError> {
+        let (_place, mut retry) = self.begin_own(command.len()).await?;
         // In a cluster with a member that does not know stamps, no attempt follows an uncertain one.
-        let own = (self.inner.store.feature_level() >= STAMPS).then(|| self.inner.writes.own.begin());
+        let own = (self.base.store.feature_level() >= STAMPS).then(|| self.own.begin());
         let command = Command { stamp: own.as_ref().map(OwnWrite::stamp), ..command.into() };
         loop {
             match self.propose_somewhere(&command, &retry).await {
@@ -101,7 +191,7 @@ impl<P: Platform> Node<P> {
         &self,
         own: &OwnWrite,
         command: Command,
-        mut retry: Retry<P>,
+        mut retry: Retry<'_, P>,
         uncertain: Reason,
     ) -> Result<Written, WriteError> {
         let propose = async {
@@ -112,7 +202,7 @@ impl<P: Platform> Node<P> {
                     // This copy came after the one that was applied. A node that has applied both has the response, unless it got a
                     // snapshot instead of the first: then nobody can tell it any more.
                     Attempt::Done((log_id, None)) => {
-                        let _ = self.wait_applied(log_id, retry.left()).await;
+                        let _ = self.base.wait_applied(log_id, retry.left()).await;
                         return None;
                     }
                     Attempt::Failed(error) => error.reason().clone(),
@@ -126,57 +216,26 @@ impl<P: Platform> Node<P> {
             // It may have been applied in the last moment.
             Select2::Second(None) => {
                 let written = own.applied().now_or_never();
-                written.ok_or_else(|| WriteError::Unknown(self.why_uncommitted(uncertain)))
+                written.ok_or_else(|| WriteError::Unknown(self.space.why_uncommitted(uncertain)))
             }
         }
     }
 
     /// One attempt: here, if this node leads, else at the leader.
-    async fn propose_somewhere(&self, command: &Command, retry: &Retry<P>) -> Attempt<Applied> {
-        match self.leads_in() {
+    async fn propose_somewhere(&self, command: &Command, retry: &Retry<'_, P>) -> Attempt<AppliedCommand> {
+        match self.base.leads_in() {
             Some(term) => self.propose(term, command.clone(), retry.left()).await,
             None => self.forward_write(command.clone(), retry.left()).await,
         }
     }
 
-    /// Handles a write that another node forwarded. It is not forwarded further.
-    pub(crate) async fn handle_write(&self, forwarded: ForwardWrite) -> Response {
-        let timeout = Duration::from_millis(forwarded.deadline_ms).min(self.inner.config.request_timeout);
-        let begun = Moment::<P>::now();
-        // Within half of the time: the other node must learn that it was not applied before its own time is over.
-        let _place = match self.begin_forwarded(forwarded.command.bytes.len(), timeout / 2).await {
-            Ok(place) => place,
-            Err(error) => return Response::Failed(error),
-        };
-        let timeout = timeout.saturating_sub(begun.elapsed());
-        let Some(term) = self.leads_in() else { return Response::NotLeader(self.leader_hint()) };
-        match self.propose(term, forwarded.command, timeout).await {
-            Attempt::Done((log_id, response)) => Response::Written { log_id, response },
-            Attempt::Again(_) => Response::NotLeader(self.leader_hint()),
-            Attempt::Failed(e) => Response::Failed(e),
-        }
-    }
-
-    /// Has a command committed and applied, if this node leads in `term`: the time in a command counts only there.
-    pub(crate) async fn propose(&self, term: u64, command: Command, timeout: Duration) -> Attempt<Applied> {
-        // Before consensus sees it: an entry that it has been given must be written.
-        if self.no_space_to_commit() {
-            return Attempt::Failed(WriteError::NotApplied(Reason::DiskFull(self.who_is_full())));
-        }
-        // A tick can be proposed again, too.
-        let is_repeatable = command.stamp.is_some() || command.is_tick;
-        let proposal = pin!(self.inner.consensus.propose(term, self.timed(term, command)));
-        let answer = self.answer(self.node_id(), is_repeatable, timeout, proposal).await;
-        answer.unwrap_or_else(|reason| Attempt::Failed(WriteError::Unknown(reason)))
-    }
-
-    async fn forward_write(&self, command: Command, left: Duration) -> Attempt<Applied> {
-        let Some((leader, target)) = self.other_leader() else { return Attempt::Again(Reason::NoLeader) };
+    async fn forward_write(&self, command: Command, left: Duration) -> Attempt<AppliedCommand> {
+        let Some((leader, target)) = self.base.other_leader() else { return Attempt::Again(Reason::NoLeader) };
         let deadline_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
         let has_stamp = command.stamp.is_some();
-        let request = Request::Write(ForwardWrite { origin: self.node_id(), hops: 1, deadline_ms, command });
-        let call = pin!(self.inner.peers.call(&target, &request, left));
-        let answer = self.answer(leader, has_stamp, left, call).await;
+        let request = Request::Write(ForwardWrite { origin: self.base.node_id(), hops: 1, deadline_ms, command });
+        let call = pin!(self.base.transport.call(&target, &request, left));
+        let answer = self.requests.answer(leader, has_stamp, left, call).await;
         match answer.unwrap_or_else(|reason| Ok(Response::Failed(WriteError::Unknown(reason)))) {
             Ok(Response::Written { log_id, response }) => Attempt::Done((log_id, response)),
             Ok(Response::NotLeader(_)) => Attempt::Again(Reason::NoLeader),

@@ -50,25 +50,38 @@ impl<P: Platform> Node<P> {
     /// the value is held, the store does not reuse the space that writes free. A linearizable backup has every write that
     /// was acknowledged before; a stale one has what this node has applied, asks no other node, and needs no quorum.
     ///
+    /// ```
+    /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// use quorate::Consistency;
+    ///
+    /// let mut parts = node.backup(Consistency::Linearizable).await?;
+    /// let mut backup = Vec::new();
+    /// while let Some(bytes) = parts.next_bytes()? {
+    ///     backup.extend(bytes);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// As of a [read](Self::read); or the state does not become durable, for example because the disk is full.
     pub async fn backup(&self, consistency: Consistency) -> Result<SnapshotParts, ReadError> {
         let wanted = self.read(consistency).await?.applied();
-        let mut snapshots = self.inner.consensus.snapshots();
+        let mut snapshots = self.inner.base.consensus.snapshots();
         let begun = Moment::<P>::now();
         loop {
-            let state = self.inner.store.durable_state();
+            let state = self.inner.base.store.durable_state();
             if state.0.applied >= wanted {
                 return Ok(SnapshotParts::new(state));
             }
             let waited = begun.elapsed();
             if self.disk_full() && waited >= SPACE_WITHIN {
-                return Err(ReadError(Reason::DiskFull(self.named(self.node_id()))));
+                return Err(ReadError(Reason::DiskFull(self.inner.base.named(self.node_id()))));
             }
             if waited >= DURABLE_WITHIN {
                 return Err(ReadError(Reason::Timeout));
             }
-            self.inner.consensus.make_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;
+            self.inner.base.consensus.make_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;
             let built = snapshots.reach(wanted.map(|id| id.index));
             if let Ok(Err(_)) = P::Runtime::timeout(ASK_EVERY, built).await {
                 return Err(ReadError(Reason::Stopping));

@@ -1,12 +1,15 @@
-//! Trying a request again until its deadline, at whichever node leads.
+//! Whether this node takes requests, and trying a request again until its deadline, at whichever node leads.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::NodeId;
 use quorate_core::wire::{Reason, WriteError};
 
-use super::Node;
+use super::base::Base;
+use super::cluster::OwnCluster;
+use super::lifecycle::Lifecycle;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::consensus::RolesWatch;
 
@@ -16,9 +19,16 @@ const RETRY_MAX: Duration = Duration::from_millis(200);
 /// How often a node that waits for an answer checks whether there is another leader. Nearly every answer comes before that.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
+/// What writes, reads and changes of the members have in common.
+pub(crate) struct Requests<P: Platform> {
+    pub(super) base: Arc<Base<P>>,
+    pub(super) life: Arc<Lifecycle<P>>,
+    pub(super) cluster: Arc<OwnCluster<P>>,
+}
+
 /// The pauses between attempts at one request.
-pub(crate) struct Retry<P: Platform> {
-    node: Node<P>,
+pub(crate) struct Retry<'a, P: Platform> {
+    requests: &'a Requests<P>,
     roles: RolesWatch<P>,
     /// The leader when the last attempt began.
     leader: Option<NodeId>,
@@ -26,7 +36,7 @@ pub(crate) struct Retry<P: Platform> {
     pause: Duration,
 }
 
-impl<P: Platform> Retry<P> {
+impl<P: Platform> Retry<'_, P> {
     pub(crate) fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Moment::<P>::now())
     }
@@ -43,11 +53,11 @@ impl<P: Platform> Retry<P> {
         // After the pause without another leader it is tried again as well.
         if let Ok(Err(_)) = P::Runtime::timeout(self.pause.min(left), news).await {
             // Consensus has ended: there will be no other leader, so there is nothing to wait for.
-            return Err(WriteError::NotApplied(self.node.why_stopping(Reason::Stopping)));
+            return Err(WriteError::NotApplied(self.requests.why_stopping(Reason::Stopping)));
         }
         self.leader = self.roles.newest().leader;
         self.pause = (self.pause * 2).min(RETRY_MAX);
-        if self.node.is_stopping() {
+        if self.requests.life.is_stopping() {
             return Err(WriteError::NotApplied(Reason::Stopping));
         }
         // Without time left no attempt is begun: its outcome would be unknown.
@@ -55,15 +65,15 @@ impl<P: Platform> Retry<P> {
     }
 }
 
-impl<P: Platform> Node<P> {
-    pub(crate) fn retry(&self) -> Result<Retry<P>, WriteError> {
-        if self.is_stopping() {
+impl<P: Platform> Requests<P> {
+    pub(crate) fn retry(&self) -> Result<Retry<'_, P>, WriteError> {
+        if self.life.is_stopping() {
             return Err(WriteError::NotApplied(Reason::Stopping));
         }
-        let mut roles = self.inner.consensus.watch();
+        let mut roles = self.base.consensus.watch();
         let leader = roles.newest().leader;
-        let deadline = Moment::<P>::now() + self.inner.config.request_timeout;
-        Ok(Retry { node: self.clone(), roles, leader, deadline, pause: RETRY_MIN })
+        let deadline = Moment::<P>::now() + self.base.config.request_timeout;
+        Ok(Retry { requests: self, roles, leader, deadline, pause: RETRY_MIN })
     }
 
     /// Waits for the answer to a proposal to `leader`. If the command can be proposed again, not longer than until this node knows of another
@@ -86,7 +96,7 @@ impl<P: Platform> Node<P> {
             if wait == left {
                 return Err(Reason::Timeout);
             }
-            if self.inner.consensus.leader().is_some_and(|current| current != leader) {
+            if self.base.consensus.leader().is_some_and(|current| current != leader) {
                 return Err(Reason::LeaderChanged);
             }
         }
@@ -94,9 +104,13 @@ impl<P: Platform> Node<P> {
 
     /// Why this node no longer takes requests, if it has stopped or is about to.
     pub(crate) fn refusal(&self) -> Option<Reason> {
-        let cluster = self.inner.identity.cluster();
-        let leaves = || self.is_leaving().then_some(Reason::Removed(cluster));
-        self.failure().map(Reason::from).or_else(leaves).or_else(|| self.claimed().map(Reason::NotAdmitted))
+        let cluster = self.base.identity.cluster();
+        let leaves = || self.life.is_leaving().then_some(Reason::Removed(cluster));
+        self.life
+            .failure()
+            .map(Reason::from)
+            .or_else(leaves)
+            .or_else(|| self.cluster.claimed().map(Reason::NotAdmitted))
     }
 
     /// The reason why the node stops, for a request that fails because it does.

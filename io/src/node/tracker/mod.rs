@@ -1,30 +1,39 @@
 //! All that a node knows of the others, in one record for each. (Which process of a peer it talks to is known to the transport.)
 
+pub(crate) mod missing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use quorate_core::NodeId;
 use quorate_core::bootstrap::DigestAt;
 use quorate_core::wire::{Contact, Refusal};
 use tracing::Level;
 
-use super::missing::{Missing, MissingPeer};
-use crate::jobs::lock;
-use crate::platform::Instant;
+pub use missing::MissingPeer;
 
+use super::base::Base;
+use crate::jobs::lock;
+use crate::platform::{Moment, Platform};
+use missing::Missing;
+
+/// How often peers are pinged, so that `/cluster/nodes` shows on every node which members can be reached.
+pub(crate) const PING_EVERY: Duration = Duration::from_secs(1);
 /// A member that was not heard from for so many rounds of pings is lost, or cut off.
 const LOST_AFTER: u32 = 3;
 /// A node that has not answered for this many rounds no longer counts as being in another cluster.
 const SILENT_ROUNDS_MAX: u32 = 10;
 
 /// See the [module](self).
-pub(crate) struct Tracker<I> {
-    members: Mutex<BTreeMap<NodeId, Peer<I>>>,
+pub(crate) struct Tracker<P: Platform> {
+    members: Mutex<BTreeMap<NodeId, Peer<Moment<P>>>>,
     /// Nodes that this node's configuration names and that are no members, by their names or addresses.
-    listed: Mutex<BTreeMap<String, Listed<I>>>,
+    listed: Mutex<BTreeMap<String, Listed<Moment<P>>>>,
     /// Whether every member that could be reached since the start has accepted this node's process.
     has_asked: AtomicBool,
+    base: Arc<Base<P>>,
 }
 
 /// What is known of a member.
@@ -117,14 +126,19 @@ impl<I> Peer<I> {
     }
 }
 
-impl<I: Instant> Tracker<I> {
+impl<P: Platform> Tracker<P> {
     /// `has_asked`: no member can know of another process with this node's disk.
-    pub(crate) fn new(has_asked: bool) -> Self {
-        Self { members: Mutex::default(), listed: Mutex::default(), has_asked: AtomicBool::new(has_asked) }
+    pub(crate) fn new(base: &Arc<Base<P>>, has_asked: bool) -> Self {
+        Self {
+            members: Mutex::default(),
+            listed: Mutex::default(),
+            has_asked: AtomicBool::new(has_asked),
+            base: base.clone(),
+        }
     }
 
     /// The members, without this node.
-    pub(crate) fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer<I>>> {
+    pub(crate) fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer<Moment<P>>>> {
         lock(&self.members)
     }
 
@@ -148,7 +162,8 @@ impl<I: Instant> Tracker<I> {
     }
 
     /// No node of this node's cluster, or one that bootstraps it with this node, is at these addresses. See [`Missing::miss`].
-    pub(crate) fn miss(&self, peer: MissingPeer, told: Option<Level>) {
+    pub(crate) fn miss(&self, addrs: &[String], why: String, told: Option<Level>) {
+        let peer = MissingPeer { name: self.base.config.name_at(addrs), peer_addrs: addrs.to_vec(), why };
         let mut listed = lock(&self.listed);
         let fresh = || Listed { addrs: peer.peer_addrs.clone(), missing: Missing::default(), elsewhere: None };
         listed.entry(peer.name.clone()).or_insert_with(fresh).missing.miss(peer, told);
@@ -197,5 +212,44 @@ impl<I: Instant> Tracker<I> {
     pub(crate) fn elsewhere(&self) -> Vec<(Vec<String>, Elsewhere)> {
         let listed = lock(&self.listed);
         listed.values().filter_map(|listed| Some((listed.addrs.clone(), listed.elsewhere.clone()?))).collect()
+    }
+
+    /// Whether some peers are `unfit`, and the voters that are fit and can be reached are no quorum.
+    pub(crate) fn too_many(&self, unfit: impl Fn(&Peer<Moment<P>>) -> bool) -> bool {
+        let without: BTreeSet<_> = {
+            let peers = self.members();
+            if !peers.values().any(&unfit) {
+                return false;
+            }
+            peers.iter().filter(|(_, peer)| unfit(peer) || !peer.reachable).map(|(id, _)| *id).collect()
+        };
+        !self.base.consensus.members().membership().has_quorum(|id| !without.contains(&id))
+    }
+
+    /// Whether this node follows a leader that it cannot connect to.
+    pub(crate) fn misses_leader(&self) -> bool {
+        let leader = self.base.consensus.roles().other_leader();
+        leader.is_some_and(|id| self.members().get(&id).is_some_and(|peer| !peer.reachable))
+    }
+
+    /// Whether a quorum of voters has one and the same state, and this node has another.
+    pub(crate) fn is_odd_one(&self) -> bool {
+        let others: Vec<_> = self.members().iter().filter_map(|(id, peer)| Some((*id, peer.differs?))).collect();
+        if others.is_empty() {
+            return false;
+        }
+        let membership = self.base.consensus.members().membership();
+        let agree = |at: &DigestAt| membership.has_quorum(|id| others.contains(&(id, *at)));
+        others.iter().any(|(_, at)| agree(at))
+    }
+
+    /// The addresses of other nodes in this node's configuration, without those of members.
+    pub(crate) fn configured_non_members(&self) -> Vec<Vec<String>> {
+        let config = &self.base.config;
+        let members = self.base.consensus.members();
+        let is_member = |addr: &String| members.all().any(|(_, member)| member.peer_addrs.contains(addr));
+        let told = config.listed_peers().chain(config.join_peers());
+        told.filter(|addrs| !addrs.iter().any(is_member) && !addrs.iter().any(|addr| config.peer_addrs.contains(addr)))
+            .collect()
     }
 }

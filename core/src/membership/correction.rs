@@ -1,0 +1,86 @@
+//! Decides what a member tells the leader about itself: it compares its record in the membership with how it was started.
+
+use crate::types::Member;
+
+/// What is wrong in the record of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Correction {
+    /// The addresses for peers that the record is to have.
+    pub peer_addrs: Vec<String>,
+    /// No leader reaches the member at the addresses that it advertises. So `peer_addrs` also has the one at which it listens.
+    pub is_unreached: bool,
+    /// It has another name.
+    pub is_renamed: bool,
+    /// It runs another program.
+    pub is_upgraded: bool,
+}
+
+/// What a member that is `actual` has to tell; `None` if its `record` is right.
+///
+/// `listens` is where it listens, if that is an address that it does not advertise. `hears_nobody`: other nodes answer it, and yet it has not
+/// heard of a leader for long.
+pub fn correction(
+    record: &Member,
+    actual: &Member,
+    listens: Option<&String>,
+    hears_nobody: bool,
+) -> Option<Correction> {
+    let with_listener: Vec<_> = actual.peer_addrs.iter().chain(listens).cloned().collect();
+    let advertises = !actual.peer_addrs.is_empty();
+    let has_moved = advertises && record.peer_addrs != actual.peer_addrs && record.peer_addrs != with_listener;
+    // An initial cluster has no API addresses; announcements carry them.
+    let api_has_moved = !record.api_addrs.is_empty() && record.api_addrs != actual.api_addrs;
+    let is_unreached = hears_nobody && listens.is_some() && record.peer_addrs != with_listener;
+    let is_renamed = record.name != actual.name;
+    let is_upgraded = (record.machine_version, record.feature_level) != (actual.machine_version, actual.feature_level);
+    let peer_addrs = match (is_unreached, has_moved) {
+        (true, _) => with_listener,
+        (false, true) => actual.peer_addrs.clone(),
+        (false, false) => record.peer_addrs.clone(),
+    };
+    let is_wrong = is_upgraded || (advertises && (has_moved || api_has_moved || is_unreached || is_renamed));
+    is_wrong.then_some(Correction { peer_addrs, is_unreached, is_renamed, is_upgraded })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(addrs: &str) -> Member {
+        Member {
+            name: "n1".into(),
+            peer_addrs: addrs.split_whitespace().map(str::to_owned).collect(),
+            ..Member::default()
+        }
+    }
+
+    #[test]
+    fn a_member_tells_what_its_record_lacks() {
+        let api = |addr: &str| Member { api_addrs: vec![addr.into()], ..at("a") };
+        let renamed = |addrs| Member { name: "n2".into(), ..at(addrs) };
+        // The record, the member, where else it listens, whether it hears nobody; what it tells.
+        let rows = [
+            (at("a"), at("a"), None, false, None),
+            (at("a"), at("b"), None, false, Some("b")),
+            (at("a"), at(""), None, false, None),
+            (at("a"), at("a"), None, true, None),
+            (at("a"), at("a"), Some("l"), false, None),
+            (at("a"), at("a"), Some("l"), true, Some("a l unreached")),
+            (at("a l"), at("a"), Some("l"), true, None),
+            (at("a l"), at("a"), None, false, Some("a")),
+            (at("a"), api("x"), None, false, None),
+            (api("x"), api("y"), None, false, Some("a")),
+            (at("a l"), renamed("a"), Some("l"), false, Some("a l renamed")),
+            (at("a"), renamed(""), None, false, None),
+            (at("a"), Member { machine_version: 9, ..at("") }, None, false, Some("a upgraded")),
+            (at("a"), Member { feature_level: 9, ..at("b") }, None, false, Some("b upgraded")),
+        ];
+        for (row, (record, actual, listens, hears_nobody, expected)) in rows.into_iter().enumerate() {
+            let told = correction(&record, &actual, listens.map(str::to_owned).as_ref(), hears_nobody).map(|it| {
+                let why = [(it.is_unreached, " unreached"), (it.is_renamed, " renamed"), (it.is_upgraded, " upgraded")];
+                it.peer_addrs.join(" ") + &why.into_iter().filter_map(|(is, why)| is.then_some(why)).collect::<String>()
+            });
+            assert_eq!(told.as_deref(), expected, "row {row}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! What all parts of a node stand on: its settings, consensus, log, store and connections.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_core::disk::Disk;
+use quorate_core::wire::{LeaderHint, Reason};
+use quorate_core::{LogId, Member, NodeId};
+
+use super::{NodeConfig, StopError, Storage};
+use crate::jobs::{Jobs, lock};
+use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
+use crate::raft::consensus::Consensus;
+use crate::raft::log_store::LogStore;
+use crate::raft::state_machine::StateMachineStore;
+use crate::reserve::{Reserve, replace_spending};
+use crate::transport::{Identity, Peers, Server, Target};
+
+/// See the [module](self).
+pub(crate) struct Base<P: Platform> {
+    pub(crate) config: NodeConfig,
+    pub(crate) platform: P,
+    pub(crate) identity: Identity,
+    pub(crate) consensus: Consensus<P>,
+    pub(crate) log: LogStore<P>,
+    pub(crate) store: StateMachineStore<P>,
+    pub(crate) dir: Directory<P>,
+    /// Sends requests to other nodes.
+    pub(crate) transport: Peers<P>,
+    /// Takes theirs.
+    pub(crate) server: Mutex<Option<Server>>,
+}
+
+/// What a node holds of its data directory, besides the log and the store; nothing in memory mode.
+pub(crate) struct Directory<P: Platform> {
+    /// Writes the small files.
+    pub(crate) jobs: Option<Jobs<P::Disk>>,
+    /// Space for what must be written on a full disk.
+    pub(crate) reserve: Option<Reserve<P::Disk>>,
+    /// Held as long as the node uses the directory.
+    pub(crate) lock: DirLock<P>,
+}
+
+/// The lock of a data directory, until it is released.
+pub(crate) type DirLock<P> = Arc<Mutex<Option<<<P as Platform>::Disk as Disk>::Lock>>>;
+
+impl<P: Platform> Base<P> {
+    pub(crate) fn node_id(&self) -> NodeId {
+        self.identity.get().node_id
+    }
+
+    /// Where this node listens for peers.
+    pub(crate) fn peer_addr(&self) -> String {
+        lock(&self.server).as_ref().map_or_else(String::new, |server| server.local_addr().to_owned())
+    }
+
+    /// Makes a small file of the data directory durable; does nothing in memory mode.
+    pub(crate) async fn keep(&self, name: &str, bytes: Vec<u8>) -> Result<(), StopError> {
+        let Self { config, dir: Directory { jobs, reserve, .. }, .. } = self;
+        let (Storage::Dir(dir), Some(jobs)) = (&config.storage, jobs) else { return Ok(()) };
+        let (path, reserve) = (dir.join(name), reserve.clone());
+        let kept = jobs.run(move |disk| replace_spending(disk, reserve.as_ref(), &path, &bytes)).await;
+        kept.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(|e| StopError::Storage(e.to_string()))
+    }
+
+    pub(crate) fn leader(&self) -> Option<(NodeId, Target)> {
+        let roles = self.consensus.roles();
+        let id = roles.leader?;
+        let member = roles.members.get(id)?;
+        Some((id, Target { node: Some(id), addrs: member.peer_addrs.clone() }))
+    }
+
+    pub(crate) fn other_leader(&self) -> Option<(NodeId, Target)> {
+        self.leader().filter(|(id, _)| *id != self.node_id())
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.leads_in().is_some()
+    }
+
+    /// The term in which this node leads, as far as it knows.
+    pub(crate) fn leads_in(&self) -> Option<u64> {
+        self.consensus.leads_in()
+    }
+
+    pub(crate) fn leader_hint(&self) -> Option<LeaderHint> {
+        let roles = self.consensus.roles();
+        let id = roles.other_leader()?;
+        let member = roles.members.get(id)?.as_ref().clone();
+        Some(LeaderHint { id, member })
+    }
+
+    pub(crate) fn record_of(&self, id: NodeId) -> Option<Member> {
+        self.consensus.members().get(id).map(|member| Member::clone(member))
+    }
+
+    /// A member's name and id, for messages.
+    pub(crate) fn named(&self, id: NodeId) -> String {
+        self.record_of(id).map_or_else(|| id.to_string(), |member| format!("{} ({id})", member.name))
+    }
+
+    /// Waits until this node has applied `index`.
+    pub(crate) async fn wait_applied(&self, index: LogId, timeout: Duration) -> Result<(), Reason> {
+        if self.store.applied() >= Some(index) {
+            return Ok(());
+        }
+        let mut applied = self.store.applied_watch();
+        let reached = applied.wait_until(|applied| *applied >= Some(index));
+        // Then nothing is applied any more.
+        let ended = self.consensus.watch().ended();
+        match P::Runtime::timeout(timeout, P::Runtime::select2(reached, ended)).await {
+            Ok(Select2::First(_)) => Ok(()),
+            Ok(Select2::Second(())) => Err(Reason::Stopping),
+            Err(_) => Err(Reason::Timeout),
+        }
+    }
+}
