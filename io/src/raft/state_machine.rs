@@ -1,45 +1,39 @@
 //! openraft's state machine over `crate::store`.
+//!
+//! This file has what can be asked of the state. It changes in three ways: `apply` adds entries in memory, `commit` makes them
+//! durable, and `install` replaces all of it by a snapshot.
+
+mod apply;
+mod commit;
+mod install;
+mod open;
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
-use std::ops::Bound;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::vec;
 
-use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
-use imbl::OrdMap;
-use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use openraft_rt::watch::{Watch, WatchReceiver, WatchSender};
-use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
+use futures_util::Stream;
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft_rt::OptionalSend;
 use quorate_core::disk::Disk;
 use quorate_core::snapshot::Manifest;
-use quorate_core::{Command, Context, Digest, FEATURE_LEVEL, LogId, NodeId, StateMachine, StoredMembership};
+use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
 
-use crate::error::Written;
+pub use commit::SnapshotBuilder;
+pub(crate) use open::OpenedStore;
+
 use crate::jobs::{Jobs, lock};
 use crate::own_writes::OwnWrites;
-use crate::platform::Platform;
+use crate::platform::{Platform, Watch, WatchOf, WatchSender};
 use crate::raft::log_store::LogStore;
-use crate::raft::types::{
-    Response, Types, log_id_from, log_id_to, membership_from, raft, stored_membership_from, stored_membership_to,
-};
-use crate::snapshot::{ChunkReader, Received, SnapshotData, SnapshotReceiver, Source};
-use crate::store::redb::{Building, Committed, StoreDirectory};
-use crate::store::{BaseView, Batch, Fault, Freeze, Layers, Position, StoreError, View, memory, redb};
-use crate::transfer::{PartialSnapshots, Receiving, Sending};
-
-/// At most this many entries are applied before readers see them and their proposers are answered.
-const PUBLISH_EVERY: usize = 64;
-/// At most this long entries are applied before that, if each takes less.
-const PUBLISH_WITHIN: Duration = Duration::from_millis(5);
-
-type InstantOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
-type WatchOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Watch;
+use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
+use crate::snapshot::{ChunkReader, SnapshotData, Source};
+use crate::store::redb::StoreDirectory;
+use crate::store::{BaseView, Fault, Layers, Position, StoreError, View, redb};
+use crate::transfer::{PartialSnapshots, Sending};
 
 /// Follows the last entry that is durable in the local log. Builds fail once its sender is dropped.
 pub type DurableWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
@@ -57,24 +51,6 @@ pub type Snapshot = openraft::storage::Snapshot<
     crate::raft::types::SharedMember,
     SnapshotData,
 >;
-
-/// At this many times [`StoreConfig::dirty_bytes_max`] nothing more is applied until some of it is durable. Proposals are
-/// refused a little earlier.
-const DIRTY_TIMES_MAX: u64 = 4;
-/// Replicas are compared at every entry whose index is a multiple of this, as long as it is among the last ones.
-const COMPARE_EVERY: u64 = 4096;
-const COMPARED_MAX: usize = 64;
-
-/// What a commit does when it finds no space.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum WhenFull {
-    Wait,
-    /// Leaves the work to the next commit: the applied entries can be read.
-    Leave,
-}
-
-/// Between two attempts to make a commit durable on a full disk.
-const FULL_RETRY: Duration = Duration::from_millis(500);
 
 /// Where a store keeps its base.
 #[derive(Debug)]
@@ -100,14 +76,33 @@ impl Default for StoreConfig {
     }
 }
 
+/// The state of this node: applies entries, serves views, builds and installs snapshots. Cheap to clone; all clones
+/// are one store. Only openraft's state machine worker may apply, freeze and install.
+pub struct StateMachineStore<P: Platform> {
+    inner: Arc<Inner<P>>,
+}
+
+/// What a store needs of the node that it belongs to.
+pub(crate) struct Owner<P: Platform> {
+    /// The log on disk. An installed snapshot is recorded there before it is acknowledged.
+    pub(crate) log: Option<LogStore<P>>,
+    /// The writes that this node has taken. They get their responses when they are applied here.
+    pub(crate) own_writes: Option<Arc<OwnWrites>>,
+    /// What this program knows: see [`FEATURE_LEVEL`].
+    pub(crate) feature_level: u32,
+}
+
+impl<P: Platform> Owner<P> {
+    const NONE: Self = Self { log: None, own_writes: None, feature_level: FEATURE_LEVEL };
+}
+
 struct Inner<P: Platform> {
     layers: Mutex<Layers>,
     location: Location<P::Disk>,
     dirty_bytes_max: u64,
     machine: Arc<dyn StateMachine>,
     durable: DurableWatch<P>,
-    /// The log in which an installed snapshot is recorded.
-    log: OnceLock<LogStore<P>>,
+    owner: Owner<P>,
     // In a mutex because a sender need not be `Sync`.
     pressure: Mutex<<WatchOf<P> as Watch>::Sender<bool>>,
     applied: Mutex<<WatchOf<P> as Watch>::Sender<Option<LogId>>>,
@@ -122,35 +117,10 @@ struct Inner<P: Platform> {
     digests: Mutex<VecDeque<(u64, Digest)>>,
     /// What all members know: see [`FEATURE_LEVEL`]. It never falls.
     feature_level: AtomicU32,
-    /// What this program knows.
-    known_level: AtomicU32,
-    /// The writes that this node has taken, and that wait for their responses.
-    own_writes: OnceLock<Arc<OwnWrites>>,
     /// The cluster's time for which the machine waits, as of the last entries that were applied here. So a new leader knows it when it has applied
     /// the first entry of its term.
     next_deadline: Mutex<Option<Duration>>,
     fault: Fault,
-}
-
-/// Entries to apply, each with the responder for its proposer.
-type Entries<R> = vec::IntoIter<Result<EntryResponder<Types<R>>, io::Error>>;
-/// The machine's responses.
-struct Answers<R: AsyncRuntime> {
-    /// Each with the responder for its proposer.
-    proposed_here: Vec<(ApplyResponder<Types<R>>, Option<Bytes>)>,
-    /// To this node's own writes, with their numbers.
-    own_writes: Vec<(u64, Written)>,
-    /// What the state waits for after them.
-    next_deadline: Option<Duration>,
-}
-
-/// The changes of some entries, their responses, and the entries that are left.
-type Applied<R> = (Batch, Answers<R>, Entries<R>);
-
-/// The state of this node: applies entries, serves views, builds and installs snapshots. Cheap to clone; all clones
-/// are one store. Only openraft's state machine worker may apply, freeze and install.
-pub struct StateMachineStore<P: Platform> {
-    inner: Arc<Inner<P>>,
 }
 
 impl<P: Platform> Clone for StateMachineStore<P> {
@@ -166,59 +136,6 @@ impl<P: Platform> fmt::Debug for StateMachineStore<P> {
 }
 
 impl<P: Platform> StateMachineStore<P> {
-    /// Opens the store at its durable state, D; openraft applies what the log has above it. Nothing above what
-    /// `durable` says of the local log is committed; its value does not matter until the first snapshot is built.
-    /// Removes files that interrupted installs and transfers left. `applier` runs the machine.
-    ///
-    /// # Errors
-    /// The disk fails, the data is damaged, or a newer program wrote it.
-    pub async fn open(
-        applier: Jobs<P::Disk>,
-        location: Location<P::Disk>,
-        dirty_bytes_max: u64,
-        machine: Arc<dyn StateMachine>,
-        durable: DurableWatch<P>,
-    ) -> Result<Self, StoreError> {
-        let (generation, base, manifest) = match &location {
-            Location::Memory => (0, BaseView::Memory(OrdMap::new()), Manifest::default()),
-            Location::Dir(home) => {
-                let opening = home.clone();
-                let opened = home.jobs.run(move |disk| redb::open(disk, &opening)).await??;
-                (opened.generation, BaseView::Redb(Arc::new(opened.view)), opened.manifest)
-            }
-        };
-        let fault = Fault::default();
-        let position = Position::from(manifest);
-        check_version(&*machine, &position)?;
-        let (applied, _) = WatchOf::<P>::channel(position.applied);
-        let feature_level = position.membership.membership.feature_level().into();
-        let layers = Mutex::new(Layers::new(generation, base, position, fault.clone()));
-        let (pressure, _) = WatchOf::<P>::channel(false);
-        Ok(Self {
-            inner: Arc::new(Inner {
-                layers,
-                location,
-                dirty_bytes_max,
-                machine,
-                durable,
-                log: OnceLock::new(),
-                pressure: Mutex::new(pressure),
-                applied: Mutex::new(applied),
-                next_generation: AtomicU64::new(generation + 1),
-                sending: Sending::default(),
-                partial_snapshots: PartialSnapshots::default(),
-                closed: AtomicBool::new(false),
-                applier,
-                digests: Mutex::default(),
-                feature_level,
-                known_level: FEATURE_LEVEL.into(),
-                own_writes: OnceLock::new(),
-                next_deadline: Mutex::default(),
-                fault,
-            }),
-        })
-    }
-
     /// The newest state: immutable, O(1), and waits for no disk.
     pub fn view(&self) -> View {
         lock(&self.inner.layers).newest().clone()
@@ -237,13 +154,6 @@ impl<P: Platform> StateMachineStore<P> {
     /// What all members know: see [`FEATURE_LEVEL`].
     pub(crate) fn feature_level(&self) -> u32 {
         self.inner.feature_level.load(Ordering::Acquire)
-    }
-
-    /// From now on these writes get their responses when they are applied here, by a program of this feature level.
-    pub(crate) fn answer(&self, own_writes: Arc<OwnWrites>, known_level: u32) {
-        self.inner.known_level.store(known_level, Ordering::Release);
-        // The node starts once.
-        let _ = self.inner.own_writes.set(own_writes);
     }
 
     /// Whether the leader of this term, which has led for so long, has to tell the machine the time.
@@ -274,12 +184,6 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.applied).subscribe()
     }
 
-    /// From now on an installed snapshot is recorded in this log before it is acknowledged.
-    pub(crate) fn record_in(&self, log: LogStore<P>) {
-        // The node's log is opened once.
-        let _ = self.inner.log.set(log);
-    }
-
     /// The last entry that the durable state has in it, D: the newest snapshot's.
     pub fn durable(&self) -> Option<LogId> {
         lock(&self.inner.layers).durable().0.applied
@@ -306,18 +210,6 @@ impl<P: Platform> StateMachineStore<P> {
     /// The snapshots of this store that are being sent.
     pub(crate) fn sending(&self) -> &Sending<P::Runtime> {
         &self.inner.sending
-    }
-
-    /// Begins to receive a snapshot, or goes on.
-    pub(crate) fn receive(&self, from: NodeId, manifest: Manifest) -> Receiving<P> {
-        let partial_snapshots = &self.inner.partial_snapshots;
-        let receiver = partial_snapshots.take(from, &manifest).unwrap_or_else(|| self.stage(manifest));
-        Receiving::new(partial_snapshots, from, receiver)
-    }
-
-    /// The snapshots that this store has received in part.
-    pub(crate) fn partial_snapshots(&self) -> &PartialSnapshots<P> {
-        &self.inner.partial_snapshots
     }
 
     /// A hash of all pairs of the newest view: see [`View::state_hash`].
@@ -381,23 +273,6 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    /// Begins to receive a snapshot with this manifest, to be installed here.
-    pub fn stage(&self, manifest: Manifest) -> SnapshotReceiver<P> {
-        match self.staging_place() {
-            None => SnapshotReceiver::into_memory(manifest),
-            Some((home, generation)) => SnapshotReceiver::into_file(home, generation, manifest),
-        }
-    }
-
-    /// The directory, and the number of a new store file there, for a snapshot that is to be received; `None` if it
-    /// goes into memory.
-    pub(crate) fn staging_place(&self) -> Option<(StoreDirectory<P::Disk>, u64)> {
-        match &self.inner.location {
-            Location::Memory => None,
-            Location::Dir(home) => Some((home.clone(), self.inner.next_generation.fetch_add(1, Ordering::Relaxed))),
-        }
-    }
-
     fn check(&self) -> Result<(), StoreError> {
         self.fault().map_or(Ok(()), Err)
     }
@@ -405,7 +280,7 @@ impl<P: Platform> StateMachineStore<P> {
     /// Whether this program has all that the members agree on at this position.
     fn check_program(&self, position: &Position) -> Result<(), StoreError> {
         let needed = position.membership.membership.feature_level();
-        let has = self.inner.known_level.load(Ordering::Acquire);
+        let has = self.inner.owner.feature_level;
         if needed > has {
             return Err(StoreError::OldProgram { what: "feature level", needed, has });
         }
@@ -428,274 +303,6 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.applied).send_if_different(applied);
     }
 
-    /// Makes a batch visible, then answers its proposers.
-    fn publish(&self, batch: Batch, answers: Answers<P::Runtime>) {
-        {
-            let mut layers = lock(&self.inner.layers);
-            layers.publish(batch);
-            // Whoever sees that an entry is applied can rely on it that a response to an own write is there.
-            if let Some(own_writes) = self.inner.own_writes.get() {
-                own_writes.applied(answers.own_writes);
-            }
-        }
-        self.update_applied();
-        self.update_pressure();
-        *lock(&self.inner.next_deadline) = answers.next_deadline;
-        for (responder, response) in answers.proposed_here {
-            responder.send(Response(response));
-        }
-    }
-
-    /// Applies entries for a while, and returns the rest. The changes are not visible yet.
-    fn apply_some(&self, mut entries: Entries<P::Runtime>) -> io::Result<Applied<P::Runtime>> {
-        let (mut proposed_here, mut own_writes) = (Vec::with_capacity(entries.len()), Vec::new());
-        let mut batch = Batch::new(self.view());
-        let begun = InstantOf::<P>::now();
-        for next in entries.by_ref() {
-            let (entry, responder) = next?;
-            let response = self.apply_entry(&mut batch, &entry)?;
-            own_writes.extend(self.answer_to_own(&entry, response.as_ref()));
-            proposed_here.extend(responder.map(|responder| (responder, response)));
-            if begun.elapsed() > PUBLISH_WITHIN {
-                break;
-            }
-        }
-        let context = context(batch.position_mut().applied.unwrap_or_default(), &mut batch);
-        let next_deadline = self.guarded(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
-        batch.check()?;
-        Ok((batch, Answers { proposed_here, own_writes, next_deadline }, entries))
-    }
-
-    /// The number of a write that this node has taken, and its response.
-    fn answer_to_own(&self, entry: &raft::Entry, response: Option<&Bytes>) -> Option<(u64, Written)> {
-        let raft::Payload::Normal(Command { stamp: Some(stamp), .. }) = &entry.payload else { return None };
-        let is_own = self.inner.own_writes.get().is_some_and(|own_writes| own_writes.has(stamp));
-        let response = response.filter(|_| is_own)?.clone();
-        Some((stamp.number, Written { log_id: log_id_from(&entry.log_id), response }))
-    }
-
-    /// Applies one entry to the batch. Readers see all of its changes or none. Returns the machine's response, if it was called.
-    fn apply_entry(&self, batch: &mut Batch, entry: &raft::Entry) -> Result<Option<Bytes>, StoreError> {
-        let at = log_id_from(&entry.log_id);
-        if batch.position_mut().applied >= Some(at) {
-            return Err(StoreError::Refused(format!("entry {at} is already applied")));
-        }
-        let response = match &entry.payload {
-            raft::Payload::Blank => None,
-            raft::Payload::Normal(command) => self.apply_command(batch, at, command)?,
-            raft::Payload::Membership(membership) => {
-                let membership = membership_from(membership);
-                self.inner.feature_level.fetch_max(membership.feature_level(), Ordering::AcqRel);
-                batch.enter(StoredMembership { log_id: Some(at), membership });
-                None
-            }
-        };
-        batch.position_mut().applied = Some(at);
-        // Fails if something that the machine read could not be read from the disk.
-        batch.check()?;
-        if at.index.is_multiple_of(COMPARE_EVERY) {
-            let mut digests = lock(&self.inner.digests);
-            digests.push_back((at.index, batch.position_mut().digest));
-            let over = digests.len().saturating_sub(COMPARED_MAX);
-            digests.drain(..over);
-        }
-        Ok(response)
-    }
-
-    /// Lets the machine do what a command says, as every replica does. Returns the response, if it was called for a client.
-    fn apply_command(&self, batch: &mut Batch, at: LogId, command: &Command) -> Result<Option<Bytes>, StoreError> {
-        if let Some(led_ns) = command.led_ns {
-            batch.passes(at.term, led_ns);
-        }
-        if command.is_tick {
-            self.call_machine(at, batch, |machine, context, batch| machine.on_deadline(context, batch))?;
-            return Ok(None);
-        }
-        if command.stamp.as_ref().is_some_and(|stamp| !batch.is_first(stamp)) {
-            return Ok(None);
-        }
-        let bytes = &command.bytes;
-        batch.applies(bytes);
-        let response = self.call_machine(at, batch, |machine, context, batch| machine.apply(context, bytes, batch))?;
-        batch.position_mut().digest.answered(at.index, &response);
-        Ok(Some(response))
-    }
-
-    /// Lets the machine change the state.
-    ///
-    /// # Errors
-    /// It panicked, or gave up on the entry. Its changes up to then are in no view, and are dropped with the batch.
-    fn call_machine<T>(
-        &self,
-        at: LogId,
-        batch: &mut Batch,
-        call: impl FnOnce(&dyn StateMachine, &Context, &mut Batch) -> T,
-    ) -> Result<T, StoreError> {
-        // Only when there is a command: a removed node need not be able to apply what comes after its removal.
-        self.remember(self.check_program(batch.position_mut()))?;
-        let context = context(at, batch);
-        let done = self.guarded(at, || call(&*self.inner.machine, &context, batch));
-        // If the store could not be read, that is the reason for whatever the machine did.
-        batch.check()?;
-        match batch.given_up() {
-            Some(what) => Err(self.gave_up(at, what.clone())),
-            None => done,
-        }
-    }
-
-    /// Calls the machine at an entry. If it panics, that is an error.
-    fn guarded<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T, StoreError> {
-        catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
-            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-            self.gave_up(at, text.unwrap_or("it did not say why").to_owned())
-        })
-    }
-
-    fn gave_up(&self, at: LogId, what: String) -> StoreError {
-        let error = StoreError::Machine { at, what };
-        self.inner.fault.set(error.clone());
-        error
-    }
-
-    /// Applied entries are in memory until they are committed to the store. A node cannot limit how many entries the cluster
-    /// commits: if its disk does not keep up, it applies no more until some are durable.
-    async fn keep_up(&self) -> Result<(), StoreError> {
-        if self.dirty_bytes() <= self.inner.dirty_bytes_max.saturating_mul(DIRTY_TIMES_MAX) {
-            return Ok(());
-        }
-        let freeze = lock(&self.inner.layers).freeze();
-        match freeze {
-            Some(freeze) => self.commit(freeze, WhenFull::Leave).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Makes a frozen layer durable and puts it into the base. Also returns if something newer was faster.
-    async fn commit(&self, freeze: Freeze, when_full: WhenFull) -> Result<(), StoreError> {
-        self.check()?;
-        let upto = freeze.to.applied;
-        self.inner.durable.clone().wait_until(|durable| *durable >= upto).await.map_err(|_| StoreError::Stopped)?;
-        let base = match (&self.inner.location, &freeze.base) {
-            (_, BaseView::Memory(map)) => BaseView::Memory(memory::merge(map.clone(), &freeze.layer)),
-            (Location::Dir(home), BaseView::Redb(_)) => match self.commit_to(home, &freeze, when_full).await? {
-                Some(base) => base,
-                None => return Ok(()),
-            },
-            (Location::Memory, BaseView::Redb(_)) => return Err(StoreError::Stopped),
-        };
-        lock(&self.inner.layers).committed(&freeze, base);
-        self.update_pressure();
-        tracing::info!(upto = upto.map(|id| id.to_string()), "made a snapshot");
-        Ok(())
-    }
-
-    /// Commits until the layer is durable; `None` if something newer was faster, or if the disk is full and `when_full` says so.
-    async fn commit_to(
-        &self,
-        home: &StoreDirectory<P::Disk>,
-        freeze: &Freeze,
-        when_full: WhenFull,
-    ) -> Result<Option<BaseView>, StoreError> {
-        let mut has_waited = false;
-        loop {
-            let freezing = freeze.clone();
-            let committed = home.jobs.run(move |_| match &freezing.base {
-                BaseView::Redb(view) => redb::commit(view, &freezing),
-                BaseView::Memory(_) => Ok(Committed::Superseded),
-            });
-            match self.remember(committed.await.map_err(StoreError::from).flatten())? {
-                Committed::Done(view) => return Ok(Some(BaseView::Redb(Arc::new(view)))),
-                Committed::Superseded => return Ok(None),
-                Committed::Full => home.mark_full(),
-            }
-            // The log comes first: it must write what was under way when the disk became full.
-            let log_is_idle = || self.inner.log.get().is_none_or(|log| log.unflushed_bytes() == 0);
-            if has_waited && log_is_idle() && self.remember(home.lend().await)? {
-                continue;
-            }
-            has_waited = true;
-            if when_full == WhenFull::Leave {
-                return Ok(None);
-            }
-            P::Runtime::sleep(FULL_RETRY).await;
-            if self.inner.closed.load(Ordering::Acquire) {
-                return Err(StoreError::Stopped);
-            }
-        }
-    }
-
-    async fn install(&self, position: Position, data: SnapshotData) -> Result<(), StoreError> {
-        self.check()?;
-        let (applied, durable) = (self.applied(), self.durable());
-        if position.applied <= durable {
-            return Ok(());
-        }
-        if position.applied <= applied {
-            // The applied state stays; but the log may be purged up to the snapshot now, so the state has to be durable.
-            let freeze = lock(&self.inner.layers).freeze();
-            return match freeze {
-                Some(freeze) => self.commit(freeze, WhenFull::Wait).await,
-                None => Ok(()),
-            };
-        }
-        self.remember(self.check_program(&position))?;
-        let received = self.received(&position, data).await?;
-        let old = lock(&self.inner.layers).durable().1.clone();
-        let (generation, base) = match (&self.inner.location, old, received) {
-            (Location::Dir(home), BaseView::Redb(old), Received::File(built)) => {
-                let installing = home.clone();
-                let installed = home.jobs.run(move |disk| redb::install(disk, &installing, &old, built));
-                let installed = self.remember(installed.await.map_err(StoreError::from).flatten())?;
-                (installed.generation, BaseView::Redb(Arc::new(installed.view)))
-            }
-            (_, _, Received::Memory(map, _)) => {
-                let generation = self.inner.next_generation.fetch_add(1, Ordering::Relaxed);
-                (generation, BaseView::Memory(map))
-            }
-            _ => return Err(StoreError::Refused("the snapshot was received for another store".to_owned())),
-        };
-        let upto = position.applied.map(|id| id.to_string());
-        self.inner.feature_level.fetch_max(position.membership.membership.feature_level(), Ordering::AcqRel);
-        // It reads the base, so not under the lock.
-        let layers = Layers::new(generation, base, position, self.inner.fault.clone());
-        *lock(&self.inner.layers) = layers;
-        // The digests were of another state.
-        lock(&self.inner.digests).clear();
-        self.update_applied();
-        self.update_pressure();
-        tracing::info!(upto, "installed a snapshot");
-        Ok(())
-    }
-
-    /// The snapshot that was received for this store, if it covers what openraft's metadata says.
-    async fn received(&self, position: &Position, data: SnapshotData) -> Result<Received, StoreError> {
-        let received = match data.0 {
-            Source::Received(received) => received,
-            // A view of another store in this process: nothing was transferred.
-            Source::View(base, ..) => match self.staging_place() {
-                None => {
-                    let pairs: Result<_, _> = base.range(Bound::Unbounded, Bound::Unbounded).collect();
-                    Received::Memory(pairs?, position.into())
-                }
-                Some((home, generation)) => {
-                    let (manifest, jobs) = (Manifest::from(position), home.jobs.clone());
-                    let built = jobs.run(move |disk| {
-                        let mut building = Building::begin(disk, &home, generation)?;
-                        for pair in base.range(Bound::Unbounded, Bound::Unbounded) {
-                            building.add([&pair?])?;
-                        }
-                        building.finish(&manifest)
-                    });
-                    Received::File(built.await.map_err(StoreError::from).flatten()?)
-                }
-            },
-        };
-        match *received.manifest() == Manifest::from(position) {
-            true => Ok(received),
-            false => Err(StoreError::Refused("the snapshot does not cover what its metadata says".to_owned())),
-        }
-    }
-
     /// The snapshot at D.
     fn snapshot(&self) -> io::Result<Snapshot> {
         let layers = lock(&self.inner.layers);
@@ -708,37 +315,6 @@ impl<P: Platform> StateMachineStore<P> {
         let meta = raft::SnapshotMeta { last_log_id: position.applied.map(log_id_to), last_membership };
         let source = Source::View(base, self.inner.fault.clone(), position.digest);
         Ok(Snapshot { meta, snapshot: SnapshotData(source) })
-    }
-}
-
-/// What the machine is told about an entry.
-fn context(at: LogId, batch: &mut Batch) -> Context {
-    let version = batch.position_mut().membership.membership.machine_version();
-    let kept = batch.kept();
-    Context::new(at).as_version(version).at(kept.time.now()).after_restores(kept.restores)
-}
-
-/// Whether this program has the version of the state machine that the members agree on at this position.
-fn check_version(machine: &dyn StateMachine, position: &Position) -> Result<(), StoreError> {
-    let (needed, has) = (position.membership.membership.machine_version(), machine.version());
-    let what = "state machine version";
-    if needed > has { Err(StoreError::OldProgram { what, needed, has }) } else { Ok(()) }
-}
-
-/// Makes one frozen layer durable.
-pub struct SnapshotBuilder<P: Platform> {
-    store: StateMachineStore<P>,
-    freeze: Option<Freeze>,
-}
-
-impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> {
-    type SnapshotData = SnapshotData;
-
-    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        if let Some(freeze) = self.freeze.take() {
-            self.store.commit(freeze, WhenFull::Wait).await?;
-        }
-        self.store.snapshot()
     }
 }
 
@@ -756,20 +332,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
     where
         Strm: Stream<Item = Result<EntryResponder<Types<P::Runtime>>, io::Error>> + Unpin + OptionalSend,
     {
-        self.check()?;
-        let mut ready = entries.ready_chunks(PUBLISH_EVERY);
-        while let Some(entries) = ready.next().await {
-            let mut entries = entries.into_iter();
-            while entries.len() > 0 {
-                let store = self.clone();
-                let applied = self.inner.applier.run(move |_| store.apply_some(entries)).await;
-                let (batch, answers, rest) = applied.map_err(StoreError::from)??;
-                entries = rest;
-                self.publish(batch, answers);
-                self.keep_up().await?;
-            }
-        }
-        Ok(())
+        self.apply_all(entries).await
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
@@ -789,7 +352,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
         let digest = snapshot.digest();
         self.install(Position { applied, membership, digest }, snapshot).await?;
         // From here on the leader relies on it.
-        match (self.inner.log.get(), applied) {
+        match (&self.inner.owner.log, applied) {
             (Some(log), Some(applied)) => log.record_snapshot(applied).await,
             _ => Ok(()),
         }
@@ -808,4 +371,11 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
             None => Ok(None),
         }
     }
+}
+
+/// Whether this program has the version of the state machine that the members agree on at this position.
+fn check_version(machine: &dyn StateMachine, position: &Position) -> Result<(), StoreError> {
+    let (needed, has) = (position.membership.membership.machine_version(), machine.version());
+    let what = "state machine version";
+    if needed > has { Err(StoreError::OldProgram { what, needed, has }) } else { Ok(()) }
 }

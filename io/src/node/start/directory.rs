@@ -15,6 +15,7 @@ use crate::jobs::Jobs;
 use crate::node::base::DirLock;
 use crate::node::cluster::admission::Records;
 use crate::node::{NodeConfig, StartError};
+use crate::own_writes::OwnWrites;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
@@ -32,6 +33,7 @@ const LOCKED_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Opened<P: Platform> {
     pub(crate) log: LogStore<P>,
     pub(crate) store: StateMachineStore<P>,
+    pub(crate) own_writes: Arc<OwnWrites>,
     pub(crate) identity: LogIdentity,
     pub(crate) process: Process,
     pub(crate) has_history: bool,

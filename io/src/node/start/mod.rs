@@ -24,7 +24,6 @@ use super::service::Service;
 use super::stop::end_writing;
 use super::{InitialState, Node, NodeConfig, StartError, Storage};
 use crate::jobs::lock;
-use crate::own_writes::OwnWrites;
 use crate::platform::{AsyncRuntime, Platform, Select2};
 use crate::raft::config::raft_config;
 use crate::raft::consensus::Consensus;
@@ -240,8 +239,6 @@ async fn assemble<P: Platform>(
     let quiet = opened.has_history.then(|| config.timing.quiet_after_restart());
     let raft_config = raft_config(opened.identity.node_id, &config.timing, &config.compaction, quiet.is_some())
         .map_err(StartError::Config)?;
-    let own_writes = OwnWrites::new(opened.identity.node_id, opened.process.boot_epoch, opened.process.run);
-    opened.store.answer(own_writes.clone(), config.feature_level);
     let identity = Identity::new(LocalIdentity {
         cluster_id: opened.records.cluster(),
         node_id: opened.identity.node_id,
@@ -272,7 +269,7 @@ async fn assemble<P: Platform>(
         transport: peers,
         server: Mutex::new(None),
     };
-    let parts = Parts::new(base, announcement, streams, own_writes, quiet.is_none() && !is_admitted);
+    let parts = Parts::new(base, announcement, streams, opened.own_writes, quiet.is_none() && !is_admitted);
     Ok((Node { inner: Arc::new(parts), owner: None }, Begin { quiet, entry }))
 }
 

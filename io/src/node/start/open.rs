@@ -15,9 +15,10 @@ use super::rebuild::Rebuild;
 use crate::jobs::{Jobs, lock};
 use crate::node::cluster::admission::Records;
 use crate::node::{NodeConfig, StartError};
+use crate::own_writes::OwnWrites;
 use crate::platform::{Platform, Watch, WatchOf};
 use crate::raft::log_store::{self, LogDir, LogStore, OpenError};
-use crate::raft::state_machine::{Location, StateMachineStore};
+use crate::raft::state_machine::{Location, OpenedStore, Owner};
 use crate::reserve::Reserve;
 use crate::store::StoreError;
 use crate::store::redb::{self, StoreDirectory};
@@ -69,9 +70,16 @@ pub(crate) async fn open_dir<P: Platform>(
             Err(error) => return Err(error),
         }
     };
+    let own_writes = OwnWrites::new(log.identity.node_id, log.boot_epoch, run);
+    let owner = Owner {
+        log: Some(log.store.clone()),
+        own_writes: Some(own_writes.clone()),
+        feature_level: config.feature_level,
+    };
     Ok(Opened {
         log: log.store,
-        store,
+        store: store.owned_by(owner),
+        own_writes,
         identity: log.identity,
         process: Process { boot_epoch: log.boot_epoch, run, term: log.term, last: log.last },
         has_history: log.has_history,
@@ -91,12 +99,17 @@ pub(crate) async fn open_memory<P: Platform>(
     let (durable, durable_watch) = WatchOf::<P>::channel(None::<LogId>);
     let log = LogStore::in_memory(config.log, durable);
     let (applier, dirty_bytes_max) = (Jobs::start(platform.disk(), "apply"), config.store.dirty_bytes_max);
-    let store = StateMachineStore::open(applier, Location::Memory, dirty_bytes_max, machine, durable_watch).await?;
+    let store = OpenedStore::open(applier, Location::Memory, dirty_bytes_max, machine, durable_watch).await?;
+    let identity = fresh_identity::<P>();
+    let process = Process { boot_epoch: 1, run, ..Process::default() };
+    let own_writes = OwnWrites::new(identity.node_id, process.boot_epoch, run);
+    let owner = Owner { log: None, own_writes: Some(own_writes.clone()), feature_level: config.feature_level };
     Ok(Opened {
         log,
-        store,
-        identity: fresh_identity::<P>(),
-        process: Process { boot_epoch: 1, run, ..Process::default() },
+        store: store.owned_by(owner),
+        own_writes,
+        identity,
+        process,
         has_history: false,
         records: Records::default(),
         jobs: None,
@@ -132,19 +145,16 @@ async fn open_data<P: Platform>(
     home: &StoreDirectory<P::Disk>,
     reserve: &Reserve<P::Disk>,
     readers: &Jobs<P::Disk>,
-) -> Result<(StateMachineStore<P>, log_store::Opened<P>), StartError> {
+) -> Result<(OpenedStore<P>, log_store::Opened<P>), StartError> {
     let (durable, durable_watch) = WatchOf::<P>::channel(None::<LogId>);
     let location = Location::Dir(home.clone());
     let dirty_bytes_max = config.store.dirty_bytes_max;
     let applier = Jobs::start(platform.disk(), "apply");
-    let store = StateMachineStore::open(applier, location, dirty_bytes_max, machine.clone(), durable_watch).await?;
+    let store = OpenedStore::open(applier, location, dirty_bytes_max, machine.clone(), durable_watch).await?;
     let fresh = fresh_identity::<P>();
     let place = LogDir { disk: platform.disk(), jobs: readers, path: dir, reserve };
     match log_store::open::<P>(place, config.log, fresh, store.durable(), durable).await {
-        Ok(log) => {
-            store.record_in(log.store.clone());
-            Ok((store, log))
-        }
+        Ok(log) => Ok((store, log)),
         Err(error) => {
             store.close().await;
             Err(error.into())

@@ -1,0 +1,207 @@
+//! Applying committed entries: the machine runs on its own thread, its changes become visible, and proposers are answered.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use std::vec;
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
+use openraft::storage::{ApplyResponder, EntryResponder};
+use quorate_core::{Command, Context, LogId, StateMachine, StoredMembership};
+
+use super::StateMachineStore;
+use crate::error::Written;
+use crate::jobs::lock;
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::raft::types::{Response, Types, log_id_from, membership_from, raft};
+use crate::store::{Batch, StoreError};
+
+/// At most this many entries are applied before readers see them and their proposers are answered.
+const PUBLISH_EVERY: usize = 64;
+/// At most this long entries are applied before that, if each takes less.
+const PUBLISH_WITHIN: Duration = Duration::from_millis(5);
+/// Replicas are compared at every entry whose index is a multiple of this, as long as it is among the last ones.
+const COMPARE_EVERY: u64 = 4096;
+const COMPARED_MAX: usize = 64;
+
+impl<P: Platform> StateMachineStore<P> {
+    /// Applies all of these entries, some at a time.
+    pub(super) async fn apply_all(
+        &self,
+        entries: impl Stream<Item = io::Result<EntryResponder<Types<P::Runtime>>>> + Unpin,
+    ) -> io::Result<()> {
+        self.check()?;
+        let mut ready = entries.ready_chunks(PUBLISH_EVERY);
+        while let Some(entries) = ready.next().await {
+            let mut entries = entries.into_iter();
+            while entries.len() > 0 {
+                let store = self.clone();
+                let applied = self.inner.applier.run(move |_| store.apply_some(entries)).await;
+                let Unpublished { batch, answers, rest } = applied.map_err(StoreError::from)??;
+                entries = rest;
+                self.publish(batch, answers);
+                self.keep_up().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a batch visible, then answers its proposers.
+    fn publish(&self, batch: Batch, answers: Answers<P::Runtime>) {
+        {
+            let mut layers = lock(&self.inner.layers);
+            layers.publish(batch);
+            // Whoever sees that an entry is applied can rely on it that a response to an own write is there.
+            if let Some(own_writes) = &self.inner.owner.own_writes {
+                own_writes.applied(answers.own_writes);
+            }
+        }
+        self.update_applied();
+        self.update_pressure();
+        *lock(&self.inner.next_deadline) = answers.next_deadline;
+        for (responder, response) in answers.proposed_here {
+            responder.send(Response(response));
+        }
+    }
+
+    /// Applies entries for a while, and returns the rest. The changes are not visible yet.
+    fn apply_some(&self, mut entries: Entries<P::Runtime>) -> io::Result<Unpublished<P::Runtime>> {
+        let (mut proposed_here, mut own_writes) = (Vec::with_capacity(entries.len()), Vec::new());
+        let mut batch = Batch::new(self.view());
+        let begun = Moment::<P>::now();
+        for next in entries.by_ref() {
+            let (entry, responder) = next?;
+            let response = self.apply_entry(&mut batch, &entry)?;
+            own_writes.extend(self.answer_to_own(&entry, response.as_ref()));
+            proposed_here.extend(responder.map(|responder| (responder, response)));
+            if begun.elapsed() > PUBLISH_WITHIN {
+                break;
+            }
+        }
+        let context = context(batch.position_mut().applied.unwrap_or_default(), &mut batch);
+        let next_deadline = self.guarded(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
+        batch.check()?;
+        Ok(Unpublished { batch, answers: Answers { proposed_here, own_writes, next_deadline }, rest: entries })
+    }
+
+    /// The number of a write that this node has taken, and its response.
+    fn answer_to_own(&self, entry: &raft::Entry, response: Option<&Bytes>) -> Option<(u64, Written)> {
+        let raft::Payload::Normal(Command { stamp: Some(stamp), .. }) = &entry.payload else { return None };
+        let is_own = self.inner.owner.own_writes.as_ref().is_some_and(|own_writes| own_writes.has(stamp));
+        let response = response.filter(|_| is_own)?.clone();
+        Some((stamp.number, Written { log_id: log_id_from(&entry.log_id), response }))
+    }
+
+    /// Applies one entry to the batch. Readers see all of its changes or none. Returns the machine's response, if it was called.
+    fn apply_entry(&self, batch: &mut Batch, entry: &raft::Entry) -> Result<Option<Bytes>, StoreError> {
+        let at = log_id_from(&entry.log_id);
+        if batch.position_mut().applied >= Some(at) {
+            return Err(StoreError::Refused(format!("entry {at} is already applied")));
+        }
+        let response = match &entry.payload {
+            raft::Payload::Blank => None,
+            raft::Payload::Normal(command) => self.apply_command(batch, at, command)?,
+            raft::Payload::Membership(membership) => {
+                let membership = membership_from(membership);
+                self.inner.feature_level.fetch_max(membership.feature_level(), Ordering::AcqRel);
+                batch.enter(StoredMembership { log_id: Some(at), membership });
+                None
+            }
+        };
+        batch.position_mut().applied = Some(at);
+        // Fails if something that the machine read could not be read from the disk.
+        batch.check()?;
+        if at.index.is_multiple_of(COMPARE_EVERY) {
+            let mut digests = lock(&self.inner.digests);
+            digests.push_back((at.index, batch.position_mut().digest));
+            let over = digests.len().saturating_sub(COMPARED_MAX);
+            digests.drain(..over);
+        }
+        Ok(response)
+    }
+
+    /// Lets the machine do what a command says, as every replica does. Returns the response, if it was called for a client.
+    fn apply_command(&self, batch: &mut Batch, at: LogId, command: &Command) -> Result<Option<Bytes>, StoreError> {
+        if let Some(led_ns) = command.led_ns {
+            batch.passes(at.term, led_ns);
+        }
+        if command.is_tick {
+            self.call_machine(at, batch, |machine, context, batch| machine.on_deadline(context, batch))?;
+            return Ok(None);
+        }
+        if command.stamp.as_ref().is_some_and(|stamp| !batch.is_first(stamp)) {
+            return Ok(None);
+        }
+        let bytes = &command.bytes;
+        batch.applies(bytes);
+        let response = self.call_machine(at, batch, |machine, context, batch| machine.apply(context, bytes, batch))?;
+        batch.position_mut().digest.answered(at.index, &response);
+        Ok(Some(response))
+    }
+
+    /// Lets the machine change the state.
+    ///
+    /// # Errors
+    /// It panicked, or gave up on the entry. Its changes up to then are in no view, and are dropped with the batch.
+    fn call_machine<T>(
+        &self,
+        at: LogId,
+        batch: &mut Batch,
+        call: impl FnOnce(&dyn StateMachine, &Context, &mut Batch) -> T,
+    ) -> Result<T, StoreError> {
+        // Only when there is a command: a removed node need not be able to apply what comes after its removal.
+        self.remember(self.check_program(batch.position_mut()))?;
+        let context = context(at, batch);
+        let done = self.guarded(at, || call(&*self.inner.machine, &context, batch));
+        // If the store could not be read, that is the reason for whatever the machine did.
+        batch.check()?;
+        match batch.given_up() {
+            Some(what) => Err(self.gave_up(at, what.clone())),
+            None => done,
+        }
+    }
+
+    /// Calls the machine at an entry. If it panics, that is an error.
+    fn guarded<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T, StoreError> {
+        catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+            self.gave_up(at, text.unwrap_or("it did not say why").to_owned())
+        })
+    }
+
+    fn gave_up(&self, at: LogId, what: String) -> StoreError {
+        let error = StoreError::Machine { at, what };
+        self.inner.fault.set(error.clone());
+        error
+    }
+}
+
+/// Entries to apply, each with the responder for its proposer.
+type Entries<R> = vec::IntoIter<Result<EntryResponder<Types<R>>, io::Error>>;
+
+/// The machine's responses.
+struct Answers<R: AsyncRuntime> {
+    /// Each with the responder for its proposer.
+    proposed_here: Vec<(ApplyResponder<Types<R>>, Option<Bytes>)>,
+    /// To this node's own writes, with their numbers.
+    own_writes: Vec<(u64, Written)>,
+    /// What the state waits for after them.
+    next_deadline: Option<Duration>,
+}
+
+/// Some entries that were applied, and are not visible yet.
+struct Unpublished<R: AsyncRuntime> {
+    batch: Batch,
+    answers: Answers<R>,
+    /// The entries that are still to be applied.
+    rest: Entries<R>,
+}
+
+/// What the machine is told about an entry.
+fn context(at: LogId, batch: &mut Batch) -> Context {
+    let version = batch.position_mut().membership.membership.machine_version();
+    let kept = batch.kept();
+    Context::new(at).as_version(version).at(kept.time.now()).after_restores(kept.restores)
+}

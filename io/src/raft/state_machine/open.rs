@@ -1,0 +1,112 @@
+//! Opening the store. A node opens its log after it, since the recovery of the log depends on the durable state.
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+
+use imbl::OrdMap;
+use quorate_core::snapshot::Manifest;
+use quorate_core::{LogId, StateMachine};
+
+use super::{DurableWatch, Inner, Location, Owner, StateMachineStore, check_version};
+use crate::jobs::Jobs;
+use crate::platform::{Platform, Watch, WatchOf};
+use crate::store::{BaseView, Fault, Layers, Position, StoreError, redb};
+use crate::transfer::{PartialSnapshots, Sending};
+
+impl<P: Platform> StateMachineStore<P> {
+    /// Opens a store that belongs to no node: it answers no writes, and records snapshots in no log.
+    ///
+    /// # Errors
+    /// The disk fails, the data is damaged, or a newer program wrote it.
+    pub async fn open(
+        applier: Jobs<P::Disk>,
+        location: Location<P::Disk>,
+        dirty_bytes_max: u64,
+        machine: Arc<dyn StateMachine>,
+        durable: DurableWatch<P>,
+    ) -> Result<Self, StoreError> {
+        let opened = OpenedStore::open(applier, location, dirty_bytes_max, machine, durable).await?;
+        Ok(opened.owned_by(Owner::NONE))
+    }
+}
+
+/// The durable state as it was found. Nothing can be applied to it until it has an [`Owner`].
+pub(crate) struct OpenedStore<P: Platform> {
+    layers: Layers,
+    location: Location<P::Disk>,
+    dirty_bytes_max: u64,
+    machine: Arc<dyn StateMachine>,
+    durable: DurableWatch<P>,
+    applier: Jobs<P::Disk>,
+    fault: Fault,
+}
+
+impl<P: Platform> OpenedStore<P> {
+    /// Opens the store at its durable state, D; openraft applies what the log has above it. Nothing above what
+    /// `durable` says of the local log is committed; its value does not matter until the first snapshot is built.
+    /// Removes files that interrupted installs and transfers left. `applier` runs the machine.
+    ///
+    /// # Errors
+    /// The disk fails, the data is damaged, or a newer program wrote it.
+    pub(crate) async fn open(
+        applier: Jobs<P::Disk>,
+        location: Location<P::Disk>,
+        dirty_bytes_max: u64,
+        machine: Arc<dyn StateMachine>,
+        durable: DurableWatch<P>,
+    ) -> Result<Self, StoreError> {
+        let (generation, base, manifest) = match &location {
+            Location::Memory => (0, BaseView::Memory(OrdMap::new()), Manifest::default()),
+            Location::Dir(home) => {
+                let opening = home.clone();
+                let opened = home.jobs.run(move |disk| redb::open(disk, &opening)).await??;
+                (opened.generation, BaseView::Redb(Arc::new(opened.view)), opened.manifest)
+            }
+        };
+        let fault = Fault::default();
+        let position = Position::from(manifest);
+        check_version(&*machine, &position)?;
+        let layers = Layers::new(generation, base, position, fault.clone());
+        Ok(Self { layers, location, dirty_bytes_max, machine, durable, applier, fault })
+    }
+
+    /// The last entry that the state has in it, D.
+    pub(crate) fn durable(&self) -> Option<LogId> {
+        self.layers.durable().0.applied
+    }
+
+    /// The store, ready for entries.
+    pub(crate) fn owned_by(self, owner: Owner<P>) -> StateMachineStore<P> {
+        let Self { layers, location, dirty_bytes_max, machine, durable, applier, fault } = self;
+        let (generation, (position, _)) = (layers.generation(), layers.durable());
+        let (applied, _) = WatchOf::<P>::channel(position.applied);
+        let feature_level = position.membership.membership.feature_level().into();
+        let (pressure, _) = WatchOf::<P>::channel(false);
+        StateMachineStore {
+            inner: Arc::new(Inner {
+                layers: Mutex::new(layers),
+                location,
+                dirty_bytes_max,
+                machine,
+                durable,
+                owner,
+                pressure: Mutex::new(pressure),
+                applied: Mutex::new(applied),
+                next_generation: AtomicU64::new(generation + 1),
+                sending: Sending::default(),
+                partial_snapshots: PartialSnapshots::default(),
+                closed: AtomicBool::new(false),
+                applier,
+                digests: Mutex::default(),
+                feature_level,
+                next_deadline: Mutex::default(),
+                fault,
+            }),
+        }
+    }
+
+    /// As [`StateMachineStore::close`].
+    pub(crate) async fn close(self) {
+        self.owned_by(Owner::NONE).close().await;
+    }
+}
