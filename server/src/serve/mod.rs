@@ -1,5 +1,6 @@
 //! The process of a node: listeners, the node, and an orderly stop.
 
+mod listener;
 mod opening;
 mod servers;
 mod starting;
@@ -11,10 +12,10 @@ use std::time::Duration;
 use quorate::inside::Platform;
 use quorate::{Node, StartError, StopError};
 use quorate_kv::{Kv, Limits};
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use self::listener::Listener;
 use self::opening::announce;
 use self::servers::Servers;
 use crate::address::Address;
@@ -58,38 +59,6 @@ pub enum ServeError {
     Node(StopError),
 }
 
-/// What to do about the error. The library that reports it does not know the flags of the server.
-fn advice(error: &StartError, Settings { peers, data, .. }: &Settings) -> String {
-    match error {
-        StartError::Listen { error, .. } => format!("; {}", to_listen(error, peers)),
-        StartError::Locked(_) => format!("; stop that process, or set {data}"),
-        StartError::Io { error, .. } => match error.kind() {
-            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                format!(
-                    "; let this user write there (with chown -R, if another user has run or restored the node), or set {data} \
-                     if that is not the node's directory"
-                )
-            }
-            io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
-                format!("; part of that path is not a directory, or is a broken link: repair the path, or set {data}")
-            }
-            _ => format!("; check that file and its file system, or set {data} to a directory on another file system"),
-        },
-        _ => String::new(),
-    }
-}
-
-/// What to do if the process cannot listen at an address.
-fn to_listen(error: &io::Error, setting: &str) -> String {
-    match error.kind() {
-        io::ErrorKind::AddrInUse => format!("stop the process that listens there, or set {setting}"),
-        io::ErrorKind::PermissionDenied => {
-            format!("this user may not listen at a port below 1024: set {setting} to a higher port")
-        }
-        _ => format!("set {setting} to an address of this host, or to :port for all its addresses"),
-    }
-}
-
 impl ServeError {
     /// The process's exit code: 1, or the exit code of the node's error. (2 is a usage error.)
     pub fn exit_code(&self) -> u8 {
@@ -120,12 +89,11 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().watch());
     let settings = Settings::of(config.front.as_ref().map(|front| front.dialect));
-    let (listeners, bound) = bind_all(config, &settings).await?;
+    let listeners = bind_all(config).await?;
     let mut signals = Signals::listen().map_err(ServeError::Signals)?;
     announce(config);
-    let (api_bound, front_bound) = bound.split_at(config.api_listen().len());
-    let mut servers = Servers::start(&clients, listeners, api_bound.len());
-    let starting = Node::start(config.node_config(api_bound), Kv);
+    let mut servers = Servers::start(&clients, listeners);
+    let starting = Node::start(config.node_config(&servers.api_addresses()), Kv);
     let started = tokio::select! {
         biased;
         node = starting => Some(node),
@@ -148,7 +116,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
             return failed.map_or(Ok(()), Err);
         }
     };
-    open(&mut servers, config, &node, (api_bound, front_bound));
+    open(&mut servers, config, &node);
 
     let ended = tokio::select! {
         biased;
@@ -175,17 +143,12 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 }
 
 /// Lets clients in to a node that has started.
-fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, (apis, fronts): (&[Address], &[Address])) {
-    let front = config.front.as_ref();
-    let api = apis.iter().map(|address| ("quorate", address, app(node.clone(), Limits::default())));
-    let fronts = front.into_iter().zip(fronts).map(|(front, address)| {
-        (front.dialect.name(), address, dialect::app(front.dialect, node.clone(), Limits::default()))
+fn open(servers: &mut Servers, config: &ServerConfig, node: &Node) {
+    servers.open(|spoken| match spoken {
+        None => app(node.clone(), Limits::default()),
+        Some(spoken) => dialect::app(spoken, node.clone(), Limits::default()),
     });
-    for (number, (dialect, address, app)) in api.chain(fronts).enumerate() {
-        tracing::info!(%address, dialect, "serving the API");
-        servers.open(number, app);
-    }
-    if let Some((address, request)) = front.and_then(|front| front.join.clone()) {
+    if let Some((address, request)) = config.front.as_ref().and_then(|front| front.join.clone()) {
         servers.run(dialect::ask_to_join(address, request));
     }
 }
@@ -198,25 +161,47 @@ async fn finish<P: Platform>(node: &Node<P>, ended: Result<(), StopError>) -> Re
     Ok(())
 }
 
-/// Listens at the addresses of the REST API, and then at that of the dialect. Returns the addresses with the ports that were chosen.
-async fn bind_all(config: &ServerConfig, settings: &Settings) -> Result<(Vec<TcpListener>, Vec<Address>), ServeError> {
-    let native = Settings::of(None).clients;
-    let api = config.api_listen().iter().map(|address| (address, native));
-    let front = config.front.as_ref().map(|front| (&front.listen, settings.clients));
-    let (mut listeners, mut bound) = (Vec::new(), Vec::new());
-    for (address, setting) in api.chain(front) {
-        let listening =
-            bind(address).await.map_err(|error| ServeError::Bind { address: address.clone(), error, setting })?;
-        listeners.push(listening.0);
-        bound.push(listening.1);
+/// Listens at the addresses of the REST API, and then at that of the dialect.
+async fn bind_all(config: &ServerConfig) -> Result<Vec<Listener>, ServeError> {
+    let api = config.api_listen().iter().map(|address| (address, None));
+    let front = config.front.as_ref().map(|front| (&front.listen, Some(front.dialect)));
+    let mut listeners = Vec::new();
+    for (address, dialect) in api.chain(front) {
+        let failed =
+            |error| ServeError::Bind { address: address.clone(), error, setting: Settings::of(dialect).clients };
+        listeners.push(Listener::bind(address, dialect).await.map_err(failed)?);
     }
-    Ok((listeners, bound))
+    Ok(listeners)
 }
 
-async fn bind(address: &Address) -> io::Result<(TcpListener, Address)> {
-    let listener = quorate::inside::tokio::listen(&address.to_string()).await?;
-    let port = listener.local_addr()?;
-    // Keep the host as it was written: a name may resolve to another address on other hosts.
-    let bound = if address.port() == 0 { Address::from_socket(port) } else { address.clone() };
-    Ok((listener, bound))
+/// What to do about the error. The library that reports it does not know the flags of the server.
+fn advice(error: &StartError, Settings { peers, data, .. }: &Settings) -> String {
+    match error {
+        StartError::Listen { error, .. } => format!("; {}", to_listen(error, peers)),
+        StartError::Locked(_) => format!("; stop that process, or set {data}"),
+        StartError::Io { error, .. } => match error.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                format!(
+                    "; let this user write there (with chown -R, if another user has run or restored the node), or set {data} \
+                     if that is not the node's directory"
+                )
+            }
+            io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
+                format!("; part of that path is not a directory, or is a broken link: repair the path, or set {data}")
+            }
+            _ => format!("; check that file and its file system, or set {data} to a directory on another file system"),
+        },
+        _ => String::new(),
+    }
+}
+
+/// What to do if the process cannot listen at an address.
+fn to_listen(error: &io::Error, setting: &str) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => format!("stop the process that listens there, or set {setting}"),
+        io::ErrorKind::PermissionDenied => {
+            format!("this user may not listen at a port below 1024: set {setting} to a higher port")
+        }
+        _ => format!("set {setting} to an address of this host, or to :port for all its addresses"),
+    }
 }

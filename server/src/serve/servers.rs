@@ -3,39 +3,57 @@
 use std::sync::Arc;
 
 use axum::Router;
-use tokio::net::TcpListener;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
+use super::listener::Listener;
 use super::starting::{Door, starting};
+use crate::address::Address;
+use crate::config::Dialect;
 use crate::http::Clients;
 
 /// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Servers {
-    /// One for each address.
-    doors: Vec<Door>,
+    all: Vec<Server>,
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
 }
 
+/// The server of one [`Listener`]. Its task has the socket.
+#[derive(Debug)]
+struct Server {
+    address: Address,
+    dialect: Option<Dialect>,
+    door: Door,
+}
+
 impl Servers {
-    /// Serves clients at these sockets. The first `apis` of them have the REST API, the others a dialect.
-    pub(super) fn start(clients: &Arc<Clients>, listeners: Vec<TcpListener>, apis: usize) -> Self {
-        let mut servers = Self { doors: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false) };
-        for (number, listener) in listeners.into_iter().enumerate() {
+    /// Serves clients at these sockets.
+    pub(super) fn start(clients: &Arc<Clients>, listeners: Vec<Listener>) -> Self {
+        let mut servers = Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false) };
+        for Listener { socket, address, dialect } in listeners {
             let door = Door::new(SetOnce::new());
-            let (opened, closed) = (door.clone(), starting(door.clone(), number < apis));
+            let (opened, closed) = (door.clone(), starting(door.clone(), dialect.is_none()));
             let routes = move || opened.get().and_then(Option::as_ref).unwrap_or(&closed).clone();
-            servers.tasks.spawn(clients.clone().serve(listener, routes, servers.stopping()));
-            servers.doors.push(door);
+            servers.tasks.spawn(clients.clone().serve(socket, routes, servers.stopping()));
+            servers.all.push(Server { address, dialect, door });
         }
         servers
     }
 
-    /// The node has started: clients of the address with this number are served by `app`.
-    pub(super) fn open(&self, number: usize, app: Router) {
-        self.doors[number].set(Some(app)).expect("a node starts once");
+    /// Where the REST API is served.
+    pub(super) fn api_addresses(&self) -> Vec<Address> {
+        self.all.iter().filter(|server| server.dialect.is_none()).map(|server| server.address.clone()).collect()
+    }
+
+    /// The node has started: the clients of each address are served by the app for its dialect.
+    pub(super) fn open(&self, app_for: impl Fn(Option<Dialect>) -> Router) {
+        for Server { address, dialect, door } in &self.all {
+            let app = app_for(*dialect);
+            tracing::info!(%address, dialect = dialect.map_or("quorate", Dialect::name), "serving the API");
+            door.set(Some(app)).expect("a node starts once");
+        }
     }
 
     /// Runs a task until the servers stop.
@@ -54,7 +72,7 @@ impl Servers {
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
         // Requests that wait for a node that does not start are refused at once. All other doors are open.
-        self.doors.iter().for_each(|door| drop(door.set(None)));
+        self.all.iter().for_each(|server| drop(server.door.set(None)));
     }
 
     /// Waits until every client has its answer, but not for longer than [`DRAIN`](crate::http::DRAIN).
