@@ -1,0 +1,128 @@
+//! The log that results from the records of the segments that are kept, and from what the store has applied.
+
+use std::collections::BTreeMap;
+
+use super::damage::{Damage, DamageKind, damage};
+use super::scan::{Found, SegmentFacts};
+use super::{COUNTER_MAX, Recovered};
+use crate::log::format::{BLOCK_BYTES, BatchHeader};
+use crate::log::record::{Base, Record};
+use crate::log::writer::{RecordLocation, Resume, absorb};
+use crate::types::LogId;
+
+/// The log as of the records so far.
+#[derive(Default)]
+pub(super) struct Replay {
+    state: Base,
+    entries: Vec<(LogId, RecordLocation, bool)>,
+    segments: BTreeMap<u64, Option<u64>>,
+    last: Option<BatchHeader>,
+}
+
+impl Replay {
+    pub(super) fn segment(&mut self, facts: &SegmentFacts, end: u64, first: bool) -> Result<(), Damage> {
+        let Some(base) = &facts.base else {
+            return Err(damage(facts.segment, BLOCK_BYTES, DamageKind::BadBatch));
+        };
+        let told = |b: &Base| (b.vote, b.committed, b.purged, b.last);
+        // A recovery may reset the log to a snapshot in a base; then nothing before that base counts.
+        if first || base.first_segment == facts.segment {
+            self.entries.clear();
+            self.segments.clear();
+        } else if told(base) != told(&self.state) {
+            return Err(damage(facts.segment, BLOCK_BYTES, DamageKind::BaseDisagrees));
+        }
+        self.state = base.clone();
+        self.segments.insert(facts.segment, None);
+        for batch in facts.batches.iter().take_while(|b| b.header.end() <= end) {
+            self.last = Some(batch.header);
+            for record in &batch.records {
+                self.record(facts.segment, batch.header.offset, record)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, segment: u64, offset: u64, found: &Found) -> Result<(), Damage> {
+        match found {
+            Found::Entry(id, place, membership) => {
+                let gap = self.state.last.is_some_and(|last| last.index.checked_add(1) != Some(id.index))
+                    || (self.state.last.is_none() && id.index != 0);
+                if gap {
+                    return Err(damage(segment, offset, DamageKind::EntryGap(*id)));
+                }
+                self.entries.push((*id, *place, *membership));
+                self.state.last = Some(*id);
+                if let Some(highest) = self.segments.get_mut(&segment) {
+                    *highest = (*highest).max(Some(id.index));
+                }
+            }
+            Found::Other(record) => {
+                match record {
+                    Record::Truncate(after) => {
+                        let keep = after.map(|id| id.index);
+                        let keep = self.entries.partition_point(|(id, ..)| Some(id.index) <= keep);
+                        self.entries.truncate(keep);
+                    }
+                    Record::Purge(upto) => {
+                        let gone = self.entries.partition_point(|(id, ..)| id.index <= upto.index);
+                        self.entries.drain(..gone);
+                    }
+                    _ => {}
+                }
+                absorb(&mut self.state, record);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Compares the log with the store: cases J and K.
+pub(super) fn finish(
+    mut replay: Replay,
+    segments: &BTreeMap<u64, SegmentFacts>,
+    newest: u64,
+    delete: Vec<u64>,
+    cut: Option<(u64, u64)>,
+    applied: Option<LogId>,
+) -> Result<Recovered, Damage> {
+    // Entries below the purged one may be left where their segment was kept for others.
+    let purged = replay.state.purged;
+    replay.entries.retain(|(id, ..)| Some(id.index) > purged.map(|p| p.index));
+    if let Some(purged) = purged
+        && applied.is_none_or(|a| a.index < purged.index)
+    {
+        return Err(damage(newest, BLOCK_BYTES, DamageKind::StoreBehindPurge { purged, applied }));
+    }
+    let mut reset = false;
+    if let Some(applied) = applied {
+        let agrees = replay.entries.iter().any(|(id, ..)| *id == applied) || purged == Some(applied);
+        if !agrees {
+            reset = true;
+            replay.entries.clear();
+            replay.segments.values_mut().for_each(|highest| *highest = None);
+            replay.state.purged = Some(applied);
+            replay.state.last = Some(applied);
+        }
+    }
+    let last = replay.last.ok_or_else(|| damage(newest, BLOCK_BYTES, DamageKind::NoBase))?;
+    if replay.state.boot_epoch.max(newest).max(last.sequence) >= COUNTER_MAX {
+        return Err(damage(newest, BLOCK_BYTES, DamageKind::CounterTooHigh));
+    }
+    let log = segments.get(&newest).and_then(|f| f.header.clone().ok());
+    Ok(Recovered {
+        log,
+        resume: Resume {
+            base: replay.state,
+            segments: replay.segments,
+            delete,
+            sequence: last.sequence,
+            prev_crc: last.crc,
+            last_batch: None,
+        },
+        last_batch_at: Some((last.segment, last.offset, last.end() - last.offset)),
+        entries: replay.entries,
+        cut,
+        reset,
+    })
+}
