@@ -22,7 +22,7 @@ pub struct JobsStopped;
 type Completion = Box<dyn FnOnce() + Send>;
 type Job<D> = Box<dyn FnOnce(&D) -> Completion + Send>;
 
-struct Queue<D> {
+struct JobQueue<D> {
     jobs: VecDeque<Job<D>>,
     /// No handle is left, or no more jobs are taken: the worker stops when the queue is empty.
     closed: bool,
@@ -31,7 +31,7 @@ struct Queue<D> {
 }
 
 struct Handle<D: Disk> {
-    queue: Arc<Mutex<Queue<D>>>,
+    queue: Arc<Mutex<JobQueue<D>>>,
     wake: D::Wake,
 }
 
@@ -63,7 +63,7 @@ impl<D: Disk> fmt::Debug for Jobs<D> {
 impl<D: Disk> Jobs<D> {
     /// Starts a worker on `disk`.
     pub fn start(disk: &D, name: &str) -> Self {
-        let queue = Arc::new(Mutex::new(Queue { jobs: VecDeque::new(), closed: false, stopped: false }));
+        let queue = Arc::new(Mutex::new(JobQueue { jobs: VecDeque::new(), closed: false, stopped: false }));
         let wake = disk.start(name, JobWorker { disk: disk.clone(), queue: queue.clone() });
         Self { handle: Arc::new(Handle { queue, wake }) }
     }
@@ -109,7 +109,7 @@ impl<D: Disk> Jobs<D> {
         self.push_and(job, |_| {});
     }
 
-    fn push_and(&self, job: Job<D>, then: impl FnOnce(&mut Queue<D>)) {
+    fn push_and(&self, job: Job<D>, then: impl FnOnce(&mut JobQueue<D>)) {
         let mut queue = lock(&self.handle.queue);
         if queue.closed || queue.stopped {
             // Released first: what the job owns may want to post a job when it is dropped.
@@ -126,7 +126,7 @@ impl<D: Disk> Jobs<D> {
 
 struct JobWorker<D> {
     disk: D,
-    queue: Arc<Mutex<Queue<D>>>,
+    queue: Arc<Mutex<JobQueue<D>>>,
 }
 
 impl<D: Disk> Worker for JobWorker<D> {

@@ -24,17 +24,17 @@ struct Open {
     /// The number of the first in the queue: the oldest write that is not answered.
     first: u64,
     /// One for each number up to the last write; `None` for a write that was answered.
-    writes: VecDeque<Option<Progress>>,
+    writes: VecDeque<Option<WriteState>>,
 }
 
 impl Open {
-    fn get(&mut self, number: u64) -> Option<&mut Progress> {
+    fn get(&mut self, number: u64) -> Option<&mut WriteState> {
         let at = number.checked_sub(self.first)?;
         self.writes.get_mut(usize::try_from(at).ok()?)?.as_mut()
     }
 }
 
-enum Progress {
+enum WriteState {
     /// Not applied here yet. Tells whoever waits for that.
     UnderWay(Option<oneshot::Sender<()>>),
     Applied(Written),
@@ -52,7 +52,7 @@ impl OwnWrites {
     pub(crate) fn begin(self: &Arc<Self>) -> OwnWrite {
         let mut open = lock(&self.open);
         let (oldest, number) = (open.first, open.first + open.writes.len() as u64);
-        open.writes.push_back(Some(Progress::UnderWay(None)));
+        open.writes.push_back(Some(WriteState::UnderWay(None)));
         let (origin, boot_epoch) = (self.origin, self.boot_epoch);
         OwnWrite { writes: self.clone(), stamp: Stamp { origin, boot_epoch, number, oldest } }
     }
@@ -70,8 +70,8 @@ impl OwnWrites {
         let mut open = lock(&self.open);
         let mut waiting = Vec::new();
         for (number, written) in applied {
-            if let Some(progress) = open.get(number)
-                && let Progress::UnderWay(waiter) = std::mem::replace(progress, Progress::Applied(written))
+            if let Some(state) = open.get(number)
+                && let WriteState::UnderWay(waiter) = std::mem::replace(state, WriteState::Applied(written))
             {
                 waiting.extend(waiter);
             }
@@ -117,8 +117,8 @@ impl OwnWrite {
     fn now(&self) -> Result<Written, oneshot::Receiver<()>> {
         let mut open = lock(&self.writes.open);
         match open.get(self.stamp.number).expect("it is open until it is dropped") {
-            Progress::Applied(written) => Ok(written.clone()),
-            Progress::UnderWay(waiter) => {
+            WriteState::Applied(written) => Ok(written.clone()),
+            WriteState::UnderWay(waiter) => {
                 let (sender, receiver) = oneshot::channel();
                 *waiter = Some(sender);
                 Err(receiver)

@@ -9,10 +9,6 @@ use std::path::Path;
 
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 
-fn tell(place: impl Display, error: impl Display) {
-    tracing::warn!(%place, %error, "a read returned wrong data, and right data when repeated: check disk, controller and memory");
-}
-
 /// Reads into `buf` from `offset`, and checks the bytes with `check`.
 pub(crate) fn read_checked<T>(
     file: &(impl File + ?Sized),
@@ -50,4 +46,8 @@ pub(crate) fn read_decoded<D: Disk, T, E: Display>(
 pub(crate) fn drop_cached<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
     disk.open(path, OpenMode::Read)?.drop_cached(0, u64::MAX);
     Ok(())
+}
+
+fn tell(place: impl Display, error: impl Display) {
+    tracing::warn!(%place, %error, "a read returned wrong data, and right data when repeated: check disk, controller and memory");
 }

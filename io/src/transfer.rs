@@ -38,13 +38,13 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 
 /// The snapshots that are being sent, and those whose sending was interrupted recently. Clones share them.
 #[derive(Debug)]
-pub(crate) struct Sending<R: AsyncRuntime>(Arc<Mutex<Vec<Sent<R>>>>, Arc<Mutex<Option<Offered<R>>>>);
+pub(crate) struct Sending<R: AsyncRuntime>(Arc<Mutex<Vec<SentSnapshot<R>>>>, Arc<Mutex<Option<Offered<R>>>>);
 
 /// The entry after a snapshot that openraft has just asked for, or that has just arrived, and when that was.
 type Offered<R> = (<R as AsyncRuntime>::Instant, u64);
 
 #[derive(Debug)]
-struct Sent<R: AsyncRuntime> {
+struct SentSnapshot<R: AsyncRuntime> {
     number: u64,
     to: NodeId,
     position: Position,
@@ -59,7 +59,7 @@ struct Sent<R: AsyncRuntime> {
     overtaken: bool,
 }
 
-impl<R: AsyncRuntime> Sent<R> {
+impl<R: AsyncRuntime> SentSnapshot<R> {
     fn first_needed(&self) -> u64 {
         self.position.applied.map_or(0, |last| last.index.saturating_add(1))
     }
@@ -88,11 +88,20 @@ impl<R: AsyncRuntime> Sending<R> {
     /// Begins to send a snapshot to a node. This replaces an interrupted attempt with the same snapshot.
     pub(crate) fn begin(&self, to: NodeId, position: Position, base: BaseView) -> Send<R> {
         let mut all = lock(&self.0);
-        let is_same = |sent: &Sent<R>| sent.cut_at.is_some() && sent.position.applied == position.applied;
+        let is_same = |sent: &SentSnapshot<R>| sent.cut_at.is_some() && sent.position.applied == position.applied;
         let reached_at = all.iter().filter(|sent| is_same(sent)).filter_map(|sent| sent.reached_at).max();
         all.retain(|sent| !is_same(sent));
         let number = all.iter().map(|sent| sent.number).max().unwrap_or(0) + 1;
-        all.push(Sent { number, to, position, base, cut_at: None, reached_at, is_reached: false, overtaken: false });
+        all.push(SentSnapshot {
+            number,
+            to,
+            position,
+            base,
+            cut_at: None,
+            reached_at,
+            is_reached: false,
+            overtaken: false,
+        });
         Send { all: self.clone(), number }
     }
 
@@ -125,7 +134,7 @@ impl<R: AsyncRuntime> Sending<R> {
     pub(crate) fn first_needed(&self, gone: Option<u64>) -> Option<u64> {
         let offered = lock(&self.1).filter(|(at, _)| at.elapsed() < OFFERED_FOR).map(|(_, next)| next);
         let all = lock(&self.0);
-        all.iter().map(Sent::first_needed).chain(offered).filter(|first| Some(*first) > gone).min()
+        all.iter().map(SentSnapshot::first_needed).chain(offered).filter(|first| Some(*first) > gone).min()
     }
 
     /// The log purges entries up to this one, even if they are needed. The receiver of an older snapshot would need another one
@@ -172,7 +181,7 @@ impl<R: AsyncRuntime> Drop for Send<R> {
     fn drop(&mut self) {
         let mut all = lock(&self.all.0);
         // A receiver that was never reached has nothing of it. One that was reached before has kept its part since then.
-        let is_of_use = |sent: &Sent<R>| !sent.overtaken && (sent.is_reached || sent.reached_at.is_some());
+        let is_of_use = |sent: &SentSnapshot<R>| !sent.overtaken && (sent.is_reached || sent.reached_at.is_some());
         all.retain(|sent| sent.number != self.number || is_of_use(sent));
         if let Some(sent) = all.iter_mut().find(|sent| sent.number == self.number) {
             let reached_at = sent.reached_at.unwrap_or_else(R::Instant::now);
@@ -298,7 +307,7 @@ impl<P: Platform> Drop for Receiving<P> {
 
 /// Logs the progress of a transfer, not too often. Dropping it logs that the transfer was given up.
 #[derive(Debug)]
-pub(crate) struct Progress<R: AsyncRuntime> {
+pub(crate) struct TransferReport<R: AsyncRuntime> {
     /// Direction and peer, as in "from node 1".
     way: String,
     begun: R::Instant,
@@ -312,7 +321,7 @@ pub(crate) struct Progress<R: AsyncRuntime> {
 
 const MIB: u64 = 1 << 20;
 
-impl<R: AsyncRuntime> Progress<R> {
+impl<R: AsyncRuntime> TransferReport<R> {
     /// Begins; `before` is how many bytes are there from an earlier attempt.
     pub(crate) fn begin(way: String, before: u64) -> Self {
         match before {
@@ -363,7 +372,7 @@ impl<R: AsyncRuntime> Progress<R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for Progress<R> {
+impl<R: AsyncRuntime> Drop for TransferReport<R> {
     fn drop(&mut self) {
         self.give_up(&"the connection is lost, or the snapshot is no longer needed");
     }

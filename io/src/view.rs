@@ -15,13 +15,13 @@ use quorate_core::wire::Reason;
 /// If the disk fails or data is damaged, reading returns an error: the data never looks absent.
 #[derive(Clone, Debug)]
 pub struct View {
-    state: store::View,
+    state: store::StoreView,
     /// The time when it was read, if the leader has told it.
     now: Duration,
 }
 
 impl View {
-    pub(crate) fn new(view: store::View) -> Self {
+    pub(crate) fn new(view: store::StoreView) -> Self {
         Self { now: view.time().now(), state: view }
     }
 

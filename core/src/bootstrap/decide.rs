@@ -59,7 +59,7 @@ pub struct Bootstrap {
     /// The record of the cluster, if a peer says that it was bootstrapped with this node among its initial members.
     bootstrapped: Option<BootstrapRecord>,
     /// A listed peer, and its cluster, which was bootstrapped without this node.
-    stranger_to: Option<(String, ClusterId)>,
+    left_out_by: Option<(String, ClusterId)>,
 }
 
 impl Bootstrap {
@@ -99,7 +99,7 @@ impl Bootstrap {
             grace,
             full_by: grace,
             bootstrapped: None,
-            stranger_to: None,
+            left_out_by: None,
         };
         bootstrap.kept(kept);
         Ok(bootstrap)
@@ -196,7 +196,7 @@ impl Bootstrap {
         if announcement.name != listed || !same_token {
             return Err(BootstrapError::AlreadyBootstrapped { peer, cluster });
         }
-        self.stranger_to = Some((peer, cluster));
+        self.left_out_by = Some((peer, cluster));
         Ok(())
     }
 
@@ -214,7 +214,7 @@ impl Bootstrap {
         if let Some(record) = self.bootstrapped.as_ref().or_else(|| self.chosen()) {
             return Decision::Found(BootstrapRecord { bootstrapped: true, ..record.clone() });
         }
-        if let Some((peer, cluster)) = self.stranger_to.clone() {
+        if let Some((peer, cluster)) = self.left_out_by.clone() {
             return Decision::Join { peer, cluster };
         }
         if let Some(promise) = self.next() {

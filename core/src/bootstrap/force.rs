@@ -37,7 +37,7 @@ pub(super) struct ForcedProto {
 /// How far forcing a new cluster has come. Not part of the cluster id's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-enum Step {
+enum Stage {
     /// It was not forced, or may be forced again.
     Armed = 0,
     /// The log may still be that of the old cluster.
@@ -67,11 +67,11 @@ pub enum Forcing {
 /// Decides what a start has to do. `asked` is whether it has the flag; `cluster` is the one that the node belongs to.
 pub fn forcing(asked: bool, record: Option<&BootstrapRecord>, cluster: ClusterId) -> Forcing {
     match (record.map(|record| (record, record.progress())), asked) {
-        (Some((record, Step::UnderWay)), _) => Forcing::Finish(record.clone()),
+        (Some((record, Stage::UnderWay)), _) => Forcing::Finish(record.clone()),
         (_, true) if cluster == ClusterId::NONE => Forcing::NoCluster,
-        (Some((_, Step::Done)), true) => Forcing::DoneBefore,
+        (Some((_, Stage::Done)), true) => Forcing::DoneBefore,
         (_, true) => Forcing::Begin,
-        (Some((record, Step::Done)), false) => Forcing::Arm(record.at(Step::Armed)),
+        (Some((record, Stage::Done)), false) => Forcing::Arm(record.at(Stage::Armed)),
         (_, false) => Forcing::No,
     }
 }
@@ -88,7 +88,7 @@ impl BootstrapRecord {
         peer_addrs: &[String],
     ) -> Self {
         let forced = Some(ForcedProto { from: from.0, nonce });
-        Self { forced, step: Step::UnderWay as u32, ..Self::alone(token, name, node_id, peer_addrs) }
+        Self { forced, step: Stage::UnderWay as u32, ..Self::alone(token, name, node_id, peer_addrs) }
     }
 
     /// The cluster that the node belonged to before, if this one was forced.
@@ -98,15 +98,15 @@ impl BootstrapRecord {
 
     /// The same record, once the log has this node as its only member.
     pub fn done(&self) -> Self {
-        self.at(Step::Done)
+        self.at(Stage::Done)
     }
 
-    fn progress(&self) -> Step {
-        let steps = [Step::UnderWay, Step::Done];
-        steps.into_iter().find(|step| *step as u32 == self.step).unwrap_or(Step::Armed)
+    fn progress(&self) -> Stage {
+        let steps = [Stage::UnderWay, Stage::Done];
+        steps.into_iter().find(|step| *step as u32 == self.step).unwrap_or(Stage::Armed)
     }
 
-    fn at(&self, step: Step) -> Self {
+    fn at(&self, step: Stage) -> Self {
         Self { step: step as u32, ..self.clone() }
     }
 }

@@ -41,7 +41,7 @@ fn round(nodes: &mut [Bootstrap]) -> Vec<Decision> {
     nodes.iter_mut().map(settle).collect()
 }
 
-fn found(nodes: &mut [Bootstrap]) -> Vec<BootstrapRecord> {
+fn bootstrap_all(nodes: &mut [Bootstrap]) -> Vec<BootstrapRecord> {
     for _ in 0..9 {
         let records: Vec<_> = round(nodes)
             .into_iter()
@@ -85,7 +85,7 @@ fn quorums_meet_in_more_initial_members_than_may_be_wiped() {
 fn three_blank_nodes_bootstrap_one_cluster_at_once() {
     let list = list(&["a", "b", "c"]);
     let mut nodes = [blank(&list, "c", 8), blank(&list, "a", 11), blank(&list, "b", 5)];
-    let records = found(&mut nodes);
+    let records = bootstrap_all(&mut nodes);
     let id = records[0].cluster_id();
     assert!(id != ClusterId::NONE && records.iter().all(|record| record.bootstrapped && record.cluster_id() == id));
     assert_eq!(records[0].membership().configs, vec![[5, 8, 11].map(NodeId).into_iter().collect()]);
@@ -101,7 +101,7 @@ fn a_part_of_the_list_bootstraps_after_the_grace_and_a_late_node_joins() {
     nodes.iter_mut().for_each(|node| node.handle_time(GRACE));
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
     nodes.iter_mut().for_each(|node| node.handle_time(GRACE * 3 / 2));
-    let records = found(&mut nodes);
+    let records = bootstrap_all(&mut nodes);
     assert_eq!(records[1].membership().configs, vec![[1, 2].map(NodeId).into_iter().collect()]);
 
     let cluster = records[0].cluster_id();
@@ -136,7 +136,7 @@ fn too_few_bootstrap_nothing_however_long_they_wait() {
     nodes.push(blank(&list, "e", 5));
     round(&mut nodes);
     nodes.iter_mut().for_each(|node| node.handle_time(Duration::from_secs(3600 * 21)));
-    assert_eq!(found(&mut nodes)[0].membership().members.len(), 4);
+    assert_eq!(bootstrap_all(&mut nodes)[0].membership().members.len(), 4);
 }
 
 /// An initial member that was slow, or crashed before its acceptance was durable, is in the record all the same.
@@ -195,7 +195,7 @@ fn in_memory_all_must_be_there_and_have_accepted() {
         }
     }
     assert!(nodes.iter().map(|node| node.announcement().accepted.is_some()).eq([true, true, false]));
-    let record = found(&mut nodes).remove(0);
+    let record = bootstrap_all(&mut nodes).remove(0);
     assert_eq!(record.membership().members.values().map(|m| m.in_memory).collect::<Vec<_>>(), [true, false, true]);
 }
 
@@ -250,7 +250,7 @@ fn a_proposer_that_crashes_goes_on_or_is_replaced() {
     assert!(others.iter().all(|node| node.announcement().accepted.is_none() && node.announcement().promised.is_some()));
     round(&mut others);
     others.iter_mut().for_each(|node| node.handle_time(GRACE * 9));
-    let bootstrapped = found(&mut others).remove(0);
+    let bootstrapped = bootstrap_all(&mut others).remove(0);
     assert_eq!(bootstrapped.membership().configs, vec![[2, 3].map(NodeId).into_iter().collect()]);
     let (mut late, cluster) = (again(), bootstrapped.cluster_id());
     let member = Announcement { cluster: cluster.0, record: Some(bootstrapped), ..own("b", 2) };

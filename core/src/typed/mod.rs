@@ -239,31 +239,6 @@ pub fn query<T>(pairs: &dyn StateRef, query: impl FnOnce(&State<'_>) -> T) -> Re
     state.check().map(|()| found)
 }
 
-/// A state that is never changed: tables and cells change it only through a `&mut State`.
-struct ReadOnly<'a>(&'a dyn StateRef);
-
-impl StateRef for ReadOnly<'_> {
-    fn get(&self, key: &[u8]) -> Option<Bytes> {
-        self.0.get(key)
-    }
-
-    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.0.range(from, to, each);
-    }
-
-    fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.0.range_back(from, to, each);
-    }
-}
-
-impl StateMut for ReadOnly<'_> {
-    fn put(&mut self, _: Bytes, _: Bytes) {}
-
-    fn delete(&mut self, _: &[u8]) {}
-
-    fn fail(&mut self, _: String) {}
-}
-
 /// Turns a typed state machine into a [`quorate_core::StateMachine`](crate::StateMachine), which a node and the simulator run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Typed<M>(pub M);
@@ -322,6 +297,31 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
         0 => Ok(value),
         more => Err(format!("{more} bytes too many")),
     }
+}
+
+/// A state that is never changed: tables and cells change it only through a `&mut State`.
+struct ReadOnly<'a>(&'a dyn StateRef);
+
+impl StateRef for ReadOnly<'_> {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.0.get(key)
+    }
+
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.0.range(from, to, each);
+    }
+
+    fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.0.range_back(from, to, each);
+    }
+}
+
+impl StateMut for ReadOnly<'_> {
+    fn put(&mut self, _: Bytes, _: Bytes) {}
+
+    fn delete(&mut self, _: &[u8]) {}
+
+    fn fail(&mut self, _: String) {}
 }
 
 #[cfg(test)]

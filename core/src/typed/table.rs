@@ -24,45 +24,6 @@ const CELL: u8 = 1;
 /// The most rows that are read at once. The first read takes one row, so that [`Table::first`] reads no other.
 const ROWS_AT_ONCE_MAX: usize = 64;
 
-/// # Panics
-/// The name is empty, or has a control character.
-const fn checked(name: &'static str) -> &'static str {
-    let (bytes, mut at) = (name.as_bytes(), 0);
-    assert!(!bytes.is_empty(), "a table or cell needs a name");
-    while at < bytes.len() {
-        assert!(bytes[at] >= b' ', "no control character may be in the name of a table or cell");
-        at += 1;
-    }
-    name
-}
-
-fn place(name: &str, kind: u8) -> Vec<u8> {
-    let mut place = Vec::with_capacity(name.len() + 32);
-    place.extend_from_slice(name.as_bytes());
-    place.push(kind);
-    place
-}
-
-/// The decoded value. If there is none, keeps the reason for [`State::check`].
-fn noted<T>(failure: &OnceCell<String>, name: &str, decoded: Result<T, String>) -> Option<T> {
-    let what = |why| format!("{name:?} has something else than this program expects: {why}");
-    decoded.map_err(|why| _ = failure.set(what(why))).ok()
-}
-
-impl State<'_> {
-    fn write<T: Serialize>(&mut self, name: &str, place: Vec<u8>, value: &T) {
-        match encode(value) {
-            Ok(value) => self.pairs.put(place.into(), value),
-            Err(why) => _ = self.failure.set(format!("what is to be stored in {name:?} cannot be written: {why}")),
-        }
-    }
-
-    fn read<T: DeserializeOwned>(&self, name: &str, place: &[u8]) -> Option<T> {
-        let bytes = self.pairs.get(place)?;
-        noted(&self.failure, name, decode(&bytes))
-    }
-}
-
 /// One value of the state, or none.
 pub struct Cell<T> {
     name: &'static str,
@@ -258,6 +219,45 @@ impl<K, V> fmt::Debug for Table<K, V> {
 impl<K, V> fmt::Debug for Iter<'_, K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Iter({:?})", self.name)
+    }
+}
+
+/// # Panics
+/// The name is empty, or has a control character.
+const fn checked(name: &'static str) -> &'static str {
+    let (bytes, mut at) = (name.as_bytes(), 0);
+    assert!(!bytes.is_empty(), "a table or cell needs a name");
+    while at < bytes.len() {
+        assert!(bytes[at] >= b' ', "no control character may be in the name of a table or cell");
+        at += 1;
+    }
+    name
+}
+
+fn place(name: &str, kind: u8) -> Vec<u8> {
+    let mut place = Vec::with_capacity(name.len() + 32);
+    place.extend_from_slice(name.as_bytes());
+    place.push(kind);
+    place
+}
+
+/// The decoded value. If there is none, keeps the reason for [`State::check`].
+fn noted<T>(failure: &OnceCell<String>, name: &str, decoded: Result<T, String>) -> Option<T> {
+    let what = |why| format!("{name:?} has something else than this program expects: {why}");
+    decoded.map_err(|why| _ = failure.set(what(why))).ok()
+}
+
+impl State<'_> {
+    fn write<T: Serialize>(&mut self, name: &str, place: Vec<u8>, value: &T) {
+        match encode(value) {
+            Ok(value) => self.pairs.put(place.into(), value),
+            Err(why) => _ = self.failure.set(format!("what is to be stored in {name:?} cannot be written: {why}")),
+        }
+    }
+
+    fn read<T: DeserializeOwned>(&self, name: &str, place: &[u8]) -> Option<T> {
+        let bytes = self.pairs.get(place)?;
+        noted(&self.failure, name, decode(&bytes))
     }
 }
 

@@ -29,7 +29,7 @@ use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2, WatchReceiver};
 use crate::raft::consensus::Consensus;
 use crate::snapshot::{SnapshotData, SnapshotReceiver};
-use crate::transfer::Progress;
+use crate::transfer::TransferReport;
 use crate::transport::{PeerIdentity, PeerService};
 
 /// See the [module](self).
@@ -155,7 +155,7 @@ impl<P: Platform> Service<P> {
             return Err(not_ready("an earlier attempt has to end first"));
         };
         let mut receiving = store.receive(from, manifest(meta));
-        let mut progress = Progress::begin(format!("from node {from}"), receiving.receiver().bytes());
+        let mut progress = TransferReport::begin(format!("from node {from}"), receiving.receiver().bytes());
         let taking = take(parts, receiving.receiver(), &mut progress).boxed();
         let taken = match P::Runtime::select2(called_off, taking).await {
             Select2::First(_) => Err(invalid("another attempt has begun")),
@@ -314,7 +314,7 @@ impl<P: Platform> PeerService for Service<P> {
 async fn take<P: Platform>(
     parts: &mut BoxStream<'static, SnapshotPart>,
     receiver: &mut SnapshotReceiver<P>,
-    progress: &mut Progress<P::Runtime>,
+    progress: &mut TransferReport<P::Runtime>,
 ) -> Result<SnapshotData, WriteError> {
     let trailer = loop {
         match parts.next().await {

@@ -38,7 +38,7 @@ use crate::raft::types::{
 };
 use crate::snapshot::{ChunkReader, SnapshotData};
 use crate::store::Position;
-use crate::transfer::{Progress, Sending};
+use crate::transfer::{Sending, TransferReport};
 use crate::transport::{CallError, Lost, NotSent, Peers, SnapshotStream, Target};
 
 /// Makes openraft's clients of other members.
@@ -406,7 +406,8 @@ impl<P: Platform> Network<P> {
         }
         self.refusal = None;
         sending.reached();
-        let mut progress = Progress::<P::Runtime>::begin(format!("to node {}", self.target_id), chunks.trailer().bytes);
+        let mut progress =
+            TransferReport::<P::Runtime>::begin(format!("to node {}", self.target_id), chunks.trailer().bytes);
         let sent = Self::send_chunks(stream, chunks, &mut progress).await;
         match sent {
             Ok(Ok(vote)) => {
@@ -431,7 +432,7 @@ impl<P: Platform> Network<P> {
     async fn send_chunks(
         mut stream: SnapshotStream<P::Runtime>,
         mut chunks: ChunkReader,
-        progress: &mut Progress<P::Runtime>,
+        progress: &mut TransferReport<P::Runtime>,
     ) -> Result<Result<Vote, WriteError>, Stopped> {
         loop {
             let chunk = chunks.next_chunk().map_err(Stopped::Unread)?;

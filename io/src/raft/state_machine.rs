@@ -32,7 +32,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
 use crate::snapshot::{ChunkReader, SnapshotData, Source};
 use crate::store::redb::StoreDirectory;
-use crate::store::{BaseView, Fault, Layers, Position, StoreError, View, redb};
+use crate::store::{BaseView, Fault, Layers, Position, StoreError, StoreView, redb};
 use crate::transfer::{PartialSnapshots, Sending};
 
 /// Follows the last entry that is durable in the local log. Builds fail once its sender is dropped.
@@ -137,7 +137,7 @@ impl<P: Platform> fmt::Debug for StateMachineStore<P> {
 
 impl<P: Platform> StateMachineStore<P> {
     /// The newest state: immutable, O(1), and waits for no disk.
-    pub fn view(&self) -> View {
+    pub fn view(&self) -> StoreView {
         lock(&self.inner.layers).newest().clone()
     }
 
@@ -212,7 +212,7 @@ impl<P: Platform> StateMachineStore<P> {
         &self.inner.sending
     }
 
-    /// A hash of all pairs of the newest view: see [`View::state_hash`].
+    /// A hash of all pairs of the newest view: see [`StoreView::state_hash`].
     ///
     /// # Errors
     /// The store cannot be read.

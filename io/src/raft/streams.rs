@@ -27,11 +27,11 @@ struct Followers<R: AsyncRuntime> {
     kept_for: Duration,
     /// How many streams there have been.
     opened: u64,
-    of: BTreeMap<NodeId, Progress<R>>,
+    of: BTreeMap<NodeId, Follower<R>>,
 }
 
 /// What is known of a follower, and of the last stream to it.
-struct Progress<R: AsyncRuntime> {
+struct Follower<R: AsyncRuntime> {
     /// The first entry that it needs.
     next: u64,
     number: u64,
@@ -43,7 +43,7 @@ struct Progress<R: AsyncRuntime> {
     seen_at: R::Instant,
 }
 
-impl<R: AsyncRuntime> Progress<R> {
+impl<R: AsyncRuntime> Follower<R> {
     fn is_there(&self) -> bool {
         self.end.is_some() && self.has_answered
     }
@@ -93,7 +93,7 @@ impl<R: AsyncRuntime> AppendStreams<R> {
         followers.opened += 1;
         let number = followers.opened;
         let seen_at = followers.of.get(&to).map_or_else(R::Instant::now, |before| before.seen_at);
-        followers.of.insert(to, Progress { next: after(prev), number, end: Some(end), has_answered: false, seen_at });
+        followers.of.insert(to, Follower { next: after(prev), number, end: Some(end), has_answered: false, seen_at });
         (OpenStream { all: self.clone(), to, number }, ended)
     }
 

@@ -45,13 +45,13 @@ type Content = Box<[u8]>;
 
 /// Why a file cannot be opened.
 #[derive(Debug)]
-pub(super) enum OpenError {
+pub(super) enum OpenBlocksError {
     Io(io::Error),
     /// Neither copy of the header can be read.
     Header(StoreFileError),
 }
 
-impl From<io::Error> for OpenError {
+impl From<io::Error> for OpenBlocksError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
@@ -173,9 +173,9 @@ impl Blocks {
     }
 
     /// Reads header and sums. Call [`Blocks::settle_header`] before the content is relied on.
-    pub(super) fn open(file: Box<dyn File>, generation: u64) -> Result<Self, OpenError> {
+    pub(super) fn open(file: Box<dyn File>, generation: u64) -> Result<Self, OpenBlocksError> {
         let headers = read_headers(&*file, generation)?;
-        let Headers { newest: header, unreadable, lost_a } = headers.map_err(OpenError::Header)?;
+        let Headers { newest: header, unreadable, lost_a } = headers.map_err(OpenBlocksError::Header)?;
         if let Some(copy) = unreadable {
             tracing::warn!(generation, copy, "a copy of the store's header is unreadable: writing it again");
         }

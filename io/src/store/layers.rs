@@ -136,9 +136,9 @@ fn overlay(
 /// The state after some entry: immutable, cheap to clone, and readable for as long as it is held.
 ///
 /// [`StateRef`] has no way to say that a read failed. A failed read finds nothing, ends its range and is remembered:
-/// call [`View::check`] after reading and before using what was read.
+/// call [`StoreView::check`] after reading and before using what was read.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct StoreView {
     active: Layer,
     frozen: Layer,
     base: BaseView,
@@ -147,7 +147,7 @@ pub struct View {
     fault: Fault,
 }
 
-impl View {
+impl StoreView {
     /// The last entry that is applied in this view.
     pub fn applied(&self) -> Option<LogId> {
         self.position.applied
@@ -247,7 +247,7 @@ fn only_shown(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&Bytes
     }
 }
 
-impl StateRef for View {
+impl StateRef for StoreView {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         let key = &*stored(key);
         if let Some(change) = self.active.map.get(key).or_else(|| self.frozen.map.get(key)) {
@@ -273,7 +273,7 @@ impl StateRef for View {
 /// copies no path of it.
 #[derive(Debug)]
 pub(crate) struct Batch {
-    view: View,
+    view: StoreView,
     changes: BTreeMap<Bytes, Option<Bytes>>,
     position: Position,
     kept: Kept,
@@ -284,7 +284,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    pub(crate) fn new(view: View) -> Self {
+    pub(crate) fn new(view: StoreView) -> Self {
         let (position, kept) = (view.position.clone(), view.kept.clone());
         Self { view, changes: BTreeMap::new(), position, kept, command: 0..0, given_up: None }
     }
@@ -392,7 +392,7 @@ pub(crate) struct Freeze {
 /// The newest view, and the part of it that is durable.
 #[derive(Debug)]
 pub(crate) struct Layers {
-    newest: View,
+    newest: StoreView,
     /// The position at the end of the frozen layer, if there is one.
     frozen_to: Option<Position>,
     /// D.
@@ -410,11 +410,11 @@ impl Layers {
         });
         let (active, frozen, position) = (Layer::default(), Layer::default(), durable.clone());
         let kept = stored.clone().at(&position);
-        let newest = View { active, frozen, base, position, kept, fault };
+        let newest = StoreView { active, frozen, base, position, kept, fault };
         Self { newest, frozen_to: None, durable, stored, generation }
     }
 
-    pub(crate) fn newest(&self) -> &View {
+    pub(crate) fn newest(&self) -> &StoreView {
         &self.newest
     }
 

@@ -5,7 +5,7 @@
 //!   entries ────────► active layer ───────────────► frozen layer ──────────► base
 //!                     (memory)     (D, X] is fixed  (memory)     durable, at D := X
 //!                          └───────────────┬────────────┴──────────────────────┘
-//!                                     one View
+//!                                   one StoreView
 //! ```
 //!
 //! The log makes a write durable. Applying only changes memory; at a snapshot the layers are committed to the
@@ -14,7 +14,7 @@
 //! 1. purged ≤ snapshot = D ≤ min(committed, locally durable log): the builder waits for the log before it commits.
 //! 2. One active layer, at most one frozen layer, one base. A deleted key is a tombstone in a layer.
 //! 3. A freeze takes exactly (D, X]; its commit writes pairs, membership and X in one durable transaction.
-//! 4. A [`View`] is immutable and has all three; a new one is published after the commit has taken place.
+//! 4. A [`StoreView`] is immutable and has all three; a new one is published after the commit has taken place.
 //! 5. A commit names the generation and the D it started from, and is refused when either is no longer so. Installing
 //!    a snapshot makes a new generation: a new file, a pointer switched atomically, the old file fenced off.
 //!
@@ -38,7 +38,7 @@
 //!
 //! *Rot, lost and misdirected writes* of any single block are found when the block is read: see `blocks` for how. What
 //! is damaged is never served, and never applied to: the read fails, the failure is remembered, and every reader
-//! checks for it ([`View::check`]) before using what was read. One good copy of the header is enough; a bad
+//! checks for it ([`StoreView::check`]) before using what was read. One good copy of the header is enough; a bad
 //! one is written again. Damage in blocks that no commit refers to is harmless. What is *not* found: a disk that
 //! lies about syncs and then loses several writes at once, to the state of an earlier commit. If the log was purged
 //! meanwhile, the store is then behind it, which is found when the log is opened.
@@ -61,6 +61,6 @@ mod tests;
 
 pub(crate) use base::{BaseView, Position};
 pub use error::StoreError;
-pub use layers::View;
+pub use layers::StoreView;
 pub(crate) use layers::{Batch, Fault, Freeze, Layer, Layers};
 pub use redb::StoreDirectory;

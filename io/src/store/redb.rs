@@ -30,7 +30,7 @@ use quorate_core::snapshot::Manifest;
 use quorate_core::state_keys::is_machines;
 use quorate_core::store_file::{FORMAT_VERSION, StoreFileError, decode_current, encode_current};
 
-use super::blocks::{Backend, Blocks, OpenError};
+use super::blocks::{Backend, Blocks, OpenBlocksError};
 use super::{Freeze, StoreError};
 use crate::jobs::Jobs;
 use crate::reread::{drop_cached, read_decoded};
@@ -239,14 +239,14 @@ impl RedbView {
 }
 
 /// The store that [`open`] found or made.
-pub(crate) struct Opened {
+pub(crate) struct OpenedBase {
     pub(crate) view: RedbView,
     pub(crate) generation: u64,
     pub(crate) manifest: Manifest,
 }
 
 /// Opens the current store file, or makes the first; removes what an interrupted install or receive left.
-pub(crate) fn open<D: Disk>(disk: &D, home: &StoreDirectory<D>) -> Result<Opened, StoreError> {
+pub(crate) fn open<D: Disk>(disk: &D, home: &StoreDirectory<D>) -> Result<OpenedBase, StoreError> {
     let dir = &home.dir;
     disk.create_dir_all(dir).map_err(|e| StoreError::io(dir, e))?;
     let names = disk.list(dir).map_err(|e| StoreError::io(dir, e))?;
@@ -378,11 +378,11 @@ fn open_blocks<D: Disk>(
         Err(e) => return Err(StoreError::io(path, e)),
     };
     Blocks::open(Box::new(PatientFile::<D>::new(file, reserve)), generation).map_err(|error| match error {
-        OpenError::Io(e) => StoreError::io(path, e),
-        OpenError::Header(StoreFileError::Damaged) => {
+        OpenBlocksError::Io(e) => StoreError::io(path, e),
+        OpenBlocksError::Header(StoreFileError::Damaged) => {
             StoreError::damaged(path, "the header at offset 0: neither copy is whole")
         }
-        OpenError::Header(error) => bytes_error(path, error),
+        OpenBlocksError::Header(error) => bytes_error(path, error),
     })
 }
 
@@ -458,14 +458,14 @@ fn check_pages(place: &StoreFile, database: &mut Database) -> Result<(), StoreEr
     checked.unwrap_or_else(|_| Err(StoreError::damaged(&place.path, "redb cannot read it"))).map(drop)
 }
 
-fn open_existing<D: Disk>(disk: &D, home: &StoreDirectory<D>, generation: u64) -> Result<Opened, StoreError> {
+fn open_existing<D: Disk>(disk: &D, home: &StoreDirectory<D>, generation: u64) -> Result<OpenedBase, StoreError> {
     let path = home.path(generation);
     let blocks = open_blocks(disk, &path, generation, OpenMode::Existing, home.reserve.clone())?;
     spend(home.reserve.as_ref(), || blocks.settle_header()).map_err(|e| StoreError::io(&path, e))?;
     blocks.let_spill();
     let file = open_database(home, generation, blocks)?;
     let manifest = manifest_of(&file)?;
-    Ok(Opened { view: RedbView::new(Arc::new(file))?, generation, manifest })
+    Ok(OpenedBase { view: RedbView::new(Arc::new(file))?, generation, manifest })
 }
 
 /// The manifest of the newest commit.
@@ -649,7 +649,7 @@ impl Built {
     }
 
     /// Makes it the current store file. If that fails, it is unknown until the next start which file is current.
-    pub(crate) fn install<D: Disk>(self, disk: &D, home: &StoreDirectory<D>) -> Result<Opened, StoreError> {
+    pub(crate) fn install<D: Disk>(self, disk: &D, home: &StoreDirectory<D>) -> Result<OpenedBase, StoreError> {
         let Self { file, manifest } = self;
         file.doomed.store(false, Ordering::Release);
         if let Err(error) = home.switch(disk, file.generation) {
@@ -658,7 +658,7 @@ impl Built {
         }
         file.place.blocks.let_spill();
         let generation = file.generation;
-        Ok(Opened { view: RedbView::new(Arc::new(file))?, generation, manifest })
+        Ok(OpenedBase { view: RedbView::new(Arc::new(file))?, generation, manifest })
     }
 }
 
@@ -668,7 +668,7 @@ pub(crate) fn install<D: Disk>(
     home: &StoreDirectory<D>,
     old: &RedbView,
     built: Built,
-) -> Result<Opened, StoreError> {
+) -> Result<OpenedBase, StoreError> {
     let installed = built.install(disk, home);
     // Also if the switch failed: then it is unknown until the next start which file is current, so neither may change.
     old.fence();

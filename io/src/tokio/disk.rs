@@ -49,7 +49,7 @@ pub struct RealFile(fs::File);
 /// the process, and still refuses the lock to others on this machine. So whoever takes the directory writes a new token into the locked
 /// file, and a process that finds another token there has lost its lock.
 #[derive(Debug)]
-pub struct DirLock {
+pub struct RealLock {
     /// The directory itself: this lock stays even if an operator deletes the lock's file.
     dir: fs::File,
     /// Network file systems lock files only.
@@ -181,7 +181,7 @@ fn cannot_be_synced(error: &io::Error) -> bool {
 impl Disk for RealDisk {
     type File = RealFile;
     type Wake = Unpark;
-    type Lock = DirLock;
+    type Lock = RealLock;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
         let mut options = fs::OpenOptions::new();
@@ -243,7 +243,7 @@ impl Disk for RealDisk {
         fs::File::open(dir)?.sync_all()
     }
 
-    fn lock(&self, dir: &Path) -> io::Result<DirLock> {
+    fn lock(&self, dir: &Path) -> io::Result<RealLock> {
         let own = fs::File::open(dir)?;
         if let Err(fs::TryLockError::WouldBlock) = own.try_lock() {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -258,13 +258,13 @@ impl Disk for RealDisk {
             opened => opened?,
         };
         match file.try_lock() {
-            Ok(()) => Ok(DirLock { dir: own, file, path, token: None }),
+            Ok(()) => Ok(RealLock { dir: own, file, path, token: None }),
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(fs::TryLockError::Error(e)) => Err(e),
         }
     }
 
-    fn holds(&self, dir: &Path, lock: &DirLock) -> io::Result<bool> {
+    fn holds(&self, dir: &Path, lock: &RealLock) -> io::Result<bool> {
         let held = lock.dir.metadata()?;
         match fs::metadata(dir) {
             Ok(found) => Ok((found.dev(), found.ino()) == (held.dev(), held.ino())),
@@ -273,12 +273,12 @@ impl Disk for RealDisk {
         }
     }
 
-    fn take(&self, lock: &mut DirLock) -> io::Result<()> {
+    fn take(&self, lock: &mut RealLock) -> io::Result<()> {
         lock.token = Some(sign(&lock.file, &lock.path)?);
         Ok(())
     }
 
-    fn is_taken(&self, dir: &Path, lock: &DirLock) -> io::Result<bool> {
+    fn is_taken(&self, dir: &Path, lock: &RealLock) -> io::Result<bool> {
         // Opened again each time: then a network file system asks its server.
         match fs::read(dir.join(LOCK)) {
             Ok(found) => Ok(lock.token.as_ref().is_some_and(|token| *token != found)),

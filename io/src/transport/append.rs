@@ -27,7 +27,7 @@ const COMMIT_WAITS: Duration = Duration::from_millis(1);
 /// at least as much. openraft credits an answer to every request that it sent and that ends at or before what the answer
 /// acknowledges (`InflightAppendQueue::drain_acked`). It takes the time at which the last of them was sent as the time
 /// at which the peer followed this leader. So a late answer to old entries would confirm reads of a leader that has been
-/// deposed (found by seed 18855 of the simulator). Requests are taken only while openraft asks for the next answer, so none is
+/// deposed. Requests are taken only while openraft asks for the next answer, so none is
 /// taken between this decision and openraft's.
 ///
 /// openraft sends a request without entries whenever something was committed and there are no entries to send: with few

@@ -24,7 +24,7 @@ use super::snapshot::{PullStream, SnapshotStream};
 use super::{CallError, NotSent};
 use crate::jobs::lock;
 use crate::net::Net;
-use crate::platform::Platform;
+use crate::platform::{Moment, Platform};
 
 /// A peer to reach, and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +55,6 @@ struct Hints {
 /// How many addresses of one peer are remembered; older ones are forgotten.
 const HINTS_MAX: usize = 8;
 
-type InstantOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
-
 /// The dialling side of the transport: requests and streams to peers. Clones share the connections; the last one that
 /// is dropped closes them.
 pub struct Peers<P: Platform>(Arc<Inner<P>>);
@@ -66,13 +64,13 @@ struct Inner<P: Platform> {
     names: Names<P>,
     identity: Identity,
     config: TransportConfig,
-    slots: Mutex<BTreeMap<Key, Arc<Slot<P>>>>,
+    slots: Mutex<BTreeMap<Key, Arc<PeerSlot<P>>>>,
     hints: Mutex<Hints>,
     stopped: Arc<AtomicBool>,
 }
 
 /// The state of the connection to one peer.
-struct Slot<P: Platform> {
+struct PeerSlot<P: Platform> {
     key: Key,
     state: Mutex<SlotState<P>>,
     stopped: Arc<AtomicBool>,
@@ -98,7 +96,7 @@ enum Phase<P: Platform> {
     /// There is a connection, unless it has broken meanwhile.
     Up(Arc<Connection>),
     /// The last dial failed: until this time all calls fail at once.
-    Backoff(InstantOf<P>, NotSent),
+    Backoff(Moment<P>, NotSent),
 }
 
 impl<P: Platform> Clone for Peers<P> {
@@ -194,7 +192,7 @@ impl<P: Platform> Peers<P> {
     /// # Errors
     /// As [`Peers::call`].
     pub async fn ask(&self, target: &Target, request: &Request, timeout: Duration) -> Result<Answer, CallError> {
-        let start = InstantOf::<P>::now();
+        let start = Moment::<P>::now();
         let connection = self.connection(target, Purpose::Control, timeout).await?;
         connection.call::<P::Runtime>(request, timeout.saturating_sub(start.elapsed())).await
     }
@@ -344,7 +342,7 @@ impl<P: Platform> Peers<P> {
                 _ => {}
             }
             match &mut state.phase {
-                Phase::Backoff(until, e) if InstantOf::<P>::now() < *until => {
+                Phase::Backoff(until, e) if Moment::<P>::now() < *until => {
                     return Err(CallError::NotSent(e.clone()));
                 }
                 Phase::Dialling(waiters) => {
@@ -376,7 +374,7 @@ impl<P: Platform> Peers<P> {
         }
     }
 
-    fn slot(&self, target: &Target, purpose: Purpose) -> Result<Arc<Slot<P>>, CallError> {
+    fn slot(&self, target: &Target, purpose: Purpose) -> Result<Arc<PeerSlot<P>>, CallError> {
         let key = match (target.node, target.addrs.first()) {
             (Some(node), _) => Key::Node(node, purpose),
             (None, Some(addr)) => Key::Address(addr.clone(), purpose),
@@ -389,13 +387,13 @@ impl<P: Platform> Peers<P> {
         let stopped = &self.0.stopped;
         let slot = slots.entry(key).or_insert_with_key(|key| {
             let state = SlotState { phase: Phase::Idle, failures: 0, at: None, avoided: BTreeSet::new() };
-            Arc::new(Slot { key: key.clone(), state: Mutex::new(state), stopped: stopped.clone() })
+            Arc::new(PeerSlot { key: key.clone(), state: Mutex::new(state), stopped: stopped.clone() })
         });
         Ok(slot.clone())
     }
 }
 
-impl<P: Platform> Slot<P> {
+impl<P: Platform> PeerSlot<P> {
     /// Closes the connection and fails the callers that wait for one.
     fn close(&self, reason: &str) {
         let phase = std::mem::replace(&mut lock(&self.state).phase, Phase::Idle);
@@ -449,7 +447,7 @@ impl<P: Platform> Slot<P> {
                 let doubled = config.backoff_min_ms.saturating_mul(1 << state.failures.min(20));
                 let delay_us = 1000 * doubled.min(config.backoff_max_ms);
                 let jitter_us = P::Runtime::thread_rng().next_u64() % (delay_us / 2 + 1);
-                let until = InstantOf::<P>::now() + Duration::from_micros(delay_us - jitter_us);
+                let until = Moment::<P>::now() + Duration::from_micros(delay_us - jitter_us);
                 state.failures = state.failures.saturating_add(1);
                 state.phase = Phase::Backoff(until, e.clone());
             }

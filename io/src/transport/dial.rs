@@ -29,18 +29,18 @@ pub(super) struct Dialler<P: Platform> {
     pub(super) config: TransportConfig,
 }
 
-type Attempt<P> = (String, Result<Dialled<<P as Platform>::Net>, NotSent>);
+type DialOutcome<P> = (String, Result<Dialled<<P as Platform>::Net>, NotSent>);
 
 /// Addresses that are to be tried, the most preferred first.
 #[derive(Default)]
-struct Waiting {
+struct Untried {
     /// Ordered by whether it is avoided, by the position of its name on the list, and by its position among the addresses of the
     /// name.
     order: BTreeMap<(bool, usize, usize), String>,
     seen: BTreeSet<String>,
 }
 
-impl Waiting {
+impl Untried {
     fn add(&mut self, name: usize, found: Vec<String>, avoided: &BTreeSet<String>) {
         for (place, addr) in found.into_iter().enumerate() {
             if self.seen.insert(addr.clone()) {
@@ -68,8 +68,8 @@ impl<P: Platform> Dialler<P> {
             async move { (name, names.look_up(&addr).await.map_err(|why| format!("{addr}: {why}"))) }.boxed()
         };
         let mut look_ups: FuturesUnordered<_> = to.addrs.iter().enumerate().map(look_up).collect();
-        let mut attempts: FuturesUnordered<BoxFuture<'_, Attempt<P>>> = FuturesUnordered::new();
-        let mut waiting = Waiting::default();
+        let mut attempts: FuturesUnordered<BoxFuture<'_, DialOutcome<P>>> = FuturesUnordered::new();
+        let mut waiting = Untried::default();
         let mut failed = Failed(None);
         let mut is_due = true;
         loop {
@@ -103,7 +103,7 @@ impl<P: Platform> Dialler<P> {
         }
     }
 
-    async fn attempt(&self, addr: String, to: &Target, purpose: Purpose) -> Attempt<P> {
+    async fn attempt(&self, addr: String, to: &Target, purpose: Purpose) -> DialOutcome<P> {
         let Self { net, identity, config, .. } = self;
         let whom = (to.node, identity.wanted(to.node, &to.addrs));
         let dialled = shake_hands::<P::Runtime, P::Net>(net, identity, config, &addr, whom, purpose).await;

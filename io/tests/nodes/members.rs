@@ -538,18 +538,18 @@ fn a_learner_stays_one_until_it_is_promoted_and_leadership_goes_where_it_is_sent
 #[test]
 fn leadership_is_not_handed_to_a_member_that_is_being_removed() {
     run(async {
-        let (dir, addrs) = (Dir::new("heir"), addrs(3));
+        let (dir, addrs) = (Dir::new("successor"), addrs(3));
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c"], &addrs).await).await;
-        let [leader, heir, third] = &nodes[..] else { panic!("three") };
+        let [leader, successor, third] = &nodes[..] else { panic!("three") };
         // By its id: a name is looked up first, and then either request may be the first to begin.
-        let (term, id) = (leader.leadership().current().term, heir.node_id().to_string());
+        let (term, id) = (leader.leadership().current().term, successor.node_id().to_string());
         let (gone, led) = tokio::join!(leader.remove_member(&id, false), leader.transfer_leadership(Some(&id)));
-        assert_eq!(gone, Ok(heir.node_id()));
+        assert_eq!(gone, Ok(successor.node_id()));
         assert!(matches!(led, Err(MemberError::NotFound(_))), "{led:?}");
         let now = leader.leadership().current();
         assert!(now.is_local && now.term == term, "{now:?}");
         are_the_voters(&[leader, third]).await;
-        removed(heir).await;
+        removed(successor).await;
         for node in [leader, third] {
             node.stop().await.unwrap();
         }

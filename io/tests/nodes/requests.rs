@@ -17,7 +17,7 @@ impl StateMachine for Nothing {
     }
 }
 
-/// Found by seed 8: there will be no news of a leader any more, so waiting for it is over at once, and permanently.
+/// There will be no news of a leader any more, so waiting for it is over at once, and permanently.
 #[test]
 fn a_request_at_a_node_whose_consensus_has_ended_fails_at_once() {
     let addrs: Vec<String> = {

@@ -43,12 +43,12 @@ enum Task {
         #[arg(long)]
         stale: bool,
         #[command(flatten)]
-        api: admin::Api,
+        api: admin::ApiFlag,
     },
     /// Check whether a node is ready: prints one line, and exits with 0 if it is. For health checks in images without a shell
     Ready {
         #[command(flatten)]
-        api: admin::Api,
+        api: admin::ApiFlag,
     },
     /// Put load on a running cluster, and print how fast it answers
     Bench(Bench),

@@ -20,7 +20,7 @@ enum ClusterState {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Store {
+enum StoreKind {
     Redb,
     Memory,
 }
@@ -70,7 +70,7 @@ pub(crate) struct NodeArgs {
 
     /// Where the state is kept: `redb` on disk, `memory` only in memory (a restart loses it)
     #[arg(long, env = "QUORATE_STORE", default_value = "redb")]
-    store: Store,
+    store: StoreKind,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -244,12 +244,12 @@ impl NodeArgs {
             );
             return Err(bad("--join", member, &why));
         }
-        let unused_dir = matches!(self.store, Store::Memory).then(|| self.data_dir.clone());
+        let unused_dir = matches!(self.store, StoreKind::Memory).then(|| self.data_dir.clone());
         let config = self.common.at(NodeSettings {
             name: self.name,
             storage: match self.store {
-                Store::Redb => Storage::Dir(self.data_dir),
-                Store::Memory => Storage::Memory,
+                StoreKind::Redb => Storage::Dir(self.data_dir),
+                StoreKind::Memory => Storage::Memory,
             },
             peer_listen: self.peer_url,
             peer_advertise,

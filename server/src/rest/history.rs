@@ -31,10 +31,6 @@ struct Change {
     keep_bytes: Option<u64>,
 }
 
-fn shown(History { revision, begins, retention }: History) -> Response {
-    json(&Shown { revision, begins, keep_seconds: retention.seconds, keep_bytes: retention.bytes })
-}
-
 pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>) -> Result<Response, Problem> {
     Ok(shown(api.store.history().await?))
 }
@@ -61,4 +57,8 @@ impl From<Error> for Problem {
             Error::Broken(why) => Self::new(Kind::Internal, why),
         }
     }
+}
+
+fn shown(History { revision, begins, retention }: History) -> Response {
+    json(&Shown { revision, begins, keep_seconds: retention.seconds, keep_bytes: retention.bytes })
 }

@@ -11,15 +11,15 @@ use crate::percent;
 
 /// Which node is asked.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Api {
+pub(crate) struct ApiFlag {
     /// Address of the REST API of any node; of several, separated by commas, the first that answers is used
     /// [default: the port of QUORATE_API_ADDR on this host, or http://127.0.0.1:8080]
     #[arg(long, env = "QUORATE_API", value_name = "ADDR", value_delimiter = ',')]
     api: Vec<Address>,
 }
 
-impl From<Api> for Endpoints {
-    fn from(Api { api }: Api) -> Self {
+impl From<ApiFlag> for Endpoints {
+    fn from(ApiFlag { api }: ApiFlag) -> Self {
         // In the environment of a node, for instance in its container, the default is that node.
         let own = || std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse().ok());
         Self::new(api).unwrap_or_else(|| own().unwrap_or(Address::loopback(8080)).into())
@@ -31,7 +31,7 @@ pub(crate) enum MemberTask {
     /// Print every member: its id, name, status, and its addresses for peers and for clients
     List {
         #[command(flatten)]
-        api: Api,
+        api: ApiFlag,
     },
     /// Add a node that was started with --initial-cluster-state existing, or with --join
     Add {
@@ -44,7 +44,7 @@ pub(crate) enum MemberTask {
         #[arg(long)]
         learner: bool,
         #[command(flatten)]
-        api: Api,
+        api: ApiFlag,
     },
     /// Remove a member; its process then stops by itself
     Remove {
@@ -55,7 +55,7 @@ pub(crate) enum MemberTask {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        api: Api,
+        api: ApiFlag,
     },
     /// Make a voter of a learner that has caught up
     Promote {
@@ -63,7 +63,7 @@ pub(crate) enum MemberTask {
         #[arg(value_name = "MEMBER")]
         who: String,
         #[command(flatten)]
-        api: Api,
+        api: ApiFlag,
     },
 }
 
@@ -74,7 +74,7 @@ pub(crate) enum LeaderTask {
         /// Name or id of the new leader [default: the voter that has most of the log]
         to: Option<String>,
         #[command(flatten)]
-        api: Api,
+        api: ApiFlag,
     },
 }
 
@@ -175,7 +175,7 @@ impl Request {
         };
         match self.done {
             Some(done) => {
-                let Changed { id, name } = serde_json::from_slice(&answer.body).map_err(strange)?;
+                let ChangedAnswer { id, name } = serde_json::from_slice(&answer.body).map_err(strange)?;
                 let name = name.map_or_else(String::new, |name| format!(" {name}"));
                 Ok(format!("{done}{name} ({id})\n"))
             }
@@ -185,21 +185,21 @@ impl Request {
 }
 
 #[derive(Deserialize)]
-struct Changed {
+struct ChangedAnswer {
     id: String,
     /// The name of the new leader.
     name: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Nodes {
+struct NodesAnswer {
     nodes: Vec<Member>,
     #[serde(default)]
-    missing: Vec<Missing>,
+    missing: Vec<MissingAnswer>,
 }
 
 #[derive(Deserialize)]
-struct Missing {
+struct MissingAnswer {
     name: String,
     why: String,
 }
@@ -241,7 +241,7 @@ const PERHAPS_LOST: &str = "if a majority of the nodes is down, start them again
                             one of the nodes that are left with --force-new-cluster";
 
 /// One line for each member, in columns, and then the problems of members.
-fn table(nodes: &Nodes) -> String {
+fn table(nodes: &NodesAnswer) -> String {
     let head = ["ID", "NAME", "STATUS", "PEERS", "API"].map(str::to_owned);
     let row = |member: &Member| {
         let address = |addresses: &[String]| if addresses.is_empty() { "-".to_owned() } else { addresses.join(",") };

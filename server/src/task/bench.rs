@@ -177,12 +177,12 @@ fn lock(tallies: &Mutex<Tallies>) -> MutexGuard<'_, Tallies> {
 }
 
 /// One client's connection.
-struct Connection {
+struct BenchClient {
     to: Address,
     sender: SendRequest<Body>,
 }
 
-impl Connection {
+impl BenchClient {
     async fn open(to: &Address) -> Result<Self, ClientError> {
         let (sender, connection) = client::connect(to).await?;
         // It ends when the sender is dropped. The next request reports any error of the connection.
@@ -237,7 +237,7 @@ impl Bench {
         let bench = Arc::new(bench);
         let mut connections = Vec::new();
         for client in 0..bench.clients as usize {
-            let opened = Connection::open(&bench.api[client % bench.api.len()]).await;
+            let opened = BenchClient::open(&bench.api[client % bench.api.len()]).await;
             connections.push(opened.map_err(|error| BenchError::Unreachable(error.to_string()))?);
         }
         if bench.reads > 0 {
@@ -259,7 +259,7 @@ impl Bench {
     }
 
     /// Writes every key once.
-    async fn fill(self: Arc<Self>, connections: Vec<Connection>) -> Result<Vec<Connection>, BenchError> {
+    async fn fill(self: Arc<Self>, connections: Vec<BenchClient>) -> Result<Vec<BenchClient>, BenchError> {
         let (mut clients, value) = (JoinSet::new(), self.value());
         for (number, mut connection) in (0..).zip(connections) {
             let (bench, value) = (self.clone(), value.clone());
@@ -277,7 +277,7 @@ impl Bench {
     async fn work(
         self: Arc<Self>,
         number: u64,
-        mut connection: Connection,
+        mut connection: BenchClient,
         tallies: Arc<Mutex<Tallies>>,
         counts_from: Instant,
         ends: Instant,

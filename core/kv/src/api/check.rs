@@ -11,14 +11,6 @@ use crate::{KEY_BYTES_MAX, Refusal, Span};
 /// level above it has.
 const OPS_MAX: usize = 128;
 
-fn check_key(key: &Bytes) -> Result<(), Refusal> {
-    match key.len() {
-        0 => Err(Refusal::EmptyKey),
-        len if len > KEY_BYTES_MAX => Err(Refusal::KeyTooLong),
-        _ => Ok(()),
-    }
-}
-
 impl RangeRequest {
     /// Whether the request makes sense.
     ///
@@ -112,11 +104,11 @@ fn check_changes(ops: &[RequestOp]) -> Result<(), Refusal> {
         }
         for change in changes(op) {
             match change {
-                Change::Put(key) if puts.insert(key, number).is_some_and(|other| other != number) => {
+                Effect::Put(key) if puts.insert(key, number).is_some_and(|other| other != number) => {
                     return Err(Refusal::DuplicateKey);
                 }
-                Change::Put(_) => {}
-                Change::Delete(span) => deletes.push((span, number)),
+                Effect::Put(_) => {}
+                Effect::Delete(span) => deletes.push((span, number)),
             }
         }
     }
@@ -134,18 +126,26 @@ fn check_changes(ops: &[RequestOp]) -> Result<(), Refusal> {
     if deletes.iter().any(meets) { Err(Refusal::DuplicateKey) } else { Ok(()) }
 }
 
-enum Change<'a> {
+enum Effect<'a> {
     Put(&'a Bytes),
     Delete(Span),
 }
 
 /// What an operation may change, on all ways that it can take.
-fn changes(op: &RequestOp) -> Vec<Change<'_>> {
+fn changes(op: &RequestOp) -> Vec<Effect<'_>> {
     match &op.request {
-        Some(Request::Put(put)) => vec![Change::Put(&put.key)],
-        Some(Request::DeleteRange(delete)) => vec![Change::Delete(delete.span())],
+        Some(Request::Put(put)) => vec![Effect::Put(&put.key)],
+        Some(Request::DeleteRange(delete)) => vec![Effect::Delete(delete.span())],
         Some(Request::Txn(txn)) => txn.success.iter().chain(&txn.failure).flat_map(changes).collect(),
         Some(Request::Range(_)) | None => vec![],
+    }
+}
+
+fn check_key(key: &Bytes) -> Result<(), Refusal> {
+    match key.len() {
+        0 => Err(Refusal::EmptyKey),
+        len if len > KEY_BYTES_MAX => Err(Refusal::KeyTooLong),
+        _ => Ok(()),
     }
 }
 

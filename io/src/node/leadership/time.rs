@@ -70,7 +70,7 @@ impl<P: Platform> Leaders<P> {
     }
 
     /// The state with the time by the leader of this term, which a quorum has just confirmed.
-    pub(crate) fn with_time(&self, term: u64, view: store::View) -> View {
+    pub(crate) fn with_time(&self, term: u64, view: store::StoreView) -> View {
         let by_itself = self.has_led(term).map(|led_ns| (term, led_ns));
         let (term, led_ns) = by_itself.unwrap_or_else(|| *lock(&self.time.heard));
         let now = view.time().heard(term, led_ns);

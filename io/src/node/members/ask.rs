@@ -58,7 +58,7 @@ impl<P: Platform> MemberChanges<P> {
     }
 
     /// A state that has every change of the members that was made before this call.
-    async fn newest_state(&self, within: Duration) -> Option<store::View> {
+    async fn newest_state(&self, within: Duration) -> Option<store::StoreView> {
         let read = self.reads.read(Consistency::Linearizable);
         P::Runtime::timeout(within, read).await.ok()?.ok()?;
         Some(self.base.store.view())

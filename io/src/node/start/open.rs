@@ -145,7 +145,7 @@ async fn open_data<P: Platform>(
     home: &StoreDirectory<P::Disk>,
     reserve: &Reserve<P::Disk>,
     readers: &Jobs<P::Disk>,
-) -> Result<(OpenedStore<P>, log_store::Opened<P>), StartError> {
+) -> Result<(OpenedStore<P>, log_store::OpenedLog<P>), StartError> {
     let (durable, durable_watch) = WatchOf::<P>::channel(None::<LogId>);
     let location = Location::Dir(home.clone());
     let dirty_bytes_max = config.store.dirty_bytes_max;

@@ -44,7 +44,7 @@ use crate::raft::log_store::{self, Peeked};
 use crate::snapshot::{EncodedPart, Received, SnapshotParts, SnapshotReceiver};
 use crate::store::StoreError;
 use crate::store::redb::{self, Building, StoreDirectory};
-use crate::transfer::{Progress, Send};
+use crate::transfer::{Send, TransferReport};
 use crate::transport::{CallError, Identity, LocalIdentity, PeerIdentity, Peers, PullStream, Target};
 
 /// Between two rounds of asking all peers.
@@ -209,7 +209,8 @@ impl<P: Platform> Rebuild<'_, P> {
         }
         let fresh = || SnapshotReceiver::into_file(self.home.clone(), generation, manifest);
         let receiver = begun.get_or_insert_with(fresh);
-        let mut progress = Progress::<P::Runtime>::begin(format!("from {}", source.addrs.join(" ")), receiver.bytes());
+        let mut progress =
+            TransferReport::<P::Runtime>::begin(format!("from {}", source.addrs.join(" ")), receiver.bytes());
         let received = receive(&mut stream, receiver, &mut progress).await;
         let Received::File(built) = received.inspect_err(|error| progress.give_up(error))? else {
             return Err(StoreError::Stopped.into());
@@ -225,7 +226,7 @@ impl<P: Platform> Rebuild<'_, P> {
 async fn receive<P: Platform>(
     stream: &mut PullStream<P::Runtime>,
     receiver: &mut SnapshotReceiver<P>,
-    progress: &mut Progress<P::Runtime>,
+    progress: &mut TransferReport<P::Runtime>,
 ) -> Result<Received, PullError> {
     let trailer = loop {
         match part(stream).await? {
@@ -288,7 +289,7 @@ async fn part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<PulledPart,
 /// A snapshot that a peer pulls from this node.
 struct Pulled<R: AsyncRuntime> {
     parts: SnapshotParts,
-    progress: Progress<R>,
+    progress: TransferReport<R>,
     /// Dropped when the last part is on its way.
     sending: Option<Send<R>>,
 }
@@ -366,7 +367,7 @@ impl<P: Platform> Base<P> {
         }
         let way = format!("to node {}, which has lost its state,", from.node_id);
         let sending = store.sending().begin(from.node_id, manifest.clone().into(), chunks.base().clone());
-        let progress = Progress::begin(way, chunks.trailer().bytes);
+        let progress = TransferReport::begin(way, chunks.trailer().bytes);
         Ok(Pulled { parts: SnapshotParts::new((manifest, chunks)), progress, sending: Some(sending) })
     }
 }

@@ -40,7 +40,7 @@ use crate::raft::types::{self, Types, entry_from, log_id_from, log_id_to, raft, 
 use worker::Hold;
 
 pub(crate) use load::Amount;
-pub use open::{LogDir, OpenError, Opened, open};
+pub use open::{LogDir, OpenError, OpenedLog, open};
 pub(crate) use open::{Peeked, peek, scan_dir};
 pub use reader::LogReader;
 #[cfg(test)]

@@ -66,7 +66,7 @@ fn what_to_do(damage: &Damage) -> &'static str {
 
 /// A log that was opened.
 #[derive(Debug)]
-pub struct Opened<P: Platform> {
+pub struct OpenedLog<P: Platform> {
     /// The log store, ready.
     pub store: LogStore<P>,
     /// The identity of the node that the directory belongs to.
@@ -105,7 +105,7 @@ pub async fn open<P: Platform>(
     fresh: LogIdentity,
     applied: Option<LogId>,
     durable: DurableSender<P>,
-) -> Result<Opened<P>, OpenError> {
+) -> Result<OpenedLog<P>, OpenError> {
     let LogDir { disk, jobs, path: dir, reserve } = place;
     let (job_dir, reserve) = (dir.to_owned(), reserve.clone());
     let recovery = move |disk: &P::Disk| recover_dir::<P>(disk, &job_dir, reserve, config, fresh, applied);
@@ -119,7 +119,7 @@ pub async fn open<P: Platform>(
     // No other task has the store yet, so nothing was set before.
     let _ = store.shared.wake.set(wake);
     store.start_sealer();
-    Ok(Opened { store, identity, boot_epoch: opened_epoch, has_history, term, last })
+    Ok(OpenedLog { store, identity, boot_epoch: opened_epoch, has_history, term, last })
 }
 
 /// What is read from a log before it is opened.
@@ -215,8 +215,15 @@ fn recover_dir<P: Platform>(
     });
     let readable = entries.iter().map(|(_, place, _)| place.segment).chain(created);
     let readable = readable.map(|segment| (segment, Hold::default())).collect();
-    let slots = entries.into_iter().map(|(id, place, _)| recovered_slot(id, place)).collect();
-    let state = State::recovered(&base, slots, readable);
+    let slots = entries.into_iter().map(|(id, place, _)| Slot {
+        id,
+        ticket: 0,
+        size: place.len as usize,
+        end: 0,
+        place: Some(place),
+        entry: None,
+    });
+    let state = State::recovered(&base, slots.collect(), readable);
     Ok((state, writer, segments, identity))
 }
 
@@ -227,10 +234,6 @@ fn remove_spares<D: Disk>(disk: &D, dir: &Path) -> Result<(), OpenError> {
         disk.remove(&path).map_err(|error| OpenError::Io { path, error })?;
     }
     Ok(())
-}
-
-fn recovered_slot(id: LogId, place: RecordLocation) -> Slot {
-    Slot { id, ticket: 0, size: place.len as usize, end: 0, place: Some(place), entry: None }
 }
 
 fn read_identity<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogIdentity>, OpenError> {

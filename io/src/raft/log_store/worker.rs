@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 
 use openraft::Instant;
 use openraft::async_runtime::watch::WatchSender;
-use openraft::type_config::alias::InstantOf;
 use quorate_core::disk::{Disk, File, OpenMode, Step, Worker};
 use quorate_core::log::format::{segment_name, spare_name};
 use quorate_core::log::{Flush, LogWriter, WriteStep};
@@ -15,7 +14,7 @@ use quorate_core::log::{Flush, LogWriter, WriteStep};
 use super::slow_disk::{SlowFlushes, SpeedChange};
 use super::{Shared, Waiter};
 use crate::jobs::{Jobs, lock};
-use crate::platform::Platform;
+use crate::platform::{Moment, Platform};
 use crate::raft::types::Types;
 use crate::reserve::Reserve;
 
@@ -242,8 +241,6 @@ pub(super) struct LogWorker<P: Platform> {
     ended: Moment<P>,
     slow: SlowFlushes,
 }
-
-type Moment<P> = InstantOf<Types<<P as Platform>::Runtime>>;
 
 /// A flush that has been performed.
 pub(super) struct Flushed {

@@ -9,7 +9,7 @@ use quorate_core::{LogId, StateRef};
 use super::rig::{Change, CutDisk, Pairs, Rig, TempDir, TestPlatform, block_on, change_model, pairs, pairs_between};
 use crate::raft::state_machine::SnapshotBuilder;
 use crate::raft::types::log_id_from;
-use crate::store::View;
+use crate::store::StoreView;
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -52,7 +52,7 @@ fn bound() -> impl Strategy<Value = Bound<Vec<u8>>> {
 
 type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-fn check(view: &View, model: &Pairs, bounds: &Bounds) {
+fn check(view: &StoreView, model: &Pairs, bounds: &Bounds) {
     assert_eq!(&pairs(view), model);
     for key in pairs_between(view, Bound::Unbounded, Bound::Unbounded).keys().chain([&vec![9], &vec![0]]) {
         assert_eq!(view.get(key).map(|v| v.to_vec()), model.get(key).cloned());
@@ -90,7 +90,7 @@ struct World {
     index: u64,
     /// With the last entry of the layer that each is to commit.
     builders: Vec<(SnapshotBuilder<TestPlatform>, Option<LogId>)>,
-    held: Vec<(View, Pairs)>,
+    held: Vec<(StoreView, Pairs)>,
 }
 
 impl World {

@@ -21,7 +21,7 @@ use crate::raft::state_machine::{Location, Snapshot, StateMachineStore, StoreCon
 use crate::raft::types::{log_id_from, log_id_to, raft, stored_membership_from};
 use crate::snapshot::SnapshotData;
 use crate::store::redb::StoreDirectory;
-use crate::store::{StoreError, View};
+use crate::store::{StoreError, StoreView};
 use crate::tokio::{RealDisk, RealFile, TcpNet, TokioRuntime};
 
 pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -301,11 +301,11 @@ impl Rig {
 }
 
 /// All pairs of a view.
-pub fn pairs(view: &View) -> Pairs {
+pub fn pairs(view: &StoreView) -> Pairs {
     pairs_between(view, Bound::Unbounded, Bound::Unbounded)
 }
 
-pub fn pairs_between(view: &View, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Pairs {
+pub fn pairs_between(view: &StoreView, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Pairs {
     let mut out = Pairs::new();
     view.range(from, to, &mut |key, value| {
         assert!(out.last_key_value().is_none_or(|(last, _)| last.as_slice() < &key[..]), "keys rise");

@@ -376,7 +376,7 @@ fn a_newer_format_a_damaged_pointer_and_a_lost_one_are_refused_by_name() {
     });
 }
 
-/// Found by seed 7134: what is found damaged while it is sent to a peer is damaged for this node, too.
+/// What is found damaged while it is sent to a peer is damaged for this node, too.
 #[test]
 fn damage_found_while_a_snapshot_is_sent_is_a_fault_of_the_store() {
     block_on(async {

@@ -48,13 +48,13 @@ struct Ring {
     index: Index<(u64, i64)>,
     clients: BTreeMap<u64, Client>,
     last_client: u64,
-    task: Task,
+    task: TaskState,
     /// Looks without a leader.
     leaderless: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Task {
+enum TaskState {
     #[default]
     Idle,
     Runs,
@@ -100,10 +100,10 @@ impl Hub {
     pub(super) fn start<P: Platform>(&self, store: &Store<P>, revision: u64) {
         {
             let mut ring = self.lock();
-            if ring.task != Task::Idle {
+            if ring.task != TaskState::Idle {
                 return;
             }
-            (ring.task, ring.after, ring.upto) = (Task::Runs, revision, revision);
+            (ring.task, ring.after, ring.upto) = (TaskState::Runs, revision, revision);
         }
         drop(P::Runtime::spawn(run(store.clone())));
     }
@@ -197,7 +197,7 @@ impl Hub {
             let mut ring = self.lock();
             let (task, is_leaderless) = (ring.task, ring.leaderless >= LEADERLESS_MAX);
             let Some(client) = ring.clients.get_mut(&client) else { return Poll::Ready(Call::Ended) };
-            if task == Task::Ended {
+            if task == TaskState::Ended {
                 return Poll::Ready(Call::Ended);
             }
             if needs_leader && is_leaderless {
@@ -233,7 +233,7 @@ impl Hub {
 
     fn end(&self) {
         let mut ring = self.lock();
-        ring.task = Task::Ended;
+        ring.task = TaskState::Ended;
         ring.wake_all();
     }
 }

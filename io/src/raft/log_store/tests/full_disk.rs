@@ -15,7 +15,7 @@ use quorate_core::{LogId, NodeId, Payload};
 use super::TempDir;
 use crate::jobs::Jobs;
 use crate::node::{StartError, exit_code};
-use crate::raft::log_store::{LogConfig, LogDir, LogStore, OpenError, Opened, open};
+use crate::raft::log_store::{LogConfig, LogDir, LogStore, OpenError, OpenedLog, open};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
 use crate::reserve::{self, Reserve};
 use crate::small_disk::{SmallDisk, SmallPlatform};
@@ -45,7 +45,7 @@ impl Rig {
         Self { dir, disk, reserve }
     }
 
-    async fn open(&self) -> Result<Opened<SmallPlatform>, OpenError> {
+    async fn open(&self) -> Result<OpenedLog<SmallPlatform>, OpenError> {
         let (durable, _) = C::watch_channel(None);
         let jobs = Jobs::start(&self.disk, "log reads");
         let fresh = LogIdentity { uuid: 77, node_id: NodeId(1) };
@@ -55,7 +55,7 @@ impl Rig {
     }
 
     /// As a start of the node does it.
-    async fn restart(&mut self) -> Result<Opened<SmallPlatform>, OpenError> {
+    async fn restart(&mut self) -> Result<OpenedLog<SmallPlatform>, OpenError> {
         self.reserve = Reserve::open(&self.disk, &self.dir.0, RESERVE, SEGMENT).unwrap();
         self.open().await
     }

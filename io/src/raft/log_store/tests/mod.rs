@@ -17,7 +17,7 @@ use quorate_core::log::format::{BLOCK_BYTES, LogIdentity, segment_name, spare_na
 use quorate_core::log::writer::LogOptions;
 use quorate_core::{Context, LogId, NodeId, Payload, StateMachine, StateMut, Vote};
 
-use super::{Amount, LogConfig, LogDir, LogStore, OpenError, Opened, open};
+use super::{Amount, LogConfig, LogDir, LogStore, OpenError, OpenedLog, open};
 use crate::jobs::{Jobs, lock};
 use crate::raft::state_machine::{Location, StateMachineStore, StoreConfig};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
@@ -59,7 +59,7 @@ fn config() -> LogConfig {
     LogConfig { options, cache_bytes: 300, ..LogConfig::default() }
 }
 
-async fn open_in(dir: &TempDir, applied: Option<LogId>) -> Result<Opened<TokioPlatform>, OpenError> {
+async fn open_in(dir: &TempDir, applied: Option<LogId>) -> Result<OpenedLog<TokioPlatform>, OpenError> {
     let (durable, _) = C::watch_channel(None);
     let jobs = Jobs::start(&RealDisk, "log reads");
     let reserve = Reserve::open(&RealDisk, &dir.0, 1 << 20, 1 << 16).unwrap();
