@@ -57,8 +57,6 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         // openraft would purge entries that the receiver of a snapshot needs next, and then send another snapshot,
         // repeatedly. So the node purges the log: see `node/disk/compaction.rs`.
         max_in_snapshot_log_to_keep: u64::MAX,
-        // Idle time between two chunks of a snapshot; the default of 200 ms is less than one slow sync.
-        install_snapshot_timeout: 5_000,
         max_payload_entries: 1024,
         // openraft's core waits when the channel to the state machine is full, or the one on which it hears of what was applied, and
         // sends no heartbeats meanwhile. So they never are: `node/writes/backlog.rs` limits what is to be applied. Room that is not used takes
@@ -85,7 +83,6 @@ mod tests {
         assert_eq!(config.quorum_loss_probe_interval, Some(2 * timing.election_timeout_max_ms()));
         assert!(!config.enable_elect, "a node with history starts quiet");
         assert!(raft_config(NodeId(7), &timing, &CompactionConfig::default(), false).expect("valid").enable_elect);
-        assert!(config.install_snapshot_timeout >= 1_000);
         assert_eq!(config.max_in_snapshot_log_to_keep, u64::MAX);
         assert!(config.state_machine_channel_size >= Some(1 << 20));
     }

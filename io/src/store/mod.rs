@@ -25,7 +25,8 @@
 //!
 //! *Power loss and kill*, at any instant, with unsynced writes lost, kept, reordered or torn: the store opens at the
 //! last commit that was reported, or at the one under way. A snapshot that was being received is gone; one that was
-//! being installed is in force wholly or not at all. Opening reads a few pages, however large the store is.
+//! being installed is in force wholly or not at all. Opening reads the checksums, one block for each 4 MiB of the store,
+//! and of the data only a few pages.
 //!
 //! *A failed write or sync*: nothing is written to that file any more, by this process; the failure is remembered,
 //! and the node stops. Opening writes and syncs again what an earlier process may have left in the page cache only

@@ -1,46 +1,25 @@
-//! openraft's tokio runtime, with three changes: [`TokioRuntime::sleep`], [`TokioRuntime::mpsc_recv_deadline`], and
-//! channels of the latest value ([`OrderedWatch`]).
+//! openraft's tokio runtime, with two changes: [`TokioRuntime::mpsc_recv_deadline`], and channels of the latest value
+//! ([`OrderedWatch`]).
 
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::Either;
 use openraft_rt::mpsc::{Mpsc, MpscReceiver, TryRecvError};
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::TokioRuntime as Inner;
 
 use crate::watch::OrderedWatch;
 
-/// Sleeps shorter than this only let other tasks run: tokio's timer would round them up to a millisecond, and openraft
-/// sleeps one microsecond between completions of log flushes.
-const YIELD_BELOW: Duration = Duration::from_micros(100);
-
 /// Tasks, time and channels from tokio.
 #[derive(Debug)]
 pub struct TokioRuntime(Inner);
 
-/// Lets every other ready task run once.
-#[derive(Debug, Default)]
-pub struct Yield(bool);
-
-impl Future for Yield {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if std::mem::replace(&mut self.0, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    }
-}
-
 impl AsyncRuntime for TokioRuntime {
     type JoinError = <Inner as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <Inner as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = Either<Yield, <Inner as AsyncRuntime>::Sleep>;
+    type Sleep = <Inner as AsyncRuntime>::Sleep;
     type Instant = <Inner as AsyncRuntime>::Instant;
     type TimeoutError = <Inner as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Inner as AsyncRuntime>::Timeout<R, T>;
@@ -61,11 +40,11 @@ impl AsyncRuntime for TokioRuntime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        if duration < YIELD_BELOW { Either::Left(Yield::default()) } else { Either::Right(Inner::sleep(duration)) }
+        Inner::sleep(duration)
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        Either::Right(Inner::sleep_until(deadline))
+        Inner::sleep_until(deadline)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
@@ -123,6 +102,22 @@ impl AsyncRuntime for TokioRuntime {
         F: Future<Output = T>,
     {
         self.0.block_on(future)
+    }
+}
+
+/// Lets every other ready task run once.
+#[derive(Debug, Default)]
+struct Yield(bool);
+
+impl Future for Yield {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if std::mem::replace(&mut self.0, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
     }
 }
 
