@@ -13,7 +13,7 @@ use quorate_core::log::format::{
 };
 use quorate_core::log::record::{self, Record};
 use quorate_core::log::recovery::{DamageKind, Recovered, SegmentFacts, recover, scan_segment};
-use quorate_core::log::writer::{LogOptions, RecordLocation};
+use quorate_core::log::writer::LogOptions;
 use quorate_core::log::{Damage, LogWriter, WriteStep};
 use quorate_core::{LogId, Membership, Payload};
 

@@ -15,7 +15,6 @@ use super::slow_disk::{SlowFlushes, SpeedChange};
 use super::{Shared, Waiter};
 use crate::jobs::{Jobs, lock};
 use crate::platform::{Moment, Platform};
-use crate::raft::types::Types;
 use crate::reserve::Reserve;
 
 /// Room for the votes of some elections.
