@@ -19,6 +19,8 @@ use quorate_core::wire::{Reason, WriteError};
 /// A [`quorate::Node`](crate::Node) that replicates an `M`. Cheap to clone; all clones are the same node.
 ///
 /// All methods that are not about commands and state are those of that node: `leadership()`, `add_member(…)`, `stop()` and others.
+///
+/// The examples use the `Counter` of the [first page](crate): it adds each command to the cell `SUM`, and answers with the sum.
 pub struct Node<M, P: Platform = TokioPlatform> {
     node: node::Node<P>,
     machine: PhantomData<fn() -> M>,
@@ -26,6 +28,15 @@ pub struct Node<M, P: Platform = TokioPlatform> {
 
 impl<M: StateMachine> Node<M> {
     /// As [`quorate::Node::start`](crate::Node::start).
+    ///
+    /// ```
+    #[doc = include_str!("doctest/counter.txt")]
+    /// let node = Node::start(NodeConfig::in_memory("n1"), Counter).await?;
+    /// node.ready().await?;
+    /// assert_eq!(node.read(|state| SUM.get(state)).await?, None);
+    /// node.stop().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running.
@@ -36,11 +47,27 @@ impl<M: StateMachine> Node<M> {
 
 impl<M: StateMachine, P: Platform> Node<M, P> {
     /// A node that was started with [`Typed`]`(machine)`.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/counter.txt")]
+    /// let untyped = quorate::Node::start(NodeConfig::in_memory("n1"), Typed(Counter)).await?;
+    /// let node = Node::<Counter>::new(untyped);
+    /// assert_eq!(node.write(&2).await?, 2);
+    /// # Ok(()) }
+    /// ```
     pub fn new(node: node::Node<P>) -> Self {
         Self { node, machine: PhantomData }
     }
 
     /// Commits a command and returns the state machine's response. Works on any node.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/counter.txt")]
+    /// let node = Node::start(NodeConfig::in_memory("n1"), Counter).await?;
+    /// assert_eq!(node.write(&2).await?, 2);
+    /// assert_eq!(node.write(&3).await?, 5);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command twice.
@@ -54,6 +81,14 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
 
     /// Runs `query` on a state that has every write that was acknowledged before, and returns its result.
     ///
+    /// ```
+    #[doc = include_str!("doctest/counter.txt")]
+    /// let node = Node::start(NodeConfig::in_memory("n1"), Counter).await?;
+    /// node.write(&2).await?;
+    /// assert_eq!(node.read(|state| SUM.get(state)).await?, Some(2));
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// No quorum answered in time, or something could not be read. Trying again is always safe.
     pub async fn read<T>(&self, query: impl FnOnce(&State<'_>) -> T) -> Result<T, ReadError> {
@@ -63,6 +98,17 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
     /// As [`Node::read`], with the [time](crate::View::now) of the cluster. So a reader sees what has ended although nobody has removed it yet, and how
     /// long the rest will last.
     ///
+    /// ```
+    #[doc = include_str!("doctest/counter.txt")]
+    /// let node = Node::start(NodeConfig::in_memory("n1"), Counter).await?;
+    /// node.write(&2).await?;
+    /// let earlier = node.read_at(|_, now| now).await?;
+    /// let (sum, now) = node.read_at(|state, now| (SUM.get(state), now)).await?;
+    /// assert_eq!(sum, Some(2));
+    /// assert!(now >= earlier, "under one leader the time does not go back");
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`Node::read`].
     pub async fn read_at<T>(&self, query: impl FnOnce(&State<'_>, Duration) -> T) -> Result<T, ReadError> {
@@ -70,6 +116,16 @@ impl<M: StateMachine, P: Platform> Node<M, P> {
     }
 
     /// Runs `query` on the state of this node, which may be an earlier one, and returns its result. Asks no other node.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/counter.txt")]
+    /// let node = Node::start(NodeConfig::in_memory("n1"), Counter).await?;
+    /// node.write(&2).await?;
+    /// // A follower may not have applied the write yet.
+    /// let sum = node.read_stale(|state| SUM.get(state)).await?;
+    /// assert!(matches!(sum, None | Some(2)));
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The node has stopped, or something could not be read.

@@ -13,6 +13,8 @@ use quorate_core::wire::Reason;
 /// The state after some entry: immutable, cheap to clone, and readable for as long as it is held.
 ///
 /// If the disk fails or data is damaged, reading returns an error: the data never looks absent.
+///
+/// In the examples, the state machine of `node` takes commands of the form `key=value`.
 #[derive(Clone, Debug)]
 pub struct View {
     state: store::StoreView,
@@ -31,11 +33,28 @@ impl View {
     }
 
     /// The last entry that is applied in this view; `None` if this node has received nothing of a cluster yet.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/pairs.txt")]
+    /// let written = node.write("a=1".into()).await?;
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// assert!(view.applied() >= Some(written.log_id));
+    /// # Ok(()) }
+    /// ```
     pub fn applied(&self) -> Option<LogId> {
         self.state.applied()
     }
 
     /// The [time](quorate_core::Context::time) of the cluster at that entry.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/pairs.txt")]
+    /// let before = node.read(Consistency::Linearizable).await?;
+    /// node.write("a=1".into()).await?;
+    /// let after = node.read(Consistency::Linearizable).await?;
+    /// assert!(after.time() >= before.time());
+    /// # Ok(()) }
+    /// ```
     pub fn time(&self) -> Duration {
         self.state.time().now()
     }
@@ -46,11 +65,31 @@ impl View {
     /// Never before [`View::time`], which is also the answer for a stale read, and while the cluster has members that do not know the time yet.
     /// With the next leader it may go back: what no command has told is forgotten with the leader, and a deadline is then so much
     /// further away.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/pairs.txt")]
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// assert!(view.now() >= view.time());
+    ///
+    /// let stale = node.read(Consistency::Stale).await?;
+    /// assert_eq!(stale.now(), stale.time());
+    /// # Ok(()) }
+    /// ```
     pub fn now(&self) -> Duration {
         self.now
     }
 
     /// The value at `key`.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/pairs.txt")]
+    /// node.write("a=1".into()).await?;
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// node.write("a=2".into()).await?;
+    /// assert_eq!(view.get("a")?, Some("1".into()), "a view does not change");
+    /// assert_eq!(view.get("b")?, None);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// It could not be read.
@@ -59,6 +98,23 @@ impl View {
     }
 
     /// Calls `each` for the pairs from `from` to `to` in key order, until it returns `false`.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/pairs.txt")]
+    /// use std::ops::Bound::{Included, Unbounded};
+    ///
+    /// for command in ["c=3", "a=1", "b=2"] {
+    ///     node.write(command.into()).await?;
+    /// }
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// let mut keys = Vec::new();
+    /// view.range(Included(b"b"), Unbounded, |key, _| {
+    ///     keys.push(key.clone());
+    ///     true
+    /// })?;
+    /// assert_eq!(keys, ["b", "c"]);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// Not all of them could be read.
@@ -72,6 +128,16 @@ impl View {
     }
 
     /// Runs `query` on the state, and returns its result.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/pairs.txt")]
+    /// node.write("current=a".into()).await?;
+    /// node.write("a=1".into()).await?;
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// let value = view.query(|state| state.get(&state.get(b"current")?))?;
+    /// assert_eq!(value, Some("1".into()));
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// Something that `query` read could not be read from the disk: then its result is not returned.

@@ -209,11 +209,32 @@ pub struct State<'a> {
 
 impl<'a> State<'a> {
     /// The state in a map: the replicated one, or that of a test.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{Cell, State};
+    /// const SUM: Cell<u64> = Cell::new("sum");
+    ///
+    /// let mut pairs = std::collections::BTreeMap::new();
+    /// SUM.set(&mut State::new(&mut pairs), &7);
+    /// assert_eq!(pairs.len(), 1);
+    /// ```
     pub fn new(pairs: &'a mut dyn StateMut) -> Self {
         Self { pairs, failure: OnceCell::new() }
     }
 
     /// Checks that every value so far could be read and written as its type.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{Cell, State};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// Cell::<u64>::new("sum").set(state, &7);
+    /// assert!(state.check().is_ok());
+    ///
+    /// // The same cell as another type.
+    /// assert_eq!(Cell::<String>::new("sum").get(state), None);
+    /// assert!(state.check().is_err());
+    /// ```
     ///
     /// # Errors
     /// The first value that could not, in words. Do not use anything that was read since.
@@ -229,6 +250,15 @@ impl std::fmt::Debug for State<'_> {
 }
 
 /// Runs `query` on a state that it can only read, and returns its result.
+///
+/// ```
+/// # use quorate_core::typed::{Cell, State, query};
+/// const SUM: Cell<u64> = Cell::new("sum");
+///
+/// let mut pairs = std::collections::BTreeMap::new();
+/// SUM.set(&mut State::new(&mut pairs), &7);
+/// assert_eq!(query(&pairs, |state| SUM.get(state)), Ok(Some(7)));
+/// ```
 ///
 /// # Errors
 /// The first value that could not be read as its type, in words.
@@ -280,6 +310,13 @@ impl<M: StateMachine> machine::StateMachine for Typed<M> {
 
 /// The bytes of a command, a response or a value.
 ///
+/// ```
+/// # use quorate_core::typed::{decode, encode};
+/// let bytes = encode(&("pears", 3))?;
+/// assert_eq!(decode(&bytes), Ok(("pears".to_owned(), 3)));
+/// # Ok::<(), String>(())
+/// ```
+///
 /// # Errors
 /// Why its type's `Serialize` failed, in words.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, String> {
@@ -287,6 +324,14 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, String> {
 }
 
 /// The value in `bytes`, and nothing after it.
+///
+/// ```
+/// # use quorate_core::typed::{decode, encode};
+/// let bytes = encode(&300)?;
+/// assert_eq!(decode::<u16>(&bytes), Ok(300));
+/// assert!(decode::<u8>(&bytes).is_err());
+/// # Ok::<(), String>(())
+/// ```
 ///
 /// # Errors
 /// Why they are no value of this type, in words.

@@ -42,16 +42,48 @@ impl<T> Cell<T> {
 
 impl<T: Serialize + DeserializeOwned> Cell<T> {
     /// Its value, if it has one.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{Cell, State};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const SUM: Cell<u64> = Cell::new("sum");
+    ///
+    /// assert_eq!(SUM.get(state), None);
+    /// SUM.set(state, &7);
+    /// assert_eq!(SUM.get(state), Some(7));
+    /// ```
     pub fn get(&self, state: &State<'_>) -> Option<T> {
         state.read(self.name, &place(self.name, CELL))
     }
 
     /// Gives it a value.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{Cell, State};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const SUM: Cell<u64> = Cell::new("sum");
+    ///
+    /// SUM.set(state, &7);
+    /// SUM.set(state, &8);
+    /// assert_eq!(SUM.get(state), Some(8));
+    /// ```
     pub fn set(&self, state: &mut State<'_>, value: &T) {
         state.write(self.name, place(self.name, CELL), value);
     }
 
     /// Gives it the value that `change` makes of what it has, and returns that.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{Cell, State};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const SUM: Cell<u64> = Cell::new("sum");
+    ///
+    /// assert_eq!(SUM.update(state, |sum| sum.unwrap_or(0) + 5), 5);
+    /// assert_eq!(SUM.update(state, |sum| sum.unwrap_or(0) + 5), 10);
+    /// ```
     pub fn update(&self, state: &mut State<'_>, change: impl FnOnce(Option<T>) -> T) -> T {
         let value = change(self.get(state));
         self.set(state, &value);
@@ -59,6 +91,17 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
     }
 
     /// Removes its value.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{Cell, State};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const SUM: Cell<u64> = Cell::new("sum");
+    ///
+    /// SUM.set(state, &7);
+    /// SUM.clear(state);
+    /// assert_eq!(SUM.get(state), None);
+    /// ```
     pub fn clear(&self, state: &mut State<'_>) {
         state.pairs.delete(&place(self.name, CELL));
     }
@@ -88,6 +131,17 @@ impl<K, V> Table<K, V> {
 
 impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     /// The value at `key`.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{State, Table};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const STOCK: Table<String, u32> = Table::new("stock");
+    ///
+    /// STOCK.insert(state, "pears", &3);
+    /// assert_eq!(STOCK.get(state, "pears"), Some(3));
+    /// assert_eq!(STOCK.get(state, "plums"), None);
+    /// ```
     pub fn get<Q: EncodeKey + ?Sized>(&self, state: &State<'_>, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -96,6 +150,17 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     }
 
     /// Sets `key` to `value`.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{State, Table};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const STOCK: Table<String, u32> = Table::new("stock");
+    ///
+    /// STOCK.insert(state, "pears", &3);
+    /// STOCK.insert(state, "pears", &4);
+    /// assert_eq!(STOCK.get(state, "pears"), Some(4));
+    /// ```
     pub fn insert<Q: EncodeKey + ?Sized>(&self, state: &mut State<'_>, key: &Q, value: &V)
     where
         K: Borrow<Q>,
@@ -104,6 +169,17 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     }
 
     /// Removes `key`, if it is there, and returns its value.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{State, Table};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const STOCK: Table<String, u32> = Table::new("stock");
+    ///
+    /// STOCK.insert(state, "pears", &3);
+    /// assert_eq!(STOCK.remove(state, "pears"), Some(3));
+    /// assert_eq!(STOCK.remove(state, "pears"), None);
+    /// ```
     pub fn remove<Q: EncodeKey + ?Sized>(&self, state: &mut State<'_>, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -115,11 +191,33 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     }
 
     /// The row with the least key.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{State, Table};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const STOCK: Table<String, u32> = Table::new("stock");
+    ///
+    /// STOCK.insert(state, "pears", &3);
+    /// STOCK.insert(state, "apples", &5);
+    /// assert_eq!(STOCK.first(state), Some(("apples".to_owned(), 5)));
+    /// ```
     pub fn first(&self, state: &State<'_>) -> Option<(K, V)> {
         self.iter(state).next()
     }
 
     /// The row with the greatest key.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{State, Table};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const STOCK: Table<String, u32> = Table::new("stock");
+    ///
+    /// STOCK.insert(state, "pears", &3);
+    /// STOCK.insert(state, "apples", &5);
+    /// assert_eq!(STOCK.last(state), Some(("pears".to_owned(), 3)));
+    /// ```
     pub fn last(&self, state: &State<'_>) -> Option<(K, V)> {
         let (from, to) = (place(self.name, ROW), place(self.name, CELL));
         let mut last = None;
@@ -132,11 +230,37 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     }
 
     /// All rows in the order of their keys. They are read as the iterator advances.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{State, Table};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// const STOCK: Table<String, u32> = Table::new("stock");
+    ///
+    /// STOCK.insert(state, "pears", &3);
+    /// STOCK.insert(state, "apples", &5);
+    /// let names: Vec<_> = STOCK.iter(state).map(|(name, _)| name).collect();
+    /// assert_eq!(names, ["apples", "pears"]);
+    /// ```
     pub fn iter<'s>(&self, state: &'s State<'_>) -> Iter<'s, K, V> {
         self.range(state, ..)
     }
 
     /// The rows whose keys are in a range, in their order. They are read as the iterator advances.
+    ///
+    /// ```
+    /// # use quorate_core::typed::{State, Table};
+    /// # let mut pairs = std::collections::BTreeMap::new();
+    /// # let state = &mut State::new(&mut pairs);
+    /// /// By year and month.
+    /// const SALES: Table<(u32, u8), u64> = Table::new("sales");
+    ///
+    /// SALES.insert(state, &(2024, 12), &10);
+    /// SALES.insert(state, &(2025, 1), &20);
+    /// SALES.insert(state, &(2025, 2), &30);
+    /// let of_2025 = SALES.range(state, (2025, 1)..=(2025, 12));
+    /// assert_eq!(of_2025.map(|(_, sold)| sold).sum::<u64>(), 50);
+    /// ```
     pub fn range<'s>(&self, state: &'s State<'_>, keys: impl RangeBounds<K>) -> Iter<'s, K, V> {
         let bound = |bound: Bound<&K>| bound.map(|key| self.place(key));
         let from = match bound(keys.start_bound()) {
