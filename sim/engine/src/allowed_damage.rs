@@ -21,6 +21,8 @@
 //! file and place. Everything else is a violation, above all a report of damage for data that is whole.
 
 mod copied_disks;
+mod machine_state;
+mod spots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,15 +34,15 @@ use quorate::inside::store::StoreError;
 use quorate::{StartError, StopError, exit_code};
 use quorate_core::admission::{self, Admission};
 use quorate_core::bootstrap::{self, BootstrapRecord};
-use quorate_core::identity;
-use quorate_core::log::format::{BATCH_HEADER_BYTES, BLOCK_BYTES, parse_segment_name, segment_name};
-use quorate_core::log::recovery::{SegmentFacts, scan_segment};
+use quorate_core::log::format::segment_name;
 
 use crate::identities::Identities;
 use crate::plan::{Place, Rot};
-use crate::platform::{Corruption, DamagedBytes, Drive, FileClass};
+use crate::platform::{DamagedBytes, Drive, FileClass};
 
-pub use copied_disks::DiskHistory;
+pub use machine_state::DiskHistory;
+use machine_state::{LogDamage, MachineState, OwnData};
+use spots::{Spot, identity_files, sealed, store_files, strike};
 
 /// The folder in which nodes keep their data.
 pub const DATA_DIR: &str = "/data";
@@ -64,40 +66,10 @@ pub enum ExitCause {
     InitialMemberReset,
 }
 
-/// A part of a log file whose used bytes are all covered by checksums.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Spot {
-    path: PathBuf,
-    start: u64,
-    /// This many bytes, from the start, are covered by a checksum.
-    covered: u64,
-    /// The distance to the next part.
-    len: u64,
-}
-
 #[derive(Debug, Default)]
 struct Ledger {
-    /// Nodes whose log, identity or bootstrap record was damaged.
-    log: BTreeSet<u32>,
-    /// Nodes whose store was damaged, or may be at any time from now on.
-    store: BTreeSet<u32>,
-    /// Nodes that run, and have finished their start.
-    up: BTreeSet<u32>,
-    /// How many damaged places in each node's store are repaired.
-    repaired: BTreeMap<u32, usize>,
-    /// Where damage to a log must be reported: node, file, and offset of the batch.
-    spots: BTreeSet<(u32, PathBuf, u64)>,
-    /// Nodes that must refuse to start.
-    must_refuse: BTreeSet<u32>,
-    gone: BTreeSet<u32>,
-    /// Nodes that have lost their disks.
-    wiped: BTreeSet<u32>,
-    /// Nodes with a new disk whose old identity is no longer a member: they are to become members.
-    expected: BTreeSet<u32>,
-    /// Nodes whose disk is older than what others remember, or was copied.
-    copied_disks: BTreeMap<u32, DiskHistory>,
-    /// Nodes whose disk was copied, and whose copy has ended. Others that met the copy first may still refuse them.
-    had_copies: BTreeSet<u32>,
+    /// By the number of the machine.
+    machines: BTreeMap<u32, MachineState>,
     /// The cluster was bootstrapped.
     bootstrapped: bool,
     counts: BTreeMap<&'static str, u64>,
@@ -135,7 +107,7 @@ impl AllowedDamage {
     /// Why nothing was damaged.
     pub fn damage(&self, drives: &[Drive], node: u32, place: Place, rot: Rot, pick: u64) -> Result<(), &'static str> {
         let suppressed = |why| {
-            *self.lock().counts.entry("damage that was not allowed").or_default() += 1;
+            self.lock().count("damage that was not allowed");
             Err(why)
         };
         let drive = &drives[node as usize - 1];
@@ -150,7 +122,7 @@ impl AllowedDamage {
         }
         let spots = match place {
             Place::Log | Place::RunningLog => sealed(drive),
-            Place::Identity => papers(drive),
+            Place::Identity => identity_files(drive),
             Place::Store | Place::RunningStore => store_files(drive),
         };
         if spots.is_empty() {
@@ -168,16 +140,14 @@ impl AllowedDamage {
             drop(ledger);
             return suppressed("nothing changed");
         }
-        *ledger.counts.entry("damage done").or_default() += 1;
+        ledger.count("damage done");
         if matches!(place, Place::Store | Place::RunningStore) {
-            ledger.store.insert(node);
+            ledger.of(node).has_damaged_store = true;
             return Ok(());
         }
-        ledger.log.insert(node);
-        if !hit.is_empty() && place != Place::RunningLog {
-            ledger.must_refuse.insert(node);
-        }
-        ledger.spots.extend(hit.into_iter().map(|spot| (node, spot.path.clone(), spot.start)));
+        let damage = ledger.of(node).log_damage.get_or_insert_default();
+        damage.must_refuse |= !hit.is_empty() && place != Place::RunningLog;
+        damage.spots.extend(hit.into_iter().map(|spot| (spot.path.clone(), spot.start)));
         Ok(())
     }
 
@@ -186,9 +156,9 @@ impl AllowedDamage {
         let may = self.is_cluster_bootstrapped(drives) && !self.is_wiped(node) && self.allows(drives, node);
         let mut ledger = self.lock();
         if may {
-            ledger.store.insert(node);
+            ledger.of(node).has_damaged_store = true;
         } else {
-            *ledger.counts.entry("damage that was not allowed").or_default() += 1;
+            ledger.count("damage that was not allowed");
         }
         may
     }
@@ -197,9 +167,9 @@ impl AllowedDamage {
     pub fn may_wipe(&self, drives: &[Drive], node: u32) -> bool {
         let may = self.is_cluster_bootstrapped(drives) && self.allows(drives, node) && !self.is_gone(node);
         if may {
-            *self.lock().counts.entry("nodes wiped").or_default() += 1;
+            self.lock().count("nodes wiped");
         } else {
-            *self.lock().counts.entry("damage that was not allowed").or_default() += 1;
+            self.lock().count("damage that was not allowed");
         }
         may
     }
@@ -207,23 +177,17 @@ impl AllowedDamage {
     /// A node's disk is emptied: all damage to it is gone, and what the node promised is lost.
     pub fn empties_disk(&self, node: u32) {
         self.identities.lose(node);
-        let mut ledger = self.lock();
-        ledger.wiped.insert(node);
-        ledger.expected.remove(&node);
-        ledger.log.remove(&node);
-        ledger.store.remove(&node);
-        ledger.must_refuse.remove(&node);
-        ledger.gone.remove(&node);
-        ledger.copied_disks.remove(&node);
-        ledger.had_copies.remove(&node);
-        ledger.spots.retain(|(of, ..)| *of != node);
+        self.lock().of(node).empty_disk();
     }
 
     /// A machine takes no part until an operator has it join.
     pub fn sets_aside(&self, node: u32) {
         let mut ledger = self.lock();
-        ledger.wiped.insert(node);
-        ledger.gone.insert(node);
+        let machine = ledger.of(node);
+        machine.is_gone = true;
+        if machine.data == OwnData::Kept {
+            machine.data = OwnData::Lost;
+        }
     }
 
     /// Whether the process of a node may end. If the node keeps everything in memory, that is lost then.
@@ -236,9 +200,9 @@ impl AllowedDamage {
         let mut ledger = self.lock();
         if may {
             self.identities.lose(node);
-            *ledger.counts.entry("memories lost").or_default() += 1;
+            ledger.count("memories lost");
         } else {
-            *ledger.counts.entry("ends of processes that were not allowed").or_default() += 1;
+            ledger.count("ends of processes that were not allowed");
         }
         may
     }
@@ -259,30 +223,27 @@ impl AllowedDamage {
 
     /// Whether a node has lost its data, and does not vote again yet.
     pub fn is_wiped(&self, node: u32) -> bool {
-        self.lock().wiped.contains(&node) && !self.identities.votes(node)
+        self.lock().of(node).data != OwnData::Kept && !self.identities.votes(node)
     }
 
     /// A node's disk is empty, and nothing prevents it from becoming a member again.
     pub fn expect(&self, node: u32) {
-        self.lock().expected.insert(node);
+        let mut ledger = self.lock();
+        let machine = ledger.of(node);
+        if machine.data == OwnData::Lost {
+            machine.data = OwnData::Replaced;
+        }
     }
 
     /// Whether a node has lost its disk, and is not allowed to begin again with an empty one.
     fn is_lost(&self, node: u32) -> bool {
-        let ledger = self.lock();
-        ledger.wiped.contains(&node) && !ledger.expected.contains(&node)
+        self.lock().of(node).data == OwnData::Lost
     }
 
     /// Whether something may be demanded of a node: its log is whole, and it is a member or is to become one.
     pub fn is_sound(&self, node: u32) -> bool {
-        let is_wiped = self.is_wiped(node);
-        let ledger = self.lock();
-        let is_lost = is_wiped && !ledger.expected.contains(&node);
-        !ledger.log.contains(&node)
-            && !ledger.copied_disks.contains_key(&node)
-            && !ledger.had_copies.contains(&node)
-            && !ledger.gone.contains(&node)
-            && !is_lost
+        let must_stay_out = self.is_lost(node) && self.is_wiped(node);
+        !must_stay_out && !self.lock().of(node).may_stay_out()
     }
 
     /// Whether rule 3 allows damage.
@@ -302,14 +263,12 @@ impl AllowedDamage {
     fn allows(&self, drives: &[Drive], node: u32) -> bool {
         let mut ledger = self.lock();
         for (number, drive) in (1..).zip(drives) {
-            if ledger.up.contains(&number) {
+            if ledger.of(number).has_started {
                 ledger.repair(number, drive, "damaged stores replaced by a snapshot");
             }
         }
-        // What is gone takes no part any more, whether its disk is damaged or an operator has set it aside.
-        let out = ledger.gone.iter().chain(ledger.copied_disks.keys()).chain(&ledger.had_copies);
-        let damaged = ledger.log.union(&ledger.store).chain(out).copied();
-        let damaged: BTreeSet<u32> = damaged.chain([node]).collect();
+        let damaged = ledger.machines.iter().filter(|(_, machine)| machine.has_damaged_store || machine.may_stay_out());
+        let damaged: BTreeSet<u32> = damaged.map(|(number, _)| *number).chain([node]).collect();
         // Without a configuration there are no voters.
         self.identities.are_a_minority(&damaged).unwrap_or(false)
     }
@@ -317,23 +276,22 @@ impl AllowedDamage {
     /// Whether a node's log, identity or bootstrap record was damaged, or its disk was restored or copied. Nothing may be demanded
     /// of it then.
     pub fn has_damaged_log(&self, node: u32) -> bool {
-        let ledger = self.lock();
-        ledger.log.contains(&node) || ledger.copied_disks.contains_key(&node)
+        self.is_doubted(node) || self.lock().of(node).log_damage.is_some()
     }
 
     /// Whether everything in a node's store can be read.
     pub fn has_whole_store(&self, node: u32) -> bool {
-        !self.lock().store.contains(&node)
+        !self.lock().of(node).has_damaged_store
     }
 
     /// Whether a node has refused its damaged data: it is never started again.
     pub fn is_gone(&self, node: u32) -> bool {
-        self.lock().gone.contains(&node)
+        self.lock().of(node).is_gone
     }
 
     /// A process is about to start.
     pub fn booting(&self, node: u32) {
-        self.lock().up.remove(&node);
+        self.lock().of(node).has_started = false;
     }
 
     /// A node has started.
@@ -342,23 +300,23 @@ impl AllowedDamage {
     /// The damage that it must have found, and has not.
     pub fn started(&self, node: u32, drive: &Drive) -> Result<(), String> {
         let mut ledger = self.lock();
-        ledger.up.insert(node);
+        ledger.of(node).has_started = true;
         // A failed write to the store would have ended the start, unless it was a write to a store file that was just built, and
         // closed before the node opened it.
         drive.reopened(FileClass::Store);
         ledger.repair(node, drive, "stores rebuilt");
-        if !ledger.must_refuse.contains(&node) {
-            return Ok(());
+        match &ledger.of(node).log_damage {
+            Some(LogDamage { spots, must_refuse: true }) => {
+                Err(format!("n{node} started and has not reported the damage at {spots:?}"))
+            }
+            _ => Ok(()),
         }
-        let spots: Vec<_> = ledger.spots.iter().filter(|(of, ..)| *of == node).collect();
-        Err(format!("n{node} started and has not reported the damage at {spots:?}"))
     }
 
     /// Whether a node may give up its store and build another: it was damaged, or may be. A restored disk has the damage of
     /// that time.
     pub fn may_rebuild(&self, node: u32) -> bool {
-        let ledger = self.lock();
-        ledger.store.contains(&node) || ledger.copied_disks.contains_key(&node)
+        self.is_doubted(node) || !self.has_whole_store(node)
     }
 
     /// The injected fault that explains why a node did not start; `None` if there is none.
@@ -369,14 +327,14 @@ impl AllowedDamage {
         let explained = match error {
             StartError::Log(OpenError::Damage { damage, .. }) => {
                 let path = Path::new(DATA_DIR).join(segment_name(damage.segment));
-                self.lock().spots.contains(&(node, path, damage.offset))
+                self.lock().of(node).log_damage.as_ref().is_some_and(|done| done.spots.contains(&(path, damage.offset)))
             }
             StartError::Log(OpenError::Identity { path, .. }) | StartError::Record { path, .. } => harmed(path),
             // The store was rebuilt, and the new one is damaged again.
-            StartError::Store(StoreError::Damaged { file, .. }) => harmed(file) && self.lock().store.contains(&node),
+            StartError::Store(StoreError::Damaged { file, .. }) => harmed(file) && !self.has_whole_store(node),
             StartError::Consensus(error) => return self.explain_stop(node, error, drive),
             // Its own records name nobody else, and the log forgets the others with its old entries.
-            StartError::StateLost { .. } if self.lock().store.contains(&node) => return Some(ExitCause::KnowsNobody),
+            StartError::StateLost { .. } if !self.has_whole_store(node) => return Some(ExitCause::KnowsNobody),
             _ => false,
         };
         if code == exit_code::NOT_A_MEMBER {
@@ -389,7 +347,7 @@ impl AllowedDamage {
             return None;
         }
         // There is no reserved space for a store that is built again.
-        let rebuilds = is_full(error) && self.lock().store.contains(&node);
+        let rebuilds = is_full(error) && !self.has_whole_store(node);
         self.disk_failed(drive, rebuilds || (is_full(error) && reserve_is_spent(drive)))
     }
 
@@ -400,14 +358,15 @@ impl AllowedDamage {
         }
         match error {
             StopError::LogDamaged { .. } => {
-                let explained = self.lock().log.contains(&node);
+                let explained = self.lock().of(node).log_damage.is_some();
                 explained.then(|| self.gone(node, "damaged nodes that stopped"))
             }
             StopError::StoreDamaged(_) => {
                 let mut ledger = self.lock();
-                let explained = ledger.store.contains(&node) && drive.harms().iter().any(|harm| is_store(harm.class));
+                let explained =
+                    ledger.of(node).has_damaged_store && drive.harms().iter().any(|harm| is_store(harm.class));
                 if explained {
-                    *ledger.counts.entry("nodes that stopped because their store was damaged").or_default() += 1;
+                    ledger.count("nodes that stopped because their store was damaged");
                 }
                 explained.then_some(ExitCause::StoreDamaged)
             }
@@ -427,7 +386,7 @@ impl AllowedDamage {
 
     /// The node never comes back with its data.
     fn gone(&self, node: u32, what: &'static str) -> ExitCause {
-        self.lock().log.insert(node);
+        self.lock().of(node).log_damage.get_or_insert_default();
         self.out(node, what);
         ExitCause::Gone
     }
@@ -435,15 +394,17 @@ impl AllowedDamage {
     /// The node is not a member, and is not started again.
     fn out(&self, node: u32, what: &'static str) {
         let mut ledger = self.lock();
-        ledger.gone.insert(node);
-        ledger.must_refuse.remove(&node);
-        *ledger.counts.entry(what).or_default() += 1;
+        let machine = ledger.of(node);
+        machine.is_gone = true;
+        if let Some(damage) = &mut machine.log_damage {
+            damage.must_refuse = false;
+        }
+        ledger.count(what);
     }
 
     /// The node has found out that it is not a member; this is explained if it lost its disk.
     fn stays_out(&self, node: u32) -> Option<ExitCause> {
-        let is_expected = self.lock().expected.contains(&node);
-        (self.is_wiped(node) && !is_expected).then(|| {
+        (self.is_lost(node) && self.is_wiped(node)).then(|| {
             self.out(node, "wiped nodes that stayed out");
             ExitCause::Gone
         })
@@ -455,7 +416,7 @@ impl AllowedDamage {
             (true, true) => "nodes that stopped for want of space",
             (true, false) => return None,
         };
-        *self.lock().counts.entry(what).or_default() += 1;
+        self.lock().count(what);
         Some(ExitCause::DiskFailed)
     }
 
@@ -466,14 +427,24 @@ impl AllowedDamage {
 }
 
 impl Ledger {
+    fn of(&mut self, node: u32) -> &mut MachineState {
+        self.machines.entry(node).or_default()
+    }
+
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
     /// Marks the store of a node that runs as whole, if no damaged file is left and no write is about to be lost.
     fn repair(&mut self, node: u32, drive: &Drive, how: &'static str) {
         let harms: Vec<DamagedBytes> = drive.harms().into_iter().filter(|harm| is_store(harm.class)).collect();
-        if drive.awaits_loss() || harms.iter().any(|harm| drive.has_file(harm.file)) || !self.store.remove(&node) {
+        let machine = self.of(node);
+        if !machine.has_damaged_store || drive.awaits_loss() || harms.iter().any(|harm| drive.has_file(harm.file)) {
             return;
         }
-        if self.repaired.insert(node, harms.len()).unwrap_or(0) < harms.len() {
-            *self.counts.entry(how).or_default() += 1;
+        machine.has_damaged_store = false;
+        if std::mem::replace(&mut machine.repaired, harms.len()) < harms.len() {
+            self.count(how);
         }
     }
 }
@@ -536,97 +507,4 @@ pub fn is_settled(drive: &Drive) -> bool {
     let path = Path::new(DATA_DIR).join(admission::FILE_NAME);
     let admission = drive.durable_of(FileClass::Bootstrap).into_iter().find(|(found, _)| *found == path);
     is_bootstrapped(drive) || admission.is_some_and(|(_, bytes)| Admission::from_file(&bytes).is_ok())
-}
-
-/// Damages bytes in one of the spots; returns which ones changed.
-fn strike(drive: &Drive, spots: &[Spot], at: usize, rot: Rot, pick: u64) -> Vec<(PathBuf, u64)> {
-    const SECTOR: u64 = 512;
-    let spot = &spots[at];
-    let within = spot.start + pick % spot.covered;
-    let sector = within / SECTOR * SECTOR;
-    let harm = |offset, how| {
-        let changed = drive.damage(&spot.path, offset, how, true);
-        changed.into_iter().map(|byte| (spot.path.clone(), byte)).collect::<Vec<_>>()
-    };
-    match rot {
-        Rot::Bit => harm(within, Corruption::Flip(pick as u32)),
-        Rot::Bits => {
-            let mut bytes: Vec<u64> = (0..3).map(|n| spot.start + (pick / 7 * n + pick) % spot.covered).collect();
-            bytes.dedup();
-            bytes.into_iter().flat_map(|byte| harm(byte, Corruption::Flip(pick as u32))).collect()
-        }
-        Rot::ZeroSector => harm(sector, Corruption::Zero(SECTOR)),
-        Rot::NoiseSector => harm(sector, Corruption::Noise(SECTOR)),
-        Rot::LostWrite => harm(spot.start, Corruption::Zero(spot.len)),
-        Rot::Misdirected => {
-            let from = spots[..at].iter().rev().find(|other| other.path == spot.path);
-            let Some(from) = from else { return harm(sector, Corruption::Noise(SECTOR)) };
-            let mut changed = harm(spot.start, Corruption::Copy(from.start));
-            changed.extend(harm(from.start, Corruption::Zero(BLOCK_BYTES)));
-            changed
-        }
-    }
-}
-
-/// The whole files of the identity, the bootstrap and the admission; not a file that a power loss would replace by an older one.
-fn papers(drive: &Drive) -> Vec<Spot> {
-    let names =
-        [identity::FILE_NAME, bootstrap::FILE_NAME, admission::FILE_NAME].map(|name| Path::new(DATA_DIR).join(name));
-    let spot = |path: PathBuf| {
-        let len = drive.content(&path)?.len() as u64;
-        Some(Spot { path, start: 0, covered: len, len })
-    };
-    names.into_iter().filter(|path| drive.is_name_durable(path)).filter_map(spot).filter(|spot| spot.len > 0).collect()
-}
-
-/// The written blocks of the current store file, and the file that names it.
-fn store_files(drive: &Drive) -> Vec<Spot> {
-    let counts = current_store(drive);
-    let mut files = drive.durable_of(FileClass::Store);
-    files.retain(|(path, _)| Some(path) == counts.as_ref());
-    files.extend(drive.durable_of(FileClass::Current).into_iter().filter(|(path, _)| path.ends_with("CURRENT")));
-    let mut spots = Vec::new();
-    for (path, bytes) in files {
-        let written = bytes.chunks(BLOCK_BYTES as usize).enumerate().filter(|(_, block)| block.iter().any(|b| *b != 0));
-        spots.extend(written.map(|(number, block)| {
-            let (start, len) = (number as u64 * BLOCK_BYTES, block.len() as u64);
-            Spot { path: path.clone(), start, covered: len, len }
-        }));
-    }
-    spots
-}
-
-/// The data that rule 2 allows to be damaged: sealed on the medium, and still needed as the next process will see it.
-fn sealed(drive: &Drive) -> Vec<Spot> {
-    let seen = drive.files().into_iter().filter(|path| FileClass::of(path) == FileClass::Segment);
-    let seen = spots(seen.filter_map(|path| drive.content(&path).map(|bytes| (path, bytes))));
-    let durable = spots(drive.durable_of(FileClass::Segment).into_iter());
-    durable.intersection(&seen).cloned().collect()
-}
-
-fn spots(files: impl Iterator<Item = (PathBuf, Vec<u8>)>) -> BTreeSet<Spot> {
-    let facts: BTreeMap<u64, (PathBuf, SegmentFacts)> = files
-        .filter_map(|(path, bytes)| {
-            let number = parse_segment_name(path.file_name()?.to_str()?)?;
-            Some((number, (path, scan_segment(number, &bytes.into(), None))))
-        })
-        .collect();
-    let newest = facts.iter().rev().find_map(|(number, (_, f))| f.base.as_ref().map(|base| (*number, base)));
-    let Some((newest, base)) = newest else { return BTreeSet::new() };
-    let mut spots = BTreeSet::new();
-    for (number, (path, facts_here)) in facts.range(base.first_segment..=newest) {
-        // 52 bytes of the header are used.
-        spots.insert(Spot { path: path.clone(), start: 0, covered: 52, len: BLOCK_BYTES });
-        let successor = facts.get(&(number + 1)).and_then(|(_, next)| next.base.as_ref());
-        let end = match successor {
-            Some(next) if *number < newest => next.previous_end,
-            // The last batch has no successor.
-            _ => facts_here.batches.last().map_or(0, |batch| batch.header.offset),
-        };
-        for batch in facts_here.batches.iter().filter(|batch| batch.header.end() <= end) {
-            let (start, covered) = (batch.header.offset, BATCH_HEADER_BYTES as u64 + u64::from(batch.header.body_len));
-            spots.insert(Spot { path: path.clone(), start, covered, len: batch.header.end() - start });
-        }
-    }
-    spots
 }

@@ -10,21 +10,11 @@
 use quorate::StopError;
 use quorate_core::bootstrap::BootstrapError;
 
+use super::machine_state::{Copies, DiskHistory};
 use super::{AllowedDamage, ExitCause, is_settled};
 use crate::platform::Drive;
 
 const REFUSED_CLONES: &str = "clones that were refused";
-
-/// Why a node's disk is not what others remember.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskHistory {
-    /// It was restored from a snapshot.
-    Restored,
-    /// Another machine has a copy of it.
-    Copied,
-    /// Another machine has a copy of it, and neither had a cluster when it was copied.
-    Cloned,
-}
 
 /// Whether a process stopped because its disk was copied or restored.
 fn is_of_a_double(error: &StopError) -> bool {
@@ -42,23 +32,22 @@ impl AllowedDamage {
 
     /// From now on, what a node says about itself proves nothing.
     pub fn doubts(&self, node: u32, why: DiskHistory) {
-        self.lock().copied_disks.insert(node, why);
+        self.lock().of(node).copies = Copies::Doubted(why);
     }
 
     /// Only this node has its disk, and the disk has all that the node promised.
     pub fn trusts(&self, node: u32) {
-        self.lock().copied_disks.remove(&node);
+        self.lock().of(node).copies = Copies::Unique;
     }
 
     /// The copy of this node's disk has ended, and the node runs.
     pub fn outlives_copy(&self, node: u32) {
-        self.trusts(node);
-        self.lock().had_copies.insert(node);
+        self.lock().of(node).copies = Copies::Outlived;
     }
 
     /// Whether a node's disk is not what others remember.
     pub fn is_doubted(&self, node: u32) -> bool {
-        self.lock().copied_disks.contains_key(&node)
+        self.lock().of(node).is_doubted()
     }
 
     /// What a node's end means if it ended because its disk was copied or restored; `None` if that was not the reason.
@@ -70,11 +59,14 @@ impl AllowedDamage {
         if !is_of_a_double(error) {
             return None;
         }
-        let had_copy = self.lock().had_copies.contains(&node).then_some(DiskHistory::Copied);
-        let why = self.lock().copied_disks.get(&node).copied().or(had_copy)?;
+        let why = match self.lock().of(node).copies {
+            Copies::Unique => return None,
+            Copies::Doubted(why) => why,
+            Copies::Outlived => DiskHistory::Copied,
+        };
         Some(match why {
             DiskHistory::Cloned if !is_settled(drive) => {
-                *self.lock().counts.entry(REFUSED_CLONES).or_default() += 1;
+                self.lock().count(REFUSED_CLONES);
                 ExitCause::Cloned
             }
             DiskHistory::Cloned | DiskHistory::Copied => self.gone(node, "nodes refused for a copy of their disk"),

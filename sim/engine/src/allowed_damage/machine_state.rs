@@ -1,0 +1,79 @@
+//! What has happened to one machine.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+/// All that the rules know of a machine. The default is a machine to which nothing has happened.
+#[derive(Debug, Default)]
+pub(super) struct MachineState {
+    pub(super) data: OwnData,
+    pub(super) copies: Copies,
+    /// `None` while its log, its identity and its bootstrap record are whole.
+    pub(super) log_damage: Option<LogDamage>,
+    /// Its store was damaged, or may be at any time from now on.
+    pub(super) has_damaged_store: bool,
+    /// How many damaged places in its stores are repaired.
+    pub(super) repaired: usize,
+    /// Its last process has finished its start.
+    pub(super) has_started: bool,
+    /// It is not started again with this disk.
+    pub(super) is_gone: bool,
+}
+
+/// Whether a machine has the data with which it began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum OwnData {
+    #[default]
+    Kept,
+    /// It has lost its disk, or was set aside: it may be refused.
+    Lost,
+    /// It has a new disk, and its old identity is no member any more: it is to become a member.
+    Replaced,
+}
+
+/// Whether a disk is the one that others remember.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Copies {
+    #[default]
+    Unique,
+    /// What its node says about itself proves nothing.
+    Doubted(DiskHistory),
+    /// Its copy has ended. Others that met the copy first may still refuse it.
+    Outlived,
+}
+
+/// Why a node's disk is not what others remember.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskHistory {
+    /// It was restored from a snapshot.
+    Restored,
+    /// Another machine has a copy of it.
+    Copied,
+    /// Another machine has a copy of it, and neither had a cluster when it was copied.
+    Cloned,
+}
+
+/// Damage to a log, an identity or a bootstrap record. It is permanent.
+#[derive(Debug, Default)]
+pub(super) struct LogDamage {
+    /// Where it must be reported: the file, and the offset of the batch.
+    pub(super) spots: BTreeSet<(PathBuf, u64)>,
+    /// The node must refuse to start.
+    pub(super) must_refuse: bool,
+}
+
+impl MachineState {
+    /// All that was wrong with the old disk is gone, and so is the data.
+    pub(super) fn empty_disk(&mut self) {
+        *self = Self { data: OwnData::Lost, repaired: self.repaired, has_started: self.has_started, ..Self::default() };
+    }
+
+    pub(super) fn is_doubted(&self) -> bool {
+        matches!(self.copies, Copies::Doubted(_))
+    }
+
+    /// Whether it may never take part again with this disk.
+    pub(super) fn may_stay_out(&self) -> bool {
+        self.is_gone || self.log_damage.is_some() || self.copies != Copies::Unique
+    }
+}

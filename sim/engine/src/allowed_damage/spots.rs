@@ -1,0 +1,116 @@
+//! The places on a disk that may be damaged, and how that is done.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use quorate_core::log::format::{BATCH_HEADER_BYTES, BLOCK_BYTES, parse_segment_name, segment_name};
+use quorate_core::log::recovery::{SegmentFacts, scan_segment};
+use quorate_core::{admission, bootstrap, identity};
+
+use super::{DATA_DIR, current_store};
+use crate::plan::Rot;
+use crate::platform::{Corruption, Drive, FileClass};
+
+/// A part of a log file whose used bytes are all covered by checksums.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Spot {
+    pub(super) path: PathBuf,
+    pub(super) start: u64,
+    /// This many bytes, from the start, are covered by a checksum.
+    pub(super) covered: u64,
+    /// The distance to the next part.
+    len: u64,
+}
+
+/// Damages bytes in one of the spots; returns which ones changed.
+pub(super) fn strike(drive: &Drive, spots: &[Spot], at: usize, rot: Rot, pick: u64) -> Vec<(PathBuf, u64)> {
+    const SECTOR: u64 = 512;
+    let spot = &spots[at];
+    let within = spot.start + pick % spot.covered;
+    let sector = within / SECTOR * SECTOR;
+    let harm = |offset, how| {
+        let changed = drive.damage(&spot.path, offset, how, true);
+        changed.into_iter().map(|byte| (spot.path.clone(), byte)).collect::<Vec<_>>()
+    };
+    match rot {
+        Rot::Bit => harm(within, Corruption::Flip(pick as u32)),
+        Rot::Bits => {
+            let mut bytes: Vec<u64> = (0..3).map(|n| spot.start + (pick / 7 * n + pick) % spot.covered).collect();
+            bytes.dedup();
+            bytes.into_iter().flat_map(|byte| harm(byte, Corruption::Flip(pick as u32))).collect()
+        }
+        Rot::ZeroSector => harm(sector, Corruption::Zero(SECTOR)),
+        Rot::NoiseSector => harm(sector, Corruption::Noise(SECTOR)),
+        Rot::LostWrite => harm(spot.start, Corruption::Zero(spot.len)),
+        Rot::Misdirected => {
+            let from = spots[..at].iter().rev().find(|other| other.path == spot.path);
+            let Some(from) = from else { return harm(sector, Corruption::Noise(SECTOR)) };
+            let mut changed = harm(spot.start, Corruption::Copy(from.start));
+            changed.extend(harm(from.start, Corruption::Zero(BLOCK_BYTES)));
+            changed
+        }
+    }
+}
+
+/// The whole files of the identity, the bootstrap and the admission; not a file that a power loss would replace by an older one.
+pub(super) fn identity_files(drive: &Drive) -> Vec<Spot> {
+    let names =
+        [identity::FILE_NAME, bootstrap::FILE_NAME, admission::FILE_NAME].map(|name| Path::new(DATA_DIR).join(name));
+    let spot = |path: PathBuf| {
+        let len = drive.content(&path)?.len() as u64;
+        Some(Spot { path, start: 0, covered: len, len })
+    };
+    names.into_iter().filter(|path| drive.is_name_durable(path)).filter_map(spot).filter(|spot| spot.len > 0).collect()
+}
+
+/// The written blocks of the current store file, and the file that names it.
+pub(super) fn store_files(drive: &Drive) -> Vec<Spot> {
+    let counts = current_store(drive);
+    let mut files = drive.durable_of(FileClass::Store);
+    files.retain(|(path, _)| Some(path) == counts.as_ref());
+    files.extend(drive.durable_of(FileClass::Current).into_iter().filter(|(path, _)| path.ends_with("CURRENT")));
+    let mut spots = Vec::new();
+    for (path, bytes) in files {
+        let written = bytes.chunks(BLOCK_BYTES as usize).enumerate().filter(|(_, block)| block.iter().any(|b| *b != 0));
+        spots.extend(written.map(|(number, block)| {
+            let (start, len) = (number as u64 * BLOCK_BYTES, block.len() as u64);
+            Spot { path: path.clone(), start, covered: len, len }
+        }));
+    }
+    spots
+}
+
+/// The data that rule 2 allows to be damaged: sealed on the medium, and still needed as the next process will see it.
+pub(super) fn sealed(drive: &Drive) -> Vec<Spot> {
+    let seen = drive.files().into_iter().filter(|path| FileClass::of(path) == FileClass::Segment);
+    let seen = spots(seen.filter_map(|path| drive.content(&path).map(|bytes| (path, bytes))));
+    let durable = spots(drive.durable_of(FileClass::Segment).into_iter());
+    durable.intersection(&seen).cloned().collect()
+}
+
+fn spots(files: impl Iterator<Item = (PathBuf, Vec<u8>)>) -> BTreeSet<Spot> {
+    let facts: BTreeMap<u64, (PathBuf, SegmentFacts)> = files
+        .filter_map(|(path, bytes)| {
+            let number = parse_segment_name(path.file_name()?.to_str()?)?;
+            Some((number, (path, scan_segment(number, &bytes.into(), None))))
+        })
+        .collect();
+    let newest = facts.iter().rev().find_map(|(number, (_, f))| f.base.as_ref().map(|base| (*number, base)));
+    let Some((newest, base)) = newest else { return BTreeSet::new() };
+    let mut spots = BTreeSet::new();
+    for (number, (path, facts_here)) in facts.range(base.first_segment..=newest) {
+        // 52 bytes of the header are used.
+        spots.insert(Spot { path: path.clone(), start: 0, covered: 52, len: BLOCK_BYTES });
+        let successor = facts.get(&(number + 1)).and_then(|(_, next)| next.base.as_ref());
+        let end = match successor {
+            Some(next) if *number < newest => next.previous_end,
+            // The last batch has no successor.
+            _ => facts_here.batches.last().map_or(0, |batch| batch.header.offset),
+        };
+        for batch in facts_here.batches.iter().filter(|batch| batch.header.end() <= end) {
+            let (start, covered) = (batch.header.offset, BATCH_HEADER_BYTES as u64 + u64::from(batch.header.body_len));
+            spots.insert(Spot { path: path.clone(), start, covered, len: batch.header.end() - start });
+        }
+    }
+    spots
+}
