@@ -1,45 +1,40 @@
-//! The nodes of a run: machines that boot production's [`Node`], and boot it again after a crash.
+//! The nodes of a run: machines that boot production's [`Node`](quorate::Node), and boot it again after a crash.
 
+mod addresses;
+mod boot;
 mod copied_disks;
 mod foreign_machines;
 mod log_length;
+mod operators;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{RaftLogReader, ServerState, storage::RaftLogStorage};
+use openraft::{RaftLogReader, storage::RaftLogStorage};
 use openraft_rt::AsyncRuntime;
-use quorate::inside::raft::types::vote_from;
-use quorate::{Node, NodeConfig};
-use quorate::{StartError, StopError};
+use quorate::NodeConfig;
 use quorate_check::history::Violation;
 use quorate_check::raft::LogEntry;
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::config::Timing;
-use quorate_core::disk::Wake;
-use quorate_core::{FEATURE_LEVEL, NodeId, StateMachine};
+use quorate_core::{FEATURE_LEVEL, StateMachine};
 
-use crate::allowed_damage::{AllowedDamage, DATA_DIR, ExitCause, is_settled, is_vital_failure, went_alone};
+use crate::allowed_damage::{AllowedDamage, DATA_DIR, ExitCause, is_settled, is_vital_failure};
 use crate::operator::Order;
 use crate::plan::{Maintenance, Plan};
-use crate::platform::{
-    DiskProfile, Drive, LinkProfile, Machine, SimPlatform, SimRuntime, SimWake, World, WorldConfig, global_now, start,
-};
+use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig};
 use crate::process::{Live, ProcessHandle};
-use crate::property::{
-    DAMAGE_IS_FOUND, DELETES_OLD_STORES, KEEPS_WHOLE_STORES, NEVER_ALONE, NO_PANIC, NO_SPONTANEOUS_STOP,
-    REPLICAS_AGREE, SERVES_WITH_A_QUORUM, STOPS_IN_TIME,
-};
-use crate::trace::{Event, Trace};
-use crate::witness::{Observed, Witness, hash};
+use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME};
+use crate::trace::Trace;
+use crate::witness::{Observed, Witness};
 
+use addresses::refuses;
+use boot::{Boot, log_entry};
 pub(crate) use copied_disks::{Taken, Trial};
 use foreign_machines::ForeignMachine;
-use log_length::LogLength;
 
 /// The store that a node uses, and one that it has received in part and may still need.
 const STORES_MAX: usize = 2;
@@ -89,13 +84,6 @@ impl Member {
         let process =
             move || live.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|_| running.is_running());
         (machine, Arc::new(process))
-    }
-
-    fn host(&self) -> String {
-        match self.moves {
-            0 => self.config.name.clone(),
-            moves => format!("{}-{moves}", self.config.name),
-        }
     }
 
     /// Why its process has ended by itself, if it has and this was not taken yet.
@@ -321,12 +309,6 @@ impl Cluster {
         any
     }
 
-    /// A node is started again with the addresses of the others.
-    pub fn name_others(&mut self, index: usize) {
-        self.members[index].config.join = self.addrs().into_values().flatten().collect();
-        self.start_again(index);
-    }
-
     /// Whether a node is not admitted because its program is older than what the cluster applies: an operator gives it the new one.
     fn has_refused_program(&self, index: usize) -> bool {
         let applied = self.members.iter().filter_map(Member::live).map(|live| live.node.machine_version()).max();
@@ -481,202 +463,6 @@ impl Cluster {
         self.allowed_damage.is_cluster_bootstrapped(&self.drives())
     }
 
-    /// Machines that are down get other addresses. Every node that starts from now on has the new ones in its settings.
-    pub fn change_addresses(&mut self, indexes: &[usize]) {
-        for index in indexes {
-            let member = &mut self.members[*index];
-            let (number, before) = (member.machine.node(), member.host());
-            // A name may stay and stand for the new address, as that of a pod in Kubernetes.
-            if (u64::from(number) + member.boots).is_multiple_of(3) {
-                self.witness.reached("machines that kept their name at another address");
-            } else {
-                member.moves += 1;
-            }
-            self.witness.reached("machines that got another address");
-            let (host, network) = (member.host(), self.world.network());
-            network.unmap(&before);
-            network.map(&host, number);
-            if member.has_dead_address {
-                network.add_dead_address(&host, refuses(member.machine.node()));
-            }
-            let addr = format!("{host}:2380");
-            member.config.peer_listen = Some(addr.clone());
-            member.config.peer_addrs = vec![addr];
-        }
-        let addrs = self.addrs();
-        for index in 0..self.members.len() {
-            let (rebuilds, waits) = (self.rebuilds(index), self.waits(index));
-            let is_blank = !is_settled(self.members[index].machine.drive());
-            let config = &mut self.members[index].config;
-            config.initial_cluster.members.iter_mut().for_each(|(name, listed)| listed.clone_from(&addrs[name]));
-            // A first node without a list has to begin the cluster before it can be told of others.
-            let begins = config.initial_cluster.members.is_empty() && is_blank;
-            // The list names only initial members; a node that moves also gets the addresses of the others.
-            if rebuilds || !config.join.is_empty() || (indexes.contains(&index) && !begins) {
-                config.join = addrs.values().flatten().cloned().collect();
-            }
-            if rebuilds || waits {
-                self.start_again(index);
-            }
-        }
-    }
-
-    /// Whether a node waits to be admitted. No member knows it, so it would ask at the old addresses permanently. A configuration that
-    /// names it and is not committed may be lost with its leader.
-    fn waits(&self, index: usize) -> bool {
-        let (machine, identities) = (&self.members[index].machine, self.allowed_damage.identities());
-        machine.is_running() && (identities.is_nobody(machine.node()) || identities.has_left(machine.node()))
-    }
-
-    /// Whether a node that was a member does not serve yet. It may be building its store again. It gets no messages then, and
-    /// would ask at the old addresses permanently.
-    fn rebuilds(&self, index: usize) -> bool {
-        let member = &self.members[index];
-        let entered = self.allowed_damage.identities().has_entered(member.machine.node());
-        !self.memory && entered && member.machine.is_running() && member.live().is_none()
-    }
-
-    /// Whether all members have moved since a node's process started. If the node is no longer a member, no node tells it the new
-    /// addresses, and it asks at the old ones permanently.
-    fn knows_nobody(&self, index: usize) -> bool {
-        let others = self.members.iter().zip(&self.members[index].moves_at_start).enumerate();
-        let is_member =
-            |member: &Member| self.allowed_damage.identities().present_member(member.machine.node()).is_some();
-        let mut members = others.filter(|(other, (member, _))| *other != index && is_member(member));
-        members.all(|(_, (member, moves))| member.moves != *moves)
-    }
-
-    /// The addresses of all machines, by name.
-    fn addrs(&self) -> BTreeMap<String, Vec<String>> {
-        self.members.iter().map(|m| (m.config.name.clone(), m.config.peer_addrs.clone())).collect()
-    }
-
-    /// An operator removes a member; at `back_ns` its machine starts again with an empty disk. Returns whether that is allowed.
-    pub fn order_removal(&mut self, index: usize, back_ns: u64) -> bool {
-        let member = self.allowed_damage.identities().present_member(self.members[index].machine.node());
-        let Some(member) = member.filter(|_| !self.is_ordered(index)) else { return false };
-        let may = self.allowed_damage.may_remove(&self.drives(), member, None);
-        if may {
-            self.remove(index, back_ns, member);
-        }
-        may
-    }
-
-    /// An operator asks another node to remove a member without which there is no quorum.
-    pub fn ask_to_lose_the_quorum(&self, index: usize) {
-        let Some(member) = self.allowed_damage.identities().present_member(self.members[index].machine.node()) else {
-            return;
-        };
-        let others = self.members.iter().enumerate().filter(|(other, _)| *other != index);
-        let Some((asked, live)) = others.filter_map(|(_, other)| Some((other, other.live()?))).next() else { return };
-        let witness = self.witness.clone();
-        drop(asked.machine.spawn(async move {
-            if live.node.remove_member(&NodeId(member).to_string(), false).await.is_ok() {
-                let text = format!("n{} was removed, and the members that are left are no quorum", index + 1);
-                witness.report(Violation::new(SERVES_WITH_A_QUORUM, text, []));
-            } else {
-                witness.reached("refused removals that cost the quorum");
-            }
-        }));
-    }
-
-    /// Asks for the removal of a member that may be removed.
-    fn remove(&mut self, index: usize, back_ns: u64, member: u64) {
-        let (identities, bell) = (self.allowed_damage.identities().clone(), self.bell.clone());
-        let processes = self.members.iter().map(Member::process).collect();
-        let observers = (bell, self.witness.clone());
-        self.orders.push(Order::remove(index, back_ns, member, processes, identities, observers));
-    }
-
-    fn is_ordered(&self, index: usize) -> bool {
-        self.orders.iter().any(|order| order.index == index)
-    }
-
-    /// An operator gives a machine without a sound member an empty disk, and the place of its lost member. Returns whether that is allowed.
-    pub fn order_replacement(&mut self, index: usize) -> bool {
-        let number = self.members[index].machine.node();
-        if self.allowed_damage.is_sound(number) || self.is_ordered(index) {
-            return false;
-        }
-        let member = self.allowed_damage.identities().member_at(number);
-        if member.is_some_and(|member| !self.allowed_damage.may_remove(&self.drives(), member, Some(number))) {
-            return false;
-        }
-        // It must not become a member by itself meanwhile.
-        if !self.end(index, false) {
-            self.allowed_damage.identities().set_leaving(None);
-            return false;
-        }
-        self.allowed_damage.sets_aside(number);
-        match member {
-            Some(member) => self.remove(index, 0, member),
-            None => self.orders.push(Order::fulfilled(index)),
-        }
-        true
-    }
-
-    /// Asks any node that runs to make this node the leader.
-    pub fn ask_to_lead(&self, node: u32) {
-        let asked = self.members.iter().find_map(|member| Some((member.machine.clone(), member.live()?)));
-        let Some((machine, live)) = asked else { return };
-        let witness = self.witness.clone();
-        drop(machine.spawn(async move {
-            if live.node.transfer_leadership(Some(&format!("n{node}"))).await.is_ok() {
-                witness.reached("leaderships handed over on request");
-            }
-        }));
-    }
-
-    /// Machines whose members were removed start again with an empty disk, if it is time.
-    pub fn attend(&mut self, now: u64) {
-        let is_due = |order: &Order| order.is_done() && order.back_ns <= now;
-        while let Some(at) = self.orders.iter().position(is_due) {
-            let order = self.orders.remove(at);
-            let (index, number) = (order.index, self.members[order.index].machine.node());
-            if order.is_overtaken(number, self.allowed_damage.identities()) {
-                self.allowed_damage.expect(number);
-                continue;
-            }
-            // A member that an earlier life asked for may have been added meanwhile, without that life.
-            let former = self.allowed_damage.identities().member_at(number).filter(|member| !order.is_of(*member));
-            let has_lost_one = former.is_some();
-            if let Some(member) =
-                former.filter(|member| self.allowed_damage.may_remove(&self.drives(), *member, Some(number)))
-            {
-                self.remove(index, order.back_ns, member);
-                continue;
-            }
-            self.wipe(index);
-            // If all initial members were replaced, the new nodes would bootstrap another cluster: none on their list knows this one.
-            self.members[index].config.join = self.addrs().into_values().flatten().collect();
-            // As long as its former member cannot be removed, the cluster does not admit it.
-            if !has_lost_one {
-                self.allowed_damage.expect(number);
-                self.witness.reached("machines that joined with an empty disk");
-            }
-            self.boot(index);
-        }
-    }
-
-    /// Whether an operator still has something to do.
-    pub fn has_orders(&self) -> bool {
-        !self.orders.is_empty()
-    }
-
-    /// A machine whose member is still to be removed, or was removed and has not stopped; and which of the two.
-    pub fn unfinished_order(&self) -> Option<(u32, &'static str)> {
-        self.orders.iter().find_map(|order| {
-            let machine = &self.members[order.index].machine;
-            let goes_on = machine.is_running()
-                && self.allowed_damage.identities().has_left(machine.node())
-                && !self.knows_nobody(order.index);
-            match order.is_done() {
-                false => Some((machine.node(), "was to be removed, and is still a member")),
-                true => goes_on.then_some((machine.node(), "was removed, and has not stopped")),
-            }
-        })
-    }
-
     /// The index of the node that considers itself leader; if several do, of the one with the highest term.
     pub fn leader(&self) -> Option<usize> {
         let leads = |member: &Member| {
@@ -744,175 +530,6 @@ impl Cluster {
     pub fn restarts(&self) -> u64 {
         self.members.iter().map(|member| member.boots.saturating_sub(1)).sum()
     }
-}
-
-/// One process, from its start to its end.
-struct Boot {
-    number: u32,
-    incarnation: u64,
-    /// The end of its log is torn, and has to be cut.
-    torn: bool,
-    /// Why the process before it ended by itself, if it did.
-    fell: Option<ExitCause>,
-    machine: Machine,
-    live: Arc<Mutex<Option<Live>>>,
-    fallen: Arc<Mutex<Option<ExitCause>>>,
-    allowed_damage: AllowedDamage,
-    bell: SimWake,
-    witness: Witness,
-    trace: Trace,
-}
-
-/// The content of the file that names a machine's current store file.
-fn current_store(machine: &Machine) -> Option<Vec<u8>> {
-    machine.drive().content(&Path::new(DATA_DIR).join("store/CURRENT"))
-}
-
-impl Boot {
-    async fn run(self, platform: SimPlatform, config: NodeConfig, machine: Observed) {
-        let (number, witness) = (self.number, &self.witness);
-        let before = current_store(&self.machine);
-        // With the flag, a node takes part while it starts, and may be sent a snapshot.
-        let (asks_first, log_bytes_max) = (config.force_new_cluster, config.compaction.log_bytes_max);
-        let knows_others = !config.join.is_empty() || !config.initial_cluster.members.is_empty();
-        let node = match start(platform, config, Arc::new(machine)).await {
-            Ok(node) => node,
-            Err(StartError::Consensus(why @ StopError::Machine { .. })) => return self.panicked(&why),
-            Err(error) => {
-                let explained = self.allowed_damage.explain_start(number, &error, self.machine.drive());
-                let explained = explained.filter(|cause| *cause != ExitCause::KnowsNobody || !knows_others);
-                return self.exit_cause(explained, || format!("n{number} does not start: {error}"));
-            }
-        };
-        if !self.allowed_damage.is_doubted(number) {
-            witness.is_called(number, node.node_id().0);
-        }
-        if went_alone(self.machine.drive()) {
-            let what = format!("n{number} has made a cluster of its own, and a majority of its cluster was there");
-            witness.report(Violation::new(NEVER_ALONE, what, vec![]));
-        }
-        if current_store(&self.machine) != before {
-            // The store was rebuilt: some entries had been applied to a store that could not be read.
-            witness.discard(number);
-            if before.is_some() && !asks_first && !self.allowed_damage.may_rebuild(number) {
-                let what = format!("n{number} has built its store again, although no fault had damaged it");
-                witness.report(Violation::new(KEEPS_WHOLE_STORES, what, vec![]));
-            }
-        }
-        if let Err(missed) = self.allowed_damage.started(number, self.machine.drive()) {
-            witness.report(Violation::new(DAMAGE_IS_FOUND, missed, vec![]));
-        }
-        if !self.allowed_damage.has_damaged_log(number)
-            && let Ok(vote) = node.log().clone().get_log_reader().await.read_vote().await
-        {
-            witness.started(number, vote.as_ref().map(|vote| vote_from(vote).term));
-        }
-        if self.torn {
-            witness.reached("torn tails cut");
-        }
-        if let Some(what) = self.fell.and_then(came_back) {
-            witness.reached(what);
-        }
-        let live = Live { node: node.clone(), incarnation: self.incarnation };
-        *self.live.lock().unwrap_or_else(PoisonError::into_inner) = Some(live);
-        self.detail("process up", "");
-        let observers = (self.allowed_damage.clone(), witness.clone());
-        drop(self.machine.spawn(watch_metrics((number, self.incarnation), node.clone(), log_bytes_max, observers)));
-        let Err(error) = node.stopped().await else { return };
-        if let StopError::Machine { .. } = &error {
-            return self.panicked(&error);
-        }
-        let explained = self.allowed_damage.explain_stop(number, &error, self.machine.drive());
-        self.exit_cause(explained, || format!("n{number} stopped by itself: {error}"));
-    }
-
-    fn detail(&self, kind: &'static str, subject: &str) {
-        let (at, node) = (global_now(), self.number);
-        self.trace.detail(Event { at, node, kind, subject, numbers: [self.incarnation, 0], payload: &[] });
-    }
-
-    /// The state machine has panicked.
-    fn panicked(&self, why: &StopError) {
-        self.witness.report(Violation::new(NO_PANIC, format!("n{}: {why}", self.number), vec![]));
-    }
-
-    /// The process has ended by itself.
-    fn exit_cause(&self, explained: Option<ExitCause>, what: impl Fn() -> String) {
-        if self.trace.is_recording() {
-            self.detail("process over", &what());
-        }
-        let Some(exit_cause) = explained else {
-            self.witness.report(Violation::new(NO_SPONTANEOUS_STOP, what(), vec![]));
-            return;
-        };
-        *self.fallen.lock().unwrap_or_else(PoisonError::into_inner) = Some(exit_cause);
-        self.bell.wake();
-    }
-}
-
-/// What is at the dead address of a machine: nothing, or another machine that knows no Quorate.
-fn refuses(machine: u32) -> bool {
-    machine.is_multiple_of(2)
-}
-
-fn came_back(exit_cause: ExitCause) -> Option<&'static str> {
-    match exit_cause {
-        ExitCause::DiskFailed => Some("nodes that came back after their disk had failed"),
-        ExitCause::StoreDamaged => Some("nodes that came back after their store was found damaged"),
-        ExitCause::KnowsNobody => Some("nodes that were told of the others after their store was damaged"),
-        ExitCause::Gone | ExitCause::Removed | ExitCause::Cloned | ExitCause::InitialMemberReset => None,
-    }
-}
-
-fn log_entry(entry: &quorate::inside::raft::types::raft::Entry) -> LogEntry {
-    let ours = quorate::inside::raft::types::entry_from(entry);
-    let payload_hash = match &ours.payload {
-        quorate_core::Payload::Command(command) => hash(&[b"command", &command.bytes]),
-        other => hash(&[format!("{other:?}").as_bytes()]),
-    };
-    LogEntry { index: ours.log_id.index, term: ours.log_id.term, payload_hash }
-}
-
-/// Reports to the witness everything that a process says about itself, and the log of each new leader.
-async fn watch_metrics(
-    (number, incarnation): (u32, u64),
-    node: Node<SimPlatform>,
-    log_bytes_max: usize,
-    (allowed_damage, witness): (AllowedDamage, Witness),
-) {
-    let mut metrics = node.raft().metrics();
-    let (mut led, mut length) = (0, LogLength::default());
-    loop {
-        let leads = {
-            let metrics = metrics.borrow_and_update();
-            if !allowed_damage.is_doubted(number) {
-                witness.progress(number, incarnation, &metrics);
-            }
-            (metrics.state == ServerState::Leader && metrics.current_term > led).then_some(metrics.current_term)
-        };
-        if let Some(term) = leads {
-            led = term;
-            show_log(number, term, &node, &allowed_damage, &witness).await;
-        }
-        length.look(number, &node, log_bytes_max, &witness);
-        if metrics.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Reports the log of a leader. A log that cannot be read, or may be damaged, is skipped.
-async fn show_log(number: u32, term: u64, node: &Node<SimPlatform>, allowed_damage: &AllowedDamage, witness: &Witness) {
-    if allowed_damage.has_damaged_log(number) {
-        return;
-    }
-    let mut reader = node.log().clone().get_log_reader().await;
-    let Ok(entries) = reader.try_get_log_entries(..).await else { return };
-    // If entries are purged meanwhile, fewer are reported.
-    let Ok(state) = node.log().clone().get_log_state().await else { return };
-    let purged = state.last_purged_log_id.map(|purged| purged.index);
-    let entries: Vec<LogEntry> = entries.iter().map(log_entry).collect();
-    witness.leader(number, term, purged, &entries);
 }
 
 fn config(plan: &Plan, number: u32) -> NodeConfig {
