@@ -66,7 +66,7 @@ impl std::fmt::Display for Target {
 #[expect(clippy::large_enum_variant, reason = "a process has one")]
 enum Command {
     /// Run many seeds.
-    Sweep(sweep::Args),
+    Sweep(sweep::SweepArgs),
     /// Add up the results that `sim sweep --json` wrote on several machines.
     Merge(sweep::MergeArgs),
     /// Run a seed or a plan file again, and print the plan, the figures and the verdict.
@@ -133,7 +133,7 @@ enum Command {
         seed: u64,
     },
     /// Recover every state that a power loss can leave on a disk in short histories; see `sim::crash_states`.
-    CrashStates(crash_states::Args),
+    CrashStates(crash_states::CrashStatesArgs),
     /// Print the plan of a seed without running it; or check a plan file, and print it with all defaults.
     Plan {
         #[command(flatten)]

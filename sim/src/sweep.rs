@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use quorate_sim::run::Stats;
 
-pub use command::{Args, MergeArgs, main, merge_main};
+pub use command::{MergeArgs, SweepArgs, main, merge_main};
 pub use record::{Failure, Merged, RecordError, SweepRecord, merge};
 pub use share::{Share, Stretch};
 pub use tally::{Class, by_class, table};

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::history::{Consistency, Guard, Item, Op, Operation, Outcome, Violation, well_formed};
-use search::{Action, Call, Found, Search, State, Stuck, Test};
+use search::{Action, RegisterCall, RegisterValue, Search, SearchResult, Stuck, Test};
 
 /// There is an order of the operations on a key that explains all answers.
 pub const LINEARIZABLE: &str = "linearizability";
@@ -46,15 +46,15 @@ pub fn check(history: &[Operation], steps_max: u64) -> Verdict {
     let mut inconclusive = Vec::new();
     for (key, calls) in calls_by_key(history) {
         match Search::new(&calls).run(steps_max) {
-            Found::Order => {}
-            Found::Nothing(stuck) => return Verdict::Violation(no_order(key, &calls, &stuck)),
-            Found::BudgetSpent => inconclusive.push(key.to_owned()),
+            SearchResult::Order => {}
+            SearchResult::Nothing(stuck) => return Verdict::Violation(no_order(key, &calls, &stuck)),
+            SearchResult::BudgetSpent => inconclusive.push(key.to_owned()),
         }
     }
     if inconclusive.is_empty() { Verdict::Linearizable } else { Verdict::Inconclusive { keys: inconclusive } }
 }
 
-fn no_order(key: &str, calls: &[Call], stuck: &Stuck) -> Violation {
+fn no_order(key: &str, calls: &[RegisterCall], stuck: &Stuck) -> Violation {
     let operation = |call: usize| calls[call].operation;
     let before = match stuck.last_write {
         Some(call) => format!("the last write among them #{}", operation(call)),
@@ -74,7 +74,7 @@ fn no_order(key: &str, calls: &[Call], stuck: &Stuck) -> Violation {
 }
 
 /// The calls on every key, by invocation.
-fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<Call>> {
+fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
     let mut keys = BTreeSet::new();
     for operation in history {
         match &operation.op {
@@ -83,18 +83,18 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<Call>> {
         };
         keys.extend(operation.outcome.items().iter().map(|item| item.key.as_str()));
     }
-    let mut by_key: BTreeMap<&str, Vec<Call>> = keys.into_iter().map(|key| (key, Vec::new())).collect();
+    let mut by_key: BTreeMap<&str, Vec<RegisterCall>> = keys.into_iter().map(|key| (key, Vec::new())).collect();
     let values = Values::new(history);
     for (operation, record) in history.iter().enumerate() {
         let complete_ns = record.effect_before_ns();
-        let call = |action| Call { operation, invoke_ns: record.invoke_ns, complete_ns, action };
+        let call = |action| RegisterCall { operation, invoke_ns: record.invoke_ns, complete_ns, action };
         let mut add = |key: &str, action| {
             if let Some(calls) = by_key.get_mut(key) {
                 calls.push(call(action));
             }
         };
         let test = |key: &str, guard: &Guard| Test {
-            state: guard.value.as_ref().map_or(State::MISSING, |value| values.state(key, value)),
+            state: guard.value.as_ref().map_or(RegisterValue::MISSING, |value| values.state(key, value)),
             is: guard.condition.is,
         };
         match (&record.op, &record.outcome) {
@@ -116,7 +116,7 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<Call>> {
                 add(key, Action::Delete { found, only });
             }
             (Op::Get { key, consistency: Consistency::Linearizable, .. }, Outcome::Get { item, .. }) => {
-                let state = item.as_ref().map_or(State::MISSING, |item| values.of(item));
+                let state = item.as_ref().map_or(RegisterValue::MISSING, |item| values.of(item));
                 add(key, Action::Read(Test { state, is: true }));
             }
             (Op::List { prefix, consistency: Consistency::Linearizable, .. }, Outcome::List { items, .. }) => {
@@ -127,7 +127,7 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<Call>> {
                 let matching = matching.take_while(|key| key.starts_with(prefix.as_str()));
                 let read: Vec<&str> = matching.chain(listed).copied().collect();
                 for key in read {
-                    let state = items.get(key).map_or(State::MISSING, |item| values.of(item));
+                    let state = items.get(key).map_or(RegisterValue::MISSING, |item| values.of(item));
                     if let Some(calls) = by_key.get_mut(key) {
                         calls.push(call(Action::Read(Test { state, is: true })));
                     }
@@ -159,28 +159,28 @@ impl<'a> Values<'a> {
             _ => None,
         });
         let shown: BTreeSet<_> = items.map(|item| (item.key.as_str(), item.value.as_str())).chain(named).collect();
-        Self { shown: shown.into_iter().zip(State::FIRST_SHOWN..).collect() }
+        Self { shown: shown.into_iter().zip(RegisterValue::FIRST_SHOWN..).collect() }
     }
 
-    fn state(&self, key: &str, value: &str) -> State {
-        self.shown.get(&(key, value)).map_or(State::NEVER_SHOWN, |number| State(*number))
+    fn state(&self, key: &str, value: &str) -> RegisterValue {
+        self.shown.get(&(key, value)).map_or(RegisterValue::NEVER_SHOWN, |number| RegisterValue(*number))
     }
 
-    fn of(&self, item: &Item) -> State {
+    fn of(&self, item: &Item) -> RegisterValue {
         self.state(&item.key, &item.value)
     }
 }
 
 /// Drops writes of unknown outcome that no answer needs: leaving them out is then as good as any place in the order.
-fn drop_useless(calls: &mut Vec<Call>) {
+fn drop_useless(calls: &mut Vec<RegisterCall>) {
     let tests = || calls.iter().filter_map(|call| call.action.test());
     let deletes =
         |wanted| calls.iter().any(|call| matches!(call.action, Action::Delete { found, .. } if found == wanted));
     let found = deletes(Some(true)) || tests().any(|test| !test.is);
-    let missed = deletes(Some(false)) || tests().any(|test| test.passes(State::MISSING));
+    let missed = deletes(Some(false)) || tests().any(|test| test.passes(RegisterValue::MISSING));
     calls.retain(|call| match call.action {
         _ if call.complete_ns.is_some() => true,
-        Action::Put { state: State::NEVER_SHOWN, .. } => found,
+        Action::Put { state: RegisterValue::NEVER_SHOWN, .. } => found,
         Action::Put { .. } => true,
         Action::Delete { .. } => missed,
         Action::Read(_) => false,

@@ -33,7 +33,7 @@ use crate::witness::{Observed, Witness};
 
 use addresses::refuses;
 use boot::{Boot, log_entry};
-pub(crate) use copied_disks::{Taken, Trial};
+pub(crate) use copied_disks::{DueRefusal, Taken};
 use foreign_machines::ForeignMachine;
 
 /// The store that a node uses, and one that it has received in part and may still need.
@@ -123,7 +123,7 @@ pub struct Cluster {
     /// What operators are doing.
     orders: Vec<Order>,
     /// Machines that do not belong to the cluster.
-    strangers: Vec<ForeignMachine>,
+    foreign_machines: Vec<ForeignMachine>,
     /// A node that starts finds `--force-new-cluster` in its environment.
     has_force_flag: bool,
     /// A node that starts has a newer program than those before.
@@ -213,7 +213,7 @@ impl Cluster {
             machines,
             memory: plan.setup.memory,
             orders: Vec::new(),
-            strangers: Vec::new(),
+            foreign_machines: Vec::new(),
             has_force_flag: false,
             upgrades: plan.setup.upgrades,
             waits_for: Some(Duration::from_millis(plan.setup.waits_for_ms)).filter(|waits_for| !waits_for.is_zero()),
@@ -522,7 +522,7 @@ impl Cluster {
             member.machine.kill();
             *member.slot() = None;
         }
-        self.strangers.iter().for_each(ForeignMachine::kill);
+        self.foreign_machines.iter().for_each(ForeignMachine::kill);
         SimRuntime::sleep(Duration::from_millis(2)).await;
     }
 

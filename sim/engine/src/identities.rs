@@ -56,7 +56,7 @@ struct Register {
     /// How many configurations there were.
     changes: usize,
     /// Ids of nodes that must not become members.
-    strangers: BTreeSet<u64>,
+    foreign_ids: BTreeSet<u64>,
     /// A removal that was asked for and is not done yet.
     leaving: Option<u64>,
     /// Every removal that was ever asked for.
@@ -189,14 +189,14 @@ impl Identities {
     }
 
     /// The node with this id must not become a member.
-    pub(crate) fn is_a_stranger(&self, id: u64) {
-        self.lock().strangers.insert(id);
+    pub(crate) fn is_foreign(&self, id: u64) {
+        self.lock().foreign_ids.insert(id);
     }
 
     /// A node that must not become a member, and that some configuration named.
     pub(crate) fn intruder(&self) -> Option<u64> {
         let register = self.lock();
-        register.strangers.intersection(&register.named).next().copied()
+        register.foreign_ids.intersection(&register.named).next().copied()
     }
 
     /// How many nodes bootstrapped the cluster, if it is bootstrapped.

@@ -68,7 +68,7 @@ struct Recording(Trace);
 
 impl<S: Subscriber> Layer<S> for Recording {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
-        let mut line = Line::default();
+        let mut line = LogLine::default();
         event.record(&mut line);
         let level = match *event.metadata().level() {
             Level::ERROR => 0,
@@ -84,12 +84,12 @@ impl<S: Subscriber> Layer<S> for Recording {
 
 /// A log line as text: the message, then the fields.
 #[derive(Default)]
-struct Line {
+struct LogLine {
     message: String,
     fields: String,
 }
 
-impl Visit for Line {
+impl Visit for LogLine {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 
 use crate::allowed_damage::ExitCause;
-use crate::cluster::{Cluster, Taken, Trial};
+use crate::cluster::{Cluster, DueRefusal, Taken};
 use crate::plan::{DiskFault, Fault, FaultKind, Maintenance, MemberFault, Plan, Victim};
 use crate::platform::{LinkProfile, LookUps, SimRuntime, StalledConnections, global_now};
 use crate::trace::Event;
@@ -56,8 +56,8 @@ enum Ending {
     /// The second of these machines starts, as a clone of the first.
     Clone(usize, usize),
     /// By now it must be decided which of two nodes with the same disk stays, or an old disk must have been found.
-    Judge(Trial),
-    /// These strangers are switched off.
+    Judge(DueRefusal),
+    /// These foreign machines are switched off.
     Leave(Vec<usize>),
 }
 

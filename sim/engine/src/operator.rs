@@ -27,7 +27,7 @@ const ATTEMPTS: u32 = 1_000;
 
 /// What an operator learned from a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum RemovalOutcome {
     Removed,
     NotApplied,
     Unknown,
@@ -71,8 +71,8 @@ impl Order {
                 let process = &processes[(index + attempt as usize) % processes.len()];
                 let was_member = identities.is_member(member);
                 let answer = ask(process, member, &identities).await;
-                is_under_way |= answer == Answer::Unknown;
-                if answer == Answer::Removed {
+                is_under_way |= answer == RemovalOutcome::Unknown;
+                if answer == RemovalOutcome::Removed {
                     identities.set_leaving(None);
                     told.store(true, Ordering::Relaxed);
                     bell.wake();
@@ -110,21 +110,21 @@ impl Order {
 }
 
 /// Asks a node to remove the member.
-async fn ask(process: &ProcessHandle, member: u64, identities: &Identities) -> Answer {
-    let Some(live) = process.1() else { return Answer::NotApplied };
+async fn ask(process: &ProcessHandle, member: u64, identities: &Identities) -> RemovalOutcome {
+    let Some(live) = process.1() else { return RemovalOutcome::NotApplied };
     let (sender, receiver) = oneshot::channel();
     let asked = process.0.spawn(async move {
         // The caller may have given up.
         let _ = sender.send(live.node.remove_member(&NodeId(member).to_string(), false).await);
     });
     if asked.is_none() {
-        return Answer::NotApplied;
+        return RemovalOutcome::NotApplied;
     }
     match SimRuntime::timeout(PATIENCE, receiver).await {
-        Ok(Ok(Ok(_))) => Answer::Removed,
+        Ok(Ok(Ok(_))) => RemovalOutcome::Removed,
         // A leader that was deposed, and does not know it yet, may not have learned of the member.
-        Ok(Ok(Err(MemberError::NotFound(_)))) if !identities.is_member(member) => Answer::Removed,
-        Ok(Ok(Err(MemberError::NotApplied(_)))) => Answer::NotApplied,
-        _ => Answer::Unknown,
+        Ok(Ok(Err(MemberError::NotFound(_)))) if !identities.is_member(member) => RemovalOutcome::Removed,
+        Ok(Ok(Err(MemberError::NotApplied(_)))) => RemovalOutcome::NotApplied,
+        _ => RemovalOutcome::Unknown,
     }
 }

@@ -22,7 +22,7 @@ use crate::process::ProcessHandle;
 use crate::property::NO_PANIC;
 use crate::subject::{Fate, Subject, Words};
 use crate::trace::{Recorded, Trace};
-use crate::witness::{Release, Seen, Witness};
+use crate::witness::{Release, Witness, Witnessed};
 use crate::{liveness, log, promises};
 
 /// Longer lines of a description are shortened.
@@ -229,7 +229,7 @@ async fn execute<S: Subject>(
             Fate::Done => stats.acknowledged += u64::from(operation.client != 0),
         }
     }
-    stats.reached = reached(&witness.seen(), &journal, plan.nodes);
+    stats.reached = reached(&witness.witnessed(), &journal, plan.nodes);
     stats.reached.insert("runs with a quiet second", u64::from(plan.quiet_ms() >= 1_000));
     stats.reached.insert("runs in memory", u64::from(plan.setup.memory));
     stats.reached.insert("runs of maintenance", u64::from(plan.maintenance().is_some()));
@@ -281,24 +281,24 @@ async fn work<S: Subject>(mut client: Client<S>, plan: Plan, processes: Vec<Proc
     }
 }
 
-fn reached<S: Subject>(seen: &Seen, journal: &Journal<S>, nodes: u32) -> BTreeMap<&'static str, u64> {
+fn reached<S: Subject>(witnessed: &Witnessed, journal: &Journal<S>, nodes: u32) -> BTreeMap<&'static str, u64> {
     let mut reached = BTreeMap::from([
         ("runs with one node", u64::from(nodes == 1)),
         ("runs with 3 nodes", u64::from(nodes == 3)),
         ("runs with 5 nodes", u64::from(nodes == 5)),
-        ("terms", seen.terms),
-        ("leaders", seen.leaders.len() as u64),
-        ("snapshots", seen.snapshots),
-        ("snapshots installed", seen.installed),
-        ("purges", seen.purges),
-        ("torn tails at boot", seen.torn_tails),
-        ("logs that got shorter", seen.truncations),
+        ("terms", witnessed.terms),
+        ("leaders", witnessed.leaders.len() as u64),
+        ("snapshots", witnessed.snapshots),
+        ("snapshots installed", witnessed.installed),
+        ("purges", witnessed.purges),
+        ("torn tails at boot", witnessed.torn_tails),
+        ("logs that got shorter", witnessed.truncations),
         ("forwarded writes", journal.forwarded()),
         ("writes refused for a full disk", journal.refused()),
         ("operations of clients that crashed", journal.crashed()),
         ("writes that clients sent again", journal.retried()),
     ]);
-    reached.extend(seen.others.iter().map(|(what, count)| (*what, *count)));
+    reached.extend(witnessed.others.iter().map(|(what, count)| (*what, *count)));
     reached
 }
 

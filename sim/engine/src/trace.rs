@@ -59,12 +59,12 @@ impl From<Event<'_>> for Recorded {
 /// only a recording needs comes through [`Trace::detail`].
 #[derive(Clone, Debug)]
 pub struct Trace {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<TraceState>>,
     recording: bool,
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct TraceState {
     hash: u64,
     events: u64,
     keep: usize,
@@ -90,7 +90,7 @@ impl Trace {
     }
 
     fn with(keep: usize, recording: bool) -> Self {
-        let inner = Inner { hash: SEED, keep, ..Inner::default() };
+        let inner = TraceState { hash: SEED, keep, ..TraceState::default() };
         Self { inner: Arc::new(Mutex::new(inner)), recording }
     }
 
@@ -150,7 +150,7 @@ impl Trace {
         self.lock().tail.iter().cloned().collect()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, TraceState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -20,7 +20,7 @@ use quorate_check::raft::{
 use quorate_core::LogId;
 use quorate_core::log::recovery::Tail;
 
-pub(crate) use memory::{Process, Reach};
+pub(crate) use memory::{ProcessId, Reach};
 pub use observed::Observed;
 pub(crate) use observed::Release;
 
@@ -56,7 +56,7 @@ struct Oracles {
     ticks: BTreeMap<u64, (LogId, Duration)>,
     /// The first violation, and when it was reported.
     violation: Option<(Violation, u64)>,
-    seen: Seen,
+    witnessed: Witnessed,
     nodes: BTreeMap<u32, Replica>,
     memories: Memories,
     /// A leader's process has ended, and no follower's election timeout passes before this time.
@@ -67,7 +67,7 @@ struct Oracles {
 
 /// What a run reached, as far as its witness saw: each number is a lower bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct Witnessed {
     /// The highest term, which counts the elections that were started.
     pub terms: u64,
     /// The terms that had a leader.
@@ -94,12 +94,12 @@ struct Replica {
     snapshot: u64,
     purged: u64,
     last_log: u64,
-    unconfirmed: Vec<Applied>,
+    unconfirmed: Vec<AppliedEntry>,
 }
 
 /// A command or a tick that a state machine was given, with its response and its changes.
 #[derive(Debug)]
-pub struct Applied {
+pub struct AppliedEntry {
     /// Its place in the log.
     pub at: LogId,
     /// The version of the state machine that applied it.
@@ -123,19 +123,19 @@ impl Oracles {
         (node, at): (u32, At),
         term: u64,
         under_load: bool,
-        applied: Applied,
+        applied: AppliedEntry,
     ) -> Result<(), Violation> {
-        let Applied { at: id, version, time, command, response, changes_hash, state_hash } = applied;
+        let AppliedEntry { at: id, version, time, command, response, changes_hash, state_hash } = applied;
         let index = id.index;
         let replica = self.nodes.entry(node).or_default();
         if version > std::mem::replace(&mut replica.version, version) {
-            *self.seen.others.entry("new versions that replicas went over to").or_default() += 1;
+            *self.witnessed.others.entry("new versions that replicas went over to").or_default() += 1;
         }
         if index > replica.command {
             let skipped = replica.command + 1..index;
             if self.commands.range(skipped).next().is_some() {
-                self.seen.installed += 1;
-                *self.seen.others.entry("snapshots installed under load").or_default() += u64::from(under_load);
+                self.witnessed.installed += 1;
+                *self.witnessed.others.entry("snapshots installed under load").or_default() += u64::from(under_load);
             }
             replica.command = index;
         }
@@ -207,7 +207,7 @@ impl Witness {
 
     /// Counts something that a sweep should have reached.
     pub fn reached(&self, what: &'static str) {
-        *self.lock().seen.others.entry(what).or_default() += 1;
+        *self.lock().witnessed.others.entry(what).or_default() += 1;
     }
 
     /// The leader's process is about to end. A follower that only waits campaigns no earlier than after this timeout.
@@ -243,15 +243,15 @@ impl Witness {
     }
 
     /// What the run reached.
-    pub fn seen(&self) -> Seen {
-        self.lock().seen.clone()
+    pub fn witnessed(&self) -> Witnessed {
+        self.lock().witnessed.clone()
     }
 
     /// A node's state machine was given a command. The response counts once the node says that it has applied the command:
     /// if the state could not be read meanwhile, the store throws the response away.
-    pub fn applied(&self, node: u32, applied: Applied) {
+    pub fn applied(&self, node: u32, applied: AppliedEntry) {
         if self.trace.is_recording() {
-            let Applied { at, time, command, response, .. } = &applied;
+            let AppliedEntry { at, time, command, response, .. } = &applied;
             let subject = match command {
                 Some(command) => format!("{} → {}", (self.words.command)(command), (self.words.response)(response)),
                 None => format!("a tick at {time:?}"),
@@ -282,7 +282,7 @@ impl Witness {
             }
             let (confirmed, rest) = std::mem::take(unconfirmed).into_iter().partition(|a| a.at.index <= upto);
             *unconfirmed = rest;
-            let confirmed: Vec<Applied> = confirmed;
+            let confirmed: Vec<AppliedEntry> = confirmed;
             confirmed.into_iter().try_for_each(|applied| o.applied((node, at), term, under_load, applied))
         });
     }
@@ -308,11 +308,11 @@ impl Witness {
         self.confirmed(node, progress.term, progress.applied.unwrap_or(0));
         let at = self.at(node);
         self.note(|o| {
-            let (seen, replica) = (&mut o.seen, o.nodes.entry(node).or_default());
-            seen.terms = seen.terms.max(metrics.current_term);
-            seen.snapshots += u64::from(snapshot.is_some_and(|index| index > replica.snapshot));
-            seen.purges += u64::from(purged.is_some_and(|index| index > replica.purged));
-            seen.truncations += u64::from(last_log < replica.last_log);
+            let (witnessed, replica) = (&mut o.witnessed, o.nodes.entry(node).or_default());
+            witnessed.terms = witnessed.terms.max(metrics.current_term);
+            witnessed.snapshots += u64::from(snapshot.is_some_and(|index| index > replica.snapshot));
+            witnessed.purges += u64::from(purged.is_some_and(|index| index > replica.purged));
+            witnessed.truncations += u64::from(last_log < replica.last_log);
             replica.snapshot = replica.snapshot.max(snapshot.unwrap_or(0));
             replica.purged = replica.purged.max(purged.unwrap_or(0));
             replica.last_log = last_log;
@@ -324,9 +324,9 @@ impl Witness {
                 o.memories.asked((node, incarnation), vote.node.0, vote.term);
             }
             if metrics.state == ServerState::Leader {
-                let is_new = seen.leaders.insert(metrics.current_term);
+                let is_new = witnessed.leaders.insert(metrics.current_term);
                 if is_new && at.time_ns < std::mem::take(&mut o.bereaved_until) {
-                    *seen.others.entry("leaders that were missed at once").or_default() += 1;
+                    *witnessed.others.entry("leaders that were missed at once").or_default() += 1;
                 }
                 if is_new && o.is_steady {
                     let what =
@@ -363,9 +363,9 @@ impl Witness {
         if config.is_none() && committed.is_none() {
             return;
         }
-        self.look_for_strangers();
+        self.look_for_intruders();
         self.note(|o| {
-            let others = &mut o.seen.others;
+            let others = &mut o.witnessed.others;
             if let Some((index, voters)) = config {
                 *others.entry("configurations").or_default() += 1;
                 *others.entry("joint configurations").or_default() += u64::from(voters.len() > 1);
@@ -377,7 +377,7 @@ impl Witness {
     }
 
     /// The processes to which the node with this id has reported a state newer than `reach`.
-    pub(crate) fn know_more(&self, id: u64, reach: Reach) -> Vec<Process> {
+    pub(crate) fn know_more(&self, id: u64, reach: Reach) -> Vec<ProcessId> {
         self.lock().memories.know_more(id, reach)
     }
 
@@ -388,12 +388,12 @@ impl Witness {
     }
 
     /// The node with this id must not become a member.
-    pub(crate) fn is_a_stranger(&self, id: u64) {
-        self.identities.is_a_stranger(id);
-        self.look_for_strangers();
+    pub(crate) fn is_foreign(&self, id: u64) {
+        self.identities.is_foreign(id);
+        self.look_for_intruders();
     }
 
-    fn look_for_strangers(&self) {
+    fn look_for_intruders(&self) {
         if let Some(id) = self.identities.intruder() {
             let what = format!(
                 "node {id:016x} is a member: it is not on the initial list, no operator added it, and it had no valid token to join"
@@ -465,7 +465,7 @@ impl Witness {
     /// A node is about to boot from its disk. Returns whether its log ends in something that the node has to cut.
     pub fn booting(&self, node: u32, drive: &Drive) -> bool {
         let torn = self.medium(node, drive);
-        self.lock().seen.torn_tails += torn;
+        self.lock().witnessed.torn_tails += torn;
         // The node will apply it again.
         self.discard(node);
         let segments = drive.files().into_iter().rev().filter(|path| FileClass::of(path) == FileClass::Segment);

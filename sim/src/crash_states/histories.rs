@@ -3,8 +3,8 @@
 
 use super::script::End::{Closed, Killed, PowerLost};
 use super::script::Step::{
-    Abandon, Append, Apply, Blank, Committed, DiesAfter, Found, FoundFormerly, Idle, Install, Membership, Next, Purge,
-    Restart, Snapshot, SyncFails, Together, Truncate, Vote,
+    Abandon, Append, Apply, Blank, Bootstrap, BootstrapInFormerFile, Committed, DiesAfter, Idle, Install, Membership,
+    Next, Purge, Restart, Snapshot, SyncFails, Together, Truncate, Vote,
 };
 use super::script::{History, Step};
 
@@ -133,11 +133,11 @@ pub(crate) const ALL: &[History] = &[
         name: "first start of a node",
         store: true,
         setup: None,
-        steps: &[Restart(Killed), Found(false), Found(true), Membership(0, 0), Vote(1, 1, true), Blank(1, 1)],
+        steps: &[Restart(Killed), Bootstrap(false), Bootstrap(true), Membership(0, 0), Vote(1, 1, true), Blank(1, 1)],
     },
     node(
         "upgrade from the first release",
-        &[FoundFormerly, Vote(1, 1, true), Append(1, 0, 4, 60), Apply(2), Snapshot],
+        &[BootstrapInFormerFile, Vote(1, 1, true), Append(1, 0, 4, 60), Apply(2), Snapshot],
         &[Restart(Killed), Append(1, 4, 5, 60), Restart(PowerLost)],
     ),
     node("snapshot", &[Append(1, 0, 4, 60)], &[Committed(1, 3), Apply(3), Snapshot, Append(1, 4, 5, 60)]),
@@ -280,9 +280,9 @@ pub(crate) const ALL: &[History] = &[
         "failed syncs of the bootstrap record",
         &[],
         &[
-            SyncFails(0, &Found(false)),
+            SyncFails(0, &Bootstrap(false)),
             Restart(Killed),
-            SyncFails(1, &Found(false)),
+            SyncFails(1, &Bootstrap(false)),
             Restart(Killed),
             Vote(1, 1, true),
             Restart(PowerLost),
@@ -324,7 +324,7 @@ pub(crate) const ALL: &[History] = &[
     ),
     node(
         "failed syncs of starts of a node",
-        &[Found(true), Vote(1, 1, true), Append(1, 0, 6, 60), Apply(3), Snapshot, Purge(1, 2)],
+        &[Bootstrap(true), Vote(1, 1, true), Append(1, 0, 6, 60), Apply(3), Snapshot, Purge(1, 2)],
         &[
             SyncFails(0, &Restart(Killed)),
             SyncFails(1, &Restart(Killed)),

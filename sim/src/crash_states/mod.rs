@@ -176,7 +176,7 @@ fn run_all(
 
 /// Recover every state that a power loss can leave behind in short histories.
 #[derive(Clone, Debug, clap::Args)]
-pub struct Args {
+pub struct CrashStatesArgs {
     /// Try more of the cases that can only be sampled; this takes minutes
     #[arg(long)]
     thorough: bool,
@@ -189,7 +189,7 @@ pub struct Args {
 }
 
 /// The command `sim crash-states`. Exit code 1: there is a violation; 2: there is no such history.
-pub fn main(args: &Args) -> ExitCode {
+pub fn main(args: &CrashStatesArgs) -> ExitCode {
     let effort = if args.thorough { Effort::THOROUGH } else { Effort::CI };
     let names = histories().into_iter().filter(|name| args.history.as_ref().is_none_or(|only| only == name));
     let names: Vec<&'static str> = names.collect();

@@ -59,9 +59,9 @@ pub(crate) enum Step {
     /// Receives a peer's snapshot but does not install it.
     Abandon(u64, u64),
     /// Writes the bootstrap record: accepted, or bootstrapped.
-    Found(bool),
+    Bootstrap(bool),
     /// Writes the bootstrap record as the first release did: to a file of another name.
-    FoundFormerly,
+    BootstrapInFormerFile,
     /// Does nothing until the log has been sealed.
     Idle,
     /// Passes all of these to the log before its worker runs.
@@ -256,8 +256,8 @@ impl Driver {
                 let entries = (0..=index).map(|i| command(term, i, 40)).collect();
                 settle(self.storage()?.install(entries, true)).await
             }
-            Step::Found(bootstrapped) => self.found(FILE_NAME, bootstrapped).await,
-            Step::FoundFormerly => self.found(FORMER_FILE_NAME, true).await,
+            Step::Bootstrap(bootstrapped) => self.bootstrap(FILE_NAME, bootstrapped).await,
+            Step::BootstrapInFormerFile => self.bootstrap(FORMER_FILE_NAME, true).await,
             Step::Idle => {
                 SimRuntime::sleep(Duration::from_millis(50)).await;
                 Ok(())
@@ -286,7 +286,7 @@ impl Driver {
         }
     }
 
-    async fn found(&mut self, name: &'static str, bootstrapped: bool) -> io::Result<()> {
+    async fn bootstrap(&mut self, name: &'static str, bootstrapped: bool) -> io::Result<()> {
         let record = bootstrap(bootstrapped);
         self.mark(Mark::BootstrapBegun(record.clone()));
         settle(self.storage()?.keep_bootstrap(name, &record)).await?;

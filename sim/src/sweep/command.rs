@@ -24,7 +24,7 @@ const HARNESS: u8 = 2;
 
 /// The arguments of `sim sweep`.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Args {
+pub struct SweepArgs {
     /// The range of seeds, without its end: 0..2000
     #[arg(long, value_parser = range)]
     seeds: Range<u64>,
@@ -69,7 +69,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 }
 
 /// Runs `sim sweep`.
-pub fn main(args: &Args) -> ExitCode {
+pub fn main(args: &SweepArgs) -> ExitCode {
     told(run(args))
 }
 
@@ -89,7 +89,7 @@ fn at(path: &Path, what: impl std::fmt::Display) -> RecordError {
     RecordError::new(format!("{}: {what}", path.display()))
 }
 
-fn run(args: &Args) -> Result<ExitCode, RecordError> {
+fn run(args: &SweepArgs) -> Result<ExitCode, RecordError> {
     if let Some(path) = &args.json {
         // Checked now, and not after the sweep has run for hours.
         let opened = std::fs::OpenOptions::new().append(true).create(true).open(path);

@@ -5,7 +5,7 @@ use crate::history::Violation;
 use crate::log_order::REAL_TIME;
 
 /// What an operation learnt of the order of all things.
-struct Seen {
+struct KnownOrder {
     operation: usize,
     invoke_ns: u64,
     complete_ns: u64,
@@ -25,8 +25,8 @@ pub fn check(history: &[Operation], written: &[(usize, u64)]) -> Result<(), Viol
     ascend(places.collect(), "index")
 }
 
-fn seen(operation: usize, it: &Operation, at: u64) -> Option<Seen> {
-    Some(Seen { operation, invoke_ns: it.invoke_ns, complete_ns: it.complete_ns?, at })
+fn seen(operation: usize, it: &Operation, at: u64) -> Option<KnownOrder> {
+    Some(KnownOrder { operation, invoke_ns: it.invoke_ns, complete_ns: it.complete_ns?, at })
 }
 
 /// The store's revision when it took effect. An operation that is content with an old state says nothing about that.
@@ -38,7 +38,7 @@ fn revision(operation: &Operation) -> Option<u64> {
     }
 }
 
-fn ascend(mut seen: Vec<Seen>, what: &str) -> Result<(), Violation> {
+fn ascend(mut seen: Vec<KnownOrder>, what: &str) -> Result<(), Violation> {
     let mut ended: Vec<usize> = (0..seen.len()).collect();
     ended.sort_by_key(|index| seen[*index].complete_ns);
     // From now on only the place counts of those that have ended.

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What a register holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct State(pub u32);
+pub(super) struct RegisterValue(pub u32);
 
-impl State {
+impl RegisterValue {
     /// The key is not there.
     pub(super) const MISSING: Self = Self(0);
     /// Some value that no read ever shows and no condition names.
@@ -18,13 +18,13 @@ impl State {
 /// What a call says about the register's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Test {
-    pub state: State,
+    pub state: RegisterValue,
     /// Whether it is that state (`true`), or any other (`false`).
     pub is: bool,
 }
 
 impl Test {
-    pub(super) fn passes(self, state: State) -> bool {
+    pub(super) fn passes(self, state: RegisterValue) -> bool {
         (state == self.state) == self.is
     }
 }
@@ -33,7 +33,7 @@ impl Test {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Put {
-        state: State,
+        state: RegisterValue,
         only: Option<Test>,
     },
     /// `found` says whether there was something to delete, if the client knows.
@@ -46,14 +46,14 @@ pub(super) enum Action {
 
 impl Action {
     /// The state after the action, if it can happen in `state`.
-    fn apply(self, state: State) -> Option<State> {
+    fn apply(self, state: RegisterValue) -> Option<RegisterValue> {
         if self.test().is_some_and(|test| !test.passes(state)) {
             return None;
         }
         match self {
             Self::Put { state, .. } => Some(state),
             Self::Delete { found, .. } => {
-                found.is_none_or(|found| found == (state != State::MISSING)).then_some(State::MISSING)
+                found.is_none_or(|found| found == (state != RegisterValue::MISSING)).then_some(RegisterValue::MISSING)
             }
             Self::Read(_) => Some(state),
         }
@@ -68,7 +68,7 @@ impl Action {
     }
 
     /// The state that it read, if it is a read of one definite state.
-    fn shows(self) -> Option<State> {
+    fn shows(self) -> Option<RegisterValue> {
         match self {
             Self::Read(Test { state, is: true }) => Some(state),
             _ => None,
@@ -78,7 +78,7 @@ impl Action {
 
 /// One operation on the register.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Call {
+pub(super) struct RegisterCall {
     /// Its index in the history.
     pub operation: usize,
     pub invoke_ns: u64,
@@ -88,7 +88,7 @@ pub(super) struct Call {
 }
 
 /// What a search found.
-pub(super) enum Found {
+pub(super) enum SearchResult {
     /// A linearization.
     Order,
     /// There is no linearization.
@@ -116,25 +116,25 @@ pub(super) struct Stuck {
 struct Choice {
     call: usize,
     /// The state before the call.
-    before: State,
+    before: RegisterValue,
     /// Whether no other call has to be tried in its place.
     only: bool,
 }
 
 /// A place in the list of events: 0 is the head, and 1 + n is event n.
-type Place = usize;
+type EventIndex = usize;
 
 /// A doubly linked list of the events (invocations and completions) of the calls that are not ordered yet.
 pub(super) struct Search<'a> {
-    calls: &'a [Call],
+    calls: &'a [RegisterCall],
     /// The call of an event, and whether the event is its completion.
     events: Vec<(usize, bool)>,
-    next: Vec<Place>,
-    previous: Vec<Place>,
+    next: Vec<EventIndex>,
+    previous: Vec<EventIndex>,
     /// Call → (its invocation, its completion).
-    places: Vec<(Place, Option<Place>)>,
+    places: Vec<(EventIndex, Option<EventIndex>)>,
     /// Value → reads of it that are not ordered yet.
-    unread: BTreeMap<State, usize>,
+    unread: BTreeMap<RegisterValue, usize>,
     /// A bit for each call.
     ordered: Vec<u64>,
     /// Completions left in the list.
@@ -143,7 +143,7 @@ pub(super) struct Search<'a> {
 
 impl<'a> Search<'a> {
     /// A search over calls sorted by invocation.
-    pub(super) fn new(calls: &'a [Call]) -> Self {
+    pub(super) fn new(calls: &'a [RegisterCall]) -> Self {
         let mut events = Vec::with_capacity(2 * calls.len());
         for (index, call) in calls.iter().enumerate() {
             // In the same nanosecond invocations come first, so calls that only touch are concurrent.
@@ -180,16 +180,16 @@ impl<'a> Search<'a> {
     }
 
     /// Searches, with at most `steps_max` steps.
-    pub(super) fn run(mut self, steps_max: u64) -> Found {
-        let mut seen: BTreeSet<(Vec<u64>, State)> = BTreeSet::new();
+    pub(super) fn run(mut self, steps_max: u64) -> SearchResult {
+        let mut seen: BTreeSet<(Vec<u64>, RegisterValue)> = BTreeSet::new();
         let mut stack: Vec<Choice> = Vec::new();
-        let mut state = State::MISSING;
+        let mut state = RegisterValue::MISSING;
         let mut place = self.next[0];
         let mut furthest: Option<Stuck> = None;
         let mut steps = 0;
         while self.required > 0 {
             if steps == steps_max {
-                return Found::BudgetSpent;
+                return SearchResult::BudgetSpent;
             }
             steps += 1;
             if place == self.next[0]
@@ -221,7 +221,7 @@ impl<'a> Search<'a> {
                 furthest = Some(self.stuck(&stack, state, place));
             }
             loop {
-                let Some(last) = stack.pop() else { return Found::Nothing(furthest.unwrap_or_default()) };
+                let Some(last) = stack.pop() else { return SearchResult::Nothing(furthest.unwrap_or_default()) };
                 self.unlift(last.call);
                 state = last.before;
                 place = self.next[self.places[last.call].0];
@@ -230,13 +230,13 @@ impl<'a> Search<'a> {
                 }
             }
         }
-        Found::Order
+        SearchResult::Order
     }
 
     /// A completed call that may come next and does not change the state.
-    fn unchanging(&self, state: State) -> Option<usize> {
+    fn unchanging(&self, state: RegisterValue) -> Option<usize> {
         let unchanging = |call: &usize| {
-            let Call { complete_ns, action, .. } = self.calls[*call];
+            let RegisterCall { complete_ns, action, .. } = self.calls[*call];
             complete_ns.is_some() && !matches!(action, Action::Put { .. }) && action.apply(state) == Some(state)
         };
         self.pending().find(unchanging)
@@ -248,11 +248,11 @@ impl<'a> Search<'a> {
     /// - A value must not be overwritten before all its reads are ordered, since it is put only once.
     /// - Of calls that do the same, the one that must complete first comes first: any other order that explains the
     ///   answers can be turned into this one. Without this rule the search doubles with each unknown write.
-    fn try_order(&self, call: usize, state: State) -> Option<State> {
-        let Call { complete_ns, action, .. } = self.calls[call];
+    fn try_order(&self, call: usize, state: RegisterValue) -> Option<RegisterValue> {
+        let RegisterCall { complete_ns, action, .. } = self.calls[call];
         let after = action.apply(state)?;
         let optional = complete_ns.is_none();
-        let unread = state.0 >= State::FIRST_SHOWN && self.unread.get(&state).is_some_and(|unread| *unread > 0);
+        let unread = state.0 >= RegisterValue::FIRST_SHOWN && self.unread.get(&state).is_some_and(|unread| *unread > 0);
         if after == state && optional || after != state && unread {
             return None;
         }
@@ -271,7 +271,7 @@ impl<'a> Search<'a> {
     }
 
     /// The end of the order `stack`, which the completion at `end` blocks.
-    fn stuck(&self, stack: &[Choice], state: State, end: Place) -> Stuck {
+    fn stuck(&self, stack: &[Choice], state: RegisterValue, end: EventIndex) -> Stuck {
         let reads = |call: &usize| {
             self.calls[*call].action.shows() == Some(state) && self.ordered[call / 64] & (1 << (call % 64)) == 0
         };
@@ -280,7 +280,7 @@ impl<'a> Search<'a> {
             ordered: stack.len(),
             last_write: stack.iter().rfind(writes).map(|choice| choice.call),
             blocked: self.events[end - 1].0,
-            reader: (0..self.calls.len()).find(reads).filter(|_| state.0 >= State::FIRST_SHOWN),
+            reader: (0..self.calls.len()).find(reads).filter(|_| state.0 >= RegisterValue::FIRST_SHOWN),
             pending: self.pending().collect(),
         }
     }

@@ -26,13 +26,13 @@ pub struct CommittedOnQuorum {
     /// The indexes of those that are committed.
     committed_configs: BTreeSet<u64>,
     /// By index: the first report that it is committed.
-    committed: BTreeMap<u64, Committed>,
+    committed: BTreeMap<u64, CommittedEntry>,
     /// By index: the voters on whose disks it was not.
     lacking: BTreeMap<u64, BTreeSet<u64>>,
 }
 
 #[derive(Clone, Debug)]
-struct Committed {
+struct CommittedEntry {
     term: u64,
     knew: At,
     /// How many configurations had been observed by then.
@@ -53,7 +53,7 @@ impl CommittedOnQuorum {
     /// `at.node` reports the entry `index` of `term` as committed.
     pub fn observe_committed(&mut self, at: At, index: u64, term: u64) {
         let configs = self.configs.len();
-        self.committed.entry(index).or_insert(Committed { term, knew: at, configs });
+        self.committed.entry(index).or_insert(CommittedEntry { term, knew: at, configs });
     }
 
     /// The disk of `voter` has this log (index → term). The entries up to `purged` were there, and are purged.
@@ -67,7 +67,7 @@ impl CommittedOnQuorum {
         log: &BTreeMap<u64, u64>,
     ) -> Result<(), Violation> {
         let first = purged.map_or(0, |purged| purged.saturating_add(1));
-        for (&index, Committed { term, knew, configs }) in self.committed.range(first..) {
+        for (&index, CommittedEntry { term, knew, configs }) in self.committed.range(first..) {
             if log.get(&index) == Some(term) {
                 continue;
             }

@@ -10,7 +10,7 @@ pub const LEADER_COMPLETENESS: &str = "leader completeness";
 
 /// When an entry was known to be committed.
 #[derive(Clone, Copy, Debug)]
-struct Committed {
+struct KnownCommit {
     term: u64,
     /// The lowest term in which a node knew this.
     known_in: u64,
@@ -21,15 +21,15 @@ struct Committed {
 #[derive(Clone, Debug, Default)]
 pub struct LeaderCompleteness {
     /// By index.
-    committed: BTreeMap<u64, Committed>,
+    committed: BTreeMap<u64, KnownCommit>,
 }
 
 impl LeaderCompleteness {
     /// `at.node`, whose term is `known_in`, knows that the entry `index` of `term` is committed.
     pub fn observe_committed(&mut self, at: At, known_in: u64, (index, term): (u64, u64)) {
-        let committed = self.committed.entry(index).or_insert(Committed { term, known_in, at });
+        let committed = self.committed.entry(index).or_insert(KnownCommit { term, known_in, at });
         if known_in < committed.known_in {
-            *committed = Committed { term, known_in, at };
+            *committed = KnownCommit { term, known_in, at };
         }
     }
 
@@ -59,7 +59,7 @@ impl LeaderCompleteness {
                 continue;
             }
             let has = there.map_or_else(|| "nothing".to_owned(), |term| format!("an entry of term {term}"));
-            let Committed { term: of, known_in, at: knew } = committed;
+            let KnownCommit { term: of, known_in, at: knew } = committed;
             let explanation = format!(
                 "the leader of term {term}, {at}, has {has} at index {index}, where {knew} knew an entry of term {of} to \
                  be committed in term {known_in}"

@@ -37,7 +37,7 @@ pub(super) fn replay(timeline: &mut Timeline<'_>) -> Result<(), Violation> {
         .filter_map(|(index, operation)| Some((operation.outcome.revision()?, index)))
         .collect();
     answers.sort_unstable();
-    let mut store = Store { timeline, cells: BTreeMap::new() };
+    let mut store = ReplayedStore { timeline, cells: BTreeMap::new() };
     let mut writes = slots.into_iter().peekable();
     for (revision, index) in answers {
         while let Some((revision, slot)) = writes.next_if(|(written, _)| *written <= revision) {
@@ -48,12 +48,12 @@ pub(super) fn replay(timeline: &mut Timeline<'_>) -> Result<(), Violation> {
     writes.try_for_each(|(revision, slot)| store.write(revision, &slot))
 }
 
-struct Store<'t, 'a> {
+struct ReplayedStore<'t, 'a> {
     timeline: &'t mut Timeline<'a>,
     cells: BTreeMap<&'a str, Cell<'a>>,
 }
 
-impl<'a> Store<'_, 'a> {
+impl<'a> ReplayedStore<'_, 'a> {
     /// Applies one write and checks its answer, if there is one.
     fn write(&mut self, revision: u64, slot: &Slot<'a>) -> Result<(), Violation> {
         let old = self.cells.get(slot.key).copied();

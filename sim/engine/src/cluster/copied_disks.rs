@@ -10,7 +10,7 @@ use crate::plan::FOUND_WITHIN_MS;
 use crate::platform::{Drive, FileClass, Snapshot, global_now};
 use crate::process::Live;
 use crate::property::DOUBLES_ARE_REFUSED;
-use crate::witness::{Process, Reach};
+use crate::witness::{ProcessId, Reach};
 
 /// The largest number of new configurations while a copy of a node's disk runs. Some members may have moved or been replaced before,
 /// and the copy may have taken the node's place. Two nodes that take it from each other in turn make nine a second.
@@ -28,28 +28,28 @@ pub(crate) struct Taken {
 }
 
 /// A node that others must refuse, or a node and its copy, of which they must refuse one.
-pub(crate) struct Trial {
+pub(crate) struct DueRefusal {
     index: usize,
     /// The number of its process.
     incarnation: u64,
     /// The time by which it must be decided, in nanoseconds.
     due_ns: u64,
-    kind: Kind,
+    kind: RefusalReason,
 }
 
-enum Kind {
+enum RefusalReason {
     /// These processes remember more of the node than its disk has.
-    Restored { by: Vec<Process> },
-    /// This stranger has a copy of the disk. `changes` configurations existed when it was copied.
-    Copied { stranger: usize, changes: usize },
+    Restored { by: Vec<ProcessId> },
+    /// This foreign machine has a copy of the disk. `changes` configurations existed when it was copied.
+    Copied { foreign: usize, changes: usize },
     /// It is a clone of the machine with this index.
     Cloned { from: usize },
 }
 
 impl Cluster {
-    fn trial(&self, index: usize, kind: Kind) -> Trial {
+    fn due_refusal(&self, index: usize, kind: RefusalReason) -> DueRefusal {
         let due_ns = global_now() + FOUND_WITHIN_MS * 1_000_000;
-        Trial { index, incarnation: self.members[index].boots, due_ns, kind }
+        DueRefusal { index, incarnation: self.members[index].boots, due_ns, kind }
     }
 
     /// Whether a process is up and has not stopped by itself.
@@ -91,7 +91,7 @@ impl Cluster {
     }
 
     /// Kills a process, or cuts its power, and starts the machine with an old snapshot of its disk, if another node can notice that.
-    pub(crate) fn restore(&mut self, taken: &Taken, power: bool) -> Option<Trial> {
+    pub(crate) fn restore(&mut self, taken: &Taken, power: bool) -> Option<DueRefusal> {
         let (index, number) = (taken.index, self.members[taken.index].machine.node());
         let mut by = self.witness.know_more(taken.id, taken.reach);
         by.retain(|(node, incarnation)| *node != number && self.runs(*node as usize - 1, *incarnation));
@@ -106,11 +106,11 @@ impl Cluster {
         self.allowed_damage.doubts(number, DiskHistory::Restored);
         self.witness.reached("disks put back to a snapshot");
         self.boot(index);
-        Some(self.trial(index, Kind::Restored { by }))
+        Some(self.due_refusal(index, RefusalReason::Restored { by }))
     }
 
     /// Copies a node's disk to another machine, and starts that machine. The node goes on, or is started again at the same time.
-    pub(crate) fn copy(&mut self, index: usize, running: bool) -> Option<Trial> {
+    pub(crate) fn copy(&mut self, index: usize, running: bool) -> Option<DueRefusal> {
         if !self.may_double(index) || (!running && !self.end(index, false)) {
             return None;
         }
@@ -118,9 +118,9 @@ impl Cluster {
         self.allowed_damage.doubts(self.members[index].machine.node(), DiskHistory::Copied);
         let snapshot = self.members[index].machine.drive().snapshot();
         self.boot(index);
-        let stranger = self.start_copy(index, &snapshot);
+        let foreign = self.start_copy(index, &snapshot);
         self.witness.reached("copies of disks that were started");
-        Some(self.trial(index, Kind::Copied { stranger, changes }))
+        Some(self.due_refusal(index, RefusalReason::Copied { foreign, changes }))
     }
 
     /// A machine of the initial list does not start yet: it will get a copy of another machine's disk.
@@ -129,7 +129,7 @@ impl Cluster {
     }
 
     /// The machine that was held back starts with a copy of another machine's disk, which has no cluster yet.
-    pub(crate) fn start_clone(&mut self, from: usize, index: usize) -> Option<Trial> {
+    pub(crate) fn start_clone(&mut self, from: usize, index: usize) -> Option<DueRefusal> {
         self.members[index].is_held_back = false;
         let original = self.members[from].machine.drive();
         let is_blank = !is_settled(original) && !original.durable_of(FileClass::Identity).is_empty();
@@ -142,7 +142,7 @@ impl Cluster {
             self.witness.reached("clones of blank nodes that were started");
         }
         self.boot(index);
-        is_clone.then(|| self.trial(index, Kind::Cloned { from }))
+        is_clone.then(|| self.due_refusal(index, RefusalReason::Cloned { from }))
     }
 
     /// A machine that was refused because it is a clone begins again with an empty disk.
@@ -164,11 +164,11 @@ impl Cluster {
     }
 
     /// By now it must be decided which node stays.
-    pub(crate) fn judge(&mut self, trial: &Trial) {
-        let (index, is_due) = (trial.index, trial.due_ns <= global_now());
-        let (runs, number) = (self.runs(index, trial.incarnation), self.members[index].machine.node());
-        let found = match &trial.kind {
-            Kind::Restored { by } => {
+    pub(crate) fn judge(&mut self, due_refusal: &DueRefusal) {
+        let (index, is_due) = (due_refusal.index, due_refusal.due_ns <= global_now());
+        let (runs, number) = (self.runs(index, due_refusal.incarnation), self.members[index].machine.node());
+        let found = match &due_refusal.kind {
+            RefusalReason::Restored { by } => {
                 let remembers = by.iter().find(|(node, incarnation)| self.runs(*node as usize - 1, *incarnation));
                 remembers.filter(|_| runs && is_due).map(|(node, _)| {
                     format!(
@@ -176,9 +176,9 @@ impl Cluster {
                     )
                 })
             }
-            Kind::Copied { stranger, changes } => {
+            RefusalReason::Copied { foreign, changes } => {
                 let changes = self.allowed_damage.identities().changes() - changes;
-                let copy_runs = self.switch_off(*stranger);
+                let copy_runs = self.switch_off(*foreign);
                 if runs && !copy_runs {
                     self.allowed_damage.outlives_copy(number);
                 }
@@ -192,7 +192,7 @@ impl Cluster {
                     })
                 })
             }
-            Kind::Cloned { from } => self.judge_clones(*from, index).filter(|_| is_due),
+            RefusalReason::Cloned { from } => self.judge_clones(*from, index).filter(|_| is_due),
         };
         if let Some(what) = found {
             self.witness.report(Violation::new(DOUBLES_ARE_REFUSED, what, vec![]));

@@ -58,7 +58,7 @@ impl ForeignProcess {
         // A node that refuses to start counts as stopped.
         if let Ok(node) = start(platform, self.config, then).await {
             if let Some(witness) = self.told {
-                witness.is_a_stranger(node.node_id().0);
+                witness.is_foreign(node.node_id().0);
             }
             let _ = node.stopped().await;
         }
@@ -67,9 +67,9 @@ impl ForeignProcess {
 }
 
 impl Cluster {
-    /// The host name of a stranger: of the next one, plus `ahead`.
+    /// The host name of a foreign machine: of the next one, plus `ahead`.
     fn host(&self, ahead: usize) -> String {
-        format!("x{}", self.strangers.len() + 1 + ahead)
+        format!("x{}", self.foreign_machines.len() + 1 + ahead)
     }
 
     /// A member's settings, for another machine.
@@ -83,7 +83,7 @@ impl Cluster {
         config
     }
 
-    fn start_stranger(&mut self, snapshot: Option<&Snapshot>, alone: Option<NodeConfig>, config: NodeConfig) -> usize {
+    fn start_foreign(&mut self, snapshot: Option<&Snapshot>, alone: Option<NodeConfig>, config: NodeConfig) -> usize {
         let machine = self.world.machine(&self.host(0));
         if let Some(snapshot) = snapshot {
             machine.drive().exchange(snapshot);
@@ -93,15 +93,15 @@ impl Cluster {
         let machines = [self.newest_machine(), self.newest_machine()];
         let stray = ForeignProcess { alone, config, machines, told, over: over.clone() };
         drop(machine.boot(move |platform| stray.run(platform)));
-        self.strangers.push(ForeignMachine { machine, over });
-        self.strangers.len() - 1
+        self.foreign_machines.push(ForeignMachine { machine, over });
+        self.foreign_machines.len() - 1
     }
 
     /// Starts a machine with a copy of a member's disk, its name and its list.
     pub(super) fn start_copy(&mut self, index: usize, snapshot: &Snapshot) -> usize {
         let name = self.members[index].config.name.clone();
         let config = self.settings(index, &name, &self.host(0));
-        self.start_stranger(Some(snapshot), None, config)
+        self.start_foreign(Some(snapshot), None, config)
     }
 
     /// Starts machines that are to bootstrap a cluster with each other, and whose list also names a member of this one.
@@ -114,7 +114,7 @@ impl Cluster {
         let start = |host: &String| {
             let mut config = self.settings(0, host, host);
             (config.initial_cluster, config.join) = (list.clone(), vec![]);
-            self.start_stranger(None, None, config)
+            self.start_foreign(None, None, config)
         };
         hosts.iter().map(start).collect()
     }
@@ -127,7 +127,7 @@ impl Cluster {
         config.initial_cluster.members.insert(host, config.peer_addrs.clone());
         let alone = settled.then(|| config.clone().join::<String>([]));
         config.join = self.addrs().into_values().flatten().collect();
-        self.start_stranger(None, alone, config)
+        self.start_foreign(None, alone, config)
     }
 
     fn foreign_list(&self, same_token: bool) -> InitialCluster {
@@ -136,9 +136,9 @@ impl Cluster {
         InitialCluster { token, members: [].into() }
     }
 
-    /// Switches a stranger off permanently. Returns whether its process was still running.
-    pub(crate) fn switch_off(&mut self, stranger: usize) -> bool {
-        let ForeignMachine { machine, over } = &self.strangers[stranger];
+    /// Switches a foreign machine off permanently. Returns whether its process was still running.
+    pub(crate) fn switch_off(&mut self, foreign: usize) -> bool {
+        let ForeignMachine { machine, over } = &self.foreign_machines[foreign];
         let was_at_work = machine.is_running() && !over.load(Ordering::Relaxed);
         machine.kill();
         was_at_work

@@ -36,23 +36,23 @@ impl Nemesis<'_> {
     }
 
     pub(super) fn end_mistake(&mut self, cluster: &mut Cluster, ending: Ending) {
-        let trial = match ending {
+        let due_refusal = match ending {
             // Too late: a restored disk has to be found before everything heals.
             Ending::Restore(..) if global_now() >= self.plan.heal_ms * MS => None,
             Ending::Restore(taken, power) => cluster.restore(&taken, power),
             Ending::Clone(from, to) => cluster.start_clone(from, to),
-            Ending::Judge(trial) => {
-                cluster.judge(&trial);
+            Ending::Judge(due_refusal) => {
+                cluster.judge(&due_refusal);
                 None
             }
-            Ending::Leave(strangers) => {
-                strangers.into_iter().for_each(|stranger| _ = cluster.switch_off(stranger));
+            Ending::Leave(foreign_machines) => {
+                foreign_machines.into_iter().for_each(|foreign| _ = cluster.switch_off(foreign));
                 None
             }
             _ => None,
         };
-        if let Some(trial) = trial {
-            self.later(FOUND_WITHIN_MS, Ending::Judge(trial));
+        if let Some(due_refusal) = due_refusal {
+            self.later(FOUND_WITHIN_MS, Ending::Judge(due_refusal));
         }
     }
 }

@@ -71,8 +71,8 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
                 bursts_ms.push(at_ms - rng.between(0, 100));
                 if rng.chance(500) {
                     let at_ms = at_ms + STOPS_WITHIN_MS + rng.between(500, 1_500);
-                    let heir = 1 + rng.below(plan.nodes.into()) as u32;
-                    faults.push(member(at_ms, 0, MemberFault::Transfer(heir)));
+                    let next_leader = 1 + rng.below(plan.nodes.into()) as u32;
+                    faults.push(member(at_ms, 0, MemberFault::Transfer(next_leader)));
                     bursts_ms.push(at_ms - rng.between(0, 50));
                 }
                 at_ms += NEXT_MS;

@@ -75,7 +75,7 @@ impl fmt::Display for MemberFault {
 
 /// What is drawn for a run.
 #[derive(Debug, Default)]
-pub(super) struct Drawn {
+pub(super) struct DrawnMembers {
     pub(super) faults: Vec<Fault>,
     /// Machines that are not initial members.
     pub(super) spares: u32,
@@ -87,10 +87,10 @@ pub(super) fn draw_memory(rng: &mut SplitMix) -> bool {
 }
 
 /// Draws what operators do.
-pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64], setup: &mut Setup) -> Drawn {
+pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u64], setup: &mut Setup) -> DrawnMembers {
     setup.repairs = rng.chance(REPAIRS_PER_MILLE);
     if !rng.chance(PER_MILLE) {
-        return Drawn::default();
+        return DrawnMembers::default();
     }
     let spares = if rng.chance(500) { rng.between(1, 2) as u32 } else { 0 };
     let weights: Vec<u64> = [6, 6, 8, 3, 3, 1].map(|most| if rng.chance(600) { rng.below(most + 1) } else { 0 }).into();
@@ -114,7 +114,7 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
         faults.push(Fault { at_ms: begins, for_ms, kind: FaultKind::Member(kind) });
         at_ms += rng.between(1, 2 * every_ms);
     }
-    Drawn { faults, spares }
+    DrawnMembers { faults, spares }
 }
 
 fn draw_kind(rng: &mut SplitMix, weights: &[u64], nodes: u32, machines: u32) -> MemberFault {

@@ -80,7 +80,7 @@ pub(super) const CLASSES: [(&str, u64); 6] = [
     ("clone of a blank node", 3),
     ("force flag left behind", 4),
     ("list that names a node of another cluster", 4),
-    ("join of a stranger", 3),
+    ("join of a foreign machine", 3),
 ];
 
 /// In this many of 1000 runs an operator makes a mistake.
@@ -142,7 +142,7 @@ impl fmt::Display for Mistake {
 
 /// What is drawn for a run.
 #[derive(Debug, Default)]
-pub(super) struct Drawn {
+pub(super) struct DrawnMistakes {
     pub(super) faults: Vec<Fault>,
     /// The time in which nothing else may go wrong.
     pub(super) quiet: Range<u64>,
@@ -150,7 +150,7 @@ pub(super) struct Drawn {
     pub(super) bursts_ms: Vec<u64>,
 }
 
-impl Drawn {
+impl DrawnMistakes {
     fn add(&mut self, time: Range<u64>, kind: FaultKind) {
         self.faults.push(Fault { at_ms: time.start, for_ms: time.end - time.start, kind });
     }
@@ -170,12 +170,12 @@ const SETTLED_MS: u64 = 1_000;
 const CALM_MS: u64 = 400;
 
 /// Draws one mistake, or none, for a run of at least 5,000 ms.
-pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn {
-    if rng.chance(PER_MILLE) { draw_one(rng, nodes, heal_ms, memory) } else { Drawn::default() }
+pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> DrawnMistakes {
+    if rng.chance(PER_MILLE) { draw_one(rng, nodes, heal_ms, memory) } else { DrawnMistakes::default() }
 }
 
-fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn {
-    let mut drawn = Drawn::default();
+fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> DrawnMistakes {
+    let mut drawn = DrawnMistakes::default();
     let class = weighted(rng, &CLASSES.map(|(_, weight)| weight));
     let last = heal_ms - FOUND_WITHIN_MS - 100;
     let (node, other) = two_nodes(rng, nodes);
@@ -206,14 +206,14 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
     }
     let needs_disks = |fault: &Fault| matches!(fault.kind, FaultKind::Mistake(mistake) if mistake.needs_disks());
     if memory && drawn.faults.iter().any(needs_disks) {
-        return Drawn::default();
+        return DrawnMistakes::default();
     }
     drawn
 }
 
 /// Another node leads when the snapshot is taken, and clients are at work then. In some runs the node itself leads later, and has told
 /// all others so.
-fn restore(rng: &mut SplitMix, drawn: &mut Drawn, (node, other): (u32, u32), last: u64) {
+fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u32), last: u64) {
     let taken = rng.between(SETTLED_MS + CALM_MS, last - 500);
     let back = rng.between(taken + 500, last.min(taken + 5_000));
     let asked = taken - rng.between(100, CALM_MS);
@@ -230,7 +230,7 @@ fn restore(rng: &mut SplitMix, drawn: &mut Drawn, (node, other): (u32, u32), las
 }
 
 /// Restarts of one node after the other, or of all: never for so long that a majority seems to be lost.
-fn force_flag(rng: &mut SplitMix, drawn: &mut Drawn, nodes: u32, heal_ms: u64) {
+fn force_flag(rng: &mut SplitMix, drawn: &mut DrawnMistakes, nodes: u32, heal_ms: u64) {
     let begins = rng.between(SETTLED_MS + CALM_MS, heal_ms - 2_000);
     drawn.add(begins..begins, FaultKind::Mistake(Mistake::ForceFlag));
     drawn.quiet = begins - CALM_MS..heal_ms + 1;
@@ -254,7 +254,7 @@ fn force_flag(rng: &mut SplitMix, drawn: &mut Drawn, nodes: u32, heal_ms: u64) {
 }
 
 /// Machines that do not belong to the cluster stay out, whatever else goes wrong.
-fn foreign(rng: &mut SplitMix, drawn: &mut Drawn, heal_ms: u64, mistake: Mistake) {
+fn foreign(rng: &mut SplitMix, drawn: &mut DrawnMistakes, heal_ms: u64, mistake: Mistake) {
     let at = if rng.chance(300) { rng.below(300) } else { rng.between(300, heal_ms - 2_000) };
     let end = rng.between(at + 1_500, heal_ms);
     drawn.add(at..end, FaultKind::Mistake(mistake));
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn nothing_else_goes_wrong_in_the_quiet() {
-        let drawn = Drawn { quiet: 500..900, ..Drawn::default() };
+        let drawn = DrawnMistakes { quiet: 500..900, ..DrawnMistakes::default() };
         let kill = |at_ms, for_ms| Fault { at_ms, for_ms, kind: FaultKind::KillAll };
         let mut faults = vec![kill(100, 50), kill(400, 300), kill(500, 1), kill(899, 5), kill(900, 5)];
         drawn.keep_quiet(&mut faults);

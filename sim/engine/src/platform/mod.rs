@@ -38,7 +38,7 @@ pub use channels::{SimMpsc, SimMpscReceiver, SimMpscSender, SimMpscWeakSender, S
 pub use channels::{SimOneshot, SimOneshotSender};
 pub use clock::{DRIFT_PPM_MAX, SimInstant, Sleep, global_now};
 pub use disk::{
-    CRASH_POINTS, Corruption, CrashPoint, DamagedBytes, DiskCounters, DiskProfile, Drive, Failure, FileClass,
+    CRASH_POINTS, Corruption, CrashPoint, DamagedBytes, DiskCounters, DiskFailure, DiskProfile, Drive, FileClass,
     OperationKind,
 };
 pub use disk::{SimDisk, SimFile, SimLock, SimWake, Snapshot, Trap, TrapKind};
@@ -46,6 +46,10 @@ pub use net::{
     LinkProfile, LookUps, NetCounters, Network, SimListener, SimNet, SimReadHalf, SimWriteHalf, StalledConnections,
 };
 pub use runtime::{Elapsed, SimRng, SimRuntime, Timeout, run};
+
+/// Another name of [`DiskFailure`].
+#[deprecated(note = "use `DiskFailure`")]
+pub type Failure = DiskFailure;
 
 /// More than a run takes from madsim's generator before two futures have nothing in common any more.
 const SKIPPED_BYTES: usize = 64 << 10;
@@ -129,7 +133,7 @@ impl World {
         let trace = self.config.trace.clone();
         let drive = Drive::new(node, self.config.seed, self.config.disk.clone(), trace.clone());
         let process = Mutex::new(Process { handle, running: false, paused: false });
-        Machine(Arc::new(Inner { node, drive, network: self.network.clone(), trace, process }))
+        Machine(Arc::new(MachineParts { node, drive, network: self.network.clone(), trace, process }))
     }
 
     /// From now on the run goes another way: what is random in production's code, in scheduling, on links and on the disks of
@@ -159,9 +163,9 @@ impl World {
 /// have no effect any more. At the end of a run kill every machine and let some time pass: tasks that wait for each
 /// other keep each other alive, and would stay until the program ends.
 #[derive(Clone)]
-pub struct Machine(Arc<Inner>);
+pub struct Machine(Arc<MachineParts>);
 
-struct Inner {
+struct MachineParts {
     node: u32,
     drive: Drive,
     network: Network,

@@ -10,7 +10,7 @@ use crate::witness::PROGRESS_INDEXES;
 
 /// The state of a machine's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum ProcessState {
     /// There is no process.
     Down,
     /// There is no process, because the power is off.
@@ -23,7 +23,7 @@ pub(super) enum State {
     Over,
 }
 
-impl State {
+impl ProcessState {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Down => "down",
@@ -59,7 +59,7 @@ pub(super) struct Progress {
 /// One node's lane.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lane {
-    pub(super) states: Vec<Span<State>>,
+    pub(super) states: Vec<Span<ProcessState>>,
     /// The times at which its process was paused.
     pub(super) pauses: Vec<Span<()>>,
     /// In the order of time; each is valid until the next.
@@ -90,9 +90,9 @@ impl Lane {
         Some(since)
     }
 
-    pub(super) fn state_at(&self, at: u64) -> State {
+    pub(super) fn state_at(&self, at: u64) -> ProcessState {
         let state = self.states.iter().find(|span| span.from <= at && at < span.to);
-        state.or(self.states.last()).map_or(State::Down, |span| span.what)
+        state.or(self.states.last()).map_or(ProcessState::Down, |span| span.what)
     }
 }
 
@@ -114,14 +114,14 @@ pub(super) fn lanes(recorded: &[Recorded], nodes: u32, end: u64) -> Vec<Lane> {
 
 fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, u32>, end: u64) -> Lane {
     let mut lane = Lane::default();
-    let (mut state, mut paused) = ((0, State::Down), None);
+    let (mut state, mut paused) = ((0, ProcessState::Down), None);
     for event in events {
         let next = match event.kind {
-            "process boot" => State::Booting,
-            "process up" => State::Up,
-            "process over" => State::Over,
-            "process kill" => State::Down,
-            "process unpowered" => State::Unpowered,
+            "process boot" => ProcessState::Booting,
+            "process up" => ProcessState::Up,
+            "process over" => ProcessState::Over,
+            "process kill" => ProcessState::Down,
+            "process unpowered" => ProcessState::Unpowered,
             "process pause" => {
                 paused = paused.or(Some(event.at));
                 continue;
@@ -148,10 +148,10 @@ fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, 
             lane.states.push(Span { from: state.0, to: event.at, what: state.1 });
         }
         state = (event.at, next);
-        if next != State::Up && lane.progress.last().is_some_and(|last| !last.role.is_empty()) {
+        if next != ProcessState::Up && lane.progress.last().is_some_and(|last| !last.role.is_empty()) {
             lane.progress.push(Progress { at: event.at, ..Progress::default() });
         }
-        if matches!(next, State::Down | State::Unpowered) {
+        if matches!(next, ProcessState::Down | ProcessState::Unpowered) {
             lane.pauses.extend(paused.take().map(|from| Span { from, to: event.at, what: () }));
         }
     }
@@ -235,7 +235,12 @@ mod tests {
         let states: Vec<_> = lane.states.iter().map(|span| (span.from, span.to, span.what)).collect();
         assert_eq!(
             states,
-            [(0, 5, State::Booting), (5, 20, State::Up), (20, 30, State::Down), (30, 100, State::Booting)]
+            [
+                (0, 5, ProcessState::Booting),
+                (5, 20, ProcessState::Up),
+                (20, 30, ProcessState::Down),
+                (30, 100, ProcessState::Booting)
+            ]
         );
         assert_eq!(lane.pauses, [Span { from: 12, to: 20, what: () }]);
         assert_eq!(lane.progress.len(), 3, "what was said twice is there once, and its end is there");
@@ -243,7 +248,7 @@ mod tests {
         assert_eq!([at(5), at(8), at(19), at(20)], [None, Some(("follower", 1, 1)), Some(("leader", 2, 1)), None]);
         assert_eq!(lane.progress[0].indexes, [Some(3), Some(2), Some(5), None, None]);
         assert_eq!(lane.since(8), Some(6));
-        assert_eq!(lane.state_at(25), State::Down);
+        assert_eq!(lane.state_at(25), ProcessState::Down);
         assert_eq!(names(&recorded)[&77], "n1");
     }
 

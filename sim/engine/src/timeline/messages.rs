@@ -13,7 +13,7 @@ use crate::trace::Recorded;
 
 /// The outcome of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum MessageFate {
     /// It arrived.
     Arrived,
     /// It arrived, but took long, or a link on its way was closed meanwhile.
@@ -26,7 +26,7 @@ pub(super) enum Fate {
     UnderWay,
 }
 
-impl Fate {
+impl MessageFate {
     /// The name that the page shows.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -48,7 +48,7 @@ pub(super) struct Message {
     pub(super) sent: u64,
     /// When it had arrived, or when it was certain that it would not arrive, in nanoseconds.
     pub(super) ended: u64,
-    pub(super) fate: Fate,
+    pub(super) fate: MessageFate,
     pub(super) bytes: u64,
     pub(super) said: Said,
 }
@@ -129,7 +129,7 @@ impl Assembly {
             };
             let stream = self.streams.entry((connection, dials)).or_default();
             stream.waiting.push_back((self.messages.len(), upto));
-            let (sent, ended, fate) = (event.at, event.at, Fate::UnderWay);
+            let (sent, ended, fate) = (event.at, event.at, MessageFate::UnderWay);
             self.messages.push(Message { from, to, sent, ended, fate, bytes, said });
             self.connections.push(connection);
         }
@@ -157,24 +157,25 @@ impl Assembly {
         stream.delivered += bytes;
         while let Some((index, _)) = stream.waiting.pop_front_if(|(_, upto)| *upto <= stream.delivered) {
             let message = &mut self.messages[index];
-            (message.ended, message.fate) = (event.at, Fate::Arrived);
+            (message.ended, message.fate) = (event.at, MessageFate::Arrived);
         }
     }
 
     fn finish(mut self, end: u64, closed: &Closed<'_>) -> Vec<Message> {
         for (message, connection) in self.messages.iter_mut().zip(&self.connections) {
             let Message { from, to, sent, ended, .. } = *message;
-            if message.fate == Fate::Arrived {
+            if message.fate == MessageFate::Arrived {
                 if ended - sent > LATE || closed(from, to, sent, ended) {
-                    message.fate = Fate::Late;
+                    message.fate = MessageFate::Late;
                 }
                 continue;
             }
             let first = |times: Option<&Vec<u64>>| times.into_iter().flatten().copied().find(|at| *at >= sent);
-            let reset = first(self.resets.get(connection)).map(|at| (at, Fate::Reset));
-            let died = [to, from].map(|node| first(self.ends.get(&node)).map(|at| (at, Fate::Died)));
+            let reset = first(self.resets.get(connection)).map(|at| (at, MessageFate::Reset));
+            let died = [to, from].map(|node| first(self.ends.get(&node)).map(|at| (at, MessageFate::Died)));
             let fates = reset.into_iter().chain(died.into_iter().flatten());
-            (message.ended, message.fate) = fates.min_by_key(|(at, _)| *at).unwrap_or((end.max(sent), Fate::UnderWay));
+            (message.ended, message.fate) =
+                fates.min_by_key(|(at, _)| *at).unwrap_or((end.max(sent), MessageFate::UnderWay));
         }
         self.messages
     }
@@ -215,7 +216,7 @@ mod tests {
         encode_frame(FrameKind::Ping, 0, 0, vec![]).unwrap().concat()
     }
 
-    fn fates(recorded: &[Recorded], closed: &Closed<'_>) -> Vec<(u64, u64, Fate)> {
+    fn fates(recorded: &[Recorded], closed: &Closed<'_>) -> Vec<(u64, u64, MessageFate)> {
         let messages = assemble(recorded, FrameNames::of(&Names::new()), 1_000, closed);
         messages.iter().map(|message| (message.sent, message.ended, message.fate)).collect()
     }
@@ -235,10 +236,10 @@ mod tests {
         let open = |_, _, _, _| false;
         assert_eq!(
             fates(&recorded, &open),
-            [(10, 30, Fate::Arrived), (11, 1_000, Fate::UnderWay), (12, 40, Fate::Arrived)]
+            [(10, 30, MessageFate::Arrived), (11, 1_000, MessageFate::UnderWay), (12, 40, MessageFate::Arrived)]
         );
         let closed = |from, _, _, _| from == 2;
-        assert_eq!(fates(&recorded, &closed)[2], (12, 40, Fate::Late));
+        assert_eq!(fates(&recorded, &closed)[2], (12, 40, MessageFate::Late));
     }
 
     #[test]
@@ -246,10 +247,10 @@ mod tests {
         let send = |at, connection| event(at, 1, "net send", "n1>n2", [connection, 0], frame());
         let open = |_, _, _, _| false;
         let reset = [send(10, 4), send(10, 5), event(15, 2, "net reset", "", [4, 16], vec![])];
-        assert_eq!(fates(&reset, &open), [(10, 15, Fate::Reset), (10, 1_000, Fate::UnderWay)]);
+        assert_eq!(fates(&reset, &open), [(10, 15, MessageFate::Reset), (10, 1_000, MessageFate::UnderWay)]);
         let killed =
             [event(5, 2, "net kill", "", [1, 0], vec![]), send(10, 4), event(20, 2, "net kill", "", [2, 0], vec![])];
-        assert_eq!(fates(&killed, &open), [(10, 20, Fate::Died)]);
+        assert_eq!(fates(&killed, &open), [(10, 20, MessageFate::Died)]);
     }
 
     #[test]
@@ -261,6 +262,9 @@ mod tests {
         ];
         let messages = assemble(&recorded, FrameNames::of(&Names::new()), 1_000, &|_, _, _, _| false);
         let texts: Vec<_> = messages.iter().map(|message| (message.said.text.as_str(), message.fate)).collect();
-        assert_eq!(texts, [("30 B that are not a frame", Fate::Arrived), ("5 B that are not a frame", Fate::Arrived)]);
+        assert_eq!(
+            texts,
+            [("30 B that are not a frame", MessageFate::Arrived), ("5 B that are not a frame", MessageFate::Arrived)]
+        );
     }
 }

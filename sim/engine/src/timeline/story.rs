@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_check::history::Violation;
 use serde_json::{Value, json};
 
-use super::lanes::{Lane, State};
+use super::lanes::{Lane, ProcessState};
 use super::properties::{Property, property};
 use super::seconds;
 use super::wire::Names;
@@ -62,11 +62,11 @@ pub(super) fn operations(recorded: &[Recorded], revisions: &[Option<u64>]) -> Ve
 const MARGIN: u64 = 20_000_000;
 
 /// The responses of replicas when they applied an entry: index and term → node → command and response.
-pub(super) type Applied = BTreeMap<(u64, u64), BTreeMap<u32, String>>;
+pub(super) type Responses = BTreeMap<(u64, u64), BTreeMap<u32, String>>;
 
 /// The response of every node's state machine to every entry; if a node applied it several times, the last one.
-pub(super) fn applied(recorded: &[Recorded]) -> Applied {
-    let mut applied = Applied::new();
+pub(super) fn applied(recorded: &[Recorded]) -> Responses {
+    let mut applied = Responses::new();
     for event in recorded.iter().filter(|event| event.kind == "raft apply") {
         let [term, index] = event.numbers;
         applied.entry((index, term)).or_default().insert(event.node, shorten(&brief(&event.subject), 300));
@@ -79,7 +79,7 @@ pub(super) fn applied(recorded: &[Recorded]) -> Applied {
 pub(super) struct Run<'a> {
     pub(super) operations: &'a [Asked],
     pub(super) lanes: &'a [Lane],
-    pub(super) applied: &'a Applied,
+    pub(super) applied: &'a Responses,
     pub(super) names: &'a Names,
 }
 
@@ -267,8 +267,8 @@ fn contradiction(first: &Asked, second: &Asked) -> Option<String> {
 fn nodes(at: u64, lanes: &[Lane]) -> Vec<(String, String)> {
     let rows = (1..).zip(lanes).map(|(number, lane): (u32, &Lane)| {
         let text = match (lane.state_at(at), lane.progress_at(at)) {
-            (State::Up | State::Booting, Some(p)) if p.term == 0 => "in no cluster yet".to_owned(),
-            (State::Up | State::Booting, Some(p)) => {
+            (ProcessState::Up | ProcessState::Booting, Some(p)) if p.term == 0 => "in no cluster yet".to_owned(),
+            (ProcessState::Up | ProcessState::Booting, Some(p)) => {
                 let [commit, applied, ..] = p.indexes.map(|index| index.map_or("none".to_owned(), |i| i.to_string()));
                 format!("{} of term {}, commit {commit}, applied {applied}", p.role, p.term)
             }
@@ -343,7 +343,7 @@ mod tests {
     fn a_stale_read_is_told_with_who_led() {
         let all = [asked(3, 2, (1_000_000, 2_000_000), 8), asked(4, 1, (5_000_000, 6_000_000), 7)];
         let violation = Violation::new("real-time order", "4 after 3".to_owned(), [3, 4]);
-        let (lanes, applied) = ([leads(0, 1), leads(500_000, 2)], Applied::new());
+        let (lanes, applied) = ([leads(0, 1), leads(500_000, 2)], Responses::new());
         let verdict =
             verdict(&violation, 9, &Run { operations: &all, lanes: &lanes, applied: &applied, names: &Names::new() });
         let story: Vec<&str> = verdict.story.iter().map(|(text, _, _)| text.as_str()).collect();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Context, StateMachine, StateMut, StateRef};
 
-use super::{Applied, Witness, hash};
+use super::{AppliedEntry, Witness, hash};
 use crate::allowed_damage::AllowedDamage;
 use crate::trace::{fold, fold_bytes};
 
@@ -79,7 +79,7 @@ impl Observed {
         let due = context.log_id.index.is_multiple_of(HASHED_EVERY) && self.allowed_damage.has_whole_store(self.node);
         let state_hash = due.then(|| state_hash(&changes));
         let seen = [context.version.into(), context.time.as_nanos() as u64];
-        let applied = Applied {
+        let applied = AppliedEntry {
             at: context.log_id,
             version: context.version,
             time: context.time,

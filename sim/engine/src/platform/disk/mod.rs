@@ -30,8 +30,8 @@ use quorate_core::disk::{Disk, File, OpenMode, Step, Wake, Worker};
 
 use self::image::Change;
 pub use self::points::{CRASH_POINTS, CrashPoint, FileClass, OperationKind};
-pub use self::state::{Failure, Snapshot, Trap, TrapKind};
-use self::state::{Inode, State};
+pub use self::state::{DiskFailure, Snapshot, Trap, TrapKind};
+use self::state::{DiskState, Inode};
 use super::clock::{Sleep, global_now, nanos};
 use crate::trace::Trace;
 
@@ -171,7 +171,7 @@ pub struct DamagedBytes {
 
 /// A disk as hardware: it survives processes, and the harness injects its faults here. Clones share it.
 #[derive(Clone)]
-pub struct Drive(Arc<Mutex<State>>);
+pub struct Drive(Arc<Mutex<DiskState>>);
 
 impl fmt::Debug for Drive {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -182,10 +182,10 @@ impl fmt::Debug for Drive {
 impl Drive {
     /// An empty disk of machine `node`. Its random stream is derived from (`seed`, `node`).
     pub fn new(node: u32, seed: u64, profile: DiskProfile, trace: Trace) -> Self {
-        Self(Arc::new(Mutex::new(State::new(node, seed, profile, trace))))
+        Self(Arc::new(Mutex::new(DiskState::new(node, seed, profile, trace))))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -297,7 +297,7 @@ impl Drive {
     }
 
     /// The injected failures since the process was started.
-    pub fn failures(&self) -> Vec<Failure> {
+    pub fn failures(&self) -> Vec<DiskFailure> {
         let state = self.lock();
         state.failures.iter().filter(|failure| failure.generation == state.generation).cloned().collect()
     }
@@ -405,7 +405,7 @@ impl fmt::Debug for SimDisk {
 }
 
 impl SimDisk {
-    fn live(&self) -> io::Result<MutexGuard<'_, State>> {
+    fn live(&self) -> io::Result<MutexGuard<'_, DiskState>> {
         let state = self.drive.lock();
         if state.generation != self.generation {
             return Err(io::Error::other("the process that opened this disk was killed"));

@@ -14,7 +14,7 @@ use crate::SplitMix;
 use crate::trace::{Event, Trace};
 
 use faults::Cut;
-pub use faults::{Failure, Snapshot, Trap, TrapKind};
+pub use faults::{DiskFailure, Snapshot, Trap, TrapKind};
 
 /// A file, independent of its name. It lives as long as an entry, an operation or an open file refers to it.
 #[derive(Debug)]
@@ -186,7 +186,7 @@ struct Active {
 }
 
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct DiskState {
     pub(super) node: u32,
     /// The number of the process that runs, or ran last. Handles of other processes return errors.
     pub(super) generation: u64,
@@ -204,7 +204,7 @@ pub(super) struct State {
     pub(super) held_up: Option<(&'static str, u64)>,
     /// Nothing takes effect after this: the process or the power is about to end.
     pub(super) cut: Option<Cut>,
-    pub(super) failures: Vec<Failure>,
+    pub(super) failures: Vec<DiskFailure>,
     pub(super) harms: Vec<DamagedBytes>,
     /// Rung when the harness has to look at this disk.
     pub(super) bell: SimWake,
@@ -236,7 +236,7 @@ fn split(path: &Path) -> io::Result<(&Path, String)> {
     Ok((path.parent().unwrap_or(Path::new("")), name.to_string_lossy().into_owned()))
 }
 
-impl State {
+impl DiskState {
     pub(super) fn new(node: u32, seed: u64, profile: DiskProfile, trace: Trace) -> Self {
         Self {
             node,

@@ -37,7 +37,7 @@ use bytes::{Bytes, BytesMut};
 use quorate::inside::net::{Listener, Net, ReadHalf, WriteHalf};
 
 pub use self::names::LookUps;
-use self::state::State;
+use self::state::NetState;
 use super::clock::{Alarm, Sleep, global_now};
 use crate::trace::Trace;
 
@@ -109,7 +109,7 @@ pub struct NetCounters {
 
 /// The network between all machines. The harness breaks and heals it. Clones share it.
 #[derive(Clone)]
-pub struct Network(Arc<Mutex<State>>);
+pub struct Network(Arc<Mutex<NetState>>);
 
 impl fmt::Debug for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -120,10 +120,10 @@ impl fmt::Debug for Network {
 impl Network {
     /// A network without hosts. The random stream of each link is derived from (`seed`, from, to).
     pub fn new(seed: u64, trace: Trace) -> Self {
-        Self(Arc::new(Mutex::new(State::new(seed, trace))))
+        Self(Arc::new(Mutex::new(NetState::new(seed, trace))))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, NetState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -300,7 +300,7 @@ impl fmt::Debug for SimNet {
 }
 
 impl SimNet {
-    fn live(&self) -> io::Result<MutexGuard<'_, State>> {
+    fn live(&self) -> io::Result<MutexGuard<'_, NetState>> {
         let state = self.network.lock();
         if state.nodes.get(&self.node).is_none_or(|node| node.generation != self.generation) {
             return Err(io::Error::other("the process that uses this network was killed"));
@@ -309,7 +309,7 @@ impl SimNet {
     }
 
     /// Whether a packet of a handshake gets through. A firewall stops the packets of the connecting machine, but not the answers to it.
-    fn passes(&self, state: &mut State, from: u32, to: u32) -> bool {
+    fn passes(&self, state: &mut NetState, from: u32, to: u32) -> bool {
         if from == self.node { state.may_connect(from, to) } else { state.is_open(from, to) }
     }
 

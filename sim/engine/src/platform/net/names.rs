@@ -27,7 +27,7 @@ pub enum LookUps {
 }
 
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct NameService {
     pub(super) look_ups: LookUps,
     /// The addresses of each name, best first.
     hosts: BTreeMap<String, Vec<u32>>,
@@ -37,7 +37,7 @@ pub(super) struct Names {
     rng: SplitMix,
 }
 
-impl Names {
+impl NameService {
     pub(super) fn new(seed: u64) -> Self {
         let rng = SplitMix::labelled(seed, "look-ups");
         Self { look_ups: LookUps::Quick, hosts: BTreeMap::new(), owners: BTreeMap::new(), last: 0, rng }

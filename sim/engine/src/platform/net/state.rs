@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::super::clock::{Alarm, global_now};
-use super::names::{NOBODY, Names};
+use super::names::{NOBODY, NameService};
 use super::{LinkProfile, NetCounters};
 use crate::SplitMix;
 use crate::trace::{Event, Trace};
@@ -219,10 +219,10 @@ fn reset_error() -> io::Error {
 }
 
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct NetState {
     pub(super) links: Links,
     pub(super) nodes: BTreeMap<u32, Node>,
-    pub(super) names: Names,
+    pub(super) names: NameService,
     pub(super) counters: NetCounters,
     trace: Trace,
     connections: BTreeMap<u64, Connection>,
@@ -231,12 +231,12 @@ pub(super) struct State {
     connecting: Vec<Arc<Alarm>>,
 }
 
-impl State {
+impl NetState {
     pub(super) fn new(seed: u64, trace: Trace) -> Self {
         Self {
             links: Links { seed, profile: LinkProfile::default(), map: BTreeMap::new() },
             nodes: [(NOBODY, Node { off: true, ..Node::default() })].into(),
-            names: Names::new(seed),
+            names: NameService::new(seed),
             counters: NetCounters::default(),
             trace,
             connections: BTreeMap::new(),

@@ -9,7 +9,7 @@ use quorate_core::disk::Wake;
 use super::super::image::{Change, Content};
 use super::super::points::{CRASH_POINTS, CrashPoint, DiskOperation, FileClass, OperationKind};
 use super::super::{Corruption, DamagedBytes, DiskProfile};
-use super::{Action, Directory, EntryChange, Inode, State};
+use super::{Action, Directory, DiskState, EntryChange, Inode};
 
 /// A fault that waits for an operation of some kind.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub struct Cut {
 
 /// A write or sync that failed by injection.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct DiskFailure {
     /// The boot of the disk in which it failed.
     pub generation: u64,
     /// The operation that failed.
@@ -81,7 +81,7 @@ struct SnapshotFile {
 /// The size of the blocks that are misdirected or lost.
 const BLOCK: u64 = 4096;
 
-impl State {
+impl DiskState {
     /// Counts the operation for the traps that fit it. Removes and returns one that goes off.
     fn spring(&mut self, fits: impl Fn(&TrapKind) -> bool) -> Option<TrapKind> {
         let mut sprung = None;
@@ -124,7 +124,7 @@ impl State {
         let class = inode.map_or(FileClass::Other, |inode| inode.class);
         let path = inode.map(|inode| PathBuf::from(&inode.label)).unwrap_or_default();
         self.refusal("disk failure", &path.to_string_lossy());
-        self.failures.push(Failure { generation: self.generation, act, class, path, over: false });
+        self.failures.push(DiskFailure { generation: self.generation, act, class, path, over: false });
         self.bell.wake();
     }
 

@@ -1,9 +1,9 @@
 //! What goes wrong on the network.
 
-use super::{Connection, End, HELD, State};
+use super::{Connection, End, HELD, NetState};
 use crate::trace::Event;
 
-impl State {
+impl NetState {
     /// The node's process ends. If the machine is off, its peers do not notice.
     pub(in super::super) fn kill(&mut self, now: u64, node: u32) {
         let state = self.nodes.entry(node).or_default();
