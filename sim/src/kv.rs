@@ -16,6 +16,7 @@ use quorate_kv::{self as kv, Limits};
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
+use quorate_sim::scenario::Step;
 use quorate_sim::subject::{Answer, Applied, Committed, Fate, Judgement, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
@@ -34,6 +35,11 @@ pub fn run(plan: &Plan, trace_keep: usize) -> Report {
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
     quorate_sim::run::record(&Kv, plan)
+}
+
+/// Runs the steps of a scenario on a cluster of this many nodes.
+pub fn play(seed: u64, nodes: u32, steps: &[Step]) -> Report {
+    quorate_sim::run::play(&Kv, seed, nodes, steps)
 }
 
 /// A page of a list has at most about this much. A value has up to 30,000 bytes.

@@ -98,6 +98,11 @@ impl Member {
         self.machine.is_running() && is_vital_failure(self.machine.drive())
     }
 
+    /// Whether the stop that was asked for last has ended.
+    pub fn has_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Acquire)
+    }
+
     fn slot(&self) -> MutexGuard<'_, Option<Live>> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -417,7 +422,7 @@ impl Cluster {
     /// The time that a process had to stop is over: it is killed, and another one starts, unless that has happened already.
     pub fn stopped_long_enough(&mut self, index: usize, incarnation: u64) {
         if self.members[index].boots == incarnation {
-            if self.nothing_goes_wrong && !self.members[index].stopped.load(Ordering::Acquire) {
+            if self.nothing_goes_wrong && !self.members[index].has_stopped() {
                 let text = format!("n{} was asked to stop, and still has not stopped", index + 1);
                 self.witness.report(Violation::new(STOPS_IN_TIME, text, []));
             }

@@ -178,6 +178,10 @@ pub mod property;
 pub mod rewind;
 #[cfg(madsim)]
 pub mod run;
+// For the tests of Quorate itself: it may change in any release.
+#[cfg(madsim)]
+#[doc(hidden)]
+pub mod scenario;
 #[cfg(madsim)]
 pub mod shrink;
 #[cfg(madsim)]

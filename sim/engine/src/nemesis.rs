@@ -15,6 +15,8 @@ use crate::plan::{DiskFault, Fault, FaultKind, Maintenance, MemberFault, Plan, V
 use crate::platform::{LinkProfile, LookUps, SimRuntime, StalledConnections, global_now};
 use crate::trace::Event;
 
+pub(crate) use disk::fill;
+
 const MS: u64 = 1_000_000;
 
 /// What has to happen when a fault ends.

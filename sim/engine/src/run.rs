@@ -20,6 +20,7 @@ use crate::plan::Plan;
 use crate::platform::{DiskCounters, NetCounters, SimRuntime, global_now, run as in_simulation};
 use crate::process::ProcessHandle;
 use crate::property::NO_PANIC;
+use crate::scenario::{self, Step};
 use crate::subject::{Fate, Subject, Words};
 use crate::trace::{Recorded, Trace};
 use crate::witness::{Release, Witness, Witnessed};
@@ -86,15 +87,21 @@ pub type ReportOf<S> = Report<Operation<<S as Subject>::Op, <S as Subject>::Outc
 
 /// Runs a plan against a subject. The last `trace_keep` events of the trace are kept as text.
 pub fn run<S: Subject>(subject: &S, plan: &Plan, trace_keep: usize) -> ReportOf<S> {
-    run_into(subject, plan, &Trace::new(trace_keep))
+    run_into(subject, plan, Vec::new(), &Trace::new(trace_keep))
 }
 
 /// Runs a plan and also returns everything that happened. The report is the same as that of [`run`], except that the history is
 /// there even if no property was violated.
 pub fn record<S: Subject>(subject: &S, plan: &Plan) -> (ReportOf<S>, Vec<Recorded>) {
     let trace = Trace::recording();
-    let report = run_into(subject, plan, &trace);
+    let report = run_into(subject, plan, Vec::new(), &trace);
     (report, trace.take_recorded())
+}
+
+/// Runs the steps of a scenario on a cluster of this many nodes.
+#[doc(hidden)]
+pub fn play<S: Subject>(subject: &S, seed: u64, nodes: u32, steps: &[Step]) -> ReportOf<S> {
+    run_into(subject, &scenario::plan(seed, nodes), steps.to_vec(), &Trace::default())
 }
 
 impl<O> Report<O> {
@@ -126,14 +133,14 @@ impl<O: Display> Report<O> {
     }
 }
 
-fn run_into<S: Subject>(subject: &S, plan: &Plan, trace: &Trace) -> ReportOf<S> {
+fn run_into<S: Subject>(subject: &S, plan: &Plan, steps: Vec<Step>, trace: &Trace) -> ReportOf<S> {
     let identities = Identities::default();
     let witness = Witness::new(identities.clone(), trace.clone(), Words::of::<S>());
     let (subject, seed, run, observers) = (subject.clone(), plan.seed, plan.clone(), (witness.clone(), trace.clone()));
     let caught = catch_unwind(AssertUnwindSafe(move || {
         in_simulation(seed, move || async move {
             let _lines = observers.1.is_recording().then(|| log::record(&observers.1));
-            execute(subject, run, identities, observers).await
+            execute(subject, run, &steps, identities, observers).await
         })
     }));
     caught.unwrap_or_else(|panic| {
@@ -152,6 +159,7 @@ fn run_into<S: Subject>(subject: &S, plan: &Plan, trace: &Trace) -> ReportOf<S> 
 async fn execute<S: Subject>(
     subject: S,
     plan: Plan,
+    steps: &[Step],
     identities: Identities,
     (witness, trace): (Witness, Trace),
 ) -> ReportOf<S> {
@@ -180,6 +188,9 @@ async fn execute<S: Subject>(
         .collect();
     nemesis.inject_faults(&mut cluster).await;
     let mut last = Client::new(subject.clone(), plan.seed, 0, journal.clone());
+    if let Err(violation) = scenario::play(steps, &mut cluster, &mut last).await {
+        witness.report(violation);
+    }
     if let Err(violation) = liveness::of_core(&mut nemesis, &mut cluster, &mut last, &plan, &witness).await {
         witness.report(violation);
     }
@@ -286,19 +297,12 @@ fn reached<S: Subject>(witnessed: &Witnessed, journal: &Journal<S>, nodes: u32) 
         ("runs with one node", u64::from(nodes == 1)),
         ("runs with 3 nodes", u64::from(nodes == 3)),
         ("runs with 5 nodes", u64::from(nodes == 5)),
-        ("terms", witnessed.terms),
-        ("leaders", witnessed.leaders.len() as u64),
-        ("snapshots", witnessed.snapshots),
-        ("snapshots installed", witnessed.installed),
-        ("purges", witnessed.purges),
-        ("torn tails at boot", witnessed.torn_tails),
-        ("logs that got shorter", witnessed.truncations),
         ("forwarded writes", journal.forwarded()),
         ("writes refused for a full disk", journal.refused()),
         ("operations of clients that crashed", journal.crashed()),
         ("writes that clients sent again", journal.retried()),
     ]);
-    reached.extend(witnessed.others.iter().map(|(what, count)| (*what, *count)));
+    reached.extend(witnessed.counts());
     reached
 }
 

@@ -86,6 +86,23 @@ pub struct Witnessed {
     pub others: BTreeMap<&'static str, u64>,
 }
 
+impl Witnessed {
+    /// All numbers, by the names that the figures of a run have.
+    pub fn counts(&self) -> BTreeMap<&'static str, u64> {
+        let mut counts = BTreeMap::from([
+            ("terms", self.terms),
+            ("leaders", self.leaders.len() as u64),
+            ("snapshots", self.snapshots),
+            ("snapshots installed", self.installed),
+            ("purges", self.purges),
+            ("torn tails at boot", self.torn_tails),
+            ("logs that got shorter", self.truncations),
+        ]);
+        counts.extend(&self.others);
+        counts
+    }
+}
+
 /// The last known state of a replica, over all its processes.
 #[derive(Default)]
 struct Replica {

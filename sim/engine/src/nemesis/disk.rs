@@ -114,7 +114,7 @@ impl Nemesis<'_> {
 
 /// Other programs take the space of a disk, except for `room` bytes. Where the node cannot reserve what it needs on a full disk, they
 /// leave that free as well: nothing could keep it going without.
-pub(super) fn fill(cluster: &mut Cluster, index: usize, room: u64) {
+pub(crate) fn fill(cluster: &mut Cluster, index: usize, room: u64) {
     let drive = cluster.members[index].machine.drive().clone();
     let reserve = || drive.content(&Path::new(DATA_DIR).join("reserve")).map_or(0, |content| content.len() as u64);
     let left = if drive.reserves_nothing() { reserve() } else { 0 };

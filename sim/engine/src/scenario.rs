@@ -1,0 +1,330 @@
+//! Runs that are written by hand: each step does one thing to a node, or waits for a state. No step names a time.
+//!
+//! A scenario begins when all nodes vote and node 1 leads. After its last step everything heals, and it is judged as every
+//! other run is. The steps are data, so a test that lists them compiles no node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft_rt::AsyncRuntime;
+use quorate_check::history::Violation;
+
+use crate::allowed_damage::ExitCause;
+use crate::client::Client;
+use crate::cluster::{Cluster, Member};
+use crate::nemesis::fill;
+use crate::plan::{Core, Place, Plan, Rot, Setup, Workload};
+use crate::platform::{FileClass, OperationKind, SimRuntime, Trap, TrapKind, global_now};
+use crate::subject::{Fate, Subject};
+
+/// The property that a run violates if a step cannot be done, or its state does not come.
+pub const AS_WRITTEN: &str = "a scenario goes as it is written";
+
+/// A step that waits gives up after this long.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The time between two looks at a state.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// This many entries stay in a log below its snapshot.
+const KEEP_ENTRIES: u64 = 5;
+
+/// One line of a scenario. The first number is that of a node, from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// A process starts on a machine that is down.
+    Start(u32),
+    /// The process stops in good order.
+    Stop(u32),
+    /// `kill -9`.
+    Kill(u32),
+    /// The power fails.
+    PowerLoss(u32),
+    /// The process is suspended.
+    Pause(u32),
+    /// The suspended process goes on.
+    Resume(u32),
+    /// Nothing gets to the node, or from it.
+    CutOff(u32),
+    /// All links work again.
+    Reconnect,
+    /// Durable data is overwritten with noise.
+    Damage(u32, Place),
+    /// The process ends, and the machine gets an empty disk.
+    Wipe(u32),
+    /// Other programs take all free space of the disk.
+    FillDisk(u32),
+    /// They give it back.
+    FreeDisk(u32),
+    /// The next sync of the log fails.
+    FailSync(u32),
+    /// A machine that is down gets another address.
+    Move(u32),
+    /// An operator begins to remove the member.
+    Remove(u32),
+    /// An operator begins to remove the lost member, and then lets its machine join with an empty disk.
+    Replace(u32),
+    /// An operator asks that the node leads, until it does.
+    HandOverTo(u32),
+    /// A client writes through the node, until this many writes have succeeded.
+    Write(u32, u32),
+    /// A client reads through the node, linearizably, until that succeeds.
+    Read(u32),
+    /// One write is sent to the node, and must not succeed.
+    WriteFails(u32),
+    /// One linearizable read is sent to the node, and must not succeed.
+    ReadFails(u32),
+    /// Waits until the node is in this state.
+    Until(u32, NodeState),
+    /// By now the witness, or the rules for damage, must have counted this many of a situation: see [`crate::coverage`].
+    Counted(&'static str, u64),
+}
+
+/// What a scenario can wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NodeState {
+    /// It is the leader with the highest term.
+    Leads,
+    /// It runs, and does not consider itself leader, and another node does.
+    Follows,
+    /// It is a voter.
+    Votes,
+    /// It has applied all that any node has applied.
+    CaughtUp,
+    /// Its log is purged up to its snapshot: it keeps nothing for a follower that is far behind.
+    Purged,
+    /// It answers a probe, and is not ready.
+    NotReady,
+    /// It has noticed that its disk is full.
+    DiskFull,
+    /// It has stopped by itself, since its disk failed.
+    DiskFailed,
+    /// It has stopped by itself, since it was removed.
+    Removed,
+    /// It has stopped by itself or refused to start, and cannot take part with this disk.
+    StaysOut,
+}
+
+/// A plan in which nothing happens by itself. Logs are short: 100 writes make two snapshots.
+pub(crate) fn plan(seed: u64, nodes: u32) -> Plan {
+    let setup = Setup { snapshot_every_entries: 40, keep_entries: KEEP_ENTRIES, ..Setup::default() };
+    let workload = Workload { clients: 0, ..Workload::default() };
+    Plan { seed, nodes, spares: 0, heal_ms: 0, canary: false, setup, workload, faults: vec![], core: Core::default() }
+}
+
+/// Does the steps in order. Without steps nothing is awaited, so a run from a seed is not changed.
+pub(crate) async fn play<S: Subject>(
+    steps: &[Step],
+    cluster: &mut Cluster,
+    client: &mut Client<S>,
+) -> Result<(), Violation> {
+    if steps.is_empty() {
+        return Ok(());
+    }
+    let all = |state| (1..=cluster.members.len() as u32).map(move |node| Step::Until(node, state));
+    let opening = all(NodeState::Votes).chain([Step::HandOverTo(1), Step::Write(1, 5)]).chain(all(NodeState::CaughtUp));
+    let mut player = Player { cluster, client, exits: BTreeMap::new(), deadline_ns: 0 };
+    let numbered = (1..).zip(steps).map(|(number, step)| (format!("step {number}"), *step));
+    for (name, step) in opening.map(|step| ("the opening".to_owned(), step)).chain(numbered) {
+        player.take(step).await.map_err(|why| Violation::new(AS_WRITTEN, format!("{name}, {step:?}: {why}"), []))?;
+    }
+    Ok(())
+}
+
+struct Player<'a, S: Subject> {
+    cluster: &'a mut Cluster,
+    client: &'a mut Client<S>,
+    /// The nodes that have ended by themselves, and why.
+    exits: BTreeMap<u32, ExitCause>,
+    /// When the present step gives up.
+    deadline_ns: u64,
+}
+
+impl<S: Subject> Player<'_, S> {
+    async fn take(&mut self, step: Step) -> Result<(), String> {
+        self.deadline_ns = global_now() + PATIENCE.as_nanos() as u64;
+        match step {
+            Step::Start(node) => self.start(node)?,
+            Step::Stop(node) => self.stop(node).await?,
+            Step::Kill(node) => allowed(self.cluster.end(index(node), false))?,
+            Step::PowerLoss(node) => allowed(self.cluster.end(index(node), true))?,
+            Step::Pause(node) => self.member(node).machine.pause(),
+            Step::Resume(node) => self.member(node).machine.resume(),
+            Step::CutOff(node) => self.cut_off(node),
+            Step::Reconnect => self.cluster.world.network().heal_all(),
+            Step::Damage(node, place) => self.damage(node, place)?,
+            Step::Wipe(node) => {
+                allowed(self.cluster.allowed_damage.may_wipe(&self.cluster.drives(), node))?;
+                self.cluster.wipe(index(node));
+            }
+            Step::FillDisk(node) => fill(self.cluster, index(node), 0),
+            Step::FreeDisk(node) => self.cluster.limit(index(node), None),
+            Step::FailSync(node) => {
+                let kind = TrapKind::Fail { act: OperationKind::Sync, class: Some(FileClass::Segment) };
+                self.member(node).machine.drive().set_trap(Trap { nth: 1, kind });
+            }
+            Step::Move(node) => self.cluster.change_addresses(&[index(node)]),
+            Step::Remove(node) => allowed(self.cluster.order_removal(index(node), u64::MAX))?,
+            Step::Replace(node) => allowed(self.cluster.order_replacement(index(node)))?,
+            Step::HandOverTo(node) => {
+                while !self.is(node, NodeState::Leads).await {
+                    self.cluster.ask_to_lead(node);
+                    self.wait().await?;
+                }
+            }
+            Step::Write(node, count) => {
+                for _ in 0..count {
+                    while self.write(node).await != Some(true) {
+                        self.wait().await?;
+                    }
+                }
+            }
+            Step::Read(node) => {
+                while self.read(node).await != Some(true) {
+                    self.wait().await?;
+                }
+            }
+            Step::WriteFails(node) => failed(self.write(node).await)?,
+            Step::ReadFails(node) => failed(self.read(node).await)?,
+            Step::Until(node, state) => {
+                while !self.is(node, state).await {
+                    self.wait().await?;
+                }
+            }
+            Step::Counted(what, count) => self.counted(what, count)?,
+        }
+        Ok(())
+    }
+
+    async fn is(&self, node: u32, state: NodeState) -> bool {
+        let (live, leader) = (self.member(node).live(), self.cluster.leader());
+        let ended = |cause| self.exits.get(&node) == Some(&cause);
+        match state {
+            NodeState::Leads => leader == Some(index(node)),
+            NodeState::Follows => {
+                leader.is_some() && live.is_some_and(|live| !live.node.leadership().current().is_local)
+            }
+            NodeState::Votes => live.is_some() && self.cluster.allowed_damage.identities().votes(node),
+            NodeState::CaughtUp => {
+                let applied = live.and_then(|live| live.node.store().applied());
+                applied.is_some_and(|last| Some(last.index) >= self.cluster.witness().furthest_applied())
+            }
+            NodeState::Purged => live.is_some_and(|live| {
+                let metrics = live.node.raft().metrics();
+                let metrics = metrics.borrow_watched();
+                metrics
+                    .purged
+                    .zip(metrics.snapshot)
+                    .is_some_and(|(purged, last)| purged.index + KEEP_ENTRIES >= last.index)
+            }),
+            NodeState::NotReady => {
+                let health = self.client.probe(&self.member(node).process(), LOOK_EVERY).await;
+                health.is_some_and(|health| health.ready.is_err())
+            }
+            NodeState::DiskFull => live.is_some_and(|live| live.node.disk_full()),
+            NodeState::DiskFailed => ended(ExitCause::DiskFailed),
+            NodeState::Removed => ended(ExitCause::Removed),
+            NodeState::StaysOut => ended(ExitCause::Gone),
+        }
+    }
+
+    /// Lets a moment pass. A process whose node has ended is not started again: that is for a step to do.
+    async fn wait(&mut self) -> Result<(), String> {
+        SimRuntime::sleep(LOOK_EVERY).await;
+        for member in &mut self.cluster.members {
+            if let Some(cause) = member.take_exit_cause() {
+                member.machine.kill();
+                self.exits.insert(member.machine.node(), cause);
+            } else if member.machine.is_running() {
+                self.exits.remove(&member.machine.node());
+            }
+        }
+        self.cluster.attend(global_now());
+        if global_now() > self.deadline_ns {
+            let leader = self.cluster.leader().map(|index| index + 1);
+            return Err(format!("not within {PATIENCE:?}; leader: {leader:?}, ended by themselves: {:?}", self.exits));
+        }
+        Ok(())
+    }
+
+    fn member(&self, node: u32) -> &Member {
+        &self.cluster.members[index(node)]
+    }
+
+    fn start(&mut self, node: u32) -> Result<(), String> {
+        if self.member(node).machine.is_running() {
+            return Err("it runs already".to_owned());
+        }
+        self.exits.remove(&node);
+        self.cluster.boot(index(node));
+        allowed(self.member(node).machine.is_running())
+    }
+
+    async fn stop(&mut self, node: u32) -> Result<(), String> {
+        self.cluster.ask_to_stop(index(node)).ok_or("it is not up")?;
+        while !self.member(node).has_stopped() {
+            self.wait().await?;
+        }
+        self.member(node).machine.kill();
+        Ok(())
+    }
+
+    fn cut_off(&self, node: u32) {
+        let network = self.cluster.world.network();
+        for other in (1..=self.cluster.members.len() as u32).filter(|other| *other != node) {
+            network.block(node, other);
+            network.block(other, node);
+        }
+    }
+
+    fn damage(&self, node: u32, place: Place) -> Result<(), &'static str> {
+        let mut picks = match place {
+            // Both copies of the header, which has two blocks: every start reads it.
+            Place::Store | Place::RunningStore => 0..3,
+            // A batch after the header and the base of the first segment.
+            Place::Log | Place::RunningLog => 2..3,
+            Place::Identity => 0..1,
+        };
+        let drives = self.cluster.drives();
+        picks.try_for_each(|pick| self.cluster.allowed_damage.damage(&drives, node, place, Rot::NoiseSector, pick))
+    }
+
+    fn counted(&self, what: &str, expected: u64) -> Result<(), String> {
+        let mut counts = self.cluster.witness().witnessed().counts();
+        counts.extend(self.cluster.allowed_damage.counts());
+        if counts.get(what) == Some(&expected) { Ok(()) } else { Err(format!("the counts are {counts:?}")) }
+    }
+
+    async fn write(&mut self, node: u32) -> Option<bool> {
+        let op = self.client.probe_write();
+        self.succeeds(node, op).await
+    }
+
+    async fn read(&mut self, node: u32) -> Option<bool> {
+        let op = self.client.probe_read()?;
+        self.succeeds(node, op).await
+    }
+
+    /// `None` if the node could not be asked.
+    async fn succeeds(&mut self, node: u32, op: S::Op) -> Option<bool> {
+        let (process, live) = (self.member(node).process(), self.member(node).live()?);
+        Some(S::fate(&self.client.perform(&process, &live, op).await) == Fate::Done)
+    }
+}
+
+fn index(node: u32) -> usize {
+    node as usize - 1
+}
+
+fn allowed(is_allowed: bool) -> Result<(), String> {
+    if is_allowed { Ok(()) } else { Err("the rules for damage do not allow it".to_owned()) }
+}
+
+fn failed(succeeded: Option<bool>) -> Result<(), &'static str> {
+    match succeeded {
+        Some(false) => Ok(()),
+        Some(true) => Err("it succeeded"),
+        None => Err("the node could not be asked"),
+    }
+}
