@@ -3,7 +3,7 @@
 use quorate_sim::explain::{Effort, Explained};
 use quorate_sim::plan::Plan;
 use quorate_sim::shrink::{self, Failure};
-use quorate_sim::{explain, timeline};
+use quorate_sim::{Recorded, explain, timeline};
 
 use crate::api::Api;
 use crate::replay::commands;
@@ -17,6 +17,20 @@ pub fn run(plan: &Plan, trace_keep: usize) -> Report {
     match Api::of(plan) {
         Ok(Api::Etcd) => etcd::run(plan, trace_keep).into_text(),
         _ => kv::run(plan, trace_keep).into_text(),
+    }
+}
+
+/// Runs a plan, and also returns everything that happened.
+pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
+    match Api::of(plan) {
+        Ok(Api::Etcd) => {
+            let (report, recorded) = etcd::record(plan);
+            (report.into_text(), recorded)
+        }
+        _ => {
+            let (report, recorded) = kv::record(plan);
+            (report.into_text(), recorded)
+        }
     }
 }
 

@@ -3,8 +3,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use quorate_sim::plan::Plan;
-use sim::kv::{Report, run};
+use quorate_sim::run::Stats;
 use sim::replay::describe;
+use sim::run::{Report, record, run};
 
 fn sim(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("the binary was built with this test")
@@ -14,7 +15,42 @@ fn scratch(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(name)
 }
 
-/// Every plan that once showed a bug.
+/// Runs a plan of the corpus, and returns what its comments demand and the run lacks.
+///
+/// - `// Reaches: NAME`: this figure of `sim replay` is not 0. `// Reaches: NAME >= 3`: it is at least 3.
+/// - `// Logs: TEXT`: some node writes a log line with this text, as `sim replay --log info` shows.
+///
+/// `// Misses: TEXT` is for readers only: the bug needs this, and the plan does not get there.
+fn unreached(path: &str, text: &str) -> Vec<String> {
+    let demands = |label| text.lines().filter_map(|line| line.strip_prefix(label)).collect::<Vec<_>>();
+    let (mut figures, mut lines) = (demands("// Reaches: "), demands("// Logs: "));
+    if figures.is_empty() && lines.is_empty() {
+        return vec![format!("{path} has no comment `// Reaches: NAME` or `// Logs: TEXT`")];
+    }
+    let plan = Plan::parse(text).unwrap_or_else(|error| panic!("{path}: {error}"));
+    // A recording keeps every byte of the run.
+    let (report, events) = if lines.is_empty() { (run(&plan, 0), Vec::new()) } else { record(&plan) };
+    let report = Report { file: Some(path.to_owned()), ..report };
+    assert!(report.violation.is_none(), "{text}\n{}", describe(&report));
+    figures.retain(|figure| !is_reached(&report.stats, figure));
+    lines.retain(|line| !events.iter().any(|event| event.kind == "log" && event.subject.contains(line)));
+    figures.iter().chain(&lines).map(|what| format!("{path} does not reach: {what}")).collect()
+}
+
+/// The figures of faults do not count: a fault is in them even if it had no effect.
+fn is_reached(stats: &Stats, figure: &str) -> bool {
+    let (name, least) = figure.split_once(" >= ").unwrap_or((figure, "1"));
+    let count = match name {
+        "acknowledged" => Some(&stats.acknowledged),
+        "unknown" => Some(&stats.unknown),
+        "not_applied" => Some(&stats.not_applied),
+        "restarts" => Some(&stats.restarts),
+        _ => [&stats.reached, &stats.disk, &stats.points, &stats.net].into_iter().find_map(|counts| counts.get(name)),
+    };
+    count.is_some_and(|count| *count >= least.parse().expect(figure))
+}
+
+/// Each plan stands for a bug. A change of timing can make a plan miss its situation, and then its clean run proves nothing.
 #[test]
 fn the_corpus_is_clean() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
@@ -22,15 +58,24 @@ fn the_corpus_is_clean() {
     let mut files: Vec<PathBuf> = files.collect();
     files.sort();
     assert!(files.len() >= 2, "{files:?}");
+    let mut missing = Vec::new();
     for file in files {
         let path = file.to_str().expect("its name is text");
         assert_eq!(file.extension().and_then(|extension| extension.to_str()), Some("plan"), "{path} is no plan");
         let text = std::fs::read_to_string(&file).expect(path);
         assert!(text.starts_with("// "), "{path}: a comment at its head must say which bug it showed");
-        let plan = Plan::load(path).unwrap_or_else(|error| panic!("{error}"));
-        let report = Report { file: Some(path.to_owned()), ..run(&plan, 0) };
-        assert!(report.violation.is_none(), "{text}\n{}", describe(&report));
+        missing.extend(unreached(path, &text));
     }
+    assert!(missing.is_empty(), "change the times or the seed of these plans:\n{}", missing.join("\n"));
+}
+
+#[test]
+fn a_plan_that_misses_its_situation_is_named() {
+    let plan = "(seed: 1, nodes: 3, heal_ms: 900)";
+    let demands = "// Reaches: leaders\n// Reaches: leaders >= 9\n// Reaches: nodes wiped\n// Logs: no such line\n";
+    let missing = ["leaders >= 9", "nodes wiped", "no such line"].map(|what| format!("x does not reach: {what}"));
+    assert_eq!(unreached("x", &format!("{demands}{plan}")), missing);
+    assert!(unreached("x", plan)[0].contains("has no comment"));
 }
 
 #[test]
