@@ -262,9 +262,10 @@ impl<P: Platform> OwnCluster<P> {
 
     /// Whether this node was told of an address at which a removed member was.
     pub(crate) fn looks_for_removed(&self) -> bool {
+        // Before the lock: this asks consensus, and others take the two locks in this order.
+        let configured = self.tracker.configured_non_members();
         let removed = &lock(&self.predecessor).removed;
-        !removed.is_empty()
-            && self.tracker.configured_non_members().iter().flatten().any(|addr| removed.contains_key(addr))
+        configured.iter().flatten().any(|addr| removed.contains_key(addr))
     }
 
     /// A member was removed. If its machine starts again without data, it is to hear of this cluster.

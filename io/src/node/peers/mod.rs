@@ -138,18 +138,19 @@ impl<P: Platform> PeerWatch<P> {
         let name = self.base.named(id);
         let mut peers = self.tracker.members();
         let peer = peers.entry(id).or_default();
-        match answer {
-            Ok(_) => peer.missing.found(),
-            Err(error) => {
-                let level = if error.refusal().is_some() { Level::WARN } else { Level::INFO };
-                peer.missing.miss(MissingPeer { name, peer_addrs: target.addrs.clone(), why: why(error) }, Some(level));
+        let news = match answer {
+            Ok(_) => {
+                peer.hears();
+                peer.missing.found()
             }
-        }
+            Err(error) => {
+                peer.misses();
+                let level = if error.refusal().is_some() { Level::WARN } else { Level::INFO };
+                peer.missing.miss(MissingPeer { name, peer_addrs: target.addrs.clone(), why: why(error) }, Some(level))
+            }
+        };
+        let differed = peer.differs.is_some();
         peer.reachable = answer.is_ok();
-        match answer {
-            Ok(_) => peer.hears(),
-            Err(_) => peer.misses(),
-        }
         peer.misses_leader = false;
         peer.refusal = answer.as_ref().err().and_then(CallError::refusal).cloned();
         if let Ok(Response::Bootstrap(bytes)) = answer
@@ -162,18 +163,21 @@ impl<P: Platform> PeerWatch<P> {
             peer.api_addrs = announcement.api_addrs;
             let of_leader = LeaderAnnouncement::decode(bytes.clone()).unwrap_or_default();
             peer.too_slow = of_leader.too_slow.into_iter().map(NodeId).collect();
-            if let Some((at, differs)) = self.differs(&announcement.digests)
-                && std::mem::replace(&mut peer.differs, differs.then_some(at)).is_none()
-                && differs
-            {
-                drop(peers);
-                tracing::error!(
-                    "the state of this node differs from that of {}: their state machines got different results from the \
-                     same commands. Either `apply` depends on more than its arguments, or the two nodes run different programs \
-                     that have the same version",
-                    self.base.named(id)
-                );
+            if let Some((at, differs)) = self.differs(&announcement.digests) {
+                peer.differs = differs.then_some(at);
             }
+        }
+        let begins_to_differ = !differed && peer.differs.is_some();
+        // Every write takes this lock, and a line of the log may have to wait for its reader.
+        drop(peers);
+        news.log();
+        if begins_to_differ {
+            tracing::error!(
+                "the state of this node differs from that of {}: their state machines got different results from the \
+                 same commands. Either `apply` depends on more than its arguments, or the two nodes run different programs \
+                 that have the same version",
+                self.base.named(id)
+            );
         }
     }
 

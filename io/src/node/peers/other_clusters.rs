@@ -62,7 +62,7 @@ impl<P: Platform> PeerWatch<P> {
         if elsewhere.len() <= members {
             return Ok(());
         }
-        let addrs: Vec<_> = elsewhere.iter().map(|(addrs, _)| addrs.join(" ")).collect();
+        let addrs: Vec<_> = elsewhere.keys().map(|addrs| addrs.join(" ")).collect();
         Err(format!(
             "this node is in cluster {}, which has fewer members ({members}) than there are nodes of its list elsewhere: {}. \
              If the data of this node is not needed, stop it, move its data directory away, and start it again; if it is needed, \

@@ -43,28 +43,19 @@ impl<I> Default for Missing<I> {
 impl<I: Instant> Missing<I> {
     /// The peer did not answer, or refused. `told` is the level at which this is logged, `None` if it is logged elsewhere: a
     /// warning is about a peer that is there and refuses.
-    pub(crate) fn miss(&mut self, peer: MissingPeer, told: Option<Level>) {
+    pub(crate) fn miss(&mut self, peer: MissingPeer, told: Option<Level>) -> News {
         let now = I::now();
         let missed = self.0.get_or_insert_with(|| Missed { peer: peer.clone(), since: now, told: BTreeSet::new() });
         missed.peer = peer;
         let reason: String = missed.peer.why.chars().filter(|c| !c.is_ascii_digit()).collect();
         let is_late = now.saturating_duration_since(missed.since) >= TELL_AFTER;
-        let Some(level) = told.filter(|_| is_late && missed.told.len() < REASONS_MAX) else { return };
-        if missed.told.insert(reason) {
-            let MissingPeer { name, peer_addrs, why } = &missed.peer;
-            let addrs = peer_addrs.join(",");
-            match level {
-                Level::WARN => tracing::warn!(addrs, "{name} does not talk to this node: {why}"),
-                _ => tracing::info!(addrs, "{name} is missing: {why}"),
-            }
-        }
+        let Some(level) = told.filter(|_| is_late && missed.told.len() < REASONS_MAX) else { return News::None };
+        if missed.told.insert(reason) { News::Missing(missed.peer.clone(), level) } else { News::None }
     }
 
     /// It is there, or is not expected any more.
-    pub(crate) fn found(&mut self) {
-        if let Some(missed) = self.0.take().filter(|missed| !missed.told.is_empty()) {
-            tracing::info!("{} is no longer missing", missed.peer.name);
-        }
+    pub(crate) fn found(&mut self) -> News {
+        self.0.take().filter(|missed| !missed.told.is_empty()).map_or(News::None, |missed| News::Back(missed.peer.name))
     }
 
     /// Why it is missing, if that has lasted for `at_least`.
@@ -75,6 +66,30 @@ impl<I: Instant> Missing<I> {
 
     pub(crate) fn peer(&self) -> Option<&MissingPeer> {
         self.0.as_ref().map(|missed| &missed.peer)
+    }
+}
+
+/// What there is to log about a node, once no lock is held.
+#[must_use]
+pub(crate) enum News {
+    None,
+    Missing(MissingPeer, Level),
+    Back(String),
+}
+
+impl News {
+    pub(crate) fn log(self) {
+        match self {
+            Self::None => {}
+            Self::Missing(MissingPeer { name, peer_addrs, why }, level) => {
+                let addrs = peer_addrs.join(",");
+                match level {
+                    Level::WARN => tracing::warn!(addrs, "{name} does not talk to this node: {why}"),
+                    _ => tracing::info!(addrs, "{name} is missing: {why}"),
+                }
+            }
+            Self::Back(name) => tracing::info!("{name} is no longer missing"),
+        }
     }
 }
 

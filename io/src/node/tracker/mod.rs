@@ -17,7 +17,7 @@ pub use missing::MissingPeer;
 use super::base::Base;
 use crate::jobs::lock;
 use crate::platform::{Moment, Platform};
-use missing::Missing;
+use missing::{Missing, News};
 
 /// How often peers are pinged, so that `/cluster/nodes` shows on every node which members can be reached.
 pub(crate) const PING_EVERY: Duration = Duration::from_secs(1);
@@ -137,7 +137,7 @@ impl<P: Platform> Tracker<P> {
         }
     }
 
-    /// The members, without this node.
+    /// The members, without this node. Do not ask consensus while this is held: conditions on its watch take this lock.
     pub(crate) fn members(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer<Moment<P>>>> {
         lock(&self.members)
     }
@@ -164,16 +164,15 @@ impl<P: Platform> Tracker<P> {
     /// No node of this node's cluster, or one that bootstraps it with this node, is at these addresses. See [`Missing::miss`].
     pub(crate) fn miss(&self, addrs: &[String], why: String, told: Option<Level>) {
         let peer = MissingPeer { name: self.base.config.name_at(addrs), peer_addrs: addrs.to_vec(), why };
-        let mut listed = lock(&self.listed);
         let fresh = || Listed { addrs: peer.peer_addrs.clone(), missing: Missing::default(), elsewhere: None };
-        listed.entry(peer.name.clone()).or_insert_with(fresh).missing.miss(peer, told);
+        let news = lock(&self.listed).entry(peer.name.clone()).or_insert_with(fresh).missing.miss(peer, told);
+        news.log();
     }
 
     /// This node of the configuration is there.
     pub(crate) fn found(&self, name: &str) {
-        if let Some(listed) = lock(&self.listed).get_mut(name) {
-            listed.missing.found();
-        }
+        let news = lock(&self.listed).get_mut(name).map_or(News::None, |listed| listed.missing.found());
+        news.log();
     }
 
     /// The configuration names these; others are not missing any more.
@@ -203,13 +202,14 @@ impl<P: Platform> Tracker<P> {
 
     /// Forgets where nodes are that are not named any more, or silent for long.
     pub(crate) fn forget_elsewhere(&self, is_named: impl Fn(&str) -> bool) {
-        for (name, listed) in lock(&self.listed).iter_mut() {
+        lock(&self.listed).retain(|name, listed| {
             listed.elsewhere.take_if(|found| !is_named(name) || found.silent >= SILENT_ROUNDS_MAX);
-        }
+            listed.elsewhere.is_some() || listed.missing.peer().is_some()
+        });
     }
 
-    /// The nodes in other clusters, with their addresses.
-    pub(crate) fn elsewhere(&self) -> Vec<(Vec<String>, Elsewhere)> {
+    /// The nodes in other clusters, by their addresses.
+    pub(crate) fn elsewhere(&self) -> BTreeMap<Vec<String>, Elsewhere> {
         let listed = lock(&self.listed);
         listed.values().filter_map(|listed| Some((listed.addrs.clone(), listed.elsewhere.clone()?))).collect()
     }
