@@ -204,7 +204,7 @@ fn new_addresses_replace_the_record_and_keep_the_rest_of_it() {
     let called_c = Member { name: "c".into(), ..new };
     assert_eq!(decide(&membership, &[READY], renamed("c", "z:1")), members(&[(2, called_c)], &[]));
     let nobody = NodeId(7);
-    let stranger = Change::Move {
+    let unknown = Change::Move {
         id: nobody,
         name: String::new(),
         peer_addrs: vec![],
@@ -212,7 +212,7 @@ fn new_addresses_replace_the_record_and_keep_the_rest_of_it() {
         machine_version: 0,
         feature_level: 0,
     };
-    assert_eq!(refused(decide(&membership, &[READY], stranger)), RefusalKind::NotFound);
+    assert_eq!(refused(decide(&membership, &[READY], unknown)), RefusalKind::NotFound);
 }
 
 #[test]

@@ -78,7 +78,7 @@ impl<P: Platform> Service<P> {
     /// Not before the lease has run out that this node may have acknowledged to a leader, and not before the other members could
     /// say that its disk is a copy or an older state.
     fn may_vote(&self) -> bool {
-        Moment::<P>::now() >= self.quiet_until && self.node.tracker.has_asked()
+        Moment::<P>::now() >= self.quiet_until && self.node.tracker.is_disk_accepted()
     }
 
     async fn vote(&self, from: &PeerIdentity, request: VoteRequest, pre: bool) -> Result<Response, WriteError> {
@@ -92,7 +92,7 @@ impl<P: Platform> Service<P> {
             return Err(not_ready("no votes so soon after the start"));
         }
         if request.leadership_transfer {
-            self.node.leaders.is_to_end(End::TakenOver);
+            self.node.leaders.note_end(End::TakenOver);
         }
         consensus.vote(request, pre).await.map(Response::Vote)
     }
@@ -114,7 +114,7 @@ impl<P: Platform> Service<P> {
 
     async fn transfer(&self, from: &PeerIdentity, request: TransferLeader) -> Result<Response, WriteError> {
         let consensus = self.consensus_for(from, &request.from)?;
-        self.node.leaders.is_to_end(End::HandedOver);
+        self.node.leaders.note_end(End::HandedOver);
         consensus.transfer(request).await.map(Response::TransferLeader)
     }
 }

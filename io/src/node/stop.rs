@@ -1,4 +1,12 @@
-//! How a node stops, in which order, and how long that may take.
+//! How a node stops.
+//!
+//! | step | takes at most |
+//! |---|---|
+//! | writes under way end | `DRAIN` in [`writes`](super::writes) |
+//! | a leader hands over | [`HAND_OVER`] for its turn, and again for the next leader |
+//! | tasks and connections end | |
+//! | consensus ends, then the log, then the store | [`END_WITHIN`] each |
+//! | the directory is released, if nothing writes there | |
 
 use std::io;
 use std::time::Duration;

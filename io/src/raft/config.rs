@@ -38,7 +38,7 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         cluster_name: "quorate".to_owned(),
         // openraft waits for the answer to a heartbeat only until the next one is due: nodes whose round trip takes longer
         // would have a new leader every second. So this is the time for the answer, and the node triggers heartbeats
-        // in between: see `lead` in `node/tasks.rs`.
+        // in between: see `Leaders::send_heartbeats`.
         heartbeat_interval: timing.answer_ms(),
         election_timeout_min: timing.election_timeout_min_ms(),
         election_timeout_max: lease,

@@ -200,7 +200,7 @@ impl<P: Platform> OwnCluster<P> {
                     announcement.cluster = cluster.0;
                     announcement.waits = false;
                 }
-                this.tracker.are_named(|_| false);
+                this.tracker.keep_missing(|_| false);
                 tracing::info!(
                     "this node, {}, was admitted to cluster {cluster}",
                     this.base.named(this.base.node_id())

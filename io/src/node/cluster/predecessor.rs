@@ -360,7 +360,7 @@ impl<P: Platform> OwnCluster<P> {
                 tracing::warn!("cluster {} no longer exists: this node waits no longer for it", claim.cluster_id());
                 lock(&self.predecessor).asks = None;
                 lock(&self.announcement).waits = false;
-                self.tracker.are_named(|_| false);
+                self.tracker.keep_missing(|_| false);
                 return Ok(true);
             }
             P::Runtime::sleep(ASK_EVERY).await;

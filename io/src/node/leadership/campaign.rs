@@ -16,7 +16,7 @@ impl<P: Platform> Leaders<P> {
     pub(crate) async fn campaign_or_not(&self, quiet: Option<Duration>) {
         if let Some(quiet) = quiet {
             P::Runtime::sleep(quiet).await;
-            while !self.tracker.has_asked() {
+            while !self.tracker.is_disk_accepted() {
                 P::Runtime::sleep(ASKS_AGAIN).await;
             }
         }

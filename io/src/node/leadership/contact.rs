@@ -120,7 +120,7 @@ impl<P: Platform> Leaders<P> {
     }
 
     /// The current leader will soon no longer lead.
-    pub(crate) fn is_to_end(&self, end: End) {
+    pub(crate) fn note_end(&self, end: End) {
         let now = Moment::<P>::now();
         let mut led = lock(&self.contact);
         // A node that takes over from a process that has ended asks for votes as after a handover: keep the known reason.

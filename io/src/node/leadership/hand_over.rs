@@ -59,7 +59,7 @@ impl<P: Platform> Leaders<P> {
     pub(crate) async fn hand_over_to(&self, next: NodeId, within: Duration) {
         let (consensus, own) = (&self.base.consensus, self.base.node_id());
         tracing::info!("handing leadership over to {}", self.base.named(next));
-        self.is_to_end(End::HandedOver);
+        self.note_end(End::HandedOver);
         self.end_leader_tasks().await;
         let asking = async {
             let mut roles = consensus.watch();

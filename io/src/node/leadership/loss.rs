@@ -43,7 +43,7 @@ impl<P: Platform> Leaders<P> {
             looks += 1;
             P::Runtime::sleep(LOOK_EVERY).await;
         }
-        self.is_to_end(End::ProcessEnded);
+        self.note_end(End::ProcessEnded);
         let heartbeat = Duration::from_millis(self.base.config.timing.heartbeat_ms());
         P::Runtime::sleep(heartbeat * STAGGER_HEARTBEATS * rank).await;
         if self.followed(peer).is_none_or(|now| now.vote != vote) {

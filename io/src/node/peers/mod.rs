@@ -56,12 +56,12 @@ impl<P: Platform> PeerWatch<P> {
             let ping = Request::Bootstrap(self.cluster.own_announcement());
             let pings = peers.iter().map(|(id, target)| async {
                 let asked = Moment::<P>::now();
-                let answer = self.base.transport.call(target, &ping, PING_EVERY).await;
+                let answer = self.base.transport.call(target, &ping, PING_WITHIN).await;
                 let took = Moment::<P>::now().saturating_duration_since(asked);
                 // At once: another peer may delay the end of this round.
                 self.saw(*id, target, &answer);
                 if answer.is_ok() {
-                    self.is_far(*id, took);
+                    self.note_round_trip(*id, took);
                 }
                 answer
             });
@@ -73,7 +73,7 @@ impl<P: Platform> PeerWatch<P> {
             let was_admitted = self.base.identity.get().membership.is_some();
             let knows_peers = is_member || (self.base.log.last_index().is_none() && !was_admitted);
             if knows_peers && !answers.iter().any(doubts_disk) {
-                self.tracker.have_accepted();
+                self.tracker.note_disk_accepted();
             }
             missed = if self.is_missed_by_most() { missed + 1 } else { 0 };
             if missed == MISSED_AFTER {
@@ -116,7 +116,7 @@ impl<P: Platform> PeerWatch<P> {
     }
 
     /// Notes how long a peer took to answer. If every answer takes longer than a leader waits for it, no leader stays in office.
-    fn is_far(&self, id: NodeId, took: Duration) {
+    fn note_round_trip(&self, id: NodeId, took: Duration) {
         let timing = &self.base.config.timing;
         let mut peers = self.tracker.members();
         let peer = peers.entry(id).or_default();

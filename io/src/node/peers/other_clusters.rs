@@ -76,7 +76,7 @@ impl<P: Platform> PeerWatch<P> {
         let told = self.tracker.configured_non_members();
         let names: Vec<_> = told.iter().map(|addrs| self.base.config.name_at(addrs)).collect();
         let is_named = |name: &str| names.iter().any(|known| known == name);
-        self.tracker.are_named(is_named);
+        self.tracker.keep_missing(is_named);
         let answers = join_all(told.iter().map(|addrs| async {
             let target = Target { node: None, addrs: addrs.clone() };
             self.base.transport.call(&target, &Request::Bootstrap(self.cluster.own_announcement()), ANSWER_WITHIN).await
@@ -86,23 +86,23 @@ impl<P: Platform> PeerWatch<P> {
                 // The peer is blank, or in this cluster by now.
                 Ok(_) => {
                     self.tracker.found(name);
-                    self.tracker.is_elsewhere(name, None);
+                    self.tracker.note_elsewhere(name, None);
                 }
-                Err(error) => self.is_not_here(addrs, name, &error),
+                Err(error) => self.note_absence(addrs, name, &error),
             }
         }
         self.tracker.forget_elsewhere(is_named);
     }
 
     /// A node of the configuration is missing, or in another cluster.
-    fn is_not_here(&self, addrs: &[String], name: &str, error: &CallError) {
+    fn note_absence(&self, addrs: &[String], name: &str, error: &CallError) {
         let code = error.refusal().map(|refusal| refusal.code);
         let is_copy = code == Some(RefusalCode::NotThisNode);
         let is_elsewhere = is_copy || code == Some(RefusalCode::OtherCluster);
         self.tracker.miss(addrs, why(error), (!is_elsewhere).then_some(Level::INFO));
-        let Some(refusal) = error.refusal() else { return self.tracker.is_silent(name) };
+        let Some(refusal) = error.refusal() else { return self.tracker.note_silence(name) };
         let found = is_elsewhere.then(|| Elsewhere::new(is_copy, &refusal.text));
-        let before = self.tracker.is_elsewhere(name, found);
+        let before = self.tracker.note_elsewhere(name, found);
         if is_elsewhere && before.is_none_or(|before| before.answer != refusal.text) {
             match is_copy {
                 true => say_copied(addrs),

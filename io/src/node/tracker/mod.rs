@@ -32,7 +32,7 @@ pub(crate) struct Tracker<P: Platform> {
     /// Nodes that this node's configuration names and that are no members, by their names or addresses.
     listed: Mutex<BTreeMap<String, Listed<Moment<P>>>>,
     /// Whether every member that could be reached since the start has accepted this node's process.
-    has_asked: AtomicBool,
+    is_disk_accepted: AtomicBool,
     base: Arc<Base<P>>,
 }
 
@@ -127,12 +127,12 @@ impl<I> Peer<I> {
 }
 
 impl<P: Platform> Tracker<P> {
-    /// `has_asked`: no member can know of another process with this node's disk.
-    pub(crate) fn new(base: &Arc<Base<P>>, has_asked: bool) -> Self {
+    /// `is_disk_accepted`: no member can know of another process with this node's disk.
+    pub(crate) fn new(base: &Arc<Base<P>>, is_disk_accepted: bool) -> Self {
         Self {
             members: Mutex::default(),
             listed: Mutex::default(),
-            has_asked: AtomicBool::new(has_asked),
+            is_disk_accepted: AtomicBool::new(is_disk_accepted),
             base: base.clone(),
         }
     }
@@ -152,13 +152,13 @@ impl<P: Platform> Tracker<P> {
     }
 
     /// Whether all members that can be reached have been asked whether this node's disk is a copy or an older state.
-    pub(crate) fn has_asked(&self) -> bool {
-        self.has_asked.load(Ordering::Acquire)
+    pub(crate) fn is_disk_accepted(&self) -> bool {
+        self.is_disk_accepted.load(Ordering::Acquire)
     }
 
     /// They have.
-    pub(crate) fn have_accepted(&self) {
-        self.has_asked.store(true, Ordering::Release);
+    pub(crate) fn note_disk_accepted(&self) {
+        self.is_disk_accepted.store(true, Ordering::Release);
     }
 
     /// No node of this node's cluster, or one that bootstraps it with this node, is at these addresses. See [`Missing::miss`].
@@ -176,7 +176,7 @@ impl<P: Platform> Tracker<P> {
     }
 
     /// The configuration names these; others are not missing any more.
-    pub(crate) fn are_named(&self, is_named: impl Fn(&str) -> bool) {
+    pub(crate) fn keep_missing(&self, is_named: impl Fn(&str) -> bool) {
         let mut listed = lock(&self.listed);
         listed.iter_mut().filter(|(name, _)| !is_named(name)).for_each(|(_, it)| it.missing = Missing::default());
     }
@@ -187,14 +187,14 @@ impl<P: Platform> Tracker<P> {
     }
 
     /// A node of the configuration that was [missed](Self::miss) is in another cluster; `None`: it is not. Returns what was known before.
-    pub(crate) fn is_elsewhere(&self, name: &str, now: Option<Elsewhere>) -> Option<Elsewhere> {
+    pub(crate) fn note_elsewhere(&self, name: &str, now: Option<Elsewhere>) -> Option<Elsewhere> {
         let mut listed = lock(&self.listed);
         let listed = listed.get_mut(name)?;
         std::mem::replace(&mut listed.elsewhere, now)
     }
 
     /// A node of the configuration did not answer. It may still be where it was.
-    pub(crate) fn is_silent(&self, name: &str) {
+    pub(crate) fn note_silence(&self, name: &str) {
         if let Some(found) = lock(&self.listed).get_mut(name).and_then(|listed| listed.elsewhere.as_mut()) {
             found.silent += 1;
         }
