@@ -438,6 +438,6 @@ impl<P: Platform> Progress<P> {
         }
         let is_alone = self.0.membership_config.voter_ids().eq([self.0.id]);
         let now = <Moment<P> as crate::platform::Instant>::now();
-        Some((self.0.current_term, if is_alone { now } else { self.0.last_quorum_acked.clone()?.into_inner() }))
+        Some((self.0.current_term, if is_alone { now } else { self.0.last_quorum_acked?.into_inner() }))
     }
 }
