@@ -3,9 +3,9 @@
 use quorate_core::StateRef;
 
 use crate::api::{Event, EventType, KeyValue};
-use crate::history::{self, Before};
+use crate::history::{self, Before, Changes};
 use crate::rows::revision;
-use crate::{Refusal, Span, beginning, range};
+use crate::{Refusal, Span, beginning};
 
 /// The events of some revisions, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,8 +22,35 @@ pub struct Events {
 /// # Errors
 /// [`Refusal::Compacted`]: the history does not go back to that revision.
 pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> Result<Events, Refusal> {
+    history::changes(state, revision(state), from, bytes_max).map(events_of)
+}
+
+/// As [`events`], for somebody who looks at these keys only: if all their events fit into `bytes_max`, those of other keys are not read.
+/// Otherwise there are also events of other keys.
+///
+/// # Errors
+/// As [`events`].
+pub fn events_in(
+    state: &(impl StateRef + ?Sized),
+    span: &Span,
+    from: u64,
+    bytes_max: usize,
+) -> Result<Events, Refusal> {
     let current = revision(state);
-    let history::Changes { changes, upto } = history::changes(state, current, from, bytes_max)?;
+    if from >= beginning::compacted(state, current)
+        && let Some(changes) = history::changes_in(state, current, span, from, bytes_max)
+    {
+        return Ok(events_of(changes));
+    }
+    events(state, from, bytes_max)
+}
+
+/// The oldest revision at which the store can be read.
+pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
+    beginning::compacted(state, revision(state))
+}
+
+fn events_of(Changes { changes, upto }: Changes) -> Events {
     let events = changes.into_iter().map(|(at, change, after)| {
         let key = change.key;
         let prev_kv = match change.before {
@@ -38,27 +65,5 @@ pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> 
         };
         Event { r#type: r#type.into(), kv: Some(kv), prev_kv }
     });
-    Ok(Events { events: events.collect(), upto })
-}
-
-/// As [`events`], for somebody who looks at these keys only: if none of them has changed since, there are no events, and the history is not read.
-///
-/// # Errors
-/// As [`events`].
-pub fn events_in(
-    state: &(impl StateRef + ?Sized),
-    span: &Span,
-    from: u64,
-    bytes_max: usize,
-) -> Result<Events, Refusal> {
-    let current = revision(state);
-    if from >= beginning::compacted(state, current) && range::is_unchanged(state, span, from) {
-        return Ok(Events { events: Vec::new(), upto: current.max(from - 1) });
-    }
-    events(state, from, bytes_max)
-}
-
-/// The oldest revision at which the store can be read.
-pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
-    beginning::compacted(state, revision(state))
+    Events { events: events.collect(), upto }
 }

@@ -17,10 +17,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use quorate_core::{StateMut, StateRef};
 
-use crate::Refusal;
 use crate::beginning::{Beginning, compacted};
 use crate::record::{Place, Record, Tombstone};
 use crate::rows::{RECORD, row};
+use crate::{Refusal, Span};
 
 pub(crate) const CHANGE: u8 = 0xff;
 pub(crate) const TOMBSTONE: u8 = b'd';
@@ -204,6 +204,44 @@ pub(crate) fn changes(
         .collect();
     changes.reverse();
     Ok(Changes { changes, upto })
+}
+
+/// All changes of some keys from a revision on at which the store can be read; `None` if they have more than `bytes_max` bytes. It goes back
+/// from what each key is now, so the changes of other keys cost nothing.
+pub(crate) fn changes_in(
+    state: &(impl StateRef + ?Sized),
+    current_revision: u64,
+    span: &Span,
+    from: u64,
+    bytes_max: usize,
+) -> Option<Changes> {
+    let (mut changes, mut bytes) = (Vec::new(), 0);
+    let mut go_back = |mut known: Before| {
+        while bytes <= bytes_max {
+            let (at, after) = match known {
+                Before::Record(record) if record.at.revision >= from => (record.at, Some(record)),
+                Before::Deleted(tombstone) if tombstone.at.revision >= from => (tombstone.at, None),
+                _ => return true,
+            };
+            // The revision at which a store began to keep a history has no rows.
+            let Some(stored) = state.get(&change_row(at)) else { return true };
+            bytes += stored.len() + after.as_ref().map_or(0, |record| record.value.len());
+            let Some(change) = Change::decode(stored) else { return true };
+            known = change.before.clone();
+            changes.push((at, change, after));
+        }
+        false
+    };
+    span.scan(state, RECORD, &mut |_, now| {
+        go_back(Record::decode(now.clone()).map_or(Before::Nothing, Before::Record))
+    });
+    span.scan(state, TOMBSTONE, &mut |_, now| {
+        go_back(Tombstone::decode(now.clone()).map_or(Before::Nothing, Before::Deleted))
+    });
+    (bytes <= bytes_max).then(|| {
+        changes.sort_unstable_by_key(|(at, ..)| *at);
+        Changes { changes, upto: current_revision.max(from.saturating_sub(1)) }
+    })
 }
 
 /// The record that a key had at a revision at which the store can be read. `now` is the row of its current one.

@@ -41,16 +41,9 @@ pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, rev
     if revision < compacted(state, current) { Err(Refusal::Compacted) } else { Ok(()) }
 }
 
-/// Calls `each` for the rows of a kind, until it returns `false`.
-fn scan(state: &(impl StateRef + ?Sized), span: &Span, kind: u8, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-    if let Some((from, to)) = span.rows(kind) {
-        state.range(std::ops::Bound::Included(&from), to.as_ref().map(Vec::as_slice), each);
-    }
-}
-
 /// Calls `each` for the rows of a kind, with their keys.
 fn each_row(state: &(impl StateRef + ?Sized), span: &Span, kind: u8, each: &mut dyn FnMut(Bytes, Bytes)) {
-    scan(state, span, kind, &mut |row, value| {
+    span.scan(state, kind, &mut |row, value| {
         each(row.slice(1..), value.clone());
         true
     });
@@ -80,25 +73,11 @@ pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest
         return 0;
     }
     let (mut keys, mut bytes) = (0, 0);
-    scan(state, &span, RECORD, &mut |row, value| {
+    span.scan(state, RECORD, &mut |row, value| {
         (keys, bytes) = (keys + 1, bytes + row.len() + value.len());
         keys < keys_max && bytes <= bytes_max
     });
     bytes
-}
-
-/// Whether no key of a range was changed since a revision at which the store can be read.
-pub(crate) fn is_unchanged(state: &(impl StateRef + ?Sized), span: &Span, since: u64) -> bool {
-    let mut is_unchanged = true;
-    let mut look = |kind: u8, changed: fn(Bytes) -> Option<u64>| {
-        scan(state, span, kind, &mut |_, value| {
-            is_unchanged &= changed(value.clone()).is_none_or(|revision| revision < since);
-            is_unchanged
-        });
-    };
-    look(RECORD, |record| Some(Record::decode(record)?.at.revision));
-    look(TOMBSTONE, |tombstone| Some(Tombstone::decode(tombstone)?.at.revision));
-    is_unchanged
 }
 
 /// Finds the keys that are there now, in their order.

@@ -4,6 +4,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use quorate_core::StateRef;
+
 /// A range of keys, as etcd writes it: a first key, and an end that is not part of it.
 ///
 /// | `range_end` | the range |
@@ -52,6 +54,18 @@ impl Span {
         match self {
             Self::Key(key) => Some(key),
             _ => None,
+        }
+    }
+
+    /// Calls `each` for the rows of a kind that have these keys, until it returns `false`.
+    pub(crate) fn scan(
+        &self,
+        state: &(impl StateRef + ?Sized),
+        kind: u8,
+        each: &mut dyn FnMut(&Bytes, &Bytes) -> bool,
+    ) {
+        if let Some((from, to)) = self.rows(kind) {
+            state.range(Bound::Included(&from), to.as_ref().map(Vec::as_slice), each);
         }
     }
 

@@ -223,12 +223,20 @@ impl Both {
         let starts = [compacted, compacted.midpoint(revision), revision];
         for (span, from) in spans().into_iter().flat_map(|span| starts.map(|from| (span.clone(), from))) {
             let all = events(&self.state, from, usize::MAX).expect("it is not compacted");
-            let some = events_in(&self.state, &span, from, usize::MAX).expect("it is not compacted");
             let of_it = |events: Vec<Event>| {
                 let is_in = |event: &Event| event.kv.as_ref().is_some_and(|kv| span.contains(&kv.key));
                 events.into_iter().filter(is_in).collect::<Vec<_>>()
             };
-            prop_assert_eq!((some.upto, of_it(some.events)), (all.upto, of_it(all.events)), "{:?} from {}", span, from);
+            for bytes_max in [100, usize::MAX] {
+                let (mut next, mut got) = (from, Vec::new());
+                while next <= all.upto {
+                    let some = events_in(&self.state, &span, next, bytes_max).expect("it is not compacted");
+                    prop_assert!((next..=all.upto).contains(&some.upto));
+                    next = some.upto + 1;
+                    got.extend(of_it(some.events));
+                }
+                prop_assert_eq!(got, of_it(all.events.clone()), "{:?} from {}", span, from);
+            }
         }
         if compacted > 0 {
             prop_assert_eq!(events(&self.state, compacted - 1, 0), Err(Refusal::Compacted));
@@ -325,6 +333,20 @@ fn large_values_are_told_and_read_a_few_at_a_time() {
     }
     let told = events(&state, 2, 2 << 20).expect("the history");
     assert!(told.events.len() < 4, "{} events", told.events.len());
+}
+
+/// A thousand watches that are behind must not read the whole history a thousand times.
+#[test]
+fn the_events_of_a_few_keys_are_found_at_once_among_many_others() {
+    let mut state = State::new();
+    for n in 0..1_000 {
+        let put = Request::Put(PutRequest { key: format!("{}", n % 400).into(), ..PutRequest::default() });
+        let command = Action::Txn(TxnRequest { success: vec![put.into()], ..TxnRequest::default() }).encode();
+        Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
+    }
+    let told = events_in(&state, &Span::Key("0".into()), 1, 1_000).expect("the history");
+    let revisions: Vec<_> = told.events.into_iter().filter_map(|event| Some(event.kv?.mod_revision)).collect();
+    assert_eq!((revisions, told.upto), (vec![2, 402, 802], 1_001));
 }
 
 /// Its first deadline comes with that of another lease, and so does the next one.

@@ -176,7 +176,8 @@ impl Hub {
         marked.marks.remove(&id);
         marked.served = id;
         let has_all = since > ring.after;
-        let batches = has_all.then(|| ring.batches.iter().filter(|batch| batch.upto >= since).cloned().collect());
+        let first = ring.batches.partition_point(|batch| batch.upto < since);
+        let batches = has_all.then(|| ring.batches.range(first..).cloned().collect());
         Some(Marked { id, since, batches })
     }
 
