@@ -8,13 +8,15 @@ use quorate::Consistency;
 use quorate::inside::Platform;
 use serde_json::json;
 
-use super::messages::{Empty, StatusResponse};
+use super::messages::{AlarmMember, AlarmRequest, AlarmResponse, Empty, StatusResponse};
 use super::unary;
-use crate::service::Store;
+use crate::service::{Error, Store};
 
 /// The release of etcd whose behaviour this API has. Clients compare it: Kubernetes uses consistent watches from 3.5.13 on.
 const VERSION: &str = "3.6.16";
 const STORAGE_VERSION: &str = "3.6.0";
+/// The alarm of a member whose disk is full.
+const NO_SPACE: i32 = 1;
 
 pub(super) fn routes<P: Platform>(store: &Store<P>) -> Router {
     let status = unary(store, |store, Empty {}| async move {
@@ -38,7 +40,21 @@ pub(super) fn routes<P: Platform>(store: &Store<P>) -> Router {
             storage_version: STORAGE_VERSION.to_owned(),
         })
     });
-    Router::new().route("/etcdserverpb.Maintenance/Status", status).route("/version", get(version))
+    Router::new()
+        .route("/etcdserverpb.Maintenance/Status", status)
+        .route("/etcdserverpb.Maintenance/Alarm", unary(store, alarms))
+        .route("/version", get(version))
+}
+
+/// `etcdctl endpoint health` asks for them.
+async fn alarms<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<AlarmResponse, Error> {
+    if request.action != 0 {
+        return Err(Error::Unsupported("alarms can only be listed: NOSPACE ends by itself when the disk has space"));
+    }
+    let view = store.view(Consistency::Stale).await?;
+    let header = Some(store.header(view.query(|state| quorate_kv::revision(state))?));
+    let full = store.node().cluster().disk_full.into_iter().filter(|_| matches!(request.alarm, 0 | NO_SPACE));
+    Ok(AlarmResponse { header, alarms: full.map(|id| AlarmMember { member_id: id.0, alarm: NO_SPACE }).collect() })
 }
 
 /// Programs such as kubeadm ask for it before they use the other interfaces.

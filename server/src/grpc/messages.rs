@@ -178,3 +178,29 @@ pub(super) struct StatusResponse {
     #[prost(string, tag = "11")]
     pub(super) storage_version: String,
 }
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct AlarmRequest {
+    /// 0 lists alarms, 1 raises one, 2 ends one.
+    #[prost(int32, tag = "1")]
+    pub(super) action: i32,
+    /// The kind of alarm; 0: all.
+    #[prost(int32, tag = "3")]
+    pub(super) alarm: i32,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct AlarmResponse {
+    #[prost(message, optional, tag = "1")]
+    pub(super) header: Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) alarms: Vec<AlarmMember>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct AlarmMember {
+    #[prost(uint64, tag = "1")]
+    pub(super) member_id: u64,
+    #[prost(int32, tag = "2")]
+    pub(super) alarm: i32,
+}

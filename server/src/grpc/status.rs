@@ -24,6 +24,7 @@ pub(super) fn status(error: Error) -> Status {
         }
         Error::NotApplied(reason) => (Code::Unavailable, reason.to_string()),
         Error::NotReady(why) => (Code::Unavailable, why.clone()),
+        Error::Unsupported(why) => (Code::Unimplemented, (*why).to_owned()),
         Error::Broken(why) => (Code::Internal, why.clone()),
     };
     Status::new(code, format!("etcdserver: {text}"))

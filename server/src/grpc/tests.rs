@@ -15,8 +15,9 @@ use quorate_kv::api::{
 use tower::ServiceExt;
 
 use super::messages::{
-    CompactionRequest, Empty, HeaderOnly, LeaseGrantRequest, LeaseGrantResponse, LeaseId, LeaseKeepAliveResponse,
-    StatusResponse, WatchCancel, WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse,
+    AlarmRequest, AlarmResponse, CompactionRequest, Empty, HeaderOnly, LeaseGrantRequest, LeaseGrantResponse, LeaseId,
+    LeaseKeepAliveResponse, StatusResponse, WatchCancel, WatchCreate, WatchKind, WatchProgress, WatchRequest,
+    WatchResponse,
 };
 use super::routes;
 use crate::service::Store;
@@ -252,4 +253,13 @@ async fn programs_learn_the_version_without_grpc() {
     let body = response.into_body().collect().await.expect("a body").to_bytes();
     let versions: serde_json::Value = serde_json::from_slice(&body).expect("JSON");
     assert!(versions["etcdserver"].as_str().is_some_and(|version| version.starts_with("3.6.")), "{versions}");
+}
+
+#[tokio::test]
+async fn a_healthy_node_has_no_alarm_and_none_can_be_raised() {
+    let app = start().await;
+    let listed: AlarmResponse = call(&app, "Maintenance/Alarm", AlarmRequest::default()).await.expect("a list");
+    assert_eq!((revision(listed.header), listed.alarms), (1, vec![]));
+    let raised = call::<AlarmResponse>(&app, "Maintenance/Alarm", AlarmRequest { action: 1, alarm: 1 }).await;
+    assert_eq!(raised.expect_err("it is refused").0, "12");
 }

@@ -18,6 +18,9 @@ pub(crate) enum Error {
     /// The cluster or this node cannot do it yet. It was not carried out.
     #[error("{0}")]
     NotReady(String),
+    /// This program does not do that.
+    #[error("{0}")]
+    Unsupported(&'static str),
     /// An answer makes no sense.
     #[error("{0}")]
     Broken(String),
