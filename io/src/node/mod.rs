@@ -86,7 +86,7 @@ use crate::raft::state_machine::StateMachineStore;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let node = Node::start(NodeConfig::in_memory("n1"), Last).await?;
-/// node.inner.writes.write("hello".into()).await?;
+/// node.write("hello".into()).await?;
 /// let view = node.read(Consistency::Linearizable).await?;
 /// assert_eq!(view.get(b"last")?, Some("hello".into()));
 /// node.stop().await?;

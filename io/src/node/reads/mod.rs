@@ -53,7 +53,7 @@ impl<P: Platform> Node<P> {
     /// use std::ops::Bound::Unbounded;
     ///
     /// let node = Node::start(NodeConfig::in_memory("n1"), Log).await?;
-    /// node.inner.writes.write("hello".into()).await?;
+    /// node.write("hello".into()).await?;
     /// let view = node.read(Consistency::Linearizable).await?;
     /// let bytes = node.query(&view, |state| {
     ///     let mut bytes = 0;
