@@ -162,14 +162,19 @@ pub(crate) fn why_ended<P: Platform>(
     raft: &str,
 ) -> StopError {
     if let Some(error) = log.failure() {
-        let dir = storage.dir().map(Path::to_owned).unwrap_or_default();
-        return match error.kind() {
-            io::ErrorKind::InvalidData => StopError::LogDamaged { dir, what: error.to_string() },
-            _ => StopError::Storage(error.to_string()),
-        };
+        return log_failure(storage, &error);
     }
     match store.fault() {
         Some(error) => StopError::from(&error),
         None => StopError::Raft(raft.to_owned()),
+    }
+}
+
+/// Damage needs an operator; after any other failure of the log a restart may help.
+pub(crate) fn log_failure(storage: &Storage, error: &io::Error) -> StopError {
+    let dir = storage.dir().map(Path::to_owned).unwrap_or_default();
+    match error.kind() {
+        io::ErrorKind::InvalidData => StopError::LogDamaged { dir, what: error.to_string() },
+        _ => StopError::Storage(error.to_string()),
     }
 }

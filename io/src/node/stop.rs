@@ -8,10 +8,10 @@
 //! | consensus ends, then the log, then the store | [`END_WITHIN`] each |
 //! | the directory is released, if nothing writes there | |
 
-use std::io;
 use std::time::Duration;
 
 use super::leadership::HAND_OVER;
+use super::lifecycle::log_failure;
 use super::parts::Parts;
 use super::{Node, StopError};
 use crate::jobs::{Jobs, lock};
@@ -115,7 +115,7 @@ impl<P: Platform> Node<P> {
         }
         match (failed, closed) {
             (Some(error), _) => Err(error),
-            (None, Ok(closed)) => closed.map_err(|e: io::Error| StopError::Storage(e.to_string())),
+            (None, Ok(closed)) => closed.map_err(|error| log_failure(&base.config.storage, &error)),
             (None, Err(_)) => Err(StopError::Storage("the disk does not answer".to_owned())),
         }
     }
