@@ -225,6 +225,9 @@ fn a_node_catches_up_however_much_is_written_meanwhile() {
             assert!(join_all(writes).await.iter().all(Result::is_ok));
         }
         let writers: Vec<Writer> = (0..4).map(|_| Writer::start(&one)).collect();
+        // Otherwise the snapshot may be an early one, and so many bytes follow it that the receiver makes one of its own.
+        let applied = one.store().applied();
+        until("a snapshot of all large values", async || one.store().durable() >= applied).await;
         let other = start(dir.joining("b", &addrs[1], &[&addrs[0]])).await;
         // It makes none of its own.
         let snapshot = || other.raft().metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
