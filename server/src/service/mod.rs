@@ -7,6 +7,7 @@
 //! ```
 
 mod error;
+mod options;
 mod watch;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use quorate_kv::{Action, Answer, Done, Lease, Retention};
 use rand::Rng;
 
 pub(crate) use self::error::Error;
+pub(crate) use self::options::{FirstSettings, Options};
 pub(crate) use self::watch::{Call, Progress, Watch, Watched, Watcher};
 
 use self::watch::Hub;

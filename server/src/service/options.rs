@@ -1,0 +1,45 @@
+//! What etcd's flags set about the store.
+
+use std::time::Duration;
+
+use quorate_kv::Retention;
+
+/// The settings of one node. Nodes of a cluster may have different ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Options {
+    /// The longest write.
+    pub(crate) request_bytes_max: usize,
+    /// A watcher that asks for it is told after so long that nothing has happened.
+    pub(crate) progress_every: Duration,
+    /// How many learners `MemberAdd` allows.
+    pub(crate) learners_max: usize,
+    /// Whether changes of the members are refused that endanger the quorum.
+    pub(crate) guards_quorum: bool,
+    /// While this node leads, it compacts all but so many revisions, every five minutes.
+    pub(crate) revisions_kept: Option<u64>,
+    /// What a cluster gets that has no such settings yet.
+    pub(crate) first: Option<FirstSettings>,
+}
+
+/// Settings that are replicated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FirstSettings {
+    pub(crate) retention: Retention,
+    /// 0: no quota.
+    pub(crate) quota_bytes: u64,
+    pub(crate) txn_ops_max: u32,
+}
+
+impl Default for Options {
+    /// As etcd has them.
+    fn default() -> Self {
+        Self {
+            request_bytes_max: 1536 << 10,
+            progress_every: Duration::from_secs(600),
+            learners_max: 1,
+            guards_quorum: true,
+            revisions_kept: None,
+            first: None,
+        }
+    }
+}
