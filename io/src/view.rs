@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{LogId, StateRef};
+use quorate_core::{LogId, Membership, StateRef};
 
 use crate::error::ReadError;
 use crate::store;
@@ -77,6 +77,18 @@ impl View {
     /// ```
     pub fn now(&self) -> Duration {
         self.now
+    }
+
+    /// The members of the cluster at the last entry that this state has.
+    ///
+    /// ```
+    #[doc = include_str!("doctest/pairs.txt")]
+    /// let view = node.read(Consistency::Linearizable).await?;
+    /// assert!(view.membership().is_voter(node.node_id()));
+    /// # Ok(()) }
+    /// ```
+    pub fn membership(&self) -> &Membership {
+        &self.state.membership().membership
     }
 
     /// The value at `key`.

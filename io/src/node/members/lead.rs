@@ -88,7 +88,7 @@ impl<P: Platform> MemberChanges<P> {
     async fn lead_members(&self, action: &MemberAction, deadline: Moment<P>) -> Result<ChangeAttempt, ChangeError> {
         let added = match action {
             MemberAction::Add { name, peer_addrs, stays_learner } => {
-                Some(self.newcomer(name, peer_addrs, *stays_learner).await?)
+                Some(self.newcomer(Some(name), peer_addrs, *stays_learner).await?)
             }
             MemberAction::Join { id, member, .. } => Some((*id, member.clone())),
             _ => None,
@@ -239,10 +239,10 @@ impl<P: Platform> MemberChanges<P> {
         parts.join(", ")
     }
 
-    /// Asks the node that is to be added for its identity.
-    async fn newcomer(
+    /// Asks the node that is to be added for its identity. It must have the `name`, if there is one.
+    pub(super) async fn newcomer(
         &self,
-        name: &str,
+        name: Option<&str>,
         peer_addrs: &[String],
         stays_learner: bool,
     ) -> Result<(NodeId, Member), ChangeError> {
@@ -264,6 +264,7 @@ impl<P: Platform> MemberChanges<P> {
             Err(error) => return Err(unreachable(error.to_string())),
         };
         let id = NodeId(announcement.node_id);
+        let name = name.unwrap_or(&announcement.name);
         if announcement.name != name {
             return conflict(format!("the node at {addrs} is named {:?}, not {name:?}", announcement.name));
         }

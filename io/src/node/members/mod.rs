@@ -138,6 +138,22 @@ impl<P: Platform> Node<P> {
         self.inner.members.change(MemberAction::Add { name, peer_addrs, stays_learner }).await
     }
 
+    /// The id and the name of the node that waits at these addresses to be [added](Self::add_member). It changes nothing.
+    ///
+    /// ```
+    /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (id, name) = node.newcomer_at(&["10.0.0.4:2380".to_owned()]).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`MemberError::Unreachable`] if no node answers there, [`MemberError::Conflict`] if the one there cannot be added.
+    pub async fn newcomer_at(&self, peer_addrs: &[String]) -> Result<(NodeId, String), MemberError> {
+        let (id, member) = self.inner.members.newcomer(None, peer_addrs, false).await?;
+        Ok((id, member.name))
+    }
+
     /// Removes a member: `who` is its id, as 16 hexadecimal digits, or its name. Unless `force` is set, a removal is
     /// refused if the voters that can be reached would be no quorum after it. A node that is removed stops itself.
     ///
