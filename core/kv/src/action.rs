@@ -1,7 +1,7 @@
 //! What the store does beside the [commands](crate::Command) of the first version: transactions, compaction, leases.
 //!
 //! Both are told apart by their first byte: the fields of an action have other numbers than those of a command. A machine of version 0 answers an
-//! action as a malformed command, so no action may be proposed before all members have version 1.
+//! action as a malformed command, so no action may be proposed before all members have [its version](Action::version).
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -10,7 +10,8 @@ use quorate_core::{Context, StateMut};
 
 use crate::api::{TxnRequest, TxnResponse};
 use crate::beginning::{self, Beginning, Due};
-use crate::{Malformed, Refusal, Retention, expiry, rows, txn};
+use crate::rows::Counter;
+use crate::{Malformed, Refusal, Retention, Roll, Settings, expiry, rows, survey, txn};
 
 /// A write to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +52,10 @@ pub enum Action {
         /// Its id.
         id: i64,
     },
+    /// Sets the limits of the store.
+    Configure(Settings),
+    /// Replaces the roll by its next edition.
+    Enrol(Roll),
 }
 
 /// The machine's answer to an [`Action`].
@@ -74,6 +79,7 @@ pub enum Done {
     Ttls(Vec<i64>),
 }
 
+pub(crate) const UNKNOWN_PARTS: Malformed = Malformed("an action with parts that this version does not know");
 /// The least field number of an action.
 const FIRST_FIELD: u8 = 4;
 
@@ -81,6 +87,11 @@ impl Action {
     /// Whether these bytes are an action, if they are anything.
     pub(crate) fn begins(bytes: &Bytes) -> bool {
         bytes.first().is_some_and(|tag| tag >> 3 >= FIRST_FIELD)
+    }
+
+    /// The first version of the machine that knows it.
+    pub fn version(&self) -> u32 {
+        if matches!(self, Self::Configure(_) | Self::Enrol(_)) { crate::GUARDED } else { crate::HISTORY }
     }
 
     /// The action as bytes.
@@ -93,6 +104,10 @@ impl Action {
             Self::Grant { id, ttl_s } => proto::Kind::Grant(proto::Grant { id, ttl_s }),
             Self::Renew { ids } => proto::Kind::Renew(proto::Renew { ids }),
             Self::Revoke { id } => proto::Kind::Revoke(proto::Revoke { id }),
+            Self::Configure(Settings { quota_bytes, txn_ops_max }) => {
+                proto::Kind::Configure(proto::Configure { quota_bytes, txn_ops_max })
+            }
+            Self::Enrol(roll) => proto::Kind::Enrol(roll),
         };
         proto::Action { kind: Some(action) }.encode_to_vec().into()
     }
@@ -104,7 +119,7 @@ impl Action {
     pub fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
         let action = proto::Action::decode(bytes.clone()).map_err(|_| Malformed("not an action"))?;
         if action.encoded_len() != bytes.len() {
-            return Err(Malformed("an action with parts that this version does not know"));
+            return Err(UNKNOWN_PARTS);
         }
         Ok(match action.kind.ok_or(Malformed("an empty action"))? {
             proto::Kind::Begin(begin) => Self::Begin { cluster: begin.cluster },
@@ -114,24 +129,43 @@ impl Action {
             proto::Kind::Grant(grant) => Self::Grant { id: grant.id, ttl_s: grant.ttl_s },
             proto::Kind::Renew(renew) => Self::Renew { ids: renew.ids },
             proto::Kind::Revoke(revoke) => Self::Revoke { id: revoke.id },
+            proto::Kind::Configure(limits) => Self::Configure(Settings::new(limits.quota_bytes, limits.txn_ops_max)),
+            proto::Kind::Enrol(roll) => Self::Enrol(roll),
         })
     }
 
-    pub(crate) fn apply(self, context: &Context, state: &mut dyn StateMut) -> Answer {
-        let outcome = self.carry_out(context, state);
+    /// `current` and `beginning` are what the state has.
+    pub(crate) fn apply(
+        self,
+        context: &Context,
+        current: Counter,
+        beginning: Option<Beginning>,
+        state: &mut dyn StateMut,
+    ) -> Answer {
+        let (beginning, current) = match beginning {
+            Some(beginning) => (beginning, current),
+            None => (beginning::begin(state), Counter::read(state).unwrap_or_default()),
+        };
+        let outcome = self.carry_out(context, current, beginning, state);
         Answer { revision: rows::revision(state), outcome }
     }
 
-    fn carry_out(self, context: &Context, state: &mut dyn StateMut) -> Result<Done, Refusal> {
-        let mut beginning = beginning::begin(state);
+    fn carry_out(
+        self,
+        context: &Context,
+        current: Counter,
+        mut beginning: Beginning,
+        state: &mut dyn StateMut,
+    ) -> Result<Done, Refusal> {
         match self {
             Self::Begin { cluster } => {
                 beginning.enter(state, cluster);
                 Ok(Done::Done)
             }
-            Self::Txn(request) => txn::apply(state, &request).map(Done::Txn),
+            Self::Txn(request) => txn::apply(state, current, beginning.guard, &request).map(Done::Txn),
             Self::Compact { revision } => {
-                beginning.compact(rows::revision(state), revision)?;
+                beginning.guard.admits(current, false)?;
+                beginning.compact(current.revision, revision)?;
                 beginning.write(state);
                 Ok(Done::Done)
             }
@@ -141,13 +175,26 @@ impl Action {
                 Ok(Done::Done)
             }
             Self::Grant { id, ttl_s } => {
+                beginning.guard.admits(current, true)?;
                 expiry::grant(state, context.time, id, ttl_s).map(|ttl_s| Done::Ttls(vec![ttl_s]))
             }
             Self::Renew { ids } => {
                 let ttls = ids.into_iter().map(|id| expiry::renew(state, context.time, id).unwrap_or(0));
                 Ok(Done::Ttls(ttls.collect()))
             }
-            Self::Revoke { id } => expiry::revoke(state, id).map(|()| Done::Done),
+            Self::Revoke { id } => {
+                beginning.guard.admits(current, false)?;
+                expiry::revoke(state, id).map(|()| Done::Done)
+            }
+            Self::Configure(settings) => {
+                survey::configure(state, beginning, settings);
+                Ok(Done::Done)
+            }
+            Self::Enrol(roll) => {
+                roll.write(state, &mut beginning.guard)?;
+                beginning.write(state);
+                Ok(Done::Done)
+            }
         }
     }
 }
@@ -188,7 +235,7 @@ mod proto {
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct Action {
-        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10")]
+        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
         pub(super) kind: Option<Kind>,
     }
 
@@ -208,6 +255,18 @@ mod proto {
         Revoke(Revoke),
         #[prost(message, tag = "10")]
         Retain(Retain),
+        #[prost(message, tag = "11")]
+        Configure(Configure),
+        #[prost(message, tag = "12")]
+        Enrol(crate::Roll),
+    }
+
+    #[derive(Clone, PartialEq, prost::Message)]
+    pub(super) struct Configure {
+        #[prost(uint64, tag = "1")]
+        pub(super) quota_bytes: u64,
+        #[prost(uint32, tag = "2")]
+        pub(super) txn_ops_max: u32,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

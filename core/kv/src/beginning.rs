@@ -3,7 +3,7 @@
 //! ```text
 //! 'm' "cluster"     the cluster's id, u64
 //! 'm' "compacted"   the revision at which the history begins, u64 | the first revision that may still have older rows, u64 |
-//!                   when there is something to do about its length, 3 x u64
+//!                   when there is something to do about its length, 3 x u64 | the guard, if there is one
 //! ```
 
 use std::time::Duration;
@@ -13,6 +13,8 @@ use bytes::{Buf, Bytes};
 use quorate_core::{StateMut, StateRef};
 
 use crate::Refusal;
+use crate::guard::Guard;
+use crate::roll::Roll;
 use crate::rows::{Counter, nanos, revision};
 
 const BEGINNING: &[u8] = b"mcompacted";
@@ -29,22 +31,34 @@ pub(crate) struct Beginning {
     /// Rows of earlier revisions than this one are removed; those up to `compacted` still have to be.
     pub(crate) removed: u64,
     pub(crate) due: Due,
+    pub(crate) guard: Guard,
 }
 
 impl Beginning {
+    /// Of a history that has no rows yet.
+    pub(crate) fn at(revision: u64) -> Self {
+        Self { compacted: revision, removed: revision, due: Due::NOW, guard: Guard::default() }
+    }
+
     /// `None` if no history is kept yet. If what is stored makes no sense, the history begins now: it cannot be told what is whole.
     pub(crate) fn read(state: &(impl StateRef + ?Sized)) -> Option<Self> {
         let stored = Self::decode(state.get(BEGINNING)?);
-        Some(stored.unwrap_or_else(|| Self { compacted: revision(state), removed: 0, due: Due::NOW }))
+        Some(stored.unwrap_or_else(|| Self { removed: 0, ..Self::at(revision(state)) }))
     }
 
     fn decode(mut bytes: Bytes) -> Option<Self> {
         let (compacted, removed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
-        Some(Self { compacted, removed, due: Due::decode(bytes)? })
+        Some(Self {
+            compacted,
+            removed,
+            due: Due::decode(&mut bytes)?,
+            guard: Guard::decode(bytes).unwrap_or_default(),
+        })
     }
 
     pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
-        let bytes = [&self.compacted.to_le_bytes()[..], &self.removed.to_le_bytes(), &self.due.encode()].concat();
+        let mut bytes = [&self.compacted.to_le_bytes()[..], &self.removed.to_le_bytes(), &self.due.encode()].concat();
+        self.guard.encode(&mut bytes);
         state.put(Bytes::from_static(BEGINNING), bytes.into());
     }
 
@@ -61,6 +75,7 @@ impl Beginning {
             let revision = current.revision + SKIPPED_BY_NEW_CLUSTER;
             Counter { revision, ..current }.write(state);
             self.compacted = revision;
+            Roll::forget(state, &mut self.guard);
             self.write(state);
         }
         if before != Some(id) {
@@ -100,7 +115,7 @@ pub(crate) fn begin(state: &mut dyn StateMut) -> Beginning {
         let current = Counter::read(state).unwrap_or_default();
         let current = Counter { revision: current.revision.max(1), ..current };
         current.write(state);
-        let beginning = Beginning { compacted: current.revision, removed: current.revision, due: Due::NOW };
+        let beginning = Beginning::at(current.revision);
         beginning.write(state);
         beginning
     })
@@ -134,7 +149,7 @@ impl Due {
         bytes
     }
 
-    fn decode(mut bytes: Bytes) -> Option<Self> {
+    fn decode(bytes: &mut Bytes) -> Option<Self> {
         let mut next = || bytes.try_get_u64_le().ok();
         let (mark, written, expires) = (next()?, next()?, next()?);
         Some(Self { mark: Duration::from_nanos(mark), written, expires: Duration::from_nanos(expires) })

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use quorate_core::StateMut;
 
+use crate::guard::weight;
 use crate::history::{self, Before, Change, TOMBSTONE};
 use crate::lease;
 use crate::record::{Place, Record, Tombstone, Trail};
@@ -16,6 +17,7 @@ pub(crate) struct Changing<'a> {
     next: Place,
     /// See [`Counter`].
     written: u64,
+    added: Option<u64>,
 }
 
 /// What a put writes.
@@ -29,7 +31,12 @@ pub(crate) struct New {
 impl<'a> Changing<'a> {
     /// Begins the revision after `current`.
     pub(crate) fn new(state: &'a mut dyn StateMut, current: Counter) -> Self {
-        Self { state, next: Place { revision: current.revision + 1, sub: 0 }, written: current.written }
+        Self {
+            state,
+            next: Place { revision: current.revision + 1, sub: 0 },
+            written: current.written,
+            added: current.added,
+        }
     }
 
     /// The state with the changes so far.
@@ -55,6 +62,7 @@ impl<'a> Changing<'a> {
             (None, None) => Trail::FIRST,
         };
         let New { value, lease, is_json } = new;
+        self.added = self.added.map(|added| added + weight(key, &value));
         let record = Record { create_revision, at, version, lease, is_json, trail, value };
         if tombstone.is_some() {
             self.state.delete(&row(TOMBSTONE, key));
@@ -84,7 +92,7 @@ impl<'a> Changing<'a> {
     fn note(&mut self, change: Change) {
         let (row, change) = (history::change_row(self.next), change.encode());
         self.written += (row.len() + change.len()) as u64;
-        Counter { revision: self.next.revision, written: self.written }.write(self.state);
+        Counter { revision: self.next.revision, written: self.written, added: self.added }.write(self.state);
         self.state.put(row.to_vec().into(), change);
         self.next.sub += 1;
     }

@@ -18,6 +18,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_core::{StateMut, StateRef};
 
 use crate::beginning::{Beginning, compacted};
+use crate::guard::weight;
 use crate::record::{Place, Record, Tombstone};
 use crate::rows::{RECORD, row};
 use crate::{Refusal, Span};
@@ -60,7 +61,7 @@ impl Change {
         bytes.freeze()
     }
 
-    fn decode(mut bytes: Bytes) -> Option<Self> {
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         let kind = bytes.try_get_u8().ok()?;
         let key_len = bytes.try_get_u32_le().ok()? as usize;
         if bytes.len() < key_len {
@@ -84,7 +85,7 @@ pub(crate) fn change_row(at: Place) -> [u8; 13] {
     row
 }
 
-fn place_of(row: &[u8]) -> Option<Place> {
+pub(crate) fn place_of(row: &[u8]) -> Option<Place> {
     let (revision, sub) = row.get(1..)?.split_at_checked(8)?;
     Some(Place {
         revision: u64::from_be_bytes(revision.try_into().ok()?),
@@ -131,7 +132,12 @@ pub(crate) fn remove_old(state: &mut (impl StateMut + ?Sized), beginning: &mut B
         rows.len() < rows_max
     });
     for (old, value) in &rows {
-        let deleted = Change::decode(value.clone()).filter(|change| change.deletes);
+        let change = Change::decode(value.clone());
+        if let (Some(Change { key, before: Before::Record(record), .. }), Some(_)) = (&change, beginning.guard.settings)
+        {
+            beginning.guard.freed += weight(key, &record.value);
+        }
+        let deleted = change.filter(|change| change.deletes);
         if let (Some(Change { key, .. }), Some(at)) = (deleted, place_of(old))
             && tombstone(state, &key).is_some_and(|tombstone| tombstone.at == at)
         {

@@ -57,15 +57,20 @@ mod condition;
 mod document;
 mod events;
 mod expiry;
+mod guard;
 mod history;
+#[doc(hidden)]
+pub mod json;
 mod lease;
 mod range;
 mod read;
 mod record;
 mod refusal;
 mod retention;
+mod roll;
 mod rows;
 mod span;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod txn;
@@ -80,13 +85,16 @@ pub use command::{Command, Malformed, Outcome, Response};
 pub use condition::Condition;
 pub use document::{DEPTH_MAX, Document, NotJson};
 pub use events::{Events, compacted, events, events_in};
+pub use guard::Settings;
 pub use lease::{Lease, TTL_S_MAX, TTL_S_MIN, attached, lease, leases};
 pub use range::range;
 pub use read::{KeyValue, Page, Scan, get, list};
 pub use refusal::Refusal;
 pub use retention::Retention;
+pub use roll::{Alarm, Roll, Seat};
 pub use rows::revision;
 pub use span::Span;
+pub use survey::{Usage, check_readable, hash, usage};
 pub use txn::read_txn;
 
 use beginning::Beginning;
@@ -126,6 +134,8 @@ pub struct Kv;
 /// From this version on the store can have a history, with transactions and leases. It begins with the first [`Action`], so a store that only gets
 /// [`Command`]s costs what it did before.
 const HISTORY: u32 = 1;
+/// From this version on it can have [`Settings`] and a [`Roll`].
+const GUARDED: u32 = 2;
 /// So many old rows of the history each change removes, and each call at a deadline.
 const OLD_ROWS_EACH: usize = 4;
 const OLD_ROWS_AT_ONCE: usize = 1_000;
@@ -137,22 +147,29 @@ impl StateMachine for Kv {
             return Response::invalid(0, "the stored revision is damaged").encode();
         };
         let knows_history = context.version >= HISTORY;
-        let keeps_history = knows_history && limit_history(state, context.time, current, OLD_ROWS_EACH);
+        let beginning = knows_history.then(|| limit_history(state, context.time, current, OLD_ROWS_EACH)).flatten();
         if knows_history && Action::begins(command) {
             return match Action::decode(command) {
-                Ok(action) => action.apply(context, state).encode(),
+                Ok(action) if action.version() > context.version => {
+                    Response::invalid(current.revision, action::UNKNOWN_PARTS.0).encode()
+                }
+                Ok(action) => action.apply(context, current, beginning, state).encode(),
                 Err(malformed) => Response::invalid(current.revision, malformed.0).encode(),
             };
         }
+        let guard = beginning.map(|beginning| beginning.guard).unwrap_or_default();
         let response = match Command::decode(command) {
-            Ok(command) => run(command, current, keeps_history, state),
+            Ok(command) => match guard.admits(current, matches!(command, Command::Put { .. })) {
+                Ok(()) => run(command, current, beginning.is_some(), state),
+                Err(refusal) => Response::invalid(current.revision, &refusal.to_string()),
+            },
             Err(malformed) => Response::invalid(current.revision, malformed.0),
         };
         response.encode()
     }
 
     fn version(&self) -> u32 {
-        HISTORY
+        GUARDED
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
@@ -164,7 +181,7 @@ impl StateMachine for Kv {
 
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
         let current = Counter::read(state).filter(|_| context.version >= HISTORY);
-        if current.is_some_and(|current| limit_history(state, context.time, current, OLD_ROWS_AT_ONCE)) {
+        if current.is_some_and(|current| limit_history(state, context.time, current, OLD_ROWS_AT_ONCE).is_some()) {
             expiry::expire(state, context.time);
         }
     }

@@ -47,11 +47,20 @@ pub enum Refusal {
     /// A transaction that writes would also read too much: every replica has to do that, one after the other.
     #[error("request is too large")]
     TooLarge,
+    /// The store has reached its quota, or an alarm says so.
+    #[error("mvcc: database space exceeded")]
+    NoSpace,
+    /// An alarm says that the store is corrupt.
+    #[error("corrupt cluster")]
+    Corrupt,
+    /// The [`Roll`](crate::Roll) was changed since it was read.
+    #[error("the members or alarms were changed at the same time; try again")]
+    Outdated,
 }
 
 impl Refusal {
     /// All of them, each at the place of its code.
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 17] = [
         Self::EmptyKey,
         Self::KeyNotFound,
         Self::ValueProvided,
@@ -66,6 +75,9 @@ impl Refusal {
         Self::TtlTooLarge,
         Self::KeyTooLong,
         Self::TooLarge,
+        Self::NoSpace,
+        Self::Corrupt,
+        Self::Outdated,
     ];
 
     /// Its number in the machine's answers, from 1. It never changes.

@@ -69,9 +69,14 @@ impl Retention {
 /// The latest time that can be stored: 584 years.
 const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
-/// Keeps the history within its limits, and removes up to `rows_max` rows that nothing needs any more. Returns whether there is a history.
-pub(crate) fn limit_history(state: &mut dyn StateMut, now: Duration, current: Counter, rows_max: usize) -> bool {
-    let Some(mut beginning) = Beginning::read(state) else { return false };
+/// Keeps the history within its limits, and removes up to `rows_max` rows that nothing needs any more. Returns its beginning, if there is a history.
+pub(crate) fn limit_history(
+    state: &mut dyn StateMut,
+    now: Duration,
+    current: Counter,
+    rows_max: usize,
+) -> Option<Beginning> {
+    let mut beginning = Beginning::read(state)?;
     let before = beginning;
     if beginning.due.is_now(now, current.written) {
         mark(state, now, current, &mut beginning);
@@ -82,7 +87,7 @@ pub(crate) fn limit_history(state: &mut dyn StateMut, now: Duration, current: Co
     if beginning != before {
         beginning.write(state);
     }
-    true
+    Some(beginning)
 }
 
 /// Makes a mark if it is time, and compacts to those that are over a limit.

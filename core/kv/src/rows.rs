@@ -26,13 +26,15 @@ pub(crate) fn nanos(time: Duration) -> u64 {
 /// How often the store was changed, and how much of that its history has noted.
 ///
 /// ```text
-/// 'm' "revision"   revision u64 | written u64, if it is not 0
+/// 'm' "revision"   revision u64 | written u64, if it is not 0 or more follows | added u64, if it is counted
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counter {
     pub(crate) revision: u64,
     /// The bytes of all rows that the history ever got.
     pub(crate) written: u64,
+    /// The weight of all values that were ever put, if the store counts that: see `guard.rs`.
+    pub(crate) added: Option<u64>,
 }
 
 impl Counter {
@@ -45,12 +47,17 @@ impl Counter {
     pub(crate) fn decode(mut stored: Bytes) -> Option<Self> {
         let revision = stored.try_get_u64_le().ok()?;
         let written = if stored.is_empty() { 0 } else { stored.try_get_u64_le().ok()? };
-        stored.is_empty().then_some(Self { revision, written })
+        let added = stored.try_get_u64_le().ok();
+        stored.is_empty().then_some(Self { revision, written, added })
     }
 
     pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
         let (revision, written) = (self.revision.to_le_bytes(), self.written.to_le_bytes());
-        let bytes = if self.written == 0 { revision.to_vec() } else { [revision, written].concat() };
+        let bytes = match self.added {
+            Some(added) => [revision, written, added.to_le_bytes()].concat(),
+            None if self.written == 0 => revision.to_vec(),
+            None => [revision, written].concat(),
+        };
         state.put(Bytes::from_static(REVISION), bytes.into());
     }
 }

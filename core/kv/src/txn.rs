@@ -8,7 +8,9 @@ use crate::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeResponse, Operand, PutRequest, PutResponse, Request, RequestOp,
     Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
+use crate::beginning::Beginning;
 use crate::change::{Changing, New};
+use crate::guard::Guard;
 use crate::range::{bytes_for, check_revision, each_now, range};
 use crate::record::Record;
 use crate::rows::{Counter, revision};
@@ -32,10 +34,15 @@ enum Step<'a> {
 ///
 /// # Errors
 /// It makes no sense, or does not fit to the state. Nothing was changed.
-pub(crate) fn apply(state: &mut dyn StateMut, txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
-    txn.check()?;
+pub(crate) fn apply(
+    state: &mut dyn StateMut,
+    current: Counter,
+    guard: Guard,
+    txn: &TxnRequest,
+) -> Result<TxnResponse, Refusal> {
+    txn.check_within(guard.txn_ops_max())?;
+    guard.admits(current, txn.may_put())?;
     let way = way(state, txn);
-    let current = Counter::read(state).unwrap_or_default();
     check(state, current.revision, &way, &mut 0)?;
     let mut changing = Changing::new(state, current);
     let done = carry_out(&mut changing, &way)?;
@@ -47,7 +54,9 @@ pub(crate) fn apply(state: &mut dyn StateMut, txn: &TxnRequest) -> Result<TxnRes
 /// # Errors
 /// It makes no sense, does not fit to the state, or would change something.
 pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
-    txn.check()?;
+    let guard = Beginning::read(state).map(|beginning| beginning.guard).unwrap_or_default();
+    txn.check_within(guard.txn_ops_max())?;
+    guard.admits(Counter::default(), false)?;
     let way = way(state, txn);
     let mut responses = Vec::new();
     for step in &way.steps {

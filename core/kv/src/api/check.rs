@@ -5,11 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder, SortTarget, TxnRequest};
-use crate::{KEY_BYTES_MAX, Refusal, Span};
-
-/// The most conditions, and the most operations, that a transaction may have. Each level of inner transactions may have as many fewer as the
-/// level above it has.
-const OPS_MAX: usize = 128;
+use crate::{KEY_BYTES_MAX, Refusal, Settings, Span};
 
 impl RangeRequest {
     /// Whether the request makes sense.
@@ -66,7 +62,15 @@ impl TxnRequest {
     /// # Errors
     /// What is wrong with it.
     pub fn check(&self) -> Result<(), Refusal> {
-        self.check_ops(OPS_MAX)?;
+        self.check_within(Settings::default().txn_ops_max)
+    }
+
+    /// As [`check`](Self::check), for a store with this [limit](Settings::txn_ops_max).
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn check_within(&self, ops_max: u32) -> Result<(), Refusal> {
+        self.check_ops(ops_max as usize)?;
         check_changes(&self.success)?;
         check_changes(&self.failure)
     }
@@ -75,6 +79,14 @@ impl TxnRequest {
     pub fn only_reads(&self) -> bool {
         let reads = |op: &RequestOp| matches!(op.request, Some(Request::Range(_)));
         self.success.iter().chain(&self.failure).all(reads)
+    }
+
+    /// Whether it has a put, on any way.
+    pub(crate) fn may_put(&self) -> bool {
+        self.success.iter().chain(&self.failure).any(|op| match &op.request {
+            Some(Request::Txn(txn)) => txn.may_put(),
+            request => matches!(request, Some(Request::Put(_))),
+        })
     }
 
     fn check_ops(&self, ops_max: usize) -> Result<(), Refusal> {
@@ -95,6 +107,9 @@ impl TxnRequest {
 /// Whether no two of these operations, which are all done, can change the same key. Two deletions may: the second one finds nothing. So may the two
 /// ways of one inner transaction, since only one of them is taken.
 fn check_changes(ops: &[RequestOp]) -> Result<(), Refusal> {
+    if let [] | [RequestOp { request: Some(Request::Put(_)) }] = ops {
+        return Ok(());
+    }
     let mut puts = BTreeMap::new();
     let mut deletes = Vec::new();
     for (number, op) in ops.iter().enumerate() {
@@ -158,6 +173,8 @@ mod tests {
 
     use super::*;
     use crate::api::Compare;
+
+    const OPS_MAX: usize = 128;
 
     fn put(key: &'static str) -> RequestOp {
         Request::Put(PutRequest { key: key.into(), ..PutRequest::default() }).into()

@@ -1,0 +1,95 @@
+//! What the store refuses: long transactions, growth beyond a quota, and what an alarm forbids.
+//!
+//! Every command needs it, so it is the end of the row that every command reads, that of the history's beginning. A store that never had
+//! settings or an alarm lacks it.
+//!
+//! ```text
+//! quota u64 | freed u64 | operations u32, 0 without settings | alarms u8
+//! ```
+//!
+//! Each value [weighs](weight) from its put until the history forgets it. So two sums that only grow say what is in use, and both are in rows that
+//! are written anyway: the counter has what was added, the guard what was freed.
+
+use bytes::{Buf, BufMut, Bytes};
+
+use crate::Refusal;
+use crate::rows::Counter;
+
+/// The limits of a store. They are replicated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// While keys, values and history have so many bytes, nothing can be put and no lease granted; 0: without a limit.
+    pub quota_bytes: u64,
+    /// The most conditions, and the most operations, that a transaction may have. Each level of inner transactions may have as many fewer as the
+    /// level above it has.
+    pub txn_ops_max: u32,
+}
+
+impl Settings {
+    /// A transaction may always have one operation.
+    pub fn new(quota_bytes: u64, txn_ops_max: u32) -> Self {
+        Self { quota_bytes, txn_ops_max: txn_ops_max.max(1) }
+    }
+}
+
+impl Default for Settings {
+    /// No quota, and 128 operations.
+    fn default() -> Self {
+        Self::new(0, 128)
+    }
+}
+
+/// See the module.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Guard {
+    pub(crate) settings: Option<Settings>,
+    pub(crate) freed: u64,
+    pub(crate) no_space: bool,
+    pub(crate) corrupt: bool,
+}
+
+impl Guard {
+    pub(crate) fn encode(self, bytes: &mut Vec<u8>) {
+        if self != Self::default() {
+            bytes.put_u64_le(self.settings.map_or(0, |settings| settings.quota_bytes));
+            bytes.put_u64_le(self.freed);
+            bytes.put_u32_le(self.settings.map_or(0, |settings| settings.txn_ops_max));
+            bytes.put_u8(u8::from(self.no_space) | u8::from(self.corrupt) << 1);
+        }
+    }
+
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
+        let (quota_bytes, freed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let (txn_ops_max, alarms) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u8().ok()?);
+        let settings = (txn_ops_max > 0).then_some(Settings { quota_bytes, txn_ops_max });
+        Some(Self { settings, freed, no_space: alarms & 1 != 0, corrupt: alarms & 2 != 0 })
+    }
+
+    pub(crate) fn txn_ops_max(self) -> u32 {
+        self.settings.unwrap_or_default().txn_ops_max
+    }
+
+    pub(crate) fn used_bytes(self, current: Counter) -> Option<u64> {
+        Some(current.added?.saturating_sub(self.freed))
+    }
+
+    pub(crate) fn is_over_quota(self, current: Counter) -> bool {
+        let quota = self.settings.unwrap_or_default().quota_bytes;
+        quota > 0 && self.used_bytes(current).is_some_and(|used| used >= quota)
+    }
+
+    /// Whether a write may be done. One that `grows` the store needs space.
+    pub(crate) fn admits(self, current: Counter, grows: bool) -> Result<(), Refusal> {
+        match () {
+            () if self.corrupt => Err(Refusal::Corrupt),
+            () if grows && (self.no_space || self.is_over_quota(current)) => Err(Refusal::NoSpace),
+            () => Ok(()),
+        }
+    }
+}
+
+/// What a value counts against the quota: with its key, and about what its rows need besides.
+pub(crate) fn weight(key: &[u8], value: &[u8]) -> u64 {
+    (key.len() + value.len()) as u64 + 64
+}

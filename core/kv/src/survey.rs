@@ -1,0 +1,94 @@
+//! What can be said of the store as a whole: how full it is, and its hash.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use quorate_core::{StateMut, StateRef};
+
+use crate::beginning::{Beginning, compacted};
+use crate::guard::{Settings, weight};
+use crate::history::{Before, Change, change_row, place_of};
+use crate::range::{check_revision, each_now};
+use crate::record::{Place, Record};
+use crate::rows::{self, Counter};
+use crate::{Refusal, Span};
+
+/// The limits of a store, and how it stands with them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Usage {
+    /// `None` if it never got any.
+    pub settings: Option<Settings>,
+    /// The bytes of keys, values and history. Only a store with settings counts them.
+    pub used_bytes: Option<u64>,
+    /// Whether they have reached the quota.
+    pub is_over_quota: bool,
+    /// Whether rows that a compaction has dropped are still being removed.
+    pub is_compacting: bool,
+}
+
+/// See [`Usage`].
+pub fn usage(state: &(impl StateRef + ?Sized)) -> Usage {
+    let (beginning, current) = (Beginning::read(state), Counter::read(state).unwrap_or_default());
+    let guard = beginning.map(|beginning| beginning.guard).unwrap_or_default();
+    Usage {
+        settings: guard.settings,
+        used_bytes: guard.used_bytes(current),
+        is_over_quota: guard.is_over_quota(current),
+        is_compacting: beginning.is_some_and(|beginning| beginning.is_behind()),
+    }
+}
+
+/// Whether the store may be read.
+///
+/// # Errors
+/// An alarm says that it is corrupt.
+pub fn check_readable(state: &(impl StateRef + ?Sized)) -> Result<(), Refusal> {
+    if Beginning::read(state).is_some_and(|beginning| beginning.guard.corrupt) { Err(Refusal::Corrupt) } else { Ok(()) }
+}
+
+/// A hash of all values that can be read at revisions up to this one; 0 is now. Replicas whose history begins at the same revision have the
+/// same, whatever they have applied since.
+///
+/// # Errors
+/// The store cannot be read at that revision.
+pub fn hash(state: &(impl StateRef + ?Sized), revision: i64) -> Result<u32, Refusal> {
+    let current = rows::revision(state);
+    check_revision(state, current, revision)?;
+    let upto = if revision > 0 { revision.unsigned_abs() } else { current };
+    let mut sum = 1_u32;
+    each_value(state, compacted(state, current) + 1, &mut |key, record, ended| {
+        if record.at.revision <= upto {
+            let hash = crc32c::crc32c(&record.shown(key).encode_to_vec());
+            let ended = ended.filter(|ended| *ended <= upto).unwrap_or(0);
+            // A sum, since a later change moves a value to another row.
+            sum = sum.wrapping_add(crc32c::crc32c_append(hash, &ended.to_le_bytes()));
+        }
+    });
+    Ok(sum)
+}
+
+/// Gives the store new settings. With its first ones it begins to count its bytes, which takes one pass over all of them.
+pub(crate) fn configure(state: &mut dyn StateMut, mut beginning: Beginning, settings: Settings) {
+    if beginning.guard.settings.replace(settings).is_none() {
+        let mut added = 0;
+        each_value(state, 0, &mut |key, record, _| added += weight(&key, &record.value));
+        Counter { added: Some(added), ..Counter::read(state).unwrap_or_default() }.write(state);
+    }
+    beginning.write(state);
+}
+
+/// Calls `each` for the current values, and for those that were replaced or deleted from a revision on, with the revision that did it.
+fn each_value(state: &(impl StateRef + ?Sized), from: u64, each: &mut dyn FnMut(Bytes, Record, Option<u64>)) {
+    let all = Bytes::from_static(b"\0");
+    each_now(state, &Span::new(&all, &all), &mut |key, record| each(key, record, None));
+    let first = change_row(Place { revision: from, sub: 0 });
+    state.range(Bound::Included(&first), Bound::Unbounded, &mut |row, change| {
+        if let Some(Change { key, before: Before::Record(record), .. }) = Change::decode(change.clone()) {
+            each(key, record, place_of(row).map(|at| at.revision));
+        }
+        true
+    });
+}
