@@ -162,9 +162,12 @@ impl Action {
                 beginning.enter(state, cluster);
                 Ok(Done::Done)
             }
-            Self::Txn(request) => txn::apply(state, current, beginning.guard, &request).map(Done::Txn),
+            Self::Txn(request) => txn::apply(state, context.version, current, beginning.guard, &request).map(Done::Txn),
             Self::Compact { revision } => {
                 beginning.guard.admits(current, false)?;
+                if context.version >= crate::GUARDED && beginning::compact_early(state, revision) {
+                    return Ok(Done::Done);
+                }
                 beginning.compact(current.revision, revision)?;
                 beginning.write(state);
                 Ok(Done::Done)

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! 'm' "cluster"     the cluster's id, u64
+//! 'm' "early"       the revision of a compaction at 0 or 1, which drops nothing, u8
 //! 'm' "compacted"   the revision at which the history begins, u64 | the first revision that may still have older rows, u64 |
 //!                   when there is something to do about its length, 3 x u64 | the guard, if there is one
 //! ```
@@ -18,6 +19,7 @@ use crate::roll::Roll;
 use crate::rows::{Counter, nanos, revision};
 
 const BEGINNING: &[u8] = b"mcompacted";
+const EARLY: &[u8] = b"mearly";
 const CLUSTER: &[u8] = b"mcluster";
 
 /// So many revisions are left out when a store becomes that of another cluster. No cluster makes as many between a backup and its loss.
@@ -97,6 +99,23 @@ impl Beginning {
             }
         }
     }
+}
+
+/// The revision at which the store was compacted last, as etcd counts: -1 if it has all of its history and nobody has asked.
+pub fn last_compaction(state: &(impl StateRef + ?Sized)) -> i64 {
+    match compacted(state, revision(state)) {
+        0 | 1 => state.get(EARLY).and_then(|early| early.first().copied()).map_or(-1, i64::from),
+        begins => begins.cast_signed(),
+    }
+}
+
+/// Notes a compaction at revision 0 or 1, if there was no such or later one. Returns whether it did.
+pub(crate) fn compact_early(state: &mut dyn StateMut, revision: i64) -> bool {
+    let is_early = revision <= 1 && revision > last_compaction(state);
+    if is_early {
+        state.put(Bytes::from_static(EARLY), vec![u8::from(revision == 1)].into());
+    }
+    is_early
 }
 
 /// The cluster whose history the store keeps.

@@ -80,7 +80,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use action::{Action, Answer, Done};
-pub use beginning::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history};
+pub use beginning::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
 pub use command::{Command, Malformed, Outcome, Response};
 pub use condition::Condition;
 pub use document::{DEPTH_MAX, Document, NotJson};
@@ -134,7 +134,7 @@ pub struct Kv;
 /// From this version on the store can have a history, with transactions and leases. It begins with the first [`Action`], so a store that only gets
 /// [`Command`]s costs what it did before.
 const HISTORY: u32 = 1;
-/// From this version on it can have [`Settings`] and a [`Roll`].
+/// From this version on it can have [`Settings`] and a [`Roll`], and it takes revisions below 2 as etcd does.
 const GUARDED: u32 = 2;
 /// So many old rows of the history each change removes, and each call at a deadline.
 const OLD_ROWS_EACH: usize = 4;

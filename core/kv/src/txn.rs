@@ -8,13 +8,13 @@ use crate::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeResponse, Operand, PutRequest, PutResponse, Request, RequestOp,
     Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
-use crate::beginning::Beginning;
+use crate::beginning::{Beginning, last_compaction};
 use crate::change::{Changing, New};
 use crate::guard::Guard;
 use crate::range::{bytes_for, check_revision, each_now, range};
 use crate::record::Record;
 use crate::rows::{Counter, revision};
-use crate::{Refusal, Span, history, lease};
+use crate::{GUARDED, Refusal, Span, history, lease};
 
 /// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -36,6 +36,7 @@ enum Step<'a> {
 /// It makes no sense, or does not fit to the state. Nothing was changed.
 pub(crate) fn apply(
     state: &mut dyn StateMut,
+    version: u32,
     current: Counter,
     guard: Guard,
     txn: &TxnRequest,
@@ -43,7 +44,7 @@ pub(crate) fn apply(
     txn.check_within(guard.txn_ops_max())?;
     guard.admits(current, txn.may_put())?;
     let way = way(state, txn);
-    check(state, current.revision, &way, &mut 0)?;
+    check(state, version, current.revision, &way, &mut 0)?;
     let mut changing = Changing::new(state, current);
     let done = carry_out(&mut changing, &way)?;
     Ok(TxnResponse { header: ResponseHeader::at(changing.revision()), ..done })
@@ -61,6 +62,7 @@ pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Tx
     let mut responses = Vec::new();
     for step in &way.steps {
         let Step::Do(Request::Range(request)) = step else { return Err(Refusal::KeyNotFound) };
+        check_negative(state, request.revision)?;
         responses.push(Response::Range(range(state, request)?).into());
     }
     Ok(TxnResponse { header: ResponseHeader::at(revision(state)), succeeded: way.succeeded, responses })
@@ -123,10 +125,13 @@ fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
 }
 
 /// Whether all operations of a way can be carried out. Counts the bytes that they read.
-fn check(state: &dyn StateMut, current: u64, way: &Way<'_>, read: &mut usize) -> Result<(), Refusal> {
+fn check(state: &dyn StateMut, version: u32, current: u64, way: &Way<'_>, read: &mut usize) -> Result<(), Refusal> {
     way.steps.iter().try_for_each(|step| match step {
-        Step::Inner(inner) => check(state, current, inner, read),
+        Step::Inner(inner) => check(state, version, current, inner, read),
         Step::Do(Request::Range(range)) => {
+            if version >= GUARDED {
+                check_negative(state, range.revision)?;
+            }
             check_revision(state, current, range.revision)?;
             *read += bytes_for(state, range, READ_BYTES_MAX);
             if *read > READ_BYTES_MAX { Err(Refusal::TooLarge) } else { Ok(()) }
@@ -145,6 +150,11 @@ fn check_put(state: &dyn StateMut, put: &PutRequest) -> Result<(), Refusal> {
         return Err(Refusal::KeyNotFound);
     }
     Ok(())
+}
+
+/// Outside of a transaction a negative revision means now.
+fn check_negative(state: &(impl StateRef + ?Sized), revision: i64) -> Result<(), Refusal> {
+    if revision < 0 && revision < last_compaction(state) { Err(Refusal::Compacted) } else { Ok(()) }
 }
 
 fn carry_out(changing: &mut Changing<'_>, way: &Way<'_>) -> Result<TxnResponse, Refusal> {
