@@ -36,7 +36,7 @@ pub use address::{Address, AddressError};
 pub use cli::{Command, warn_of_unknown_variables};
 pub use client::Endpoints;
 pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
-pub use grpc::etcd;
+pub use grpc::{admit_reserved, etcd};
 pub use rest::{app, dialect, problem};
 pub use serve::{ServeError, serve};
 pub use signals::{interrupted, interrupted_again};

@@ -1,64 +1,89 @@
 //! The service `Maintenance`.
 
-use axum::Router;
-use axum::http::header;
-use axum::response::IntoResponse;
-use axum::routing::get;
-use quorate::Consistency;
 use quorate::inside::Platform;
-use serde_json::json;
+use quorate::{Consistency, StateRef};
+use quorate_kv::Alarm;
 
-use super::messages::{AlarmMember, AlarmRequest, AlarmResponse, Empty, StatusResponse};
-use super::unary;
-use crate::service::{Error, Store};
+use super::messages::{
+    AlarmRequest, AlarmResponse, Empty, HashRequest, HashResponse, MoveLeaderRequest, StatusResponse,
+};
+use super::routes::Routes;
+use super::{STORAGE_VERSION, VERSION, snapshot};
+use crate::service::{Error, Roster, Store};
 
-/// The release of etcd whose behaviour this API has. Clients compare it: Kubernetes uses consistent watches from 3.5.13 on.
-const VERSION: &str = "3.6.16";
-const STORAGE_VERSION: &str = "3.6.0";
-/// The alarm of a member whose disk is full.
-const NO_SPACE: i32 = 1;
+const ACTIVATE: i32 = 1;
+const DEACTIVATE: i32 = 2;
 
-pub(super) fn routes<P: Platform>(store: &Store<P>) -> Router {
-    let status = unary(store, |store, Empty {}| async move {
-        let view = store.view(Consistency::Stale).await?;
-        let header = store.header(view.query(|state| quorate_kv::revision(state))?);
-        let (cluster, applied) = (store.node().cluster(), view.applied().map_or(0, |last| last.index));
-        let errors = if !store.node().is_led() { vec!["etcdserver: no leader".to_owned()] } else { vec![] };
-        // The log and the state are on one volume, and clients only want to see that it is not empty.
-        let size = i64::try_from(store.node().log().bytes()).unwrap_or(i64::MAX).max(1);
-        Ok(StatusResponse {
-            header: Some(header),
-            version: VERSION.to_owned(),
-            db_size: size,
-            leader: cluster.leader.map_or(0, |leader| leader.0),
-            raft_index: applied,
-            raft_term: header.raft_term,
-            raft_applied_index: applied,
-            errors,
-            db_size_in_use: size,
-            is_learner: false,
-            storage_version: STORAGE_VERSION.to_owned(),
+pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
+    routes
+        .service("etcdserverpb.Maintenance")
+        .unary("Status", &["maintenance/status"], status)
+        .unary("Alarm", &["maintenance/alarm"], alarm)
+        .unary("HashKV", &["maintenance/hashkv"], hash)
+        .unary("Hash", &["maintenance/hash"], |store, Empty {}| async move {
+            Ok(HashResponse { compact_revision: 0, hash_revision: 0, ..hash(store, HashRequest::default()).await? })
         })
-    });
-    Router::new()
-        .route("/etcdserverpb.Maintenance/Status", status)
-        .route("/etcdserverpb.Maintenance/Alarm", unary(store, alarms))
-        .route("/version", get(version))
+        .answers("Snapshot", &["maintenance/snapshot"], snapshot::send)
+        .unary("MoveLeader", &["maintenance/transfer-leadership"], |store, MoveLeaderRequest { target }| async move {
+            store.move_leader(target).await.map(|()| Empty {})
+        })
+        .unary("Defragment", &["maintenance/defragment"], |store, Empty {}| async move {
+            // Scripts compact, defragment, and then expect the space.
+            store.wait_until_compacted().await;
+            tracing::info!("asked to defragment: there is nothing to do, since free space is used again and counts against no quota");
+            Ok(Empty {})
+        })
+        .unary("Downgrade", &["maintenance/downgrade"], |_, Empty {}| async {
+            Err::<Empty, _>(Error::Unsupported("Quorate has no downgrade through this API: see the page on upgrades"))
+        })
 }
 
-/// `etcdctl endpoint health` asks for them.
-async fn alarms<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<AlarmResponse, Error> {
-    if request.action != 0 {
-        return Err(Error::Unsupported("alarms can only be listed: NOSPACE ends by itself when the disk has space"));
-    }
+async fn status<P: Platform>(store: Store<P>, _: Empty) -> Result<StatusResponse, Error> {
     let view = store.view(Consistency::Stale).await?;
-    let header = Some(store.header(view.query(|state| quorate_kv::revision(state))?));
-    let full = store.node().cluster().disk_full.into_iter().filter(|_| matches!(request.alarm, 0 | NO_SPACE));
-    Ok(AlarmResponse { header, alarms: full.map(|id| AlarmMember { member_id: id.0, alarm: NO_SPACE }).collect() })
+    let (header, roster, sizes) = (store.header_of(&view)?, Roster::of(&view)?, store.sizes());
+    let leader = store.node().leadership().current().leader.filter(|_| store.node().is_led());
+    let alarms =
+        store.alarms(&view)?.into_iter().map(|alarm| format!("memberID:{} alarm:{} ", alarm.member, alarm.name()));
+    let applied = view.applied().map_or(0, |last| last.index);
+    Ok(StatusResponse {
+        header: Some(header),
+        version: VERSION.to_owned(),
+        db_size: sizes.file_bytes.max(1).cast_signed(),
+        leader: leader.map_or(0, |leader| roster.public_id(leader)),
+        raft_index: applied,
+        raft_term: header.raft_term,
+        raft_applied_index: applied,
+        errors: leader.is_none().then(|| "etcdserver: no leader".to_owned()).into_iter().chain(alarms).collect(),
+        db_size_in_use: sizes.used_bytes.max(1).cast_signed(),
+        is_learner: roster.find(header.member_id).is_ok_and(|own| own.is_learner),
+        storage_version: STORAGE_VERSION.to_owned(),
+        db_size_quota: sizes.quota_bytes.cast_signed(),
+        downgrade_info: Some(Empty {}),
+    })
 }
 
-/// Programs such as kubeadm ask for it before they use the other interfaces.
-async fn version() -> impl IntoResponse {
-    let versions = json!({ "etcdserver": VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION });
-    ([(header::CONTENT_TYPE, "application/json")], versions.to_string())
+async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<AlarmResponse, Error> {
+    let AlarmRequest { action, member, alarm: kind } = request;
+    let alarms = match action {
+        ACTIVATE => Vec::from_iter(store.raise(Alarm { member, kind }).await?),
+        DEACTIVATE => Vec::from_iter(store.disarm(Alarm { member, kind }).await?),
+        _ => store
+            .alarms(&store.best_view().await?)?
+            .into_iter()
+            .filter(|alarm| kind == 0 || alarm.kind == kind)
+            .collect(),
+    };
+    Ok(AlarmResponse { header: Some(store.now().await?), alarms })
+}
+
+async fn hash<P: Platform>(store: Store<P>, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
+    let view = store.best_view().await?;
+    let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
+    let (header, (hash, compact_revision)) = (store.header_of(&view)?, store.node().query(&view, read).await?);
+    Ok(HashResponse {
+        header: Some(header),
+        hash: hash?,
+        compact_revision,
+        hash_revision: if revision > 0 { revision } else { header.revision },
+    })
 }

@@ -4,30 +4,35 @@ use quorate::Reason;
 use quorate_kv::Refusal;
 use tonic::{Code, Status};
 
-use crate::service::Error;
+use crate::service::{Denial, Error};
 
-pub(super) fn status(error: Error) -> Status {
-    let (code, text) = match &error {
-        Error::Refused(refusal) => (code(*refusal), refusal.to_string()),
-        // The Go client sends a read again after these, and a write only if it was never sent.
-        Error::NotApplied(Reason::NoLeader) => return no_leader(),
-        Error::NotApplied(Reason::LeaderChanged) => (Code::Unavailable, "leader changed".to_owned()),
-        Error::NotApplied(Reason::Timeout) | Error::Unknown(Reason::Timeout) => {
-            (Code::Unavailable, "request timed out".to_owned())
-        }
-        Error::NotApplied(Reason::DiskFull(_)) => (Code::ResourceExhausted, "mvcc: database space exceeded".to_owned()),
-        Error::NotApplied(Reason::Overloaded) => (Code::ResourceExhausted, "too many requests".to_owned()),
-        Error::NotApplied(Reason::TooLarge { .. }) => (Code::InvalidArgument, "request is too large".to_owned()),
-        Error::NotApplied(Reason::Stopping) => (Code::Unavailable, "server stopped".to_owned()),
-        Error::Unknown(_) => {
-            (Code::Unavailable, "request timed out, possibly due to previous leader failure".to_owned())
-        }
-        Error::NotApplied(reason) => (Code::Unavailable, reason.to_string()),
-        Error::NotReady(why) => (Code::Unavailable, why.clone()),
-        Error::Unsupported(why) => (Code::Unimplemented, (*why).to_owned()),
-        Error::Broken(why) => (Code::Internal, why.clone()),
-    };
-    Status::new(code, format!("etcdserver: {text}"))
+impl From<Error> for Status {
+    fn from(error: Error) -> Self {
+        let (code, text) = match &error {
+            Error::Refused(refusal) => (code(*refusal), refusal.to_string()),
+            Error::Denied(denial) => return Self::new(code_of(*denial), denial.to_string()),
+            // The Go client sends a read again after these, and a write only if it was never sent.
+            Error::NotApplied(Reason::NoLeader) => return no_leader(),
+            Error::NotApplied(Reason::LeaderChanged) => (Code::Unavailable, "leader changed".to_owned()),
+            Error::NotApplied(Reason::Timeout) | Error::Unknown(Reason::Timeout) => {
+                (Code::Unavailable, "request timed out".to_owned())
+            }
+            Error::NotApplied(Reason::DiskFull(_)) => {
+                (Code::ResourceExhausted, "mvcc: database space exceeded".to_owned())
+            }
+            Error::NotApplied(Reason::Overloaded) => (Code::ResourceExhausted, "too many requests".to_owned()),
+            Error::NotApplied(Reason::TooLarge { .. }) => (Code::InvalidArgument, "request is too large".to_owned()),
+            Error::NotApplied(Reason::Stopping) => (Code::Unavailable, "server stopped".to_owned()),
+            Error::Unknown(_) => {
+                (Code::Unavailable, "request timed out, possibly due to previous leader failure".to_owned())
+            }
+            Error::NotApplied(reason) => (Code::Unavailable, reason.to_string()),
+            Error::NotReady(why) => (Code::Unavailable, why.clone()),
+            Error::Unsupported(why) => (Code::Unimplemented, (*why).to_owned()),
+            Error::Broken(why) => (Code::Internal, why.clone()),
+        };
+        Self::new(code, format!("etcdserver: {text}"))
+    }
 }
 
 pub(super) fn no_leader() -> Status {
@@ -39,6 +44,19 @@ fn code(refusal: Refusal) -> Code {
         Refusal::Compacted | Refusal::FutureRevision | Refusal::TtlTooLarge => Code::OutOfRange,
         Refusal::LeaseNotFound => Code::NotFound,
         Refusal::LeaseExists => Code::FailedPrecondition,
+        Refusal::NoSpace => Code::ResourceExhausted,
+        Refusal::Corrupt => Code::DataLoss,
+        Refusal::Outdated => Code::Unavailable,
         _ => Code::InvalidArgument,
+    }
+}
+
+fn code_of(denial: Denial) -> Code {
+    match denial {
+        Denial::BadUrls => Code::InvalidArgument,
+        Denial::MemberNotFound | Denial::UnknownService => Code::NotFound,
+        Denial::Unhealthy => Code::Unavailable,
+        Denial::SessionExpired | Denial::NotElected | Denial::NobodyElected | Denial::NoLeaderKey => Code::Unknown,
+        _ => Code::FailedPrecondition,
     }
 }

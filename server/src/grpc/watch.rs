@@ -3,22 +3,23 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use axum::Router;
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use prost::Message;
 use quorate::Bytes;
 use quorate::inside::Platform;
 use quorate_kv::api::{Event, ResponseHeader};
 use quorate_kv::{Refusal, Span};
-use tonic::{Request, Status, Streaming};
+use tonic::Status;
 
 use super::messages::{WatchCreate, WatchKind, WatchRequest, WatchResponse};
-use super::{needs_leader, no_leader, status, streaming};
+use super::method::{Messages, Metadata};
+use super::routes::Routes;
+use super::status::no_leader;
 use crate::service::{Call, Progress, Store, Watch, Watched, Watcher};
 
-/// How often a stream checks whether one of its clients has to hear that nothing happened.
-const LOOKS_EVERY: Duration = Duration::from_secs(60);
+/// A stream checks no more often whether one of its clients has to hear that nothing happened.
+const LOOKS_EVERY_MIN: Duration = Duration::from_millis(10);
 /// A client that wants to know that nothing happened hears it after so many checks without an event.
 const PROGRESS_AFTER: u32 = 10;
 /// Longer answers are sent in fragments to those who ask for them.
@@ -26,13 +27,13 @@ const FRAGMENT_BYTES: usize = 1536 << 10;
 /// The id in answers that are about no watcher, or about all of them.
 const NO_WATCHER: i64 = -1;
 
-pub(super) fn routes<P: Platform>(store: &Store<P>) -> Router {
-    Router::new().route("/etcdserverpb.Watch/Watch", streaming(store, serve::<P>))
+pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
+    routes.service("etcdserverpb.Watch").streaming("Watch", &["watch"], serve)
 }
 
 struct Session<P: Platform> {
     watch: Watch<P>,
-    requests: Streaming<WatchRequest>,
+    requests: Messages<WatchRequest>,
     /// What is to be sent.
     ready: VecDeque<WatchResponse>,
     wants_progress: bool,
@@ -43,55 +44,56 @@ struct Session<P: Platform> {
     needs_leader: bool,
     /// When it looks for quiet watchers next.
     looks_at: InstantOf<P>,
+    looks_every: Duration,
 }
 
 type InstantOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 
 fn serve<P: Platform>(
     store: Store<P>,
-    requests: Request<Streaming<WatchRequest>>,
-) -> Result<impl Stream<Item = Result<WatchResponse, Status>> + Send + use<P>, Status> {
+    metadata: Metadata,
+    requests: Messages<WatchRequest>,
+) -> impl Stream<Item = Result<WatchResponse, Status>> + Send {
+    let looks_every = (store.options().progress_every / PROGRESS_AFTER).max(LOOKS_EVERY_MIN);
     let session = Session {
         watch: Watch::new(store),
-        needs_leader: needs_leader(&requests),
-        requests: requests.into_inner(),
+        needs_leader: metadata.needs_leader,
+        // A client that has nothing more to ask still listens.
+        requests: requests.chain(stream::pending()).boxed(),
         ready: VecDeque::new(),
         wants_progress: false,
         notified: BTreeMap::new(),
         fragmented: Vec::new(),
-        looks_at: InstantOf::<P>::now() + LOOKS_EVERY,
+        looks_at: InstantOf::<P>::now() + looks_every,
+        looks_every,
     };
-    Ok(stream::try_unfold(session, |mut session| async move {
-        Ok(session.next().await?.map(|response| (response, session)))
-    }))
+    stream::try_unfold(session, |mut session| async move { Ok(Some((session.next().await?, session))) })
 }
 
 impl<P: Platform> Session<P> {
-    /// The next answer; `None` when the client has closed the stream.
-    async fn next(&mut self) -> Result<Option<WatchResponse>, Status> {
+    async fn next(&mut self) -> Result<WatchResponse, Status> {
         loop {
             if let Some(response) = self.ready.pop_front() {
-                return Ok(Some(response));
+                return Ok(response);
             }
             if self.wants_progress {
                 self.tell_progress().await?;
                 continue;
             }
             let looks = P::Runtime::sleep_until(self.looks_at);
-            match P::Runtime::select3(self.requests.message(), self.watch.called(self.needs_leader), looks).await {
-                Select3::First(request) => match request?.map(|request| request.kind) {
-                    Some(Some(WatchKind::Create(create))) => self.create(create).await?,
-                    Some(Some(WatchKind::Cancel(cancel))) => self.cancel(cancel.watch_id),
-                    Some(Some(WatchKind::Progress(_))) => self.wants_progress = true,
-                    Some(None) => {}
-                    None => return Ok(None),
+            match P::Runtime::select3(self.requests.try_next(), self.watch.called(self.needs_leader), looks).await {
+                Select3::First(request) => match request?.and_then(|request| request.kind) {
+                    Some(WatchKind::Create(create)) => self.create(create).await?,
+                    Some(WatchKind::Cancel(cancel)) => self.cancel(cancel.watch_id),
+                    Some(WatchKind::Progress(_)) => self.wants_progress = true,
+                    None => {}
                 },
                 Select3::Second(Call::Events) => self.tell_news().await?,
                 Select3::Second(Call::NoLeader) => return Err(no_leader()),
                 // The client goes on at another node, from where it is.
                 Select3::Second(Call::Ended) => return Err(Status::unavailable("etcdserver: server stopped")),
                 Select3::Third(()) => {
-                    self.looks_at = InstantOf::<P>::now() + LOOKS_EVERY;
+                    self.looks_at = InstantOf::<P>::now() + self.looks_every;
                     self.tell_quiet_ones().await?;
                 }
             }
@@ -99,7 +101,7 @@ impl<P: Platform> Session<P> {
     }
 
     async fn tell_news(&mut self) -> Result<(), Status> {
-        for watched in self.watch.news().await.map_err(status)? {
+        for watched in self.watch.news().await? {
             match watched {
                 Watched::Events { id, header, events } => {
                     self.notified.entry(id).and_modify(|quiet| *quiet = 0);
@@ -127,7 +129,7 @@ impl<P: Platform> Session<P> {
 
     /// Answers a request for progress. Nothing is said before all events up to that revision were sent.
     async fn tell_progress(&mut self) -> Result<(), Status> {
-        let progress = self.watch.progress().await.map_err(status)?;
+        let progress = self.watch.progress().await?;
         if let Progress::All(header) = progress {
             let header = Some(header);
             self.ready.push_back(WatchResponse { header, watch_id: NO_WATCHER, ..WatchResponse::default() });
@@ -140,8 +142,8 @@ impl<P: Platform> Session<P> {
         let key = if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key };
         let span = Span::new(&key, &create.range_end);
         let refusal = match &span {
-            Span::Between(first, end) if first >= end => Some("mvcc: watcher range is empty".to_owned()),
             _ if create.start_revision < 0 => Some(format!("etcdserver: {}", Refusal::Compacted)),
+            Span::Between(first, end) if first >= end => Some("mvcc: watcher range is empty".to_owned()),
             _ if create.watch_id != 0 && self.watch.has(create.watch_id) => {
                 Some("mvcc: duplicate watch ID provided on the WatchStream".to_owned())
             }
@@ -149,7 +151,7 @@ impl<P: Platform> Session<P> {
         };
         if let Some(cancel_reason) = refusal {
             self.ready.push_back(WatchResponse {
-                header: Some(self.watch.now().await.map_err(status)?),
+                header: Some(self.watch.now().await?),
                 watch_id: NO_WATCHER,
                 created: true,
                 canceled: true,
@@ -166,7 +168,7 @@ impl<P: Platform> Session<P> {
             prev_kv: create.prev_kv,
         };
         let id = if create.watch_id == 0 { self.watch.new_id() } else { create.watch_id };
-        let header = Some(self.watch.add(id, watcher).await.map_err(status)?);
+        let header = Some(self.watch.add(id, watcher).await?);
         if create.progress_notify {
             self.notified.insert(id, 0);
         }
@@ -197,7 +199,7 @@ impl<P: Platform> Session<P> {
         if self.notified.values().all(|quiet| *quiet < PROGRESS_AFTER) {
             return Ok(());
         }
-        let Progress::All(header) = self.watch.progress().await.map_err(status)? else { return Ok(()) };
+        let Progress::All(header) = self.watch.progress().await? else { return Ok(()) };
         for (id, quiet) in self.notified.iter_mut().filter(|(_, quiet)| **quiet >= PROGRESS_AFTER) {
             *quiet = 0;
             let header = Some(header);

@@ -53,6 +53,7 @@ impl From<Error> for Problem {
             Error::NotApplied(reason) => quorate::WriteError::NotApplied(reason).into(),
             Error::Unknown(reason) => quorate::WriteError::Unknown(reason).into(),
             Error::Refused(refusal) => Self::new(Kind::InvalidRequest, refusal.to_string()),
+            Error::Denied(denial) => Self::new(Kind::InvalidRequest, denial.to_string()),
             Error::NotReady(why) => Self::new(Kind::NotReady, why).with_outcome(Outcome::NotApplied),
             Error::Unsupported(why) => Self::new(Kind::InvalidRequest, why),
             Error::Broken(why) => Self::new(Kind::Internal, why),

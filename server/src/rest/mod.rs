@@ -11,6 +11,7 @@
 //! | `POST /cluster/nodes/{name}/promote` | makes a learner a voter |
 //! | `POST /cluster/leader` | transfers the leadership |
 //! | `GET`, `PUT /cluster/history` | how far the history goes back |
+//! | `GET`, `PUT /cluster/limits` | the quota, and the longest transaction |
 //! | `GET /cluster/snapshot?consistency=` | a backup |
 //! | `GET /kv?prefix=&limit=&after=&consistency=` | a page of keys |
 //! | `GET /kv/{key}?consistency=` | one value |
@@ -28,6 +29,7 @@ mod etag;
 mod health;
 mod history;
 mod kv;
+mod limits;
 mod precondition;
 pub mod problem;
 mod query;
@@ -80,6 +82,7 @@ pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
         .route("/cluster/nodes/{name}/promote", post(cluster::promote::<P>))
         .route("/cluster/leader", post(cluster::transfer::<P>))
         .route("/cluster/history", get(history::get::<P>).put(history::put::<P>))
+        .route("/cluster/limits", get(limits::get::<P>).put(limits::put::<P>))
         .route("/cluster/snapshot", get(snapshot::get::<P>))
         .route_layer(from_fn(precondition::refuse))
         .route("/kv", get(kv::list::<P>))

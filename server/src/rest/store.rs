@@ -36,10 +36,15 @@ pub(crate) async fn write<P: Platform>(store: &Store<P>, command: &Command) -> R
         .map_err(|error| Problem::new(Kind::Internal, error.to_string()).with_outcome(Outcome::Unknown))
 }
 
-/// The state machine refused the command, or its answer is of another kind. In both cases this version and the one that
+/// The state machine refused the command, or its answer is of another kind. Unless a quota or an alarm is why, this version and the one that
 /// applied the command disagree about the format.
 pub(crate) fn unexpected(outcome: kv::Outcome) -> Problem {
     match outcome {
+        kv::Outcome::Invalid { reason } if reason == kv::Refusal::NoSpace.to_string() => {
+            let detail = "the store has reached its quota, or has the alarm NOSPACE: delete keys and compact the history, raise \
+                          the quota with PUT /cluster/limits, or end the alarm";
+            Problem::new(Kind::DiskFull, detail).with_outcome(Outcome::NotApplied)
+        }
         kv::Outcome::Invalid { reason } => Problem::new(Kind::Internal, reason).with_outcome(Outcome::NotApplied),
         other => Problem::new(Kind::Internal, format!("unexpected answer {other:?}")).with_outcome(Outcome::Unknown),
     }

@@ -144,6 +144,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 
 /// Lets clients in to a node that has started.
 fn open(servers: &mut Servers, config: &ServerConfig, node: &Node) {
+    servers.run(crate::admit_reserved(node.clone()));
     servers.open(|spoken| match spoken {
         None => app(node.clone(), Limits::default()),
         Some(spoken) => dialect::app(spoken, node.clone(), Limits::default()),

@@ -1,6 +1,6 @@
 //! Why an operation failed.
 
-use quorate::{ReadError, Reason, WriteError};
+use quorate::{MemberError, ReadError, Reason, WriteError};
 use quorate_kv::Refusal;
 
 /// See the module.
@@ -9,6 +9,9 @@ pub(crate) enum Error {
     /// The store refused it. Nothing was changed, and nothing would be the next time.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// The service refused it.
+    #[error(transparent)]
+    Denied(#[from] Denial),
     /// It was not carried out: trying again is safe.
     #[error("{0}")]
     NotApplied(Reason),
@@ -26,7 +29,51 @@ pub(crate) enum Error {
     Broken(String),
 }
 
+/// Why the service refuses a request, in the words that etcd's clients compare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Denial {
+    #[error("etcdserver: given member URLs are invalid")]
+    BadUrls,
+    #[error("etcdserver: Peer URLs already exists")]
+    PeerUrlExists,
+    #[error("etcdserver: member not found")]
+    MemberNotFound,
+    #[error("etcdserver: too many learner members in cluster")]
+    TooManyLearners,
+    #[error("etcdserver: can only promote a learner member")]
+    NotLearner,
+    #[error("etcdserver: can only promote a learner member which is in sync with leader")]
+    LearnerNotReady,
+    #[error("etcdserver: re-configuration failed due to not enough started members")]
+    NotEnoughStarted,
+    #[error("etcdserver: unhealthy cluster")]
+    Unhealthy,
+    #[error("etcdserver: not leader")]
+    NotLeader,
+    #[error("etcdserver: bad leader transferee")]
+    BadTransferee,
+    #[error("etcdserver: rpc not supported for learner")]
+    Learner,
+    #[error("etcdserver: authentication is not enabled")]
+    AuthNotEnabled,
+    #[error("mutex: session is expired")]
+    SessionExpired,
+    #[error("election: not leader")]
+    NotElected,
+    #[error("election: no leader")]
+    NobodyElected,
+    #[error("\"leader\" field must be provided")]
+    NoLeaderKey,
+    #[error("unknown service")]
+    UnknownService,
+}
+
 impl Error {
+    /// The error of a request, from that of a write that had to come before it.
+    pub(super) fn of_preparation(self) -> Self {
+        if let Self::Unknown(reason) = self { Self::NotApplied(reason) } else { self }
+    }
+
     pub(super) fn other_answer() -> Self {
         Self::Broken("an answer to another question".to_owned())
     }
@@ -43,6 +90,18 @@ impl From<WriteError> for Error {
         match error {
             WriteError::NotApplied(reason) => Self::NotApplied(reason),
             WriteError::Unknown(reason) => Self::Unknown(reason),
+        }
+    }
+}
+
+impl From<MemberError> for Error {
+    fn from(error: MemberError) -> Self {
+        match error {
+            MemberError::NotFound(_) => Denial::MemberNotFound.into(),
+            MemberError::WouldLoseQuorum(_) => Denial::NotEnoughStarted.into(),
+            MemberError::NotApplied(reason) => Self::NotApplied(reason),
+            MemberError::Unknown(reason) => Self::Unknown(reason),
+            other => Self::NotReady(other.to_string()),
         }
     }
 }

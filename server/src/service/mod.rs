@@ -6,12 +6,19 @@
 //! …    ─┘          watch  ─► events of this node's state
 //! ```
 
+mod alarms;
+mod duties;
+mod entry;
 mod error;
+mod members;
 mod options;
+mod queue;
+mod sizes;
 mod watch;
 
+use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
@@ -22,29 +29,42 @@ use quorate_kv::api::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp,
     Response, ResponseHeader, TxnRequest, TxnResponse,
 };
-use quorate_kv::{Action, Answer, Done, Lease, Retention};
+use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Usage};
 use rand::Rng;
 
-pub(crate) use self::error::Error;
+pub(crate) use self::error::{Denial, Error};
+pub(crate) use self::members::{Listed, Roster};
 pub(crate) use self::options::{FirstSettings, Options};
+pub(crate) use self::queue::{Observer, Ticket};
 pub(crate) use self::watch::{Call, Progress, Watch, Watched, Watcher};
 
 use self::watch::Hub;
 
-/// The longest write, in bytes: as etcd has it.
-const WRITE_BYTES_MAX: usize = 1536 << 10;
-/// From this version of the machine on, all members know [`Action`]s.
-const ACTIONS: u32 = 1;
+/// Between two looks whether a compaction is complete.
+const LOOKS_EVERY: Duration = Duration::from_millis(10);
 
-/// The store of a node. Cheap to clone.
+/// The store of a node. It is one pointer, since every request clones it.
 #[derive(Clone)]
-pub(crate) struct Store<P: Platform> {
+pub(crate) struct Store<P: Platform>(Arc<Shared<P>>);
+
+pub(crate) struct Shared<P: Platform> {
     node: Node<P>,
+    options: Options,
     hub: Hub,
-    /// Whether the state is known to be that of this cluster.
-    entered: Arc<AtomicBool>,
-    /// Whether that is known of its history, if there is one.
-    settled: Arc<AtomicBool>,
+    /// This node's; 0 until its state is known to be that of this cluster.
+    public_id: AtomicU64,
+    /// Whether this node was a learner in etcd's sense at the last look.
+    is_limited: AtomicBool,
+    /// Whether the history, if there is one, is known to be that of this cluster.
+    settled: AtomicBool,
+}
+
+impl<P: Platform> Deref for Store<P> {
+    type Target = Shared<P>;
+
+    fn deref(&self) -> &Shared<P> {
+        &self.0
+    }
 }
 
 /// How far the history goes back.
@@ -65,7 +85,16 @@ pub(crate) struct Remaining {
 
 impl<P: Platform> Store<P> {
     pub(crate) fn new(node: Node<P>) -> Self {
-        Self { node, hub: Hub::default(), entered: Arc::default(), settled: Arc::default() }
+        Self::with(node, Options::default())
+    }
+
+    pub(crate) fn with(node: Node<P>, options: Options) -> Self {
+        let (hub, public_id, is_limited, settled) = Default::default();
+        Self(Arc::new(Shared { node, options, hub, public_id, is_limited, settled }))
+    }
+
+    pub(crate) fn options(&self) -> &Options {
+        &self.options
     }
 
     pub(crate) fn node(&self) -> &Node<P> {
@@ -78,76 +107,42 @@ impl<P: Platform> Store<P> {
 
     /// Who answers, at a revision.
     pub(crate) fn header(&self, revision: u64) -> ResponseHeader {
-        let (cluster_id, member_id) = (self.node.cluster_id().0, self.node.node_id().0);
+        let (cluster_id, member_id) = (self.node.cluster_id().0, self.public_id.load(Ordering::Acquire));
         let raft_term = self.node.leadership().current().term;
         ResponseHeader { cluster_id, member_id, revision: revision.cast_signed(), raft_term }
     }
 
-    /// The state, once its history is that of this cluster. So it has a revision: 0 means "now" to clients.
-    pub(crate) async fn view(&self, consistency: Consistency) -> Result<View, Error> {
-        let view = self.node.read(consistency).await?;
-        if self.is_entered(&view)? {
-            return Ok(view);
-        }
-        self.enter().await?;
-        Ok(self.node.read(Consistency::Linearizable).await?)
+    pub(crate) fn header_of(&self, view: &View) -> Result<ResponseHeader, Error> {
+        Ok(self.header(view.query(|state| quorate_kv::revision(state))?))
     }
 
-    fn is_entered(&self, view: &View) -> Result<bool, Error> {
-        let cluster = self.node.cluster_id().0;
-        Ok(view.query(|state| quorate_kv::cluster(state) == Some(cluster))?)
-    }
-
-    /// Says whose store this is, if it does not know that yet: after a restore it is that of another cluster.
-    async fn enter(&self) -> Result<(), Error> {
-        if self.entered.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let view = self.node.read(Consistency::Linearizable).await?;
-        if !self.is_entered(&view)? {
-            self.propose(&Action::Begin { cluster: self.node.cluster_id().0 }).await?;
-        }
-        self.entered.store(true, Ordering::Release);
-        Ok(())
-    }
-
-    /// Before something is written that is no [`Action`]: a history that was that of another cluster becomes one of this cluster. So its revisions go on
-    /// above all that clients can remember.
-    pub(crate) async fn settle(&self) -> Result<(), Error> {
-        if self.settled.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let mut view = self.node.read(Consistency::Stale).await?;
-        if view.applied().is_none() {
-            view = self.node.read(Consistency::Linearizable).await?;
-        }
-        // A history that begins later is one of this cluster.
-        if view.query(|state| quorate_kv::keeps_history(state))? && !self.is_entered(&view)? {
-            self.enter().await?;
-        }
-        self.settled.store(true, Ordering::Release);
-        Ok(())
+    /// Who answers, at the revision of this node's state.
+    pub(crate) async fn now(&self) -> Result<ResponseHeader, Error> {
+        self.header_of(&self.view(Consistency::Stale).await?)
     }
 
     /// Has an action committed, and returns what it did.
     async fn act(&self, action: &Action) -> Result<(ResponseHeader, Done), Error> {
-        self.enter().await?;
+        if !self.has_entered() {
+            Box::pin(self.enter()).await?;
+        }
         self.propose(action).await
     }
 
     async fn propose(&self, action: &Action) -> Result<(ResponseHeader, Done), Error> {
-        if self.node.machine_version() < ACTIONS {
+        if self.node.machine_version() < action.version() {
             // A node that has just started may not know what its cluster has agreed on.
-            self.node.read(Consistency::Linearizable).await?;
-        }
-        if self.node.machine_version() < ACTIONS {
-            let why =
-                "a member of the cluster runs an older program, which does not know this request: upgrade all members";
-            return Err(Error::NotReady(why.to_owned()));
+            let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
+            if let Some(old) =
+                view.membership().members.values().find(|member| member.machine_version < action.version())
+            {
+                let why = "runs an older program, which does not know this request: upgrade all members";
+                return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
+            }
         }
         let command = action.encode();
-        if command.len() > WRITE_BYTES_MAX {
-            let (bytes, bytes_max) = (command.len() as u64, WRITE_BYTES_MAX as u64);
+        if command.len() > self.options.request_bytes_max {
+            let (bytes, bytes_max) = (command.len() as u64, self.options.request_bytes_max as u64);
             return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
         let written = self.node.write(command).await?;
@@ -156,10 +151,14 @@ impl<P: Platform> Store<P> {
         Ok((self.header(revision), outcome?))
     }
 
-    pub(crate) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+    pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
+        request.normalize();
         request.check()?;
         let answer = |state: &dyn StateRef, request: &RangeRequest| {
-            (quorate_kv::revision(state), quorate_kv::range(state, request))
+            (
+                quorate_kv::revision(state),
+                quorate_kv::check_readable(state).and_then(|()| quorate_kv::range(state, request)),
+            )
         };
         let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
         let view = self.view(consistency).await?;
@@ -193,8 +192,15 @@ impl<P: Platform> Store<P> {
         Ok((header.unwrap_or_default(), response.ok_or_else(Error::other_answer)?))
     }
 
-    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
-        request.check()?;
+    pub(crate) async fn txn(&self, mut request: TxnRequest) -> Result<TxnResponse, Error> {
+        request.normalize();
+        match request.check() {
+            // The store may allow more. If it allows fewer, it says so itself.
+            Err(Refusal::TooManyOps) => {
+                request.check_within(Box::pin(self.usage()).await?.settings.unwrap_or_default().txn_ops_max)?
+            }
+            checked => checked?,
+        }
         if request.only_reads() {
             let ranges = request.success.iter().chain(&request.failure);
             let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
@@ -212,6 +218,21 @@ impl<P: Platform> Store<P> {
 
     pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader, Error> {
         Ok(self.act(&Action::Compact { revision }).await?.0)
+    }
+
+    /// Waits until this node has removed what was compacted, or cannot go on with that.
+    pub(crate) async fn wait_until_compacted(&self) {
+        while self.node.cluster().disk_full.is_empty() && self.usage().await.is_ok_and(|usage| usage.is_compacting) {
+            P::Runtime::sleep(LOOKS_EVERY).await;
+        }
+    }
+
+    pub(crate) async fn usage(&self) -> Result<Usage, Error> {
+        Ok(self.node.read(Consistency::Linearizable).await?.query(|state| quorate_kv::usage(state))?)
+    }
+
+    pub(crate) async fn configure(&self, settings: Settings) -> Result<(), Error> {
+        self.act(&Action::Configure(settings)).await.map(drop)
     }
 
     pub(crate) async fn retain(&self, retention: Retention) -> Result<(), Error> {

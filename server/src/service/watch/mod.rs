@@ -58,6 +58,10 @@ pub(crate) struct Watch<P: Platform> {
     /// The client's number in the hub.
     client: u64,
     watchers: BTreeMap<i64, Watcher>,
+    /// Watchers that a compaction has ended. As with etcd, their ids are in use until the client cancels them.
+    compacted: BTreeSet<i64>,
+    /// Where those begin that were made for a revision that had not come.
+    starts: BTreeMap<i64, u64>,
     /// Watchers that read the history by themselves.
     behind: BTreeSet<i64>,
     /// The one of them that read last: the others come first.
@@ -69,24 +73,37 @@ pub(crate) struct Watch<P: Platform> {
 impl<P: Platform> Watch<P> {
     pub(crate) fn new(store: Store<P>) -> Self {
         let client = store.hub().enter();
-        Self { store, client, watchers: BTreeMap::new(), behind: BTreeSet::new(), read_last: 0, next_id: 0 }
+        Self {
+            store,
+            client,
+            watchers: BTreeMap::new(),
+            compacted: BTreeSet::new(),
+            starts: BTreeMap::new(),
+            behind: BTreeSet::new(),
+            read_last: 0,
+            next_id: 0,
+        }
     }
 
     /// Who answers, at the revision of this node's state.
     pub(crate) async fn now(&self) -> Result<ResponseHeader, Error> {
-        let view = self.store.view(Consistency::Stale).await?;
-        Ok(self.store.header(view.query(|state| quorate_kv::revision(state))?))
+        self.store.now().await
     }
 
     /// Adds a watcher. Returns a revision after which it will see everything.
     pub(crate) async fn add(&mut self, id: i64, mut watcher: Watcher) -> Result<ResponseHeader, Error> {
-        let now = self.now().await?;
+        let view = self.store.view(Consistency::Stale).await?;
+        let (now, begins) = (self.store.header_of(&view)?, view.query(|state| quorate_kv::compacted(state))?);
         let revision = now.revision.unsigned_abs();
         self.store.hub().start(&self.store, revision);
+        if watcher.next > revision {
+            self.starts.insert(id, watcher.next);
+        }
         if watcher.next == 0 {
             watcher.next = revision + 1;
         }
-        let follows = self.store.hub().follow(self.client, id, &watcher.span, watcher.next);
+        // The ring may still have what was compacted.
+        let follows = watcher.next >= begins && self.store.hub().follow(self.client, id, &watcher.span, watcher.next);
         if !follows {
             self.behind.insert(id);
         }
@@ -96,7 +113,8 @@ impl<P: Platform> Watch<P> {
 
     /// Ends a watcher. Returns whether there was one.
     pub(crate) fn remove(&mut self, id: i64) -> bool {
-        let Some(watcher) = self.watchers.remove(&id) else { return false };
+        self.starts.remove(&id);
+        let Some(watcher) = self.watchers.remove(&id) else { return self.compacted.remove(&id) };
         if !self.behind.remove(&id) {
             self.store.hub().unfollow(self.client, id, &watcher.span);
         }
@@ -105,7 +123,7 @@ impl<P: Platform> Watch<P> {
 
     /// Whether there is a watcher of this id.
     pub(crate) fn has(&self, id: i64) -> bool {
-        self.watchers.contains_key(&id)
+        self.watchers.contains_key(&id) || self.compacted.contains(&id)
     }
 
     /// An id that no watcher has. It is never given again: a client may still be about to cancel a watcher that has ended.
@@ -163,11 +181,13 @@ impl<P: Platform> Watch<P> {
     /// Lets a watcher that is behind read a part of the history.
     async fn catch_up(&mut self, id: i64) -> Result<Option<Watched>, Error> {
         let Some(watcher) = self.watchers.get_mut(&id) else { return Ok(None) };
-        if self.store.hub().follow(self.client, id, &watcher.span, watcher.next) {
+        let view = self.store.node().read(Consistency::Stale).await?;
+        if watcher.next >= view.query(|state| quorate_kv::compacted(state))?
+            && self.store.hub().follow(self.client, id, &watcher.span, watcher.next)
+        {
             self.behind.remove(&id);
             return Ok(None);
         }
-        let view = self.store.node().read(Consistency::Stale).await?;
         let (span, next) = (watcher.span.clone(), watcher.next);
         let read = move |state: &dyn StateRef| {
             (quorate_kv::events_in(state, &span, next, READ_BYTES_MAX), quorate_kv::compacted(state))
@@ -178,6 +198,7 @@ impl<P: Platform> Watch<P> {
             Err(Refusal::Compacted) => {
                 self.watchers.remove(&id);
                 self.behind.remove(&id);
+                self.compacted.insert(id);
                 return Ok(Some(Watched::Compacted { id, begins }));
             }
             Err(refusal) => return Err(refusal.into()),
@@ -197,7 +218,8 @@ impl<P: Platform> Watch<P> {
         let Some(upto) = self.store.hub().all_seen(self.client).filter(|_| self.behind.is_empty()) else {
             return Ok(Progress::Behind);
         };
-        let begins_later = self.watchers.values().any(|watcher| watcher.next > upto + 1);
+        let begins_later = self.watchers.values().any(|watcher| watcher.next > upto + 1)
+            || self.starts.values().any(|start| *start > upto);
         Ok(if begins_later { Progress::None } else { Progress::All(self.store.header(upto)) })
     }
 }

@@ -1,0 +1,129 @@
+//! Serves a method as JSON over HTTP, as etcd's gateway does. A stream of answers has one on each line.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::{Body, BodyDataStream};
+use axum::extract::Request;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate::Bytes;
+use quorate_kv::json::{Objects, Value};
+use tonic::{Code, Status};
+
+use super::method::{Answer, Calls, Encoded, Messages, Metadata, Method};
+
+pub(super) async fn serve(method: Arc<Method>, request: Request) -> Response {
+    answer(&method, request).await.map_or_else(|status| refusal(&status), |body| json(StatusCode::OK, body))
+}
+
+/// The answer to a path that is not there.
+pub(super) async fn unknown() -> Response {
+    refusal(&Status::not_found("Not Found"))
+}
+
+async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
+    let metadata = Metadata::of(request.headers());
+    // base64 makes four bytes of three.
+    let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 2);
+    let mut requests =
+        Requests { body: Some(request.into_body().into_data_stream()), objects: Objects::default(), bytes_max };
+    // An empty body is one request without fields.
+    let first = requests.next().await?.unwrap_or(Encoded::Json(Bytes::new()));
+    match &method.calls {
+        Calls::Unary(call) => {
+            // To its end, so that the connection can be used again.
+            while requests.read().await? {}
+            Ok(call(metadata, first).await?.to_json().into())
+        }
+        Calls::Streaming(call) => {
+            let others = stream::try_unfold(requests, |mut requests| async move {
+                Ok(requests.next().await?.map(|request| (request, requests)))
+            });
+            Ok(lines(call(metadata, stream::iter([Ok(first)]).chain(others).boxed()).await?))
+        }
+    }
+}
+
+struct Requests {
+    /// `None` after its end.
+    body: Option<BodyDataStream>,
+    objects: Objects,
+    bytes_max: usize,
+}
+
+impl Requests {
+    async fn next(&mut self) -> Result<Option<Encoded>, Status> {
+        loop {
+            if let Some(object) = self.objects.pop() {
+                return Ok(Some(Encoded::Json(object)));
+            }
+            if !self.read().await? {
+                // The parser says what is wrong with it.
+                let rest = Bytes::copy_from_slice(std::mem::take(&mut self.objects).rest().trim_ascii());
+                return Ok((!rest.is_empty()).then_some(Encoded::Json(rest)));
+            }
+        }
+    }
+
+    /// Returns whether there were more bytes.
+    async fn read(&mut self) -> Result<bool, Status> {
+        let Some(body) = &mut self.body else { return Ok(false) };
+        let Some(bytes) = body.try_next().await.map_err(|error| Status::from_error(error.into_inner()))? else {
+            self.body = None;
+            return Ok(false);
+        };
+        if self.objects.rest().len() + bytes.len() > self.bytes_max {
+            return Err(Status::resource_exhausted(format!(
+                "a request may have {} bytes of JSON at most",
+                self.bytes_max
+            )));
+        }
+        self.objects.push(&bytes);
+        Ok(true)
+    }
+}
+
+/// Some clients expect exactly one line in each chunk. An error is the last line.
+fn lines(answers: Messages<Box<dyn Answer>>) -> Body {
+    let lines = stream::unfold(Some(answers), |answers| async move {
+        let mut answers = answers?;
+        Some(match answers.next().await? {
+            Ok(answer) => (format!("{{\"result\":{}}}\n", answer.to_json()), Some(answers)),
+            Err(status) => (last_line(&status), None),
+        })
+    });
+    Body::from_stream(lines.map(Ok::<_, Infallible>))
+}
+
+fn last_line(status: &Status) -> String {
+    let (code, http, message) =
+        (i32::from(status.code()), http_status(status.code()).as_u16(), Value::from(status.message()));
+    format!("{{\"error\":{{\"grpc_code\":{code},\"http_code\":{http},\"code\":{code},\"message\":{message}}}}}\n")
+}
+
+fn refusal(status: &Status) -> Response {
+    let (code, message) = (i32::from(status.code()), Value::from(status.message()));
+    json(http_status(status.code()), format!("{{\"error\":{message},\"code\":{code},\"message\":{message}}}").into())
+}
+
+pub(super) fn json(status: StatusCode, body: Body) -> Response {
+    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Cancelled => StatusCode::from_u16(499).expect("it has three digits"),
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}

@@ -1,0 +1,28 @@
+//! The service `KV`.
+
+use quorate::inside::Platform;
+use quorate_kv::api::RangeRequest;
+
+use super::messages::{CompactionRequest, HeaderOnly};
+use super::routes::Routes;
+
+pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
+    routes
+        .service("etcdserverpb.KV")
+        .unary("Range", &["kv/range"], |store, request: RangeRequest| async move {
+            if !request.serializable {
+                store.check_not_learner().await?;
+            }
+            store.range(request).await
+        })
+        .unary("Put", &["kv/put"], |store, request| async move { store.put(request).await })
+        .unary("DeleteRange", &["kv/deleterange"], |store, request| async move { store.delete_range(request).await })
+        .unary("Txn", &["kv/txn"], |store, request| async move { store.txn(request).await })
+        .unary("Compact", &["kv/compaction"], |store, CompactionRequest { revision, physical }| async move {
+            let header = Some(store.compact(revision).await?);
+            if physical {
+                store.wait_until_compacted().await;
+            }
+            Ok(HeaderOnly { header })
+        })
+}

@@ -1,0 +1,153 @@
+//! Makes routes of the functions that answer: one for gRPC, and those of the gateway.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::post;
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use openraft_rt::AsyncRuntime;
+use prost::Message;
+use quorate::inside::Platform;
+use quorate_kv::json::Json;
+use tonic::Status;
+
+use super::method::{Answer, Calls, Encoded, Messages, Metadata, Method};
+use super::status::no_leader;
+use super::{gateway, protobuf};
+use crate::service::{Error, Store};
+
+/// So much longer than the longest write a request may be: as etcd has it.
+const OVERHEAD_BYTES: usize = 512 << 10;
+/// So long a client that needs a leader waits for one to be elected.
+const ELECTED_WITHIN: Duration = Duration::from_secs(2);
+const LOOKS_EVERY: Duration = Duration::from_millis(50);
+/// What also a learner answers. `Range` decides by its request.
+const OF_LEARNERS: [&str; 6] = [
+    "etcdserverpb.KV/Range",
+    "etcdserverpb.Maintenance/Status",
+    "etcdserverpb.Maintenance/Snapshot",
+    "etcdserverpb.Maintenance/Defragment",
+    "grpc.health.v1.Health/Check",
+    "grpc.health.v1.Health/Watch",
+];
+
+/// A request or an answer.
+pub(super) trait Typed: Message + Json + Default + 'static {}
+
+impl<T: Message + Json + Default + 'static> Typed for T {}
+
+/// The routes so far. Each method has a `name` in the service that was begun last, and `paths` below `/v3/`.
+pub(super) struct Routes<P: Platform> {
+    store: Store<P>,
+    service: &'static str,
+    router: Router,
+}
+
+impl<P: Platform> Routes<P> {
+    pub(super) fn new(store: Store<P>) -> Self {
+        Self { store, service: "", router: Router::new().route("/v3/{*unknown}", post(gateway::unknown)) }
+    }
+
+    pub(super) fn service(self, service: &'static str) -> Self {
+        Self { service, router: self.router.route(&format!("/{service}/{{unknown}}"), post(protobuf::unknown)), ..self }
+    }
+
+    /// A method with one request and one answer.
+    pub(super) fn unary<Q: Typed, A: Typed, F>(self, name: &str, paths: &[&str], answer: fn(Store<P>, Q) -> F) -> Self
+    where
+        F: Future<Output = Result<A, Error>> + Send + 'static,
+    {
+        let gate = self.gate(name);
+        let call = move |metadata, request: Encoded| {
+            let gate = gate.clone();
+            async move { Ok(untyped(answer(gate.pass(metadata).await?, request.decode()?).await?)) }.boxed()
+        };
+        self.add(name, paths, Calls::Unary(Box::new(call)))
+    }
+
+    /// A method with one request and a stream of answers.
+    pub(super) fn answers<Q: Typed, A: Typed, S>(self, name: &str, paths: &[&str], answer: fn(Store<P>, Q) -> S) -> Self
+    where
+        S: Stream<Item = Result<A, Status>> + Send + 'static,
+    {
+        self.streaming(name, paths, move |store, _, mut requests: Messages<Q>| {
+            let answers = async move { Ok::<_, Status>(answer(store, requests.try_next().await?.unwrap_or_default())) };
+            stream::once(answers).try_flatten()
+        })
+    }
+
+    /// A method with a stream of requests and a stream of answers.
+    pub(super) fn streaming<Q: Typed, A: Typed, S>(
+        self,
+        name: &str,
+        paths: &[&str],
+        answer: impl Fn(Store<P>, Metadata, Messages<Q>) -> S + Copy + Send + Sync + 'static,
+    ) -> Self
+    where
+        S: Stream<Item = Result<A, Status>> + Send + 'static,
+    {
+        let gate = self.gate(name);
+        let call = move |metadata, requests: Messages<Encoded>| {
+            let (gate, requests) = (gate.clone(), requests.map(|request| request?.decode()).boxed());
+            async move { Ok(answer(gate.pass(metadata).await?, metadata, requests).map_ok(untyped).boxed()) }.boxed()
+        };
+        self.add(name, paths, Calls::Streaming(Box::new(call)))
+    }
+
+    pub(super) fn finish(self) -> Router {
+        self.router
+    }
+
+    fn gate(&self, name: &str) -> Gate<P> {
+        Gate { store: self.store.clone(), is_of_learners: OF_LEARNERS.contains(&&*format!("{}/{name}", self.service)) }
+    }
+
+    fn add(self, name: &str, paths: &[&str], calls: Calls) -> Self {
+        let bytes_max = self.store.options().request_bytes_max.saturating_add(OVERHEAD_BYTES);
+        Self {
+            router: route(self.router, &format!("/{}/{name}", self.service), paths, Method { calls, bytes_max }),
+            ..self
+        }
+    }
+}
+
+fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: Method) -> Router {
+    let method = Arc::new(method);
+    // Older clients have the second as their default.
+    for path in paths.iter().flat_map(|path| [format!("/v3/{path}"), format!("/v3beta/{path}")]) {
+        let method = method.clone();
+        router = router.route(&path, post(move |request| gateway::serve(method, request)));
+    }
+    router.route(grpc_path, post(move |request| protobuf::serve(method, request)))
+}
+
+fn untyped(answer: impl Typed) -> Box<dyn Answer> {
+    Box::new(answer)
+}
+
+/// What every call has to pass.
+#[derive(Clone)]
+struct Gate<P: Platform> {
+    store: Store<P>,
+    is_of_learners: bool,
+}
+
+impl<P: Platform> Gate<P> {
+    async fn pass(self, metadata: Metadata) -> Result<Store<P>, Status> {
+        let node = self.store.node();
+        if metadata.needs_leader && !node.is_led() {
+            let led = async {
+                while !node.is_led() {
+                    P::Runtime::sleep(LOOKS_EVERY).await;
+                }
+            };
+            P::Runtime::timeout(ELECTED_WITHIN, led).await.map_err(|_| no_leader())?;
+        }
+        if !self.is_of_learners {
+            self.store.check_not_learner().await?;
+        }
+        Ok(self.store)
+    }
+}

@@ -1,0 +1,39 @@
+//! The limits of the store: `GET /cluster/limits` says them, `PUT` changes them.
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use quorate::inside::Platform;
+use quorate_kv::Settings;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::api::Api;
+use super::cluster::parse;
+use super::problem::Problem;
+use super::response;
+
+/// Body of `PUT`. What is missing stays as it is.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Change {
+    quota_bytes: Option<u64>,
+    txn_ops_max: Option<std::num::NonZeroU32>,
+}
+
+pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>) -> Result<Response, Problem> {
+    let usage = api.store.usage().await?;
+    let Settings { quota_bytes, txn_ops_max, .. } = usage.settings.unwrap_or_default();
+    Ok(response::json(
+        &json!({ "quota_bytes": quota_bytes, "used_bytes": usage.used_bytes, "txn_ops_max": txn_ops_max }),
+    ))
+}
+
+pub(crate) async fn put<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<Response, Problem> {
+    let example = r#"{"quota_bytes": 2147483648, "txn_ops_max": 128}; a quota of 0 is none"#;
+    let Change { quota_bytes, txn_ops_max } = parse(body, api.limits.value_bytes_max, example).await?;
+    let now = api.store.usage().await?.settings.unwrap_or_default();
+    let txn_ops_max = txn_ops_max.map_or(now.txn_ops_max, u32::from);
+    api.store.configure(Settings::new(quota_bytes.unwrap_or(now.quota_bytes), txn_ops_max)).await?;
+    get(State(api)).await
+}

@@ -1,0 +1,65 @@
+//! What the leader does for the store without a request: it admits the nodes of reserved seats, and compacts by revisions.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use openraft_rt::AsyncRuntime;
+use quorate::Consistency;
+use quorate::inside::Platform;
+
+use super::{Error, Roster, Store};
+
+const LOOKS_EVERY: Duration = Duration::from_millis(200);
+/// As etcd has it.
+const COMPACTS_EVERY: Duration = Duration::from_secs(300);
+
+impl<P: Platform> Store<P> {
+    /// Runs until the node stops.
+    pub(crate) async fn do_duties(self) {
+        P::Runtime::select3(self.node.stopped(), self.keep_seats(), self.keep_revisions()).await;
+    }
+
+    async fn keep_seats(&self) {
+        let mut logged = BTreeSet::new();
+        loop {
+            P::Runtime::sleep(LOOKS_EVERY).await;
+            if self.node.leadership().current().is_local {
+                // What fails is tried again with the next look.
+                let obstacles = self.fill_seats().await.unwrap_or_default();
+                obstacles.difference(&logged).for_each(|obstacle| tracing::warn!("{obstacle}"));
+                logged = obstacles;
+            }
+        }
+    }
+
+    /// Returns why nodes that answer were not admitted.
+    async fn fill_seats(&self) -> Result<BTreeSet<String>, Error> {
+        // Not `view`: a store that only gets REST requests keeps no history.
+        let mut roster = Roster::of(&self.node.read(Consistency::Stale).await?)?;
+        let before = roster.roll.clone();
+        roster.tidy();
+        if roster.roll != before {
+            self.enrol(|_| Ok(())).await?;
+        }
+        let tries = roster.reserved().map(|seat| async move {
+            let error = self.admit(seat).await.err()?;
+            Some(format!("member {:x} is reserved, and its node cannot be added yet: {error}", seat.id))
+        });
+        Ok(join_all(tries).await.into_iter().flatten().collect())
+    }
+
+    async fn keep_revisions(&self) {
+        let Some(kept) = self.options.revisions_kept else { return std::future::pending().await };
+        loop {
+            P::Runtime::sleep(COMPACTS_EVERY).await;
+            if self.node.leadership().current().is_local
+                && let Ok(history) = self.history().await
+                && history.begins.is_some_and(|begins| history.revision.saturating_sub(kept) > begins)
+                && let Err(error) = self.compact((history.revision - kept).cast_signed()).await
+            {
+                tracing::warn!("the history was not compacted; the leader tries again in five minutes: {error}");
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! What comes before the first answer of a process: the store is that of this cluster, has its first settings, and this node knows its public id.
+
+use std::sync::atomic::Ordering;
+
+use quorate::inside::Platform;
+use quorate::{Consistency, View};
+use quorate_kv::{Action, Retention, Settings};
+
+use super::{Denial, Error, FirstSettings, Roster, Store};
+
+impl<P: Platform> Store<P> {
+    /// The state, once its history is that of this cluster. So it has a revision: 0 means "now" to clients.
+    pub(crate) async fn view(&self, consistency: Consistency) -> Result<View, Error> {
+        let view = self.node.read(consistency).await?;
+        if self.has_entered() || self.learn(&view)? {
+            return Ok(view);
+        }
+        Box::pin(self.enter()).await?;
+        Ok(self.node.read(consistency).await?)
+    }
+
+    /// Refuses a request if this node is a learner in etcd's sense. Clients then ask another one.
+    pub(crate) async fn check_not_learner(&self) -> Result<(), Error> {
+        if !self.has_entered() || self.is_limited.load(Ordering::Acquire) {
+            self.learn(&Box::pin(self.view(Consistency::Stale)).await?)?;
+        }
+        if self.is_limited.load(Ordering::Acquire) { Err(Denial::Learner.into()) } else { Ok(()) }
+    }
+
+    /// Before something is written that is no [`Action`]: a history that was that of another cluster becomes one of this cluster. So its revisions go on
+    /// above all that clients can remember.
+    pub(crate) async fn settle(&self) -> Result<(), Error> {
+        if self.settled.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let mut view = self.node.read(Consistency::Stale).await?;
+        if view.applied().is_none() {
+            view = self.node.read(Consistency::Linearizable).await?;
+        }
+        // A history that begins later is one of this cluster.
+        if view.query(|state| quorate_kv::keeps_history(state))? && !self.is_own(&view)? {
+            Box::pin(self.enter()).await?;
+        }
+        self.settled.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    pub(super) fn has_entered(&self) -> bool {
+        self.public_id.load(Ordering::Acquire) != 0
+    }
+
+    /// Says whose store this is, if it does not know that yet: after a restore it is that of another cluster.
+    pub(super) async fn enter(&self) -> Result<(), Error> {
+        let view = self.node.read(Consistency::Linearizable).await?;
+        if self.learn(&view)? {
+            return Ok(());
+        }
+        for action in self.lacks(&view)? {
+            // The client's own request is not applied, whatever becomes of this one.
+            self.propose(&action).await.map_err(Error::of_preparation)?;
+        }
+        match self.learn(&self.node.read(Consistency::Linearizable).await?)? {
+            true => Ok(()),
+            false => {
+                Err(Error::NotApplied(quorate::Reason::NotReady("this node is no member of the cluster".to_owned())))
+            }
+        }
+    }
+
+    /// Takes this node's id and role from a state, if that is complete. Returns whether it is.
+    fn learn(&self, view: &View) -> Result<bool, Error> {
+        let own = self.node.node_id();
+        if !view.membership().members.contains_key(&own) || !self.lacks(view)?.is_empty() {
+            return Ok(false);
+        }
+        let roster = Roster::of(view)?;
+        self.is_limited.store(roster.is_limited(own), Ordering::Release);
+        if self.public_id.swap(roster.public_id(own), Ordering::AcqRel) == 0 {
+            self.compare_settings(view)?;
+        }
+        Ok(true)
+    }
+
+    fn is_own(&self, view: &View) -> Result<bool, Error> {
+        let cluster = self.node.cluster_id().0;
+        Ok(view.query(|state| quorate_kv::cluster(state) == Some(cluster))?)
+    }
+
+    /// What has to be proposed.
+    fn lacks(&self, view: &View) -> Result<Vec<Action>, Error> {
+        let mut actions = Vec::new();
+        if !self.is_own(view)? {
+            actions.push(Action::Begin { cluster: self.node.cluster_id().0 });
+        }
+        let Some(first) = self.options.first else { return Ok(actions) };
+        let configure = Action::Configure(first.settings());
+        let (settings, retention) = stored(view)?;
+        if settings.is_none() && view.membership().machine_version() >= configure.version() {
+            actions.extend((retention == Retention::default()).then_some(Action::Retain(first.retention)));
+            actions.push(configure);
+        }
+        Ok(actions)
+    }
+
+    /// With etcd, a restart with another flag changes these.
+    fn compare_settings(&self, view: &View) -> Result<(), Error> {
+        if let (Some(first), (Some(settings), retention)) = (self.options.first, stored(view)?)
+            && (settings, retention) != (first.settings(), first.retention)
+        {
+            tracing::warn!(
+                quota_bytes = settings.quota_bytes,
+                txn_ops_max = settings.txn_ops_max,
+                keep_seconds = retention.seconds,
+                "the cluster has these settings, and this node's flags have others: flags only give the first ones. Change them \
+                 with PUT /cluster/limits and PUT /cluster/history"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl FirstSettings {
+    fn settings(self) -> Settings {
+        Settings::new(self.quota_bytes, self.txn_ops_max)
+    }
+}
+
+fn stored(view: &View) -> Result<(Option<Settings>, Retention), Error> {
+    Ok(view.query(|state| (quorate_kv::usage(state).settings, Retention::read(state)))?)
+}
