@@ -4,7 +4,7 @@
 //! settings or an alarm lacks it.
 //!
 //! ```text
-//! quota u64 | freed u64 | operations u32, 0 without settings | alarms u8
+//! quota u64 | freed u64 | excused u64 | operations u32, 0 without settings | alarms u8
 //! ```
 //!
 //! Each value [weighs](weight) from its put until the history forgets it. So two sums that only grow say what is in use, and both are in rows that
@@ -45,6 +45,8 @@ impl Default for Settings {
 pub(crate) struct Guard {
     pub(crate) settings: Option<Settings>,
     pub(crate) freed: u64,
+    /// What the compacted revision itself replaced. It stays for watches, but does not count: else deleting and compacting would free nothing.
+    pub(crate) excused: u64,
     pub(crate) no_space: bool,
     pub(crate) corrupt: bool,
 }
@@ -54,6 +56,7 @@ impl Guard {
         if self != Self::default() {
             bytes.put_u64_le(self.settings.map_or(0, |settings| settings.quota_bytes));
             bytes.put_u64_le(self.freed);
+            bytes.put_u64_le(self.excused);
             bytes.put_u32_le(self.settings.map_or(0, |settings| settings.txn_ops_max));
             bytes.put_u8(u8::from(self.no_space) | u8::from(self.corrupt) << 1);
         }
@@ -61,17 +64,25 @@ impl Guard {
 
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         let (quota_bytes, freed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let excused = bytes.try_get_u64_le().ok()?;
         let (txn_ops_max, alarms) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u8().ok()?);
         let settings = (txn_ops_max > 0).then_some(Settings { quota_bytes, txn_ops_max });
-        Some(Self { settings, freed, no_space: alarms & 1 != 0, corrupt: alarms & 2 != 0 })
+        Some(Self { settings, freed, excused, no_space: alarms & 1 != 0, corrupt: alarms & 2 != 0 })
     }
 
     pub(crate) fn txn_ops_max(self) -> u32 {
         self.settings.unwrap_or_default().txn_ops_max
     }
 
+    /// A row of the history was removed. Those that were excused go first.
+    pub(crate) fn free(&mut self, weight: u64) {
+        if self.settings.is_some() {
+            (self.freed, self.excused) = (self.freed + weight, self.excused.saturating_sub(weight));
+        }
+    }
+
     pub(crate) fn used_bytes(self, current: Counter) -> Option<u64> {
-        Some(current.added?.saturating_sub(self.freed))
+        Some(current.added?.saturating_sub(self.freed + self.excused))
     }
 
     pub(crate) fn is_over_quota(self, current: Counter) -> bool {

@@ -47,6 +47,11 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    /// That of the value that it replaced.
+    fn weight(&self) -> u64 {
+        if let Before::Record(record) = &self.before { weight(&self.key, &record.value) } else { 0 }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let (kind, before) = match &self.before {
             Before::Nothing => (0, Bytes::new()),
@@ -133,10 +138,7 @@ pub(crate) fn remove_old(state: &mut (impl StateMut + ?Sized), beginning: &mut B
     });
     for (old, value) in &rows {
         let change = Change::decode(value.clone());
-        if let (Some(Change { key, before: Before::Record(record), .. }), Some(_)) = (&change, beginning.guard.settings)
-        {
-            beginning.guard.freed += weight(key, &record.value);
-        }
+        beginning.guard.free(change.as_ref().map_or(0, Change::weight));
         let deleted = change.filter(|change| change.deletes);
         if let (Some(Change { key, .. }), Some(at)) = (deleted, place_of(old))
             && tombstone(state, &key).is_some_and(|tombstone| tombstone.at == at)
@@ -150,6 +152,20 @@ pub(crate) fn remove_old(state: &mut (impl StateMut + ?Sized), beginning: &mut B
         Some(last) if rows.len() >= rows_max => last.revision,
         _ => beginning.compacted,
     };
+    excuse(state, beginning);
+}
+
+/// Once all older rows are removed, those of the compacted revision count against no quota.
+pub(crate) fn excuse(state: &(impl StateRef + ?Sized), beginning: &mut Beginning) {
+    if beginning.is_behind() || beginning.guard.settings.is_none() {
+        return;
+    }
+    let [first, last] = [0, u32::MAX].map(|sub| change_row(Place { revision: beginning.compacted, sub }));
+    beginning.guard.excused = 0;
+    state.range(Bound::Included(&first), Bound::Included(&last), &mut |_, change| {
+        beginning.guard.excused += Change::decode(change.clone()).as_ref().map_or(0, Change::weight);
+        true
+    });
 }
 
 /// The changes of some revisions, in order.

@@ -9,7 +9,7 @@ use quorate_core::{StateMut, StateRef};
 
 use crate::beginning::{Beginning, compacted};
 use crate::guard::{Settings, weight};
-use crate::history::{Before, Change, change_row, place_of};
+use crate::history::{Before, Change, change_row, excuse, place_of};
 use crate::range::{check_revision, each_now};
 use crate::record::{Place, Record};
 use crate::rows::{self, Counter};
@@ -76,6 +76,7 @@ pub(crate) fn configure(state: &mut dyn StateMut, mut beginning: Beginning, sett
         let mut added = 0;
         each_value(state, 0, &mut |key, record, _| added += weight(&key, &record.value));
         Counter { added: Some(added), ..Counter::read(state).unwrap_or_default() }.write(state);
+        excuse(state, &mut beginning);
     }
     beginning.write(state);
 }

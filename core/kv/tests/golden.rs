@@ -11,7 +11,7 @@ use bytes::Bytes;
 use files::golden;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
-use quorate_kv::{Action, Answer, Command, Condition, Document, Kv, Outcome, Response};
+use quorate_kv::{Action, Alarm, Answer, Command, Condition, Document, Kv, Outcome, Response, Roll, Seat, Settings};
 
 /// All pairs, each with the lengths of its key and its value.
 fn dump(state: &BTreeMap<Bytes, Bytes>) -> Vec<u8> {
@@ -71,4 +71,25 @@ fn key_value_machine_with_a_history() {
     }
     golden("kv-state-with-history-v1", &dump(&state));
     assert_eq!(quorate_kv::revision(&state), 3);
+}
+
+/// And what version 2 adds.
+#[test]
+fn key_value_machine_with_settings_and_a_roll() {
+    let (peer_urls, seen_at) = (vec!["http://a:1".to_owned()], vec!["a:1".to_owned()]);
+    let seat = Seat { id: 1, peer_urls, is_learner: true, node: 2, is_taken: true, not_for: vec![3], seen_at };
+    let put = Request::Put(PutRequest { key: "a".into(), ..PutRequest::default() });
+    let actions = [
+        ("compact", Action::Compact { revision: 1 }),
+        ("configure", Action::Configure(Settings::new(1 << 30, 256))),
+        ("txn", Action::Txn(TxnRequest { success: vec![put.into()], ..TxnRequest::default() })),
+        ("enrol", Action::Enrol(Roll { edition: 1, seats: vec![seat], alarms: vec![Alarm { member: 1, kind: 1 }] })),
+    ];
+    let mut state = BTreeMap::new();
+    for (name, action) in actions {
+        let held = golden(&format!("kv-action-{name}-v2"), &action.encode());
+        assert_eq!(Action::decode(&held), Ok(action));
+        Kv.apply(&Context::new(LogId::new(1, 1)).as_version(2), &held, &mut state);
+    }
+    golden("kv-state-with-a-roll-v2", &dump(&state));
 }

@@ -1,5 +1,6 @@
 //! Compares every operation of the store with a simple model, through the switch to the version that keeps a history, and through compactions.
 
+mod guard;
 mod model;
 mod retention;
 
