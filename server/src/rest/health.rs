@@ -1,4 +1,4 @@
-//! Probes. They answer `ok` as text, or a problem with the reason. Query parameters are ignored, since some probes send them.
+//! Probes. They answer `ok` as text, or a problem with the reason. Unknown query parameters are ignored, since some probes send them.
 
 use std::sync::atomic::Ordering;
 

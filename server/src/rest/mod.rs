@@ -23,6 +23,7 @@
 
 mod api;
 pub(crate) mod body;
+mod checks;
 mod cluster;
 pub mod dialect;
 mod etag;
@@ -75,8 +76,10 @@ pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
         .route("/healthz", get(health::live::<P>))
-        .route("/livez", get(health::live::<P>))
-        .route("/readyz", get(health::ready::<P>))
+        .route("/livez", get(checks::live::<P>))
+        .route("/livez/{check}", get(checks::live::<P>))
+        .route("/readyz", get(checks::ready::<P>))
+        .route("/readyz/{check}", get(checks::ready::<P>))
         .route("/cluster/nodes", get(cluster::nodes::<P>).post(cluster::add::<P>))
         .route("/cluster/nodes/{name}", delete(cluster::remove::<P>))
         .route("/cluster/nodes/{name}/promote", post(cluster::promote::<P>))
