@@ -5,6 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use e2e::{Cluster, DEADLINE, Directory, Node, Random, Signal, ask, done, eventually, http, kv, start_alone, voters};
+use serde_json::json;
 
 fn peer(node: &Node) -> String {
     format!("127.0.0.1:{}", node.peer_port)
@@ -203,4 +204,32 @@ fn a_rolling_restart_fails_no_write_of_a_client_that_retries_once() {
     assert!(failures.is_empty(), "{failures:#?}");
     let read = cluster.nodes[0].client().get("0-0", false).done().expect("nothing is wrong");
     assert!(read.found.is_some() && read.revision >= written, "{read:?} after {written} writes");
+}
+
+#[test]
+fn an_id_that_etcds_api_reserved_outlives_its_leader_and_goes_to_the_node_that_comes() {
+    let post = |node: &Node, path: &str, body: serde_json::Value| {
+        let mut client = http::Client::new(node.api_port, DEADLINE);
+        let answer = client.send("POST", &format!("/v3/{path}"), Some(body.to_string().as_bytes()));
+        answer.expect("the node runs").json()
+    };
+    let mut cluster = Cluster::started("members-reserved", 3);
+    let (leader, mut new) = (cluster.wait_leader(), Node::new("n4", cluster.directory()));
+    let add = json!({ "peerURLs": [format!("http://{}", peer(&new))], "isLearner": true });
+    let id = json!({ "ID": post(&cluster.nodes[leader], "cluster/member/add", add)["member"]["ID"] });
+    cluster.nodes[leader].kill();
+
+    start_alone(&mut new, &["--initial-cluster-state", "existing"]);
+    new.wait_ready();
+    let status = post(&new, "maintenance/status", json!({}));
+    assert_eq!((&status["header"]["member_id"], &status["isLearner"]), (&id["ID"], &json!(true)));
+    let put = || post(&new, "kv/put", json!({ "key": "YQ==" }));
+    assert_eq!(put()["message"], "etcdserver: rpc not supported for learner");
+    let other = &cluster.nodes[(leader + 1) % 3];
+    let succeeded = |answer: serde_json::Value| answer.get("error").map_or(Ok(()), |error| Err(error.to_string()));
+    eventually("it is promoted", DEADLINE, || succeeded(post(other, "cluster/member/promote", id.clone())));
+    eventually("it takes writes", DEADLINE, || succeeded(put()));
+    assert_eq!(post(other, "cluster/member/remove", id.clone())["members"].as_array().map(Vec::len), Some(3));
+    assert_eq!(new.ended().code(), Some(5));
+    assert_eq!(post(other, "cluster/member/remove", id)["message"], "etcdserver: member not found");
 }

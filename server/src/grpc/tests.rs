@@ -256,10 +256,20 @@ async fn programs_learn_the_version_without_grpc() {
 }
 
 #[tokio::test]
-async fn a_healthy_node_has_no_alarm_and_none_can_be_raised() {
+async fn an_alarm_that_was_raised_by_hand_holds_until_it_is_ended() {
     let app = start().await;
-    let listed: AlarmResponse = call(&app, "Maintenance/Alarm", AlarmRequest::default()).await.expect("a list");
-    assert_eq!((revision(listed.header), listed.alarms), (1, vec![]));
-    let raised = call::<AlarmResponse>(&app, "Maintenance/Alarm", AlarmRequest { action: 1, alarm: 1 }).await;
-    assert_eq!(raised.expect_err("it is refused").0, "12");
+    for (action, listed, takes_puts) in [(0, 0, true), (1, 1, false), (0, 1, false), (2, 1, true), (2, 0, true)] {
+        let answer: AlarmResponse =
+            call(&app, "Maintenance/Alarm", AlarmRequest { action, member: 7, alarm: 1 }).await.expect("a list");
+        let put = call::<PutResponse>(&app, "KV/Put", put("a", "1")).await;
+        assert_eq!((answer.alarms.len(), put.is_ok()), (listed, takes_puts), "action {action}");
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_method_and_a_message_that_is_too_long_have_the_codes_of_grpc() {
+    let app = start().await;
+    assert_eq!(call::<Empty>(&app, "KV/RangeStream", get("a")).await.expect_err("not there").0, "12");
+    let long = PutRequest { value: vec![0; 2 << 20].into(), ..put("a", "") };
+    assert_eq!(call::<Empty>(&app, "KV/Put", long).await.expect_err("too long").0, "8");
 }

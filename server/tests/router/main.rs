@@ -2,6 +2,7 @@
 
 mod bodies;
 mod dialects;
+mod gateway;
 mod members;
 mod preconditions;
 

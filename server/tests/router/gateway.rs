@@ -1,0 +1,181 @@
+//! etcd's services through the JSON gateway: locks, elections, alarms, limits.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::Request;
+use axum::response::Response;
+use http_body_util::BodyExt;
+use quorate::{Node, NodeConfig};
+use quorate_kv::{Kv, Limits};
+use serde_json::{Value, json};
+use tower::ServiceExt;
+
+/// `q`, and the keys `q/1` to `q/3`.
+const NAME: &str = "cQ==";
+const KEYS: [&str; 3] = ["cS8x", "cS8y", "cS8z"];
+
+struct Gateway(Router);
+
+impl Gateway {
+    /// With the leases 1 to 3.
+    async fn start() -> Self {
+        let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
+        node.ready().await.expect("it leads");
+        let gateway = Self(quorate_server::app(node, Limits::default()));
+        for id in 1..=3 {
+            assert_eq!(gateway.post("lease/grant", json!({ "ID": id, "TTL": 600 })).await["TTL"], "600");
+        }
+        gateway
+    }
+
+    async fn send(&self, method: &str, path: &str, body: impl ToString) -> Response {
+        let request = Request::builder().method(method).uri(path).body(Body::from(body.to_string()));
+        self.0.clone().oneshot(request.expect("a request")).await.expect("an answer")
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Value {
+        next(&mut self.send("POST", &format!("/v3/{path}"), body).await).await
+    }
+
+    async fn lock(&self, lease: u8) -> Value {
+        self.post("lock/lock", json!({ "name": NAME, "lease": lease })).await
+    }
+
+    /// Waits until the queue has so many keys, and `waiter` must not end meanwhile.
+    async fn until_queued(&self, count: &str, waiter: impl Future<Output = Value>) {
+        let queued = async {
+            while self.post("kv/range", json!({ "key": "cS8=", "range_end": "cTA=" })).await["count"] != count {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = waiter => panic!("it did not wait: {answer}"),
+            queued = tokio::time::timeout(Duration::from_secs(60), queued) => queued.expect("the queue gets that long"),
+        }
+    }
+}
+
+async fn next(response: &mut Response) -> Value {
+    let frame = response.body_mut().frame().await.expect("it goes on").expect("no error");
+    serde_json::from_slice(frame.data_ref().expect("data")).expect("one object in each chunk")
+}
+
+#[tokio::test]
+async fn a_lock_goes_to_the_next_one_who_still_waits() {
+    let gateway = Gateway::start().await;
+    assert_eq!(gateway.lock(1).await["key"], KEYS[0]);
+    assert_eq!(gateway.lock(1).await["key"], KEYS[0], "a holder may ask again");
+    let (mut second, mut third) = (Box::pin(gateway.lock(2)), pin!(gateway.lock(3)));
+    gateway.until_queued("2", &mut second).await;
+    gateway.until_queued("3", &mut third).await;
+    drop(second);
+    gateway.until_queued("2", &mut third).await;
+    gateway.post("lock/unlock", json!({ "key": KEYS[0] })).await;
+    assert_eq!(third.await["key"], KEYS[2]);
+
+    let mut late = pin!(gateway.lock(1));
+    gateway.until_queued("2", &mut late).await;
+    gateway.post("lease/revoke", json!({ "ID": 1 })).await;
+    assert_eq!(late.await["message"], "mutex: session is expired");
+}
+
+#[tokio::test]
+async fn an_observer_sees_every_leader_and_every_value() {
+    let gateway = Gateway::start().await;
+    assert_eq!(gateway.post("election/leader", json!({ "name": NAME })).await["message"], "election: no leader");
+    let campaign = |lease: u8, value: &str| {
+        gateway.post("election/campaign", json!({ "name": NAME, "lease": lease, "value": value }))
+    };
+    let first = json!({ "leader": campaign(1, "AAAA").await["leader"], "value": "BBBB" });
+    let mut observer = gateway.send("POST", "/v3/election/observe", json!({ "name": NAME })).await;
+    assert_eq!(next(&mut observer).await["result"]["kv"]["value"], "AAAA");
+    let mut second = pin!(campaign(2, "CCCC"));
+    gateway.until_queued("2", &mut second).await;
+    gateway.post("election/proclaim", first.clone()).await;
+    gateway.post("election/resign", first.clone()).await;
+    assert_eq!(second.await["leader"]["key"], KEYS[1]);
+    assert_eq!(gateway.post("election/proclaim", first).await["message"], "election: not leader");
+    for value in ["BBBB", "CCCC"] {
+        assert_eq!(next(&mut observer).await["result"]["kv"]["value"], value);
+    }
+}
+
+#[tokio::test]
+async fn a_watch_goes_on_after_its_last_request_and_not_from_what_was_compacted() {
+    let gateway = Gateway::start().await;
+    let from = |start: u8| {
+        gateway.send("POST", "/v3/watch", json!({ "create_request": { "key": NAME, "start_revision": start } }))
+    };
+    let mut watch = from(0).await;
+    assert_eq!(next(&mut watch).await["result"]["created"], true);
+    for revision in ["2", "3"] {
+        gateway.post("kv/put", json!({ "key": NAME })).await;
+        assert_eq!(next(&mut watch).await["result"]["events"][0]["kv"]["mod_revision"], revision);
+    }
+    gateway.post("kv/compaction", json!({ "revision": 3, "physical": true })).await;
+    let mut late = from(2).await;
+    assert_eq!(next(&mut late).await["result"]["created"], true);
+    assert_eq!(next(&mut late).await["result"]["compact_revision"], "3");
+}
+
+#[tokio::test]
+async fn the_limits_of_the_store_hold_on_every_interface() {
+    let gateway = Gateway::start().await;
+    let long = json!({ "success": vec![json!({ "request_range": { "key": NAME } }); 129] });
+    assert_eq!(gateway.post("kv/txn", long.clone()).await["code"], 3);
+    gateway.send("PUT", "/cluster/limits", json!({ "quota_bytes": 10, "txn_ops_max": 129 })).await;
+    assert_eq!(gateway.post("kv/txn", long).await["succeeded"], true);
+
+    assert!(gateway.send("PUT", "/kv/a", 1).await.status().is_success());
+    assert_eq!(gateway.send("PUT", "/kv/a", 1).await.status(), 507);
+    assert_eq!(
+        gateway.post("kv/put", json!({ "key": NAME })).await["message"],
+        "etcdserver: mvcc: database space exceeded"
+    );
+    assert_eq!(gateway.post("maintenance/alarm", json!({})).await["alarms"][0]["alarm"], "NOSPACE");
+    assert_eq!(next(&mut gateway.send("GET", "/health", "").await).await["reason"], "ALARM NOSPACE");
+    assert_eq!(gateway.send("GET", "/health?exclude=NOSPACE", "").await.status(), 200);
+    gateway.send("PUT", "/cluster/limits", json!({ "quota_bytes": 0 })).await;
+    assert_eq!(gateway.send("GET", "/health", "").await.status(), 200);
+}
+
+#[tokio::test]
+async fn probes_name_their_checks() {
+    let gateway = Gateway::start().await;
+    let body = gateway.send("GET", "/readyz?verbose", "").await.into_body().collect().await.expect("a body");
+    assert!(body.to_bytes().starts_with(b"[+]serializable_read ok\n"));
+    gateway.post("maintenance/alarm", json!({ "action": "ACTIVATE", "alarm": "CORRUPT" })).await;
+    for (path, status) in [
+        ("/readyz?verbose", 503),
+        ("/readyz?verbose&exclude=data_corruption", 200),
+        ("/readyz/data_corruption", 503),
+        ("/readyz/linearizable_read", 200),
+        ("/livez?verbose=true", 200),
+        ("/livez/linearizable_read", 404),
+    ] {
+        assert_eq!(gateway.send("GET", path, "").await.status(), status, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn bad_requests_get_the_errors_of_the_gateway() {
+    let gateway = Gateway::start().await;
+    for (path, body, status, said) in [
+        ("/v3/kv/put", "", 400, "key is not provided"),
+        ("/v3beta/kv/put", "key=a", 400, "no JSON"),
+        ("/v3/kv/put", r#"{"key": "a b"}"#, 400, "base64"),
+        ("/v3/kv/put", &" ".repeat(4 << 20), 429, "at most"),
+        ("/v3/lease/revoke", r#"{"ID": "9"}"#, 404, "lease not found"),
+        ("/v3/election/resign", "{}", 500, "must be provided"),
+        ("/v3/auth/authenticate", "{}", 400, "not enabled"),
+        ("/v3/kv/other", "{}", 404, "Not Found"),
+    ] {
+        let mut answer = gateway.send("POST", path, body).await;
+        let message = next(&mut answer).await["message"].to_string();
+        assert!(answer.status() == status && message.contains(said), "{path}: {} {message}", answer.status());
+    }
+}
