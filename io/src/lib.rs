@@ -112,6 +112,7 @@ mod small_disk;
 mod snapshot;
 mod store;
 mod sync;
+mod timings;
 mod tokio;
 mod transfer;
 mod transport;
@@ -130,8 +131,9 @@ pub use quorate_core::{
 pub use error::{Consistency, ReadError, Written};
 pub use inspect::{Inspection, inspect};
 pub use node::{
-    Applied, ClusterStatus, Fence, Health, InitialState, Leadership, LeadershipWatch, MemberError, MissingPeer,
-    NewMember, Node, NodeConfig, RestoreError, Restored, StartError, StopError, Storage, exit_code, restore,
+    Applied, ClusterStatus, Fence, Health, InitialState, Leadership, LeadershipWatch, MemberError, Metrics,
+    MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError, Storage,
+    exit_code, restore,
 };
 pub use quorate_core::wire::{Reason, WriteError};
 pub use raft::config::CompactionConfig;
@@ -139,6 +141,7 @@ pub use raft::log_store::{LogConfig, OpenError};
 pub use raft::state_machine::StoreConfig;
 pub use snapshot::SnapshotParts;
 pub use store::StoreError;
+pub use timings::Timings;
 pub use transport::TransportConfig;
 pub use view::View;
 
@@ -151,6 +154,7 @@ pub mod inside {
     pub use crate::node::read_bootstrap;
     pub use crate::platform::Platform;
     pub use crate::raft::config::raft_config;
+    pub use crate::timings::Histogram;
 
     pub mod net {
         pub use crate::net::*;

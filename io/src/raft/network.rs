@@ -8,6 +8,7 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -332,6 +333,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
         match P::Runtime::select2(cancel.boxed(), send).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
             Select2::Second(Ok(vote)) => {
+                self.peers.identity().traffic().of(self.target_id).snapshots_sent.fetch_add(1, Ordering::Relaxed);
                 sending.done();
                 if vote == vote_from(&leader) {
                     self.promised(vote.term, last);

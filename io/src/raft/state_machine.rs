@@ -33,6 +33,7 @@ use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_
 use crate::snapshot::{ChunkReader, SnapshotData, Source};
 use crate::store::redb::StoreDirectory;
 use crate::store::{BaseView, Fault, Layers, Position, StoreError, StoreView, redb};
+use crate::timings::Histogram;
 use crate::transfer::{PartialSnapshots, Sending};
 
 /// Follows the last entry that is durable in the local log. Builds fail once its sender is dropped.
@@ -120,7 +121,16 @@ struct Inner<P: Platform> {
     /// The cluster's time for which the machine waits, as of the last entries that were applied here. So a new leader knows it when it has applied
     /// the first entry of its term.
     next_deadline: Mutex<Option<Duration>>,
+    meters: Meters,
     fault: Fault,
+}
+
+/// What a store counts and times: see [`Metrics`](crate::Metrics).
+#[derive(Debug, Default)]
+pub(crate) struct Meters {
+    pub(crate) applies: Histogram,
+    pub(crate) commits: Histogram,
+    pub(crate) installs: AtomicU64,
 }
 
 impl<P: Platform> Clone for StateMachineStore<P> {
@@ -234,6 +244,18 @@ impl<P: Platform> StateMachineStore<P> {
     /// `true` while there are too many of them: then trigger a snapshot, and take no more writes if it stays so.
     pub fn pressure(&self) -> PressureWatch<P> {
         lock(&self.inner.pressure).subscribe()
+    }
+
+    /// The length of the file of the durable state; 0 in memory. O(1), and waits for no disk.
+    pub fn file_bytes(&self) -> u64 {
+        match lock(&self.inner.layers).durable().1 {
+            BaseView::Redb(view) => view.file_bytes(),
+            BaseView::Memory(_) => 0,
+        }
+    }
+
+    pub(crate) fn meters(&self) -> &Meters {
+        &self.inner.meters
     }
 
     /// The first failure, if there was one. The store must not be used after it: stop the node.

@@ -246,6 +246,12 @@ impl Blocks {
         self.damage.get().map(String::as_str)
     }
 
+    /// Where the last block ends that was written. The file grows by writes only: redb believes that it is longer.
+    pub(super) fn written_bytes(&self) -> u64 {
+        let last = lock(&self.state).sums.iter().rposition(|sum| *sum != 0).map_or(0, |at| at + 1);
+        block_at(last as u64) + BLOCK
+    }
+
     /// Whether something that redb believes to be durable is in memory only.
     pub(super) fn is_spilled(&self) -> bool {
         !lock(&self.state).spill.is_empty()

@@ -200,6 +200,7 @@ pub(crate) struct RedbView {
     // Before the file: redb closes the database when its handle goes, and this must not be open then.
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
     file: Arc<OpenFile>,
+    file_bytes: u64,
 }
 
 impl fmt::Debug for RedbView {
@@ -214,10 +215,15 @@ impl RedbView {
         self.file.place.blocks.fence();
     }
 
+    /// The length of the file at this commit.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.file_bytes
+    }
+
     fn new(file: Arc<OpenFile>) -> Result<Self, StoreError> {
         let read = file.database().begin_read().at(&file.place)?;
         let table = read.open_table(STATE).at(&file.place)?;
-        Ok(Self { table, file })
+        Ok(Self { table, file_bytes: file.place.blocks.written_bytes(), file })
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {

@@ -193,8 +193,10 @@ impl<P: Platform> Peers<P> {
     /// As [`Peers::call`].
     pub async fn ask(&self, target: &Target, request: &Request, timeout: Duration) -> Result<Answer, CallError> {
         let start = Moment::<P>::now();
-        let connection = self.connection(target, Purpose::Control, timeout).await?;
-        connection.call::<P::Runtime>(request, timeout.saturating_sub(start.elapsed())).await
+        let connection =
+            self.connection(target, Purpose::Control, timeout).await.inspect_err(|_| self.count_failure(target))?;
+        let answer = connection.call::<P::Runtime>(request, timeout.saturating_sub(start.elapsed())).await;
+        answer.inspect_err(|_| self.count_failure(target))
     }
 
     /// Opens a stream of appends over the control connection. `timeout` is for dialling; for the answers see
@@ -211,7 +213,8 @@ impl<P: Platform> Peers<P> {
     where
         S: Stream<Item = AppendRequest> + Send + Unpin,
     {
-        let connection = self.connection(target, Purpose::Control, timeout).await?;
+        let connection =
+            self.connection(target, Purpose::Control, timeout).await.inspect_err(|_| self.count_failure(target))?;
         Ok(AppendStream::new(connection.open_lane()?, input, self.config()))
     }
 
@@ -224,7 +227,8 @@ impl<P: Platform> Peers<P> {
         target: &Target,
         timeout: Duration,
     ) -> Result<SnapshotStream<P::Runtime>, CallError> {
-        let connection = self.connection(target, Purpose::Bulk, timeout).await?;
+        let connection =
+            self.connection(target, Purpose::Bulk, timeout).await.inspect_err(|_| self.count_failure(target))?;
         Ok(SnapshotStream::new(connection.open_lane()?, self.config()))
     }
 
@@ -240,7 +244,8 @@ impl<P: Platform> Peers<P> {
         begun: Option<Begun>,
         timeout: Duration,
     ) -> Result<PullStream<P::Runtime>, CallError> {
-        let connection = self.connection(target, Purpose::Bulk, timeout).await?;
+        let connection =
+            self.connection(target, Purpose::Bulk, timeout).await.inspect_err(|_| self.count_failure(target))?;
         PullStream::begin(connection.open_lane()?, self.config(), at_least, begun)
     }
 
@@ -317,6 +322,12 @@ impl<P: Platform> Peers<P> {
     /// Closes all connections. The outcome of requests in flight is unknown; later ones are not sent. The tasks end.
     pub fn shutdown(&self) {
         self.0.stop();
+    }
+
+    fn count_failure(&self, target: &Target) {
+        if let Some(node) = target.node {
+            self.0.identity.traffic().of(node).failures.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     async fn connection(

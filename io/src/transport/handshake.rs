@@ -17,6 +17,7 @@ use super::NotSent;
 use super::config::{TransportConfig, ms};
 use super::known::{KnownPeers, Presence};
 use super::queue::Signal;
+use super::traffic::{Metered, Traffic};
 use crate::jobs::lock;
 use crate::net::{Net, ReadHalf, WriteHalf};
 
@@ -43,6 +44,7 @@ pub struct Identity(Arc<Shared>);
 struct Shared {
     local: Mutex<LocalIdentity>,
     known: KnownPeers,
+    traffic: Traffic,
     /// The first refusal that is about this node's disk.
     refused: Mutex<Option<Refusal>>,
     is_refused: Signal,
@@ -62,7 +64,7 @@ impl Identity {
     pub fn new(identity: LocalIdentity) -> Self {
         let (local, refused) = (Mutex::new(identity), Mutex::default());
         let (known, is_refused, wanted) = (KnownPeers::default(), Signal::new(), Mutex::default());
-        Self(Arc::new(Shared { local, known, refused, is_refused, wanted }))
+        Self(Arc::new(Shared { local, known, traffic: Traffic::default(), refused, is_refused, wanted }))
     }
 
     /// What handshakes say from now on about the node that is to be reached: a member, or the removed one that was at an address.
@@ -86,6 +88,11 @@ impl Identity {
     /// What this node remembers of the processes of its peers.
     pub fn known(&self) -> &KnownPeers {
         &self.0.known
+    }
+
+    /// What this node has exchanged with its peers.
+    pub(crate) fn traffic(&self) -> &Traffic {
+        &self.0.traffic
     }
 
     /// Waits until a peer refuses this process because of its disk: see [`Refusal::is_of_disk`].
@@ -158,8 +165,8 @@ pub(super) async fn read_handshake(read: &mut impl ReadHalf, buf: &mut BytesMut)
 
 /// A connection to a peer that has welcomed this node.
 pub(super) struct Dialled<N: Net> {
-    pub(super) read: N::Read,
-    pub(super) write: N::Write,
+    pub(super) read: Metered<N::Read>,
+    pub(super) write: Metered<N::Write>,
     /// Bytes that came after the welcome.
     pub(super) buf: BytesMut,
     pub(super) peer: PeerIdentity,
@@ -228,6 +235,7 @@ pub(super) async fn shake_hands<R: AsyncRuntime, N: Net>(
         return Err(NotSent::Refused(Refusal::new(RefusalCode::OtherCluster, text)));
     }
     let presence = identity.known().admit(peer.node_id, &peer.process).map_err(NotSent::Distrusted)?;
+    let (read, write) = identity.traffic().meter(peer.node_id, read, write);
     Ok(Dialled { read, write, buf, peer, local_cluster: hello.cluster_id, said_wanted, presence })
 }
 

@@ -29,6 +29,7 @@ mod server;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod traffic;
 
 use quorate_core::wire::{Refusal, RefusalCode};
 

@@ -399,6 +399,7 @@ async fn serve<R: AsyncRuntime, S: PeerService>(
     from: String,
 ) {
     let Welcomed { read, write, buf, peer, presence } = welcomed;
+    let (read, write) = context.identity.traffic().meter(peer.node_id, read, write);
     let connection = Arc::new(Accepted {
         // An answer for each request that is taken, and room for what streams answer.
         outbox: Queue::new(

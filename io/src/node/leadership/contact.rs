@@ -30,6 +30,8 @@ pub(crate) struct LeaderContact<I> {
     at: I,
     /// Why another node is to lead, if this node knows, and since when.
     end: Option<(End, I)>,
+    /// In how many terms it has heard of one.
+    seen: u64,
 }
 
 /// Why a leadership ends before an election timeout has passed.
@@ -45,7 +47,7 @@ pub(crate) enum End {
 
 impl<I: Instant> LeaderContact<I> {
     pub(crate) fn new() -> Self {
-        Self { leader: None, at: I::now(), end: None }
+        Self { leader: None, at: I::now(), end: None, seen: 0 }
     }
 }
 
@@ -60,6 +62,11 @@ impl<P: Platform> Node<P> {
 impl<P: Platform> Leaders<P> {
     pub(crate) fn patience(&self) -> Duration {
         Duration::from_millis(self.base.config.timing.election_timeout_max_ms()) * PATIENCE
+    }
+
+    /// In how many terms this node has heard of a leader.
+    pub(crate) fn seen(&self) -> u64 {
+        lock(&self.contact).seen
     }
 
     /// How long this node has not heard of a leader.
@@ -90,6 +97,7 @@ impl<P: Platform> Leaders<P> {
             if led.leader.is_some_and(|(_, newest, _)| newest >= term) {
                 return;
             }
+            led.seen += 1;
             (led.leader.replace((leader, term, now)), silence, led.end.take())
         };
         // An end that was expected and did not happen in time is not the reason.

@@ -85,6 +85,7 @@ impl<P: Platform> PeerWatch<P> {
             }
             let is_peer = |id: &NodeId| peers.iter().any(|(peer, _)| peer == id);
             self.tracker.members().retain(|id, _| is_peer(id));
+            self.base.identity.traffic().retain(is_peer);
             P::Runtime::sleep(PING_AGAIN).await;
             // A new member is asked soon, and so is a leader: until the leader has answered, this node is not ready.
             let is_missed = watch.until(|roles| {
@@ -117,6 +118,7 @@ impl<P: Platform> PeerWatch<P> {
 
     /// Notes how long a peer took to answer. If every answer takes longer than a leader waits for it, no leader stays in office.
     fn note_round_trip(&self, id: NodeId, took: Duration) {
+        self.base.identity.traffic().of(id).round_trips.record(took);
         let timing = &self.base.config.timing;
         let mut peers = self.tracker.members();
         let peer = peers.entry(id).or_default();

@@ -10,7 +10,7 @@ mod limit;
 mod ticks;
 
 use std::pin::pin;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ pub(crate) struct Writes<P: Platform> {
     limit: Arc<WriteLimit>,
     /// Those of its own clients.
     own: Arc<OwnWrites>,
+    /// How many of these have ended with an error.
+    failed: AtomicU64,
     overload: Mutex<Overload<Moment<P>>>,
     /// Whether a tick is under way. There is one at a time, however slowly it is applied.
     is_ticking: AtomicBool,
@@ -93,6 +95,7 @@ impl<P: Platform> Writes<P> {
         Self {
             limit: WriteLimit::new(base.config.writes_in_flight_max, base.config.in_flight_bytes_max()),
             own,
+            failed: AtomicU64::new(0),
             overload: Mutex::default(),
             is_ticking: AtomicBool::new(false),
             base: base.clone(),
@@ -110,7 +113,20 @@ impl<P: Platform> Writes<P> {
         if let Err(WriteError::NotApplied(Reason::Overloaded)) = written {
             self.tell_overload();
         }
+        if written.is_err() {
+            self.failed.fetch_add(1, Ordering::Relaxed);
+        }
         written
+    }
+
+    /// How many writes are under way.
+    pub(crate) fn pending(&self) -> usize {
+        self.limit.writes()
+    }
+
+    /// How many writes of this node's own clients have ended with an error.
+    pub(crate) fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
     }
 
     /// Handles a write that another node forwarded. It is not forwarded further.

@@ -37,6 +37,7 @@ use quorate_core::{LogId, Vote};
 use crate::jobs::{Jobs, lock};
 use crate::platform::Platform;
 use crate::raft::types::{self, Types, entry_from, log_id_from, log_id_to, raft, vote_from};
+use crate::timings::{Histogram, Timings};
 use worker::Hold;
 
 pub(crate) use load::Amount;
@@ -249,6 +250,7 @@ struct Shared<P: Platform> {
     durable: Mutex<Option<DurableSender<P>>>,
     /// Ticket of the last unsealed flush; 0 when sealed.
     unsealed: Mutex<WatchSenderOf<Types<P::Runtime>, u64>>,
+    flushes: Histogram,
     wake: OnceLock<<P::Disk as Disk>::Wake>,
     /// The worker that reads entries that have left the cache, and their directory; none in memory mode.
     on_disk: Option<(Jobs<P::Disk>, PathBuf)>,
@@ -311,6 +313,7 @@ impl<P: Platform> LogStore<P> {
             config,
             durable: Mutex::new(Some(durable)),
             unsealed: Mutex::new(unsealed),
+            flushes: Histogram::default(),
             wake: OnceLock::new(),
             on_disk,
         };
@@ -333,6 +336,16 @@ impl<P: Platform> LogStore<P> {
     /// Index of the last entry, durable or not; of the last purged one if there is none.
     pub fn last_index(&self) -> Option<u64> {
         lock(&self.shared.state).last().map(|id| id.index)
+    }
+
+    /// The last entry that is known to be committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        lock(&self.shared.state).committed
+    }
+
+    /// How long it took to write and sync each batch.
+    pub(crate) fn flushes(&self) -> Timings {
+        self.shared.flushes.timings()
     }
 
     /// Whether the log has this entry, or has purged it, so that appending it again takes no space.

@@ -256,10 +256,11 @@ impl<P: Platform> LogWorker<P> {
     }
 
     /// Measures flushes, and logs when they have become slow.
-    fn measure(&mut self) {
+    fn measure(&mut self, shared: &Shared<P>) {
         let now = Moment::<P>::now();
         let before = std::mem::replace(&mut self.ended, now);
         let took = now.saturating_duration_since(self.begun);
+        shared.flushes.record(took);
         match self.slow.took(took, now.saturating_duration_since(before)) {
             None => {}
             Some(SpeedChange::Slow(longest)) => {
@@ -347,7 +348,7 @@ impl<P: Platform> Worker for LogWorker<P> {
             self.fail(&shared, &e);
             return;
         }
-        self.measure();
+        self.measure(&shared);
         self.writer.on_done();
         {
             let mut state = lock(&shared.state);

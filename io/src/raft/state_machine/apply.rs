@@ -83,6 +83,7 @@ impl<P: Platform> StateMachineStore<P> {
         let context = context(batch.position_mut().applied.unwrap_or_default(), &mut batch);
         let next_deadline = self.guarded(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
         batch.check()?;
+        self.inner.meters.applies.record(begun.elapsed());
         Ok(Unpublished { batch, answers: Answers { proposed_here, own_writes, next_deadline }, rest: entries })
     }
 

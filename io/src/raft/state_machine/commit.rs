@@ -9,7 +9,7 @@ use openraft::storage::RaftSnapshotBuilder;
 
 use super::{Location, Snapshot, StateMachineStore};
 use crate::jobs::lock;
-use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
 use crate::store::redb::{Committed, StoreDirectory};
@@ -70,6 +70,7 @@ impl<P: Platform> StateMachineStore<P> {
         self.check()?;
         let upto = freeze.to.applied;
         self.inner.durable.clone().wait_until(|durable| *durable >= upto).await.map_err(|_| StoreError::Stopped)?;
+        let begun = Moment::<P>::now();
         let base = match (&self.inner.location, &freeze.base) {
             (_, BaseView::Memory(map)) => BaseView::Memory(memory::merge(map.clone(), &freeze.layer)),
             (Location::Dir(home), BaseView::Redb(_)) => match self.commit_to(home, &freeze, when_full).await? {
@@ -80,6 +81,7 @@ impl<P: Platform> StateMachineStore<P> {
         };
         lock(&self.inner.layers).committed(&freeze, base);
         self.update_pressure();
+        self.inner.meters.commits.record(begun.elapsed());
         tracing::info!(upto = upto.map(|id| id.to_string()), "made a snapshot");
         Ok(())
     }

@@ -82,6 +82,7 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.digests).clear();
         self.update_applied();
         self.update_pressure();
+        self.inner.meters.installs.fetch_add(1, Ordering::Relaxed);
         tracing::info!(upto, "installed a snapshot");
         Ok(())
     }

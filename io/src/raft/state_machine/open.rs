@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use quorate_core::snapshot::Manifest;
 use quorate_core::{LogId, StateMachine};
 
-use super::{DurableWatch, Inner, Location, Owner, StateMachineStore, check_version};
+use super::{DurableWatch, Inner, Location, Meters, Owner, StateMachineStore, check_version};
 use crate::jobs::Jobs;
 use crate::platform::{Platform, Watch, WatchOf};
 use crate::store::{BaseView, Fault, Layers, Position, StoreError, redb};
@@ -100,6 +100,7 @@ impl<P: Platform> OpenedStore<P> {
                 digests: Mutex::default(),
                 feature_level,
                 next_deadline: Mutex::default(),
+                meters: Meters::default(),
                 fault,
             }),
         }

@@ -1,0 +1,68 @@
+//! Counts what goes to each peer and comes from it, over all connections, whoever has dialled them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::NodeId;
+
+use crate::jobs::lock;
+use crate::net::{ReadHalf, WriteHalf};
+use crate::timings::Histogram;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Traffic(Mutex<BTreeMap<NodeId, Arc<PeerTraffic>>>);
+
+/// That of one peer: see [`PeerMetrics`](crate::PeerMetrics).
+#[derive(Debug, Default)]
+pub(crate) struct PeerTraffic {
+    pub(crate) sent_bytes: AtomicU64,
+    pub(crate) received_bytes: AtomicU64,
+    pub(crate) failures: AtomicU64,
+    pub(crate) snapshots_sent: AtomicU64,
+    pub(crate) round_trips: Histogram,
+}
+
+impl Traffic {
+    pub(crate) fn of(&self, peer: NodeId) -> Arc<PeerTraffic> {
+        lock(&self.0).entry(peer).or_default().clone()
+    }
+
+    /// Forgets the nodes that are no members, unless they are connected: these may be about to join.
+    pub(crate) fn retain(&self, is_member: impl Fn(&NodeId) -> bool) {
+        lock(&self.0).retain(|id, traffic| is_member(id) || Arc::strong_count(traffic) > 1);
+    }
+
+    /// The halves of a connection with a peer, which count their bytes from now on.
+    pub(super) fn meter<R, W>(&self, peer: NodeId, read: R, write: W) -> (Metered<R>, Metered<W>) {
+        let traffic = self.of(peer);
+        (Metered { half: read, traffic: traffic.clone() }, Metered { half: write, traffic })
+    }
+}
+
+/// A half of a stream that counts its bytes.
+pub(super) struct Metered<H> {
+    half: H,
+    traffic: Arc<PeerTraffic>,
+}
+
+impl<H: ReadHalf> ReadHalf for Metered<H> {
+    async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
+        let bytes = self.half.read(buf).await?;
+        self.traffic.received_bytes.fetch_add(bytes as u64, Relaxed);
+        Ok(bytes)
+    }
+}
+
+impl<H: WriteHalf> WriteHalf for Metered<H> {
+    async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
+        let bytes: usize = data.iter().map(Bytes::len).sum();
+        self.half.write(data).await?;
+        self.traffic.sent_bytes.fetch_add(bytes as u64, Relaxed);
+        Ok(())
+    }
+}
