@@ -25,8 +25,8 @@ pub(crate) struct ApiState<P: Platform> {
 }
 
 impl<P: Platform> Api<P> {
-    pub(crate) fn new(node: Node<P>, limits: Limits) -> Self {
-        Self(Arc::new(ApiState { store: Store::new(node.clone()), node, limits, caught_up: AtomicBool::new(false) }))
+    pub(crate) fn new(store: Store<P>, limits: Limits) -> Self {
+        Self(Arc::new(ApiState { node: store.node().clone(), store, limits, caught_up: AtomicBool::new(false) }))
     }
 }
 

@@ -5,6 +5,7 @@
 //! | `GET /` | name, version, links |
 //! | `GET /healthz`, `GET /livez` | `ok` while the node is alive |
 //! | `GET /readyz` | `ok` while the node can serve |
+//! | `GET /metrics` | numbers for Prometheus |
 //! | `GET /cluster/nodes` | the members and their status |
 //! | `POST /cluster/nodes` | adds a member |
 //! | `DELETE /cluster/nodes/{name}?force=` | removes a member |
@@ -31,6 +32,7 @@ mod health;
 mod history;
 mod kv;
 mod limits;
+mod metrics;
 mod precondition;
 pub mod problem;
 mod query;
@@ -52,6 +54,8 @@ use tower::util::MapResponseLayer;
 use self::api::Api;
 use self::problem::{Kind, Problem};
 use self::response::uncached;
+use crate::metrics::{Metrics, Paths};
+use crate::service::Store;
 
 /// The REST API over `node`, whose state machine is [`quorate_kv::Kv`]. It has no socket of its own, and can be a part of another router:
 ///
@@ -69,7 +73,19 @@ use self::response::uncached;
 /// # }
 /// ```
 pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
-    let api = Api::new(node, limits);
+    let store = Store::new(node);
+    with_metrics(router(store.clone(), limits), &Metrics::new(store, None))
+}
+
+/// Adds `/metrics` to a router, and counts the requests of all routes that it has by now.
+pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &Metrics<P>) -> Router {
+    let page = get(metrics::get::<P>).fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
+    router.route("/metrics", page.with_state(metrics.clone())).layer(metrics.layer(Paths::Own))
+}
+
+/// The REST API and etcd's over a store that other routers may use, too.
+pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
+    let api = Api::new(store, limits);
     let etcd = crate::grpc::routes(api.store.clone());
     let one_key = get(kv::get::<P>).put(kv::put::<P>).delete(kv::delete::<P>);
     Router::new()

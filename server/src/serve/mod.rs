@@ -7,11 +7,12 @@ mod starting;
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::inside::Platform;
 use quorate::{Node, StartError, StopError};
-use quorate_kv::{Kv, Limits};
+use quorate_kv::Limits;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -21,7 +22,9 @@ use self::servers::Servers;
 use crate::address::Address;
 use crate::config::{ServerConfig, Settings};
 use crate::http::{Clients, Hosts};
-use crate::rest::{app, dialect};
+use crate::metrics::{CountingKv, Metrics, Paths};
+use crate::rest::{dialect, router, with_metrics};
+use crate::service::Store;
 use crate::signals::Signals;
 
 /// Longest time of an orderly stop. A supervisor may kill the process after half a minute.
@@ -93,7 +96,8 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let mut signals = Signals::listen().map_err(ServeError::Signals)?;
     announce(config);
     let mut servers = Servers::start(&clients, listeners);
-    let starting = Node::start(config.node_config(&servers.api_addresses()), Kv);
+    let machine = Arc::new(CountingKv::default());
+    let starting = Node::start(config.node_config(&servers.api_addresses()), machine.clone());
     let started = tokio::select! {
         biased;
         node = starting => Some(node),
@@ -116,7 +120,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
             return failed.map_or(Ok(()), Err);
         }
     };
-    open(&mut servers, config, &node);
+    open(&mut servers, config, &node, machine);
 
     let ended = tokio::select! {
         biased;
@@ -143,11 +147,14 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 }
 
 /// Lets clients in to a node that has started.
-fn open(servers: &mut Servers, config: &ServerConfig, node: &Node) {
+fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<CountingKv>) {
     servers.run(crate::admit_reserved(node.clone()));
+    let (store, limits) = (Store::new(node.clone()), Limits::default());
+    let metrics = Metrics::new(store.clone(), Some(machine));
+    let api = with_metrics(router(store.clone(), limits), &metrics);
     servers.open(|spoken| match spoken {
-        None => app(node.clone(), Limits::default()),
-        Some(spoken) => dialect::app(spoken, node.clone(), Limits::default()),
+        None => api.clone(),
+        Some(spoken) => dialect::router(spoken, store.clone(), limits).layer(metrics.layer(Paths::Dialect)),
     });
     if let Some((address, request)) = config.front.as_ref().and_then(|front| front.join.clone()) {
         servers.run(dialect::ask_to_join(address, request));

@@ -36,7 +36,8 @@ pub(crate) use self::error::{Denial, Error};
 pub(crate) use self::members::{Listed, Roster};
 pub(crate) use self::options::{FirstSettings, Options};
 pub(crate) use self::queue::{Observer, Ticket};
-pub(crate) use self::watch::{Call, Progress, Watch, Watched, Watcher};
+pub(crate) use self::sizes::Sizes;
+pub(crate) use self::watch::{Call, Progress, Watch, Watched, Watcher, Watching};
 
 use self::watch::Hub;
 

@@ -18,7 +18,7 @@ pub(crate) struct Sizes {
 impl<P: Platform> Store<P> {
     /// It needs no leader, and waits for no disk.
     pub(crate) fn sizes(&self) -> Sizes {
-        let file_bytes = self.node().log().bytes() as u64;
+        let file_bytes = self.node().store().file_bytes();
         Sizes { file_bytes, used_bytes: file_bytes, quota_bytes: 0 }
     }
 }

@@ -29,7 +29,12 @@ use crate::service::Store;
 
 /// A dialect's routes over `node`, whose state machine is [`quorate_kv::Kv`].
 pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Router {
-    let api = Api::new(node, limits);
+    router(dialect, Store::new(node), limits)
+}
+
+/// The same over a store that other routers use, too.
+pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Limits) -> Router {
+    let api = Api::new(store, limits);
     let router = match dialect {
         Dialect::Raftstarter => keys::routes(api, Values::Any),
         Dialect::Raftexample => raftexample::router(api),

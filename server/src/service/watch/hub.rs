@@ -68,7 +68,18 @@ struct Client {
     marks: BTreeMap<i64, u64>,
     /// The watcher that was served last: the others come first.
     served: i64,
+    /// How many watchers it has, with those that do not follow the ring.
+    watchers: usize,
     waker: Option<Waker>,
+}
+
+/// How many watch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Watching {
+    pub(crate) streams: usize,
+    pub(crate) watchers: usize,
+    /// Watchers that need events which the ring does not have.
+    pub(crate) slow: usize,
 }
 
 /// A watcher for which there is something.
@@ -139,6 +150,23 @@ impl Hub {
         let mut ring = self.lock();
         ring.clients.remove(&client);
         watchers.for_each(|(id, span)| ring.index.remove(span, &(client, id)));
+    }
+
+    /// A client has so many watchers now.
+    pub(super) fn note_watchers(&self, client: u64, watchers: usize) {
+        if let Some(client) = self.lock().clients.get_mut(&client) {
+            client.watchers = watchers;
+        }
+    }
+
+    pub(super) fn watching(&self) -> Watching {
+        let ring = self.lock();
+        let watchers: usize = ring.clients.values().map(|client| client.watchers).sum();
+        // A client that reads nothing does not learn that the ring has left its watchers behind.
+        let marks = ring.clients.values().flat_map(|client| client.marks.values());
+        let overtaken = marks.filter(|since| **since <= ring.after).count();
+        let slow = watchers.saturating_sub(ring.index.all().count()) + overtaken;
+        Watching { streams: ring.clients.len(), watchers, slow }
     }
 
     /// Lets a watcher follow the ring, if that goes back to the next revision that it wants.

@@ -15,7 +15,7 @@ use quorate_core::StateRef;
 use quorate_kv::api::{Event, EventType, ResponseHeader};
 use quorate_kv::{Refusal, Span};
 
-pub(crate) use self::hub::{Call, Hub};
+pub(crate) use self::hub::{Call, Hub, Watching};
 
 use self::hub::{Marked, READ_BYTES_MAX, event_size};
 use super::{Error, Store};
@@ -70,6 +70,13 @@ pub(crate) struct Watch<P: Platform> {
     next_id: i64,
 }
 
+impl<P: Platform> Store<P> {
+    /// How many watch at this node.
+    pub(crate) fn watching(&self) -> Watching {
+        self.hub().watching()
+    }
+}
+
 impl<P: Platform> Watch<P> {
     pub(crate) fn new(store: Store<P>) -> Self {
         let client = store.hub().enter();
@@ -108,6 +115,7 @@ impl<P: Platform> Watch<P> {
             self.behind.insert(id);
         }
         self.watchers.insert(id, watcher);
+        self.store.hub().note_watchers(self.client, self.watchers.len());
         Ok(now)
     }
 
@@ -115,6 +123,7 @@ impl<P: Platform> Watch<P> {
     pub(crate) fn remove(&mut self, id: i64) -> bool {
         self.starts.remove(&id);
         let Some(watcher) = self.watchers.remove(&id) else { return self.compacted.remove(&id) };
+        self.store.hub().note_watchers(self.client, self.watchers.len());
         if !self.behind.remove(&id) {
             self.store.hub().unfollow(self.client, id, &watcher.span);
         }
@@ -197,6 +206,7 @@ impl<P: Platform> Watch<P> {
             Ok(found) => found,
             Err(Refusal::Compacted) => {
                 self.watchers.remove(&id);
+                self.store.hub().note_watchers(self.client, self.watchers.len());
                 self.behind.remove(&id);
                 self.compacted.insert(id);
                 return Ok(Some(Watched::Compacted { id, begins }));

@@ -1,0 +1,120 @@
+//! Counts operations where etcd does: when they are applied, so on every member, and each one of a transaction.
+
+use std::fmt;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use quorate::{Bytes, Context, StateMachine, StateMut, StateRef};
+use quorate_kv::api::{Response, TxnResponse};
+use quorate_kv::{Answer, Done, Kv, Outcome};
+
+use super::page::Page;
+
+/// [`Kv`], and how many operations its answers tell of. Nothing in the state depends on the counts.
+#[derive(Debug, Default)]
+pub(crate) struct CountingKv {
+    puts: AtomicU64,
+    deletes: AtomicU64,
+    ranges: AtomicU64,
+    txns: AtomicU64,
+}
+
+// A method that is left to its default would make this another machine than `Kv`.
+#[deny(clippy::missing_trait_methods)]
+impl StateMachine for CountingKv {
+    fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+        let answer = Kv.apply(context, command, state);
+        self.count(&answer);
+        answer
+    }
+
+    fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
+        Kv.next_deadline(context, state)
+    }
+
+    fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
+        Kv.on_deadline(context, state);
+    }
+
+    fn version(&self) -> u32 {
+        Kv.version()
+    }
+}
+
+impl CountingKv {
+    /// `reads` are those that did not go through the log.
+    pub(super) fn write(&self, page: &mut Page<'_>, reads: u64) -> fmt::Result {
+        let [puts, deletes, ranges, txns] =
+            [&self.puts, &self.deletes, &self.ranges, &self.txns].map(|count| count.load(Relaxed));
+        page.counter(&["quorate_puts_total", "etcd_mvcc_put_total"], "Puts applied.", puts)?;
+        page.counter(&["quorate_deletes_total", "etcd_mvcc_delete_total"], "Deletes applied.", deletes)?;
+        page.counter(&["quorate_ranges_total", "etcd_mvcc_range_total"], "Reads of a key or a range.", ranges + reads)?;
+        page.counter(
+            &["quorate_txns_total", "etcd_mvcc_txn_total"],
+            "Applied transactions of several operations.",
+            txns,
+        )
+    }
+
+    fn count(&self, answer: &Bytes) {
+        let counter = match Answer::decode(answer) {
+            Ok(Answer { outcome: Ok(Done::Txn(txn)), .. }) => (self.count_each(&txn) > 1).then_some(&self.txns),
+            Ok(_) => None,
+            // The answer to a command of the REST API.
+            Err(_) => match quorate_kv::Response::decode(answer).map(|response| response.outcome) {
+                Ok(Outcome::Put { .. }) => Some(&self.puts),
+                Ok(Outcome::Delete { .. }) => Some(&self.deletes),
+                _ => None,
+            },
+        };
+        if let Some(counter) = counter {
+            counter.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Counts the operations of a transaction, and returns how many they are.
+    fn count_each(&self, txn: &TxnResponse) -> usize {
+        let count = |response: &Response| {
+            let counter = match response {
+                Response::Put(_) => &self.puts,
+                Response::DeleteRange(_) => &self.deletes,
+                Response::Range(_) => &self.ranges,
+                Response::Txn(inner) => return self.count_each(inner),
+            };
+            counter.fetch_add(1, Relaxed);
+            1
+        };
+        txn.responses.iter().filter_map(|op| op.response.as_ref()).map(count).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate::{Node, NodeConfig};
+    use quorate_kv::Action;
+    use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_operations_that_are_carried_out_count() {
+        let machine = std::sync::Arc::new(CountingKv::default());
+        let node = Node::start(NodeConfig::in_memory("n1"), machine.clone()).await.expect("it starts");
+        node.ready().await.expect("it leads");
+        let put = |lease| Request::Put(PutRequest { key: "a".into(), lease, ..PutRequest::default() });
+        let delete = Request::DeleteRange(DeleteRangeRequest { key: "b".into(), ..DeleteRangeRequest::default() });
+        let range = Request::Range(RangeRequest { key: "a".into(), ..RangeRequest::default() });
+        let txn = |ops: Vec<Request>| TxnRequest {
+            success: ops.into_iter().map(RequestOp::from).collect(),
+            failure: vec![range.clone().into()],
+            ..TxnRequest::default()
+        };
+        let nested = Request::Txn(txn(vec![put(0), delete, range.clone()]));
+        for (op, expected) in [(put(0), [1, 0, 0, 0]), (put(7), [1, 0, 0, 0]), (nested, [2, 1, 1, 1])] {
+            node.write(Action::Txn(txn(vec![op])).encode()).await.expect("it is applied");
+            let counts = [&machine.puts, &machine.deletes, &machine.ranges, &machine.txns];
+            assert_eq!(counts.map(|count| count.load(Relaxed)), expected);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The page `/metrics`, in the text format of Prometheus: our own names, and those that etcd's boards and alerts use.
+//!
+//! ```text
+//! requests ─► layer ─► atomics ──┐
+//! entries ─► machine ─► atomics ─┼─► at a scrape: one collector ─► prometheus-client ─► text
+//! node, store, census, /proc ────┘
+//! ```
+//!
+//! What is counted often is a plain atomic: the families and histograms of prometheus-client take a lock each time. All else is read when
+//! somebody asks. A scrape needs no leader and writes nothing. `docs/src/operations/monitoring.md` lists the names.
+
+mod census;
+mod machine;
+mod node;
+mod page;
+mod process;
+mod requests;
+mod store;
+
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+
+use openraft_rt::AsyncRuntime;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
+use prometheus_client::registry::Registry;
+use quorate::inside::Platform;
+
+pub(crate) use self::machine::CountingKv;
+pub(crate) use self::requests::{CountLayer, Paths};
+
+use self::census::Census;
+use self::page::Page;
+use self::requests::Requests;
+use crate::service::Store;
+
+/// The metrics of a node, for all its listeners. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct Metrics<P: Platform> {
+    sources: Arc<Sources<P>>,
+    registry: Arc<Registry>,
+}
+
+struct Sources<P: Platform> {
+    store: Store<P>,
+    machine: Option<Arc<CountingKv>>,
+    requests: Arc<Requests>,
+    census: Census<P>,
+}
+
+impl<P: Platform> Metrics<P> {
+    /// `machine` is that of the store's node. Without it, the page does not say how many operations were applied.
+    pub(crate) fn new(store: Store<P>, machine: Option<Arc<CountingKv>>) -> Self {
+        let census = Census::new(store.node().clone());
+        let sources = Arc::new(Sources { store, machine, requests: Arc::new(Requests::new()), census });
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(sources.clone()));
+        Self { sources, registry: Arc::new(registry) }
+    }
+
+    /// Counts the requests of a router.
+    pub(crate) fn layer(&self, paths: Paths) -> CountLayer<P::Runtime> {
+        CountLayer::new(self.sources.requests.clone(), paths)
+    }
+
+    /// The page as it is now.
+    pub(crate) async fn scrape(&self) -> io::Result<String> {
+        self.sources.census.refresh().await;
+        let registry = self.registry.clone();
+        // It reads files: the state, and a folder with an entry for each connection.
+        P::Runtime::spawn_blocking(move || {
+            let mut text = String::new();
+            prometheus_text::encode(&mut text, &registry).map_err(io::Error::other)?;
+            Ok(text)
+        })
+        .await?
+    }
+}
+
+impl<P: Platform> Collector for Sources<P> {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let page = &mut Page::new(encoder);
+        node::write(page, self.store.node())?;
+        store::write(page, &self.store)?;
+        self.census.write(page)?;
+        if let Some(machine) = &self.machine {
+            machine.write(page, self.requests.reads())?;
+        }
+        self.requests.write(page)?;
+        process::write(page)
+    }
+}
+
+impl<P: Platform> fmt::Debug for Sources<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Sources({:?})", self.store.node())
+    }
+}

@@ -1,0 +1,132 @@
+//! What the library knows of its node: consensus, log, state, members.
+
+use std::fmt;
+
+use prometheus_client::encoding::EncodeMetric;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use quorate::inside::Platform;
+use quorate::{ClusterStatus, MemberStatus, Metrics, Node, NodeId, NodeStatus, PeerMetrics};
+
+use super::page::{Labels, Page, Seconds};
+use crate::grpc::VERSION as ETCD_VERSION;
+
+pub(super) fn write<P: Platform>(page: &mut Page<'_>, node: &Node<P>) -> fmt::Result {
+    let (metrics, cluster) = (node.metrics(), node.cluster());
+    identity(page, cluster.node_id)?;
+    leadership(page, node, &metrics)?;
+    entries(page, &metrics)?;
+    storage(page, &metrics)?;
+    members(page, &cluster)?;
+    Peers { metrics: &metrics, cluster: &cluster }.write(page)
+}
+
+fn identity(page: &mut Page<'_>, id: NodeId) -> fmt::Result {
+    let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
+    page.text("quorate_build_info", "The version of this program.", "version", env!("CARGO_PKG_VERSION"))?;
+    page.text("etcd_server_version", "The release of etcd whose API is served.", "server_version", ETCD_VERSION)?;
+    page.text("etcd_cluster_version", "The minor release of etcd whose API is served.", "cluster_version", minor)?;
+    page.text("etcd_server_id", "The id of this member.", "server_id", &etcd_id(id))
+}
+
+/// A member's id as etcd prints it.
+fn etcd_id(id: NodeId) -> String {
+    format!("{:x}", id.0)
+}
+
+fn leadership<P: Platform>(page: &mut Page<'_>, node: &Node<P>, metrics: &Metrics) -> fmt::Result {
+    // A node that is cut off goes on naming its last leader, which may be itself.
+    let (now, is_led) = (node.leadership().current(), node.is_led());
+    let (has_leader, leads) = (is_led && now.leader.is_some(), is_led && now.is_local);
+    page.gauge(&["quorate_ready"], "1 if this node can serve.", node.health().ready.is_ok())?;
+    page.gauge(&["quorate_has_leader", "etcd_server_has_leader"], "1 if this node hears of a leader.", has_leader)?;
+    page.gauge(&["quorate_is_leader", "etcd_server_is_leader"], "1 if this node leads a quorum.", leads)?;
+    page.gauge(&["quorate_is_learner", "etcd_server_is_learner"], "1 if this member has no vote.", metrics.is_learner)?;
+    page.gauge(&["quorate_term"], "The newest term that this node has seen.", now.term)?;
+    let names = ["quorate_leader_changes_total", "etcd_server_leader_changes_seen_total"];
+    page.counter(&names, "Terms in which this node has seen a leader.", metrics.leaders_seen)
+}
+
+fn entries(page: &mut Page<'_>, metrics: &Metrics) -> fmt::Result {
+    page.gauge(&["quorate_last_index"], "The last entry of the log.", metrics.last_index)?;
+    let names = ["quorate_committed_index", "etcd_server_proposals_committed_total"];
+    page.gauge(&names, "The last entry that is known to be committed.", metrics.committed_index)?;
+    let names = ["quorate_applied_index", "etcd_server_proposals_applied_total"];
+    page.gauge(&names, "The last entry that is applied.", metrics.applied_index)?;
+    page.gauge(&["quorate_snapshot_index"], "The last entry in the durable state.", metrics.snapshot_index)?;
+    let names = ["quorate_writes_pending", "etcd_server_proposals_pending"];
+    page.gauge(&names, "Writes under way, with those that were forwarded to this node.", metrics.writes_pending)?;
+    let names = ["quorate_writes_failed_total", "etcd_server_proposals_failed_total"];
+    page.counter(&names, "Writes that were not committed, or whose outcome is unknown.", metrics.writes_failed)
+}
+
+fn storage(page: &mut Page<'_>, metrics: &Metrics) -> fmt::Result {
+    page.gauge(&["quorate_log_bytes"], "Entries in the log.", metrics.log_bytes)?;
+    page.gauge(&["quorate_log_unflushed_bytes"], "Entries that are not durable yet.", metrics.log_unflushed_bytes)?;
+    let names = ["quorate_log_flush_duration_seconds", "etcd_disk_wal_fsync_duration_seconds"];
+    page.histogram(&names, "Writing and syncing a batch of the log.", &metrics.log_flushes)?;
+    page.histogram(&["quorate_apply_duration_seconds"], "Applying a batch of entries.", &metrics.applies)?;
+    page.gauge(&["quorate_store_dirty_bytes"], "Applied, and not in the state's file yet.", metrics.store_dirty_bytes)?;
+    let names = ["quorate_store_commit_duration_seconds", "etcd_disk_backend_commit_duration_seconds"];
+    page.histogram(&names, "Making the applied state durable: a snapshot.", &metrics.store_commits)?;
+    page.counter(&["quorate_snapshots_installed_total"], "Snapshots taken from a leader.", metrics.snapshots_installed)
+}
+
+/// The marks that `/cluster/nodes` shows.
+fn members(page: &mut Page<'_>, cluster: &ClusterStatus) -> fmt::Result {
+    let mut mark = |name: &str, help: &str, has: &dyn Fn(&MemberStatus) -> bool| {
+        let series = cluster.nodes.iter().map(|member| (labels(member), ConstGauge::new(u64::from(has(member)))));
+        page.family(&[name], help, series)
+    };
+    mark("quorate_member_voter", "1 if it votes.", &|it| it.voter)?;
+    mark("quorate_member_unreachable", "1 if it does not answer.", &|it| it.status == NodeStatus::Unreachable)?;
+    mark("quorate_member_disk_full", "1 if its disk is full.", &|it| cluster.disk_full.contains(&it.id))?;
+    mark("quorate_member_too_slow", "1 if it cannot keep up.", &|it| cluster.too_slow.contains(&it.id))?;
+    mark("quorate_member_state_differs", "1 if its state is not this node's.", &|it| cluster.differ.contains(&it.id))
+}
+
+/// With the id, since a member may have the name of the one that it is about to replace.
+fn labels(member: &MemberStatus) -> Labels {
+    vec![("member", member.member.name.clone()), ("member_id", member.id.to_string())]
+}
+
+/// The other members.
+struct Peers<'a> {
+    metrics: &'a Metrics,
+    cluster: &'a ClusterStatus,
+}
+
+impl Peers<'_> {
+    fn write(&self, page: &mut Page<'_>) -> fmt::Result {
+        let names = ["quorate_peer_sent_bytes_total", "etcd_network_peer_sent_bytes_total"];
+        self.both(page, names, "To", "Bytes sent to a peer.", |peer| ConstCounter::new(peer.sent_bytes))?;
+        let names = ["quorate_peer_received_bytes_total", "etcd_network_peer_received_bytes_total"];
+        self.both(page, names, "From", "Bytes received from a peer.", |peer| ConstCounter::new(peer.received_bytes))?;
+        let names = ["quorate_peer_failures_total", "etcd_network_peer_sent_failures_total"];
+        self.both(page, names, "To", "Requests that a peer did not answer.", |peer| ConstCounter::new(peer.failures))?;
+        let names = ["quorate_peer_round_trip_seconds", "etcd_network_peer_round_trip_time_seconds"];
+        self.both(page, names, "To", "From a ping to its answer.", |peer| Seconds(peer.round_trips.clone()))?;
+        let sent = self.all().map(|(member, peer)| (labels(member), ConstCounter::new(peer.snapshots_sent)));
+        page.family(&["quorate_peer_snapshots_sent_total"], "Snapshots sent to a follower.", sent)?;
+        let matched = self.all().filter_map(|(it, peer)| Some((labels(it), ConstGauge::new(peer.matched_index?))));
+        page.family(&["quorate_peer_matched_index"], "The last entry that a follower of this node has.", matched)
+    }
+
+    /// A metric of each peer under our name and labels, and under etcd's.
+    fn both<M: EncodeMetric>(
+        &self,
+        page: &mut Page<'_>,
+        [ours, etcds]: [&str; 2],
+        etcd_label: &'static str,
+        help: &str,
+        metric: impl Fn(&PeerMetrics) -> M,
+    ) -> fmt::Result {
+        page.family(&[ours], help, self.all().map(|(member, peer)| (labels(member), metric(peer))))?;
+        let series = self.all().map(|(member, peer)| (vec![(etcd_label, etcd_id(member.id))], metric(peer)));
+        page.family(&[etcds], help, series)
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&MemberStatus, &PeerMetrics)> {
+        self.cluster.nodes.iter().filter_map(|member| Some((member, self.metrics.peers.get(&member.id)?)))
+    }
+}

@@ -1,0 +1,81 @@
+//! Hands numbers to the encoder of prometheus-client. A number may have two names: ours and etcd's.
+
+use std::fmt;
+
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use quorate::Timings;
+
+/// Names and values, ordered by name as etcd has them: scripts search for whole lines.
+pub(super) type Labels = Vec<(&'static str, String)>;
+
+/// The page of one scrape.
+pub(super) struct Page<'a>(DescriptorEncoder<'a>);
+
+impl<'a> Page<'a> {
+    pub(super) fn new(encoder: DescriptorEncoder<'a>) -> Self {
+        Self(encoder)
+    }
+
+    pub(super) fn gauge(&mut self, names: &[&str], help: &str, value: impl Into<u64>) -> fmt::Result {
+        self.one(names, help, ConstGauge::new(value.into()))
+    }
+
+    pub(super) fn counter(&mut self, names: &[&str], help: &str, value: u64) -> fmt::Result {
+        self.one(names, help, ConstCounter::new(value))
+    }
+
+    pub(super) fn histogram(&mut self, names: &[&str], help: &str, timings: &Timings) -> fmt::Result {
+        self.one(names, help, Seconds(timings.clone()))
+    }
+
+    /// A text, as the label of a gauge that is 1.
+    pub(super) fn text(&mut self, name: &str, help: &str, label: &'static str, text: &str) -> fmt::Result {
+        self.family(&[name], help, [(vec![(label, text.to_owned())], ConstGauge::new(1))])
+    }
+
+    /// A metric without labels.
+    pub(super) fn one(&mut self, names: &[&str], help: &str, metric: impl EncodeMetric) -> fmt::Result {
+        self.family(names, help, [(Labels::new(), metric)])
+    }
+
+    /// Series that differ in their labels. If there is none, nothing is written.
+    pub(super) fn family<M: EncodeMetric>(
+        &mut self,
+        names: &[&str],
+        help: &str,
+        series: impl IntoIterator<Item = (Labels, M)>,
+    ) -> fmt::Result {
+        let series: Vec<_> = series.into_iter().collect();
+        let Some(kind) = series.first().map(|(_, metric)| metric.metric_type()) else { return Ok(()) };
+        for name in names {
+            // The encoder adds it to the name of a counter.
+            let name = if kind == MetricType::Counter { name.trim_end_matches("_total") } else { name };
+            let mut family = self.0.encode_descriptor(name, help, None, kind)?;
+            for (labels, metric) in &series {
+                metric.encode(family.encode_family(labels)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Timings as a histogram in seconds.
+#[derive(Debug)]
+pub(super) struct Seconds(pub(super) Timings);
+
+impl EncodeMetric for Seconds {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
+        // One division gives the number that prints as 1.024; adding seconds and their fraction may not.
+        let seconds = |time: std::time::Duration| time.as_micros() as f64 / 1e6;
+        let buckets: Vec<_> =
+            self.0.buckets().map(|(bound, count)| (bound.map_or(f64::INFINITY, seconds), count)).collect();
+        encoder.encode_histogram::<NoLabelSet>(seconds(self.0.sum()), self.0.count(), &buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
+}

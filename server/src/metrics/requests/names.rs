@@ -1,0 +1,93 @@
+//! The values that labels of requests can have. A path that is not listed here counts as [`OTHER`].
+
+/// The route of all unknown paths, and the name of all rare methods of HTTP.
+pub(super) const OTHER: &str = "other";
+/// The route of all requests at the address of a dialect, where any path may be a key.
+pub(super) const DIALECT: &str = "dialect";
+pub(super) const KEY: &str = "/kv/{key}";
+const MEMBER: &str = "/cluster/nodes/{name}";
+const PROMOTE: &str = "/cluster/nodes/{name}/promote";
+
+pub(super) const HTTP_METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", OTHER];
+
+/// Routes of HTTP: a beginning, and what may follow it.
+pub(super) const ROUTES: &[(&str, &[&str])] = &[
+    ("", &["/", KEY, MEMBER, PROMOTE, DIALECT, OTHER]),
+    ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "kv"]),
+    ("/cluster/", &["nodes", "leader", "history", "limits", "snapshot"]),
+    ("/v3/", &["watch"]),
+    ("/v3/kv/", &["range", "put", "deleterange", "txn", "compaction"]),
+    ("/v3/kv/lease/", &["revoke", "timetolive", "leases"]),
+    ("/v3/lease/", &["grant", "revoke", "keepalive", "timetolive", "leases"]),
+    ("/v3/cluster/member/", &["add", "remove", "update", "list", "promote"]),
+    ("/v3/maintenance/", &["alarm", "status", "defragment", "hash", "hashkv", "snapshot"]),
+    ("/v3/maintenance/", &["transfer-leadership", "downgrade"]),
+    ("/v3/auth/", &["enable", "disable", "status", "authenticate"]),
+    ("/v3/auth/user/", &["add", "get", "list", "delete", "changepw", "grant", "revoke"]),
+    ("/v3/auth/role/", &["add", "get", "list", "delete", "grant", "revoke"]),
+    ("/v3/lock/", &["lock", "unlock"]),
+    ("/v3/election/", &["campaign", "proclaim", "leader", "observe", "resign"]),
+];
+
+/// Services of gRPC, and their methods.
+pub(super) const SERVICES: &[(&str, &[&str])] = &[
+    ("etcdserverpb.KV", &["Range", "Put", "DeleteRange", "Txn", "Compact"]),
+    ("etcdserverpb.Watch", &["Watch"]),
+    ("etcdserverpb.Lease", &["LeaseGrant", "LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases"]),
+    ("etcdserverpb.Cluster", &["MemberAdd", "MemberRemove", "MemberUpdate", "MemberList", "MemberPromote"]),
+    (
+        "etcdserverpb.Maintenance",
+        &["Alarm", "Status", "Defragment", "Hash", "HashKV", "Snapshot", "MoveLeader", "Downgrade"],
+    ),
+    ("etcdserverpb.Auth", &["AuthEnable", "AuthDisable", "AuthStatus", "Authenticate"]),
+    ("etcdserverpb.Auth", &["UserAdd", "UserGet", "UserList", "UserDelete", "UserChangePassword"]),
+    ("etcdserverpb.Auth", &["UserGrantRole", "UserRevokeRole", "RoleGrantPermission", "RoleRevokePermission"]),
+    ("etcdserverpb.Auth", &["RoleAdd", "RoleGet", "RoleList", "RoleDelete"]),
+    ("v3lockpb.Lock", &["Lock", "Unlock"]),
+    ("v3electionpb.Election", &["Campaign", "Proclaim", "Leader", "Observe", "Resign"]),
+    ("grpc.health.v1.Health", &["Check", "Watch"]),
+];
+
+/// The codes of gRPC by their numbers, as Go spells them.
+pub(super) const GRPC_CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+
+/// Which sides of a call send streams.
+pub(super) fn grpc_type(service: &str, method: &str) -> &'static str {
+    match (service, method) {
+        ("etcdserverpb.Watch", _) | (_, "LeaseKeepAlive") => "bidi_stream",
+        (_, "Snapshot" | "Observe" | "Watch") => "server_stream",
+        _ => "unary",
+    }
+}
+
+/// What all paths of a route have in common, and no other path has: keys and names are left out, and so is the version of the gateway.
+pub(super) fn pattern(path: &str) -> &str {
+    if path.starts_with("/kv/") {
+        return KEY;
+    }
+    if let Some(rest) = path.strip_prefix("/cluster/nodes/") {
+        return if rest.ends_with("/promote") { PROMOTE } else { MEMBER };
+    }
+    if let Some(probe) = ["/livez/", "/readyz/"].into_iter().find(|probe| path.starts_with(probe)) {
+        return probe.trim_end_matches('/');
+    }
+    path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/")).unwrap_or(path)
+}
