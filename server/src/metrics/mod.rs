@@ -16,6 +16,8 @@ mod page;
 mod process;
 mod requests;
 mod store;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::io;
