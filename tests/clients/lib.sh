@@ -1,0 +1,228 @@
+# shellcheck shell=bash
+# What the scripts NAME/run have in common. Each begins like this:
+#
+#     . "$(dirname "$0")/../lib.sh"
+#     begin "$@"
+#
+# Needs curl, flock, ip, jq, ss and unshare.
+set -euo pipefail
+
+script="$(realpath "$0")"
+here="$(dirname "$script")"
+declare -A pids api peer
+
+# begin <binary> <cache>: sets $binary and $cache, and goes to a new $directory.
+# When the script ends, all that it has started is killed. The directory is removed, unless KEEP is set.
+begin() {
+    if [ "$#" -lt 2 ] || [ ! -f "$1" ] || [ ! -x "$1" ]; then
+        echo "usage: $0 BINARY CACHE, where BINARY is the program quorate (or etcd), and CACHE is a folder for what is installed" >&2
+        exit 2
+    fi
+    mkdir -p "$2"
+    binary="$(realpath "$1")" cache="$(realpath "$2")" directory="$(mktemp -d)"
+    more_arguments=("${@:3}")
+    cd "$directory"
+    trap finish EXIT
+    trap 'exit 1' INT TERM
+    [ -z "${IN_PRIVATE_NETWORK:-}" ] || ip link set lo up
+}
+
+finish() {
+    local status=$?
+    # shellcheck disable=SC2046 # they are words
+    { kill -9 $(jobs -p) || true; wait; } 2>/dev/null
+    if [ -n "${KEEP:-}" ]; then echo "kept: $directory" >&2; else rm -rf "$directory"; fi
+    exit "$status"
+}
+
+not_run() { # <why>
+    echo "NOT RUN: $1"
+    exit 0
+}
+
+# fail <what was expected>: says so with the ends of all logs, and ends the script.
+fail() {
+    echo "FAILED: $1"
+    tail -n 15 -- "$directory"/*.log
+    exit 1
+}
+
+# Runs the script again from its start, in a network that has only its own loopback. Install first: no registry is in reach there.
+private_network() {
+    [ -z "${IN_PRIVATE_NETWORK:-}" ] || return 0
+    local unshare=(unshare --net)
+    "${unshare[@]}" true 2>/dev/null || unshare+=(--map-root-user)
+    "${unshare[@]}" true 2>/dev/null || not_run "this machine does not allow a network namespace"
+    cd / && rm -rf "$directory"
+    IN_PRIVATE_NETWORK=1 exec "${unshare[@]}" "$script" "$binary" "$cache" "${more_arguments[@]}"
+}
+
+# ---- Installing
+
+# install_once <folder> <what it is> <command...>: runs the command in the empty folder $cache/<folder>, unless that was done before.
+# If it fails, the script ends as not run.
+install_once() {
+    local there="$cache/$1" what="$2"
+    shift 2
+    # In the background, because `set -e` has no effect on the left of `||`.
+    (
+        flock 9
+        [ "$(cat "$there/complete" 2>/dev/null)" != "$*" ] || exit 0
+        rm -rf "$there" && mkdir -p "$there" && cd "$there"
+        "$@" >"$there.log" 2>&1
+        echo "$*" >"$there/complete"
+    ) 9>"$there.lock" &
+    wait $! || not_run "this machine cannot install $what; see $there.log"
+}
+
+# debian_apt <suite> <arguments of apt-get...>: with lists of its own in ./apt, so that the system stays as it is.
+debian_apt() {
+    local suite="$1" mirror
+    shift
+    local options=(-qq -o Dir::Etc::sourcelist="$PWD/apt/sources.list" -o Dir::Etc::sourceparts=- -o Acquire::Languages=none
+        -o Dir::State::lists="$PWD/apt/lists" -o Dir::Cache="$PWD/apt/cache" -o APT::Sandbox::User="$(id -un)")
+    local kind=deb
+    [ "$1" != source ] || kind=deb-src
+    mirror="$(awk '/^URIs:/ { print $2; exit }' /etc/apt/sources.list.d/debian.sources 2>/dev/null || true)"
+    mkdir -p apt/lists/partial apt/cache/archives/partial
+    echo "$kind [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} $suite main" >apt/sources.list
+    apt-get "${options[@]}" update
+    apt-get "${options[@]}" "$@"
+    rm -rf apt
+}
+
+# unpack_debian <suite> <packages...>: into the current folder, without their dependencies.
+unpack_debian() {
+    local package
+    debian_apt "$1" download "${@:2}"
+    for package in ./*.deb; do dpkg -x "$package" .; done
+    rm ./*.deb
+}
+
+# Sets $etcd35 to a folder with etcd, etcdctl and etcdutl. Debian keeps only the newest patch release.
+need_etcd35() {
+    install_once etcd-3.5 "etcd 3.5 from Debian sid" unpack_debian sid 'etcd-server=3.5.*' 'etcd-client=3.5.*'
+    etcd35="$cache/etcd-3.5/usr/bin"
+}
+
+# Sets $etcd34 to a folder with etcdctl.
+need_etcdctl34() {
+    install_once etcd-3.4 "etcdctl 3.4 from Debian 12" unpack_debian bookworm 'etcd-client=3.4.*'
+    etcd34="$cache/etcd-3.4/usr/bin"
+}
+
+# need_venv <name> <requirements...>: sets $venv to a Python environment with these packages.
+need_venv() {
+    install_once "venv-$1" "$1 from PyPI" make_venv "${@:2}"
+    venv="$cache/venv-$1"
+}
+
+make_venv() {
+    python3 -m venv .
+    bin/pip install --quiet --no-compile --disable-pip-version-check "$@"
+}
+
+# ---- Processes
+
+# start <name> <command...>: in the background, with a log of that name.
+start() {
+    local name="$1"
+    shift
+    "$@" >>"$directory/$name.log" 2>&1 </dev/null &
+    pids[$name]=$!
+}
+
+stop() { # <name> [signal]
+    { kill "-${2:-KILL}" "${pids[$1]}" && wait "${pids[$1]}"; } 2>/dev/null || true
+}
+
+# eventually <seconds> <command...>: repeats the command until it succeeds. Its last output is in last-try.log.
+eventually() {
+    local deadline=$((SECONDS + $1))
+    shift
+    until "$@" >"$directory/last-try.log" 2>&1; do
+        [ "$SECONDS" -lt "$deadline" ] || return 1
+        sleep 0.2
+    done
+}
+
+# Prints a port, never the same twice. The system gives none of these to outgoing connections, so it is still free after a restart.
+free_port() {
+    local port
+    while port="$(shuf -n 1 -i 12000-31999)"; do
+        if ! grep -qsx "$port" "$directory/ports" && [ -z "$(ss -Hltn "sport = :$port")" ]; then break; fi
+    done
+    echo "$port" | tee -a "$directory/ports"
+}
+
+# ---- A cluster of $binary, which may also be etcd: that shows which tests fail there too
+
+is_etcd() {
+    [[ "$("$binary" --version)" = "etcd Version"* ]]
+}
+
+# start_cluster <names...>: waits until the nodes are ready. Sets $nodes, $endpoints (URLs with commas), and
+# ${api[name]} and ${peer[name]} (host:port) unless they are set.
+start_cluster() {
+    local node
+    nodes=("$@") initial_cluster="" endpoints=""
+    for node in "$@"; do
+        give_addresses "$node"
+        initial_cluster+="${initial_cluster:+,}$node=http://${peer[$node]}"
+        endpoints+="${endpoints:+,}http://${api[$node]}"
+    done
+    for node in "$@"; do start_node "$node"; done
+    eventually 60 are_ready "$@" || fail "the nodes $* are ready"
+}
+
+give_addresses() { # <name>
+    : "${api[$1]:=127.0.0.1:$(free_port)}" "${peer[$1]:=127.0.0.1:$(free_port)}"
+}
+
+# start_node <name> [flags...]: starts or restarts a node of the last cluster. It has etcd's timeouts, which suit a busy machine.
+start_node() {
+    local node="$1" timeout_ms="${ELECTION_TIMEOUT_MS:-1000}"
+    local flags=(--name "$node" --data-dir "$directory/$node" --initial-cluster "$initial_cluster")
+    if is_etcd; then
+        flags+=(--listen-client-urls "http://${api[$node]}" --advertise-client-urls "http://${api[$node]}"
+            --listen-peer-urls "http://${peer[$node]}" --initial-advertise-peer-urls "http://${peer[$node]}"
+            --election-timeout "$timeout_ms")
+    else
+        flags+=(--api-addr "${api[$node]}" --peer-url "http://${peer[$node]}" --log-format text
+            --heartbeat-ms 100 --election-timeout-min-ms "$timeout_ms" --election-timeout-max-ms $((2 * timeout_ms)))
+    fi
+    start "$node" "$binary" "${flags[@]}" "${@:2}"
+}
+
+are_ready() { # <names...>
+    local node
+    for node in "$@"; do curl -sSf --max-time 5 "http://${api[$node]}/readyz" || return; done
+}
+
+# Prints the name of the node that leads. Call need_etcd35 first.
+leader() {
+    local node status
+    for node in "${nodes[@]}"; do
+        kill -0 "${pids[$node]}" 2>/dev/null || continue
+        status="$("$etcd35/etcdctl" --endpoints "${api[$node]}" endpoint status 2>/dev/null)" || continue
+        if [ "$(cut -d, -f5 <<<"$status")" = " true" ]; then echo "$node" && return; fi
+    done
+    return 1
+}
+
+# ---- Results
+
+# report <name> <file>: the file has lines `passed TEST`, `failed TEST` and `skipped TEST`. Prints the failures and the line RESULT.
+# Fails if no test has passed, or if one has failed that is not in the file `known`, whose lines are `TEST # reason`.
+report() {
+    awk -v name="$1" -v known="$here/known" '
+        BEGIN { while ((getline line <known) > 0) if (at = index(line, " # ")) reason[substr(line, 1, at - 1)] = substr(line, at + 3) }
+        { count[$1]++; test = substr($0, length($1) + 2) }
+        $1 == "failed" && test in reason { print "known: " test ": " reason[test] }
+        $1 == "failed" && !(test in reason) { print "FAILED: " test; unknown++ }
+        $1 == "passed" && test in reason { print "passes, although it is in the file known: " test }
+        END {
+            printf "RESULT %s: %d passed, %d failed, %d skipped\n", name, count["passed"], count["failed"], count["skipped"]
+            exit unknown || !count["passed"]
+        }' "$2"
+}
