@@ -30,7 +30,7 @@ begin() {
 finish() {
     local status=$?
     # shellcheck disable=SC2046 # they are words
-    { kill -9 $(jobs -p) || true; wait; } 2>/dev/null
+    { kill -9 $(jobs -p) || true; wait; jobs; } &>/dev/null
     if [ -n "${KEEP:-}" ]; then echo "kept: $directory" >&2; else rm -rf "$directory"; fi
     exit "$status"
 }
@@ -47,10 +47,11 @@ fail() {
     exit 1
 }
 
-# Runs the script again from its start, in a network that has only its own loopback. Install first: no registry is in reach there.
+# private_network [more flags of unshare...]: runs the script again from its start, in a network that has only its own loopback.
+# Install first: no registry is in reach there.
 private_network() {
     [ -z "${IN_PRIVATE_NETWORK:-}" ] || return 0
-    local unshare=(unshare --net)
+    local unshare=(unshare --net "$@")
     "${unshare[@]}" true 2>/dev/null || unshare+=(--map-root-user)
     "${unshare[@]}" true 2>/dev/null || not_run "this machine does not allow a network namespace"
     cd / && rm -rf "$directory"
@@ -192,6 +193,15 @@ start_node() {
             --heartbeat-ms 100 --election-timeout-min-ms "$timeout_ms" --election-timeout-max-ms $((2 * timeout_ms)))
     fi
     start "$node" "$binary" "${flags[@]}" "${@:2}"
+}
+
+# start_with_etcds_flags <name> [flags...]: as the user of etcd starts a node. It is alone, unless flags or variables name others.
+start_with_etcds_flags() {
+    local node="$1" dialect=()
+    is_etcd || dialect=(--dialect etcd)
+    give_addresses "$node"
+    start "$node" "$binary" "${dialect[@]}" --data-dir "$directory/$node" --listen-peer-urls "http://${peer[$node]}" \
+        --listen-client-urls "http://${api[$node]}" --advertise-client-urls "http://${api[$node]}" "${@:2}"
 }
 
 are_ready() { # <names...>
