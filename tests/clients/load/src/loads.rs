@@ -1,0 +1,153 @@
+//! What the clients do. Each has one operation under way, and checks its answer.
+
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use crate::grpc::{Connection, Stream};
+use crate::{Result, etcd};
+
+const CLIENTS_ON_A_CONNECTION: u64 = 16;
+const PUT_KEYS: u64 = 10_000;
+const VALUE_BYTES: usize = 256;
+const LEASE_TTL_S: u64 = 100;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Load {
+    Put,
+    Range,
+    Txn,
+    Watch,
+    KeepAlive,
+}
+
+impl FromStr for Load {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> std::result::Result<Self, Self::Err> {
+        match name {
+            "put" => Ok(Self::Put),
+            "range" => Ok(Self::Range),
+            "txn" => Ok(Self::Txn),
+            "watch" => Ok(Self::Watch),
+            "keepalive" => Ok(Self::KeepAlive),
+            _ => Err("the loads are put, range, txn, watch and keepalive"),
+        }
+    }
+}
+
+pub(crate) struct Client {
+    connection: Connection,
+    number: u64,
+    round: u64,
+    work: Work,
+}
+
+enum Work {
+    Put { revision: u64 },
+    Range,
+    Txn { revision: u64 },
+    FanOut { watchers: Vec<Stream> },
+    KeepAlive { lease: u64, stream: Stream },
+}
+
+/// Connects the clients, and creates their keys, leases or watchers.
+pub(crate) async fn prepare(load: Load, count: u64, address: &str) -> Result<Vec<Client>> {
+    let (mut clients, mut watchers) = (Vec::new(), Vec::new());
+    let mut connection = Connection::open(address).await?;
+    for number in 0..count {
+        if number > 0 && number.is_multiple_of(CLIENTS_ON_A_CONNECTION) {
+            connection = Connection::open(address).await?;
+        }
+        let work = match load {
+            Load::Put => Work::Put { revision: 0 },
+            Load::Range => create_key(&mut connection, number).await.map(|_| Work::Range)?,
+            Load::Txn => Work::Txn { revision: create_key(&mut connection, number).await? },
+            Load::KeepAlive => create_lease(&mut connection).await?,
+            Load::Watch => {
+                watchers.push(create_watcher(&mut connection).await?);
+                continue;
+            }
+        };
+        clients.push(Client { connection: connection.clone(), number, round: 0, work });
+    }
+    if load == Load::Watch {
+        let connection = Connection::open(address).await?;
+        clients.push(Client { connection, number: 0, round: 0, work: Work::FanOut { watchers } });
+    }
+    Ok(clients)
+}
+
+impl Client {
+    /// Does one operation, and adds its latency. For watchers that is one put, and a latency for each event.
+    pub(crate) async fn operate(&mut self, latencies: &mut Vec<Duration>) -> Result<()> {
+        self.round += 1;
+        let (began, own_key, new_value) = (Instant::now(), key(self.number), value(self.round));
+        match &mut self.work {
+            Work::Put { revision } => {
+                // Two primes: each client walks through all keys in large steps, from a place of its own.
+                let key = key((self.number * 4_099 + self.round * 7_919) % PUT_KEYS);
+                let answer = self.connection.call(etcd::PUT, &etcd::put(&key, &new_value)).await?;
+                let before = std::mem::replace(revision, answer.number(etcd::HEADER_REVISION)?);
+                answer.demand(*revision > before, "a new revision")?;
+            }
+            Work::Range => {
+                let answer = self.connection.call(etcd::RANGE, &etcd::range(&own_key)).await?;
+                answer.demand(answer.bytes(etcd::RANGE_VALUE)? == value(self.number), "the value of the key")?;
+            }
+            Work::Txn { revision } => {
+                let request = etcd::put_if_unchanged(&own_key, *revision, &new_value);
+                let answer = self.connection.call(etcd::TXN, &request).await?;
+                let before = std::mem::replace(revision, answer.number(etcd::HEADER_REVISION)?);
+                answer.demand(answer.number(etcd::TXN_SUCCEEDED)? == 1 && *revision > before, "success")?;
+            }
+            Work::KeepAlive { lease, stream } => {
+                stream.send(&etcd::keep_alive(*lease))?;
+                await_renewal(stream, *lease).await?;
+            }
+            Work::FanOut { watchers } => {
+                let put = self.connection.begin(etcd::PUT, &etcd::put(&own_key, &new_value)).await?;
+                for watcher in watchers {
+                    let answer = watcher.answer().await?;
+                    answer.demand(answer.bytes(etcd::EVENT_VALUE)? == new_value, "the event of the last put")?;
+                    latencies.push(began.elapsed());
+                }
+                return put.answer().await.map(drop);
+            }
+        }
+        latencies.push(began.elapsed());
+        Ok(())
+    }
+}
+
+async fn create_key(connection: &mut Connection, number: u64) -> Result<u64> {
+    connection.call(etcd::PUT, &etcd::put(&key(number), &value(number))).await?.number(etcd::HEADER_REVISION)
+}
+
+async fn create_lease(connection: &mut Connection) -> Result<Work> {
+    let lease = connection.call(etcd::GRANT, &etcd::grant(LEASE_TTL_S)).await?.number(etcd::LEASE_ID)?;
+    let mut stream = connection.stream(etcd::KEEP_ALIVE, &etcd::keep_alive(lease)).await?;
+    await_renewal(&mut stream, lease).await?;
+    Ok(Work::KeepAlive { lease, stream })
+}
+
+async fn await_renewal(stream: &mut Stream, lease: u64) -> Result<()> {
+    let answer = stream.answer().await?;
+    let is_renewed = answer.number(etcd::LEASE_ID)? == lease && answer.number(etcd::LEASE_TTL)? == LEASE_TTL_S;
+    answer.demand(is_renewed, "the lease with its whole time to live")
+}
+
+async fn create_watcher(connection: &mut Connection) -> Result<Stream> {
+    let mut stream = connection.stream(etcd::WATCH, &etcd::watch(&key(0))).await?;
+    let answer = stream.answer().await?;
+    answer
+        .demand(answer.number(etcd::WATCH_CREATED)? == 1 && answer.number(etcd::WATCH_CANCELED)? == 0, "a watcher")?;
+    Ok(stream)
+}
+
+fn key(number: u64) -> [u8; 8] {
+    number.to_be_bytes()
+}
+
+fn value(number: u64) -> [u8; VALUE_BYTES] {
+    std::array::from_fn(|at| number.to_be_bytes()[at % 8])
+}

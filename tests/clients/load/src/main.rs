@@ -1,0 +1,83 @@
+//! Puts one load on the leader of a cluster that speaks etcd's API. It shares the cores with the nodes, so it has one thread.
+//!
+//! Prints four numbers: operations a second, the 99th percentile of their latency in ms, and the CPU for one of them in µs, first
+//! of all nodes and then its own.
+
+mod etcd;
+mod grpc;
+mod loads;
+mod measure;
+mod protobuf;
+
+use std::fmt::Display;
+use std::num::NonZeroU16;
+use std::process::ExitCode;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::grpc::Connection;
+use crate::measure::{Figures, measure};
+use crate::protobuf::Message;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const WARM_UP: Duration = Duration::from_secs(1);
+/// How much longer than planned a run may take.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn main() -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().skip(1).map(|one| one.to_string_lossy().into_owned()).collect();
+    match run(&arguments) {
+        Ok(figures) => {
+            println!("{figures}");
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("load: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: &[String]) -> Result<Figures> {
+    let [load, clients, seconds, addresses, pids] = arguments else {
+        return Err("usage: load LOAD CLIENTS SECONDS HOST:PORT,… PID,…".into());
+    };
+    let load = parse("a load", load)?;
+    let clients: NonZeroU16 = parse("a number of clients", clients)?;
+    let time = Duration::from_secs(parse::<NonZeroU16>("a number of seconds", seconds)?.get().into());
+    let pids = pids.split(',').map(|pid| parse("the id of a process", pid)).collect::<Result<Vec<u32>>>()?;
+    let point = async {
+        let leader = find_leader(addresses).await?;
+        let mut clients = loads::prepare(load, clients.get().into(), leader.address).await?;
+        measure(&mut clients, WARM_UP, &pids).await?;
+        let figures = measure(&mut clients, time, &pids).await?;
+        if find_leader(addresses).await? != leader {
+            return Err("there was an election meanwhile: measure again on a quiet machine".into());
+        }
+        Ok(figures)
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime
+        .block_on(async { tokio::time::timeout(time + PATIENCE, point).await.map_err(|_| "an answer did not come")? })
+}
+
+#[derive(PartialEq)]
+struct Leader<'a> {
+    address: &'a str,
+    term: u64,
+}
+
+async fn find_leader(addresses: &str) -> Result<Leader<'_>> {
+    for address in addresses.split(',') {
+        let status = Connection::open(address).await?.call(etcd::STATUS, &Message::default()).await?;
+        if status.number(etcd::STATUS_LEADER)? == status.number(etcd::HEADER_MEMBER)? {
+            return Ok(Leader { address, term: status.number(etcd::STATUS_TERM)? });
+        }
+    }
+    Err(format!("none of {addresses} is the leader").into())
+}
+
+fn parse<T: FromStr<Err: Display>>(what: &str, text: &str) -> Result<T> {
+    text.parse().map_err(|error| format!("`{text}` is not {what}: {error}").into())
+}
