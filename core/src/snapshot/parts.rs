@@ -1,4 +1,7 @@
 //! A backup: a snapshot as one sequence of bytes, with manifest, chunks and trailer one after the other.
+//!
+//! A backup that `etcdctl snapshot save` wrote has a *seal* behind its trailer, since that program demands one: zeros up to a multiple of
+//! 512 bytes, then the SHA-256 of all before. The seal must have this shape. Its hash is not compared: every part has a checksum of its own.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -9,6 +12,9 @@ use crate::state_keys::is_machines;
 
 /// The most bytes in one part: each has been sent in one frame.
 const PART_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The hash of a seal begins at a multiple of this.
+const SEAL_BLOCK_BYTES: u64 = 512;
+const SEAL_HASH_BYTES: usize = 32;
 
 /// One part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +33,7 @@ enum Expected {
     #[default]
     Manifest,
     ChunkOrTrailer,
-    Nothing,
+    SealOrNothing,
 }
 
 /// Splits the bytes of a backup into its parts. [`PartReader::push`] bytes as they come, then take parts until there is
@@ -38,6 +44,8 @@ enum Expected {
 pub struct PartReader {
     unread: BytesMut,
     expected: Expected,
+    /// The length of all parts so far.
+    taken_bytes: u64,
 }
 
 impl PartReader {
@@ -61,11 +69,11 @@ impl PartReader {
                 whole.map(|bytes| Trailer::decode(&bytes).map(Part::Trailer)).transpose()?
             }
             Expected::ChunkOrTrailer => self.take(CHUNK_HEADER_BYTES, chunk_len)?.map(Part::Chunk),
-            Expected::Nothing if self.unread.is_empty() => None,
-            Expected::Nothing => return Err(damaged("backup", "bytes after the trailer")),
+            Expected::SealOrNothing if self.begins_seal() => None,
+            Expected::SealOrNothing => return Err(damaged("backup", "bytes after the trailer")),
         };
         match part {
-            Some(Part::Trailer(_)) => self.expected = Expected::Nothing,
+            Some(Part::Trailer(_)) => self.expected = Expected::SealOrNothing,
             Some(_) => self.expected = Expected::ChunkOrTrailer,
             None => {}
         }
@@ -78,10 +86,21 @@ impl PartReader {
     /// The backup is not complete.
     pub fn finish(&self) -> Result<(), SnapshotError> {
         match self.expected {
-            Expected::Nothing => Ok(()),
+            Expected::SealOrNothing if [0, self.seal_zeros() + SEAL_HASH_BYTES].contains(&self.unread.len()) => Ok(()),
+            Expected::SealOrNothing => Err(damaged("backup", "bytes after the trailer")),
             Expected::Manifest => Err(damaged("backup", "it is no backup, or its beginning is missing")),
             Expected::ChunkOrTrailer => Err(damaged("backup", "it ends too early")),
         }
+    }
+
+    /// Whether the bytes behind the trailer are a seal, as far as they go.
+    fn begins_seal(&self) -> bool {
+        let zeros = self.seal_zeros();
+        self.unread.len() <= zeros + SEAL_HASH_BYTES && self.unread.iter().take(zeros).all(|byte| *byte == 0)
+    }
+
+    fn seal_zeros(&self) -> usize {
+        (self.taken_bytes.next_multiple_of(SEAL_BLOCK_BYTES) - self.taken_bytes) as usize
     }
 
     /// The bytes of the next part, if all of them are there. `len` gives their number from the header.
@@ -102,6 +121,7 @@ impl PartReader {
         }
         let part = Bytes::copy_from_slice(&self.unread[..len]);
         self.unread.advance(len);
+        self.taken_bytes += len as u64;
         Ok(Some(part))
     }
 }
@@ -185,6 +205,23 @@ mod tests {
         }
         reader.finish()?;
         Ok((parts, verifier.finish()?))
+    }
+
+    #[test]
+    fn a_seal_may_follow_a_backup_of_any_length() {
+        for value_bytes in 0..512 {
+            let mut writer = ChunkWriter::default();
+            writer.push(b"k", &vec![7; value_bytes]).expect("small");
+            let chunk = writer.finish_chunk().expect("there is a pair");
+            let plain = [Manifest::default().encode(), chunk, writer.trailer().encode()].concat();
+            let zeros = plain.len().next_multiple_of(512) - plain.len();
+            let mut sealed = [&plain[..], &vec![0; zeros], &[9; 32]].concat();
+            assert_eq!(read(&sealed, 31), Ok(read(&plain, 31).expect("it is whole")));
+            assert!(read(&sealed[..sealed.len() - 1], 31).is_err());
+            assert!(read(&[&sealed[..], &[0]].concat(), 31).is_err());
+            sealed[plain.len()] = 1;
+            assert_eq!(read(&sealed, 31).is_err(), zeros > 0);
+        }
     }
 
     proptest! {

@@ -11,6 +11,7 @@ use futures_util::stream;
 use quorate::{RestoreError, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 
+use super::etcd_files;
 use crate::address::Address;
 use crate::client::{self, Endpoints};
 use crate::config::ServerConfig;
@@ -152,6 +153,9 @@ pub fn restore_from<'a>(
 
 async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupError> {
     let failed = |error| BackupError::File { path: path.to_owned(), error };
+    if let Some(advice) = etcd_files::advice(path) {
+        return Err(failed(io::Error::other(advice)));
+    }
     let file = File::open(path).map_err(failed)?;
     let pieces = stream::unfold(file, |mut file| async move {
         let mut piece = vec![0; PIECE_BYTES];
