@@ -1,21 +1,27 @@
 //! One request and its answer: checks that the request is allowed, and limits the memory for both.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, HttpBody};
-use axum::http::{HeaderValue, Method, Request, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderValue, Request, header};
+use axum::response::Response;
 use axum::{BoxError, Error, Router};
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming, SizeHint};
 use tower::Service;
 
+use super::account::{Claim, SMALL_BYTES, Use};
+use super::call::{Call, Interface};
 use super::connection::{Connection, Instruction, Phase};
 use super::hosts::Hosts;
-use crate::rest::problem::{Outcome, Problem, Unread};
+use super::metered::{Claimed, Metered};
+use crate::rest::problem::Unread;
 
 /// Returns the answer of the router, or an error if a browser may not send the request, or if too much memory is in use.
 pub(super) async fn answer(
@@ -25,30 +31,33 @@ pub(super) async fn answer(
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
     let version = request.version();
-    let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+    let call = Call::of(&request);
     connection.request(!request.body().is_end_stream());
-    let request = request.map(|body| match body.is_end_stream() {
-        true => Body::empty(),
-        false => Body::new(Arriving { body, connection: connection.clone(), bytes: 0 }),
-    });
-    let mut response = match hosts.check(&request) {
+    connection.set_lasting(call.lasts);
+    let mut request = request.map(|body| arriving(connection, call, body));
+    let response = match hosts.check(&request) {
+        Ok(()) if call.lasts || call.is_duplex => {
+            let answered = async move {
+                invite(&mut request).await;
+                router.call(request).await
+            };
+            // A new instruction wakes this task.
+            let interrupted =
+                poll_fn(|_| if is_interrupted(connection, call) { Poll::Ready(()) } else { Poll::Pending });
+            tokio::select! {
+                biased;
+                () = interrupted => call.refusal(Unread::Stopping),
+                response = Box::pin(answered) => response?,
+            }
+        }
         Ok(()) => router.call(request).await?,
-        Err(problem) if reads => problem.into_response(),
-        Err(problem) => problem.with_outcome(Outcome::NotApplied).into_response(),
+        Err(problem) => {
+            drop(request);
+            call.problem(problem)
+        }
     };
     connection.release();
-    let phase = match response.body().size_hint().exact().map(usize::try_from) {
-        Some(Ok(bytes)) => {
-            if reads && !connection.hold(bytes) {
-                response = Problem::from(Unread::Overloaded).into_response();
-            }
-            Phase::Answering
-        }
-        _ => {
-            response = response.map(|body| Body::new(Leaving { body, connection: connection.clone() }));
-            Phase::Streaming
-        }
-    };
+    let (mut response, phase) = leaving(connection, call, response);
     if connection.is_unread() {
         // hyper sees now that the body is not read. It reads the rest if that has arrived, and else says in the answer that
         // it will close the connection.
@@ -63,12 +72,78 @@ pub(super) async fn answer(
     Ok(response)
 }
 
+/// Whether a request that has no end of its own must go on elsewhere.
+fn is_interrupted(connection: &Connection, call: Call) -> bool {
+    call.lasts && connection.instruction() != Instruction::Stay
+}
+
+fn arriving(connection: &Arc<Connection>, call: Call, body: Incoming) -> Body {
+    if body.is_end_stream() {
+        return Body::empty();
+    }
+    let body = Arriving { body, connection: connection.clone(), call, bytes: 0, is_complete: false };
+    match call.is_duplex {
+        true => Body::new(Metered::new(body, call, connection.account().clone(), Claimed::default())),
+        false => Body::new(body),
+    }
+}
+
+/// Waits for the first piece of a body whose client waits for `100 Continue`: once the answer has begun, that cannot be sent.
+async fn invite(request: &mut Request<Body>) {
+    if request.headers().contains_key(header::EXPECT) {
+        let mut pieces = StreamExt::fuse(std::mem::take(request.body_mut()).into_data_stream());
+        let all = stream::iter(pieces.next().await).chain(pieces);
+        *request.body_mut() = Body::from_stream(all.map_err(Error::into_inner));
+    }
+}
+
+/// Counts the memory of an answer, and says how it is sent.
+fn leaving(connection: &Arc<Connection>, call: Call, response: Response) -> (Response, Phase) {
+    let Some(Ok(bytes)) = response.body().size_hint().exact().map(usize::try_from) else {
+        let response =
+            response.map(|body| Body::new(Leaving { body: Some(body), connection: connection.clone(), call }));
+        return (response, if call.lasts { Phase::Following } else { Phase::Streaming });
+    };
+    let counted = if call.interface == Interface::Gateway && bytes > SMALL_BYTES {
+        connection.account().claim(Use::Answers, bytes).map(|claim| {
+            let claim = Arc::new(claim);
+            let count = move |frame: Frame<Bytes>| frame.map_data(|bytes| Counted::bytes(bytes, claim.clone()));
+            let mut response = response.map(|body| Body::new(body.map_frame(count)));
+            response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
+            response
+        })
+    } else {
+        (!call.reads || connection.hold(bytes)).then_some(response)
+    };
+    (counted.unwrap_or_else(|| call.refusal(Unread::Overloaded)), Phase::Answering)
+}
+
+/// Bytes that count until hyper has written them.
+struct Counted {
+    bytes: Bytes,
+    _claim: Arc<Claim>,
+}
+
+impl Counted {
+    fn bytes(bytes: Bytes, claim: Arc<Claim>) -> Bytes {
+        Bytes::from_owner(Self { bytes, _claim: claim })
+    }
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// The body of a request. It is read only when the budget has room for it.
 struct Arriving {
     body: Incoming,
     connection: Arc<Connection>,
     /// How many bytes have arrived.
     bytes: usize,
+    call: Call,
+    is_complete: bool,
 }
 
 impl HttpBody for Arriving {
@@ -80,7 +155,8 @@ impl HttpBody for Arriving {
             return Poll::Ready(Some(Err(Unread::Stopping.into())));
         }
         let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
-        if !self.connection.hold(self.bytes.saturating_add(announced)) {
+        // A series of messages is metered instead.
+        if !self.call.is_duplex && !self.connection.hold(self.bytes.saturating_add(announced)) {
             return Poll::Ready(Some(Err(Unread::Overloaded.into())));
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
@@ -88,7 +164,8 @@ impl HttpBody for Arriving {
             self.bytes += frame.data_ref().map_or(0, Bytes::len);
         }
         if frame.is_none() || self.body.is_end_stream() {
-            self.connection.enter(Phase::Working);
+            self.is_complete = true;
+            self.connection.arrived();
         }
         Poll::Ready(frame.map(|frame| frame.map_err(BoxError::from)))
     }
@@ -104,7 +181,7 @@ impl HttpBody for Arriving {
 
 impl Drop for Arriving {
     fn drop(&mut self) {
-        if self.connection.phase() == Phase::Receiving {
+        if !self.is_complete {
             self.connection.leave_unread();
         }
     }
@@ -112,8 +189,35 @@ impl Drop for Arriving {
 
 /// An answer that is generated while the client reads it.
 struct Leaving {
-    body: Body,
+    /// `None` when it was broken off.
+    body: Option<Body>,
     connection: Arc<Connection>,
+    call: Call,
+}
+
+impl Leaving {
+    fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, Error> {
+        let bytes = frame.data_ref().map_or(0, Bytes::len);
+        if bytes <= SMALL_BYTES || self.call.interface == Interface::Rest {
+            return Ok(frame);
+        }
+        match self.connection.account().overdraw(bytes) {
+            Some(claim) => Ok(frame.map_data(|bytes| Counted::bytes(bytes, Arc::new(claim)))),
+            None => self.break_off(Unread::Overloaded),
+        }
+    }
+
+    fn break_off(&mut self, why: Unread) -> Result<Frame<Bytes>, Error> {
+        self.body = None;
+        self.connection.ask(Instruction::Finish);
+        self.call.last_frame(why).ok_or_else(|| Error::new(why))
+    }
+}
+
+impl Drop for Leaving {
+    fn drop(&mut self) {
+        self.connection.enter(Phase::Answering);
+    }
 }
 
 impl HttpBody for Leaving {
@@ -121,10 +225,12 @@ impl HttpBody for Leaving {
     type Error = Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if frame.is_none() {
-            self.connection.enter(Phase::Answering);
+        let is_interrupted = is_interrupted(&self.connection, self.call);
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        if is_interrupted {
+            return Poll::Ready(Some(self.break_off(Unread::Stopping)));
         }
-        Poll::Ready(frame)
+        let frame = ready!(Pin::new(body).poll_frame(cx)?);
+        Poll::Ready(frame.map(|frame| self.count(frame)))
     }
 }

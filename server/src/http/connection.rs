@@ -6,10 +6,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::task::AtomicWaker;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
+
+use super::account::Account;
 
 /// Memory that a request and its answer may use without the budget: about as much as the buffers of each connection.
 const BYTES_FREE: usize = 16 << 10;
@@ -22,6 +27,8 @@ const STALLED: u32 = 5;
 const LAST_LOOKS_MAX: u32 = 50;
 /// The same if the client had been quiet for more than a second: long enough for a request that is on its way.
 const LAST_LOOKS_QUIET: u32 = 5;
+/// While a request lasts, the system asks so often whether the host of a silent client is still there.
+const PROBES_EVERY: Duration = Duration::from_secs(15);
 
 /// What happens on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,14 +43,23 @@ pub(super) enum Phase {
     Answering,
     /// An answer is generated while it is sent: a snapshot, for which the store keeps its old state.
     Streaming,
+    /// An answer has no end, and may be silent for hours: a watch.
+    Following,
     /// The answer is sent. What the client still sends is discarded. If the node closed the socket now, the client's system could
     /// discard the answer.
     Lingering,
 }
 
 impl Phase {
-    const ALL: [Self; 6] =
-        [Self::Idle, Self::Receiving, Self::Working, Self::Answering, Self::Streaming, Self::Lingering];
+    const ALL: [Self; 7] = [
+        Self::Idle,
+        Self::Receiving,
+        Self::Working,
+        Self::Answering,
+        Self::Streaming,
+        Self::Following,
+        Self::Lingering,
+    ];
 
     /// How many seconds the node waits for the client. After this many bytes were transferred, it waits as long again.
     const fn patience(self) -> (u32, usize) {
@@ -51,6 +67,7 @@ impl Phase {
             Self::Idle => (120, usize::MAX),
             Self::Receiving | Self::Answering => (30, 512 << 10),
             Self::Streaming => (30, 8 << 20),
+            Self::Following => (30, 64 << 10),
             Self::Lingering => (30, usize::MAX),
             Self::Working => (u32::MAX, usize::MAX),
         }
@@ -92,6 +109,11 @@ pub(super) struct Connection {
     used: AtomicBool,
     /// Whether the request was answered without its whole body.
     unread: AtomicBool,
+    /// Whether the request lasts until its client goes.
+    lasts: AtomicBool,
+    /// Whether the socket will not wake the task when that client goes.
+    must_look: AtomicBool,
+    account: Arc<Account>,
     /// How many bytes of the budget it uses.
     held: AtomicUsize,
     budget: Arc<AtomicUsize>,
@@ -100,7 +122,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(budget: Arc<AtomicUsize>) -> Self {
+    pub(super) fn new(budget: Arc<AtomicUsize>, account: Arc<Account>) -> Self {
         Self {
             phase: AtomicU8::new(Phase::Idle as u8),
             waited: AtomicU32::default(),
@@ -110,10 +132,26 @@ impl Connection {
             used: AtomicBool::default(),
             unread: AtomicBool::default(),
             held: AtomicUsize::default(),
+            lasts: AtomicBool::default(),
+            must_look: AtomicBool::default(),
+            account,
             budget,
             instruction: AtomicU8::new(Instruction::Stay as u8),
             task: AtomicWaker::new(),
         }
+    }
+
+    pub(super) fn account(&self) -> &Arc<Account> {
+        &self.account
+    }
+
+    pub(super) fn set_lasting(&self, lasts: bool) {
+        self.lasts.store(lasts, Relaxed);
+    }
+
+    /// Whether only the client's going would end what the node does for it.
+    fn is_lasting(&self) -> bool {
+        self.lasts.load(Relaxed) && matches!(self.phase(), Phase::Working | Phase::Following)
     }
 
     pub(super) fn phase(&self) -> Phase {
@@ -138,7 +176,14 @@ impl Connection {
     /// The rest of the request's body will not be read.
     pub(super) fn leave_unread(&self) {
         self.unread.store(true, Relaxed);
-        self.enter(Phase::Working);
+        self.arrived();
+    }
+
+    /// No more of the request is waited for. Its answer may have begun before.
+    pub(super) fn arrived(&self) {
+        if self.phase() == Phase::Receiving {
+            self.enter(Phase::Working);
+        }
     }
 
     pub(super) fn is_unread(&self) -> bool {
@@ -168,6 +213,9 @@ impl Connection {
 
     /// Called once a second: ends the connection if the node has waited too long for its client.
     pub(super) fn look(&self) {
+        if self.must_look.swap(false, Relaxed) {
+            self.task.wake();
+        }
         let phase = self.phase();
         let (seconds, bytes) = phase.patience();
         if self.moved.load(Relaxed) >= bytes {
@@ -177,7 +225,7 @@ impl Connection {
         let waits = match phase {
             Phase::Idle | Phase::Receiving | Phase::Lingering => true,
             Phase::Working => false,
-            Phase::Answering | Phase::Streaming => self.blocked.load(Relaxed),
+            Phase::Answering | Phase::Streaming | Phase::Following => self.blocked.load(Relaxed),
         };
         // If the connection was asked to finish, other clients wait for its end.
         let seconds = if self.instruction() == Instruction::Stay { seconds } else { seconds.min(STALLED) };
@@ -197,6 +245,7 @@ impl Connection {
         let looks_max = match self.phase() {
             Phase::Idle if self.waited.load(Relaxed) > 1 => LAST_LOOKS_QUIET,
             Phase::Idle | Phase::Lingering => LAST_LOOKS_MAX,
+            Phase::Following if self.blocked.load(Relaxed) => return self.ask(Instruction::Cut),
             _ => return,
         };
         if self.last_looks.fetch_add(1, Relaxed) >= looks_max {
@@ -275,11 +324,30 @@ impl Connection {
 pub(super) struct Stream {
     socket: TcpStream,
     connection: Arc<Connection>,
+    is_probed: bool,
 }
 
 impl Stream {
     pub(super) fn new(socket: TcpStream, connection: Arc<Connection>) -> Self {
-        Self { socket, connection }
+        Self { socket, connection, is_probed: false }
+    }
+
+    /// Whether the client has closed its side; if not, the task is woken when it does. hyper does not read while it answers.
+    fn is_deserted(&mut self, cx: &mut Context<'_>) -> bool {
+        if !std::mem::replace(&mut self.is_probed, true) {
+            let probes = TcpKeepalive::new().with_time(PROBES_EVERY).with_interval(PROBES_EVERY);
+            // If this fails, a host that has vanished is noticed at the next write.
+            let _ = SockRef::from(&self.socket).set_tcp_keepalive(&probes);
+        }
+        match self.socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
+            Poll::Pending => false,
+            Poll::Ready(Ok(0) | Err(_)) => true,
+            // The end would be behind bytes that are not read yet.
+            Poll::Ready(Ok(_)) => {
+                self.connection.must_look.store(true, Relaxed);
+                matches!(self.socket.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
+            }
+        }
     }
 }
 
@@ -322,6 +390,10 @@ impl AsyncWrite for Stream {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.connection.flushed();
+        // hyper flushes whenever its task runs.
+        if self.connection.is_lasting() && self.is_deserted(cx) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         Pin::new(&mut self.socket).poll_flush(cx)
     }
 

@@ -9,15 +9,22 @@
 //! whose client neither sends nor reads when it should is closed. No request has a timer of its own.
 //!
 //! A node that can open no more files cannot write its log, and stops. So some files are kept from clients. Memory is limited,
-//! too: requests that are not complete yet, and answers that are not read yet, use one common budget.
+//! too: requests that are not complete yet, and answers that are not read yet, use one common budget. [HTTP/2](http2), and the
+//! streams and answers of the JSON gateway, have [accounts](account) instead.
+//!
+//! Watches and locks [last](Call) as long as their clients want. They end when the client goes, and at once when the server stops.
 //!
 //! A server that stops answers every client that believes to be connected. Each answer says that the connection closes then. A
 //! connection without a request stays open for a moment: its client may be sending one.
 
+mod account;
 mod answer;
+mod call;
 mod connection;
+mod framing;
 mod hosts;
 mod http2;
+mod metered;
 #[cfg(test)]
 mod tests;
 
@@ -41,6 +48,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::account::{Account, Held};
+pub(crate) use self::call::Call;
 use self::connection::{Connection, Instruction, Stream};
 pub(crate) use self::hosts::Hosts;
 
@@ -73,6 +82,8 @@ pub(crate) struct Clients {
     places: Arc<Semaphore>,
     /// What is left of [`BYTES_MAX`].
     bytes: Arc<AtomicUsize>,
+    /// The sum of all accounts.
+    held: Arc<Held>,
     /// The keys are the number of the listener and the number of the connection, which grows.
     connections: Mutex<BTreeMap<(u64, u64), Arc<Connection>>>,
     numbers: AtomicU64,
@@ -97,6 +108,7 @@ impl Clients {
         Arc::new(Self {
             places: Arc::new(Semaphore::new(places)),
             bytes: Arc::new(AtomicUsize::new(BYTES_MAX)),
+            held: Arc::default(),
             connections: Mutex::default(),
             numbers: AtomicU64::default(),
             hosts,
@@ -170,7 +182,7 @@ impl Clients {
                 break place.expect("the semaphore is never closed");
             }
         };
-        let connection = Arc::new(Connection::new(self.bytes.clone()));
+        let connection = Arc::new(Connection::new(self.bytes.clone(), Account::new(self.held.clone())));
         let key = (listener, self.number());
         self.connections().insert(key, connection.clone());
         ConnectionSlot { clients: self.clone(), key, connection, _place: place }
@@ -251,7 +263,7 @@ async fn serve_one(stream: TcpStream, seat: ConnectionSlot, routes: impl Fn() ->
     let connection = &seat.connection;
     match http2::is_spoken(&stream, connection).await {
         None => return,
-        Some(true) => return http2::serve(stream, &seat, routes).await,
+        Some(true) => return Box::pin(http2::serve(stream, &seat, routes)).await,
         Some(false) => {}
     }
     let service = service_fn(|request| answer::answer(connection, &seat.clients.hosts, routes(), request));

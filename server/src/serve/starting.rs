@@ -11,6 +11,7 @@ use tokio::sync::SetOnce;
 use tower::ServiceExt;
 use tower::util::MapResponseLayer;
 
+use crate::http::Call;
 use crate::rest::problem::{Kind, Outcome, Problem};
 use crate::rest::response::uncached;
 
@@ -38,6 +39,9 @@ async fn answer_while_starting(door: Door, is_api: bool, request: Request) -> Re
         Ok(None) => Problem::new(Kind::Stopping, "the node stops before it has started"),
         Err(_) => Problem::new(Kind::NotReady, "the node is starting"),
     };
+    if let Some(response) = Call::of(&request).unavailable("etcdserver: the node has not started; try another one") {
+        return response;
+    }
     match *request.method() {
         Method::GET => problem.into_response(),
         _ => problem.with_outcome(Outcome::NotApplied).into_response(),
@@ -77,6 +81,16 @@ mod tests {
         tokio::time::sleep(Duration::from_secs(1)).await;
         door.set(Some(Router::new().route("/kv/a", put("done")))).expect("it is closed");
         assert_eq!(waits.await.expect("it is answered"), (200, "done".to_owned()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_of_etcd_find_a_node_that_starts_unavailable() {
+        let api = starting(Door::new(SetOnce::new()), true);
+        let (status, body) = ask(&api, Method::POST, "/v3/kv/put").await;
+        assert!(status == 503 && body.contains("\"code\":14"), "{body}");
+        let put = Request::post("/etcdserverpb.KV/Put").header("content-type", "application/grpc");
+        let response = api.oneshot(put.body(Body::empty()).expect("a request")).await.into_response();
+        assert!(response.status() == 200 && response.headers()["grpc-status"] == "14", "{response:?}");
     }
 
     #[tokio::test(start_paused = true)]

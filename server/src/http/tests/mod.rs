@@ -1,12 +1,18 @@
+mod gateway;
+mod streams;
+
 use std::net::SocketAddr;
 
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
-use axum::routing::{get, put};
+use axum::routing::{get, post, put};
+use futures_util::{StreamExt, stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::account::Use;
 use super::connection::Phase;
 use super::*;
 use crate::rest::body::read_body;
@@ -23,7 +29,7 @@ fn clients_leave_files_for_the_node() {
 #[test]
 fn all_connections_share_one_budget_and_small_things_are_free() {
     let budget = Arc::new(AtomicUsize::new(1 << 20));
-    let [a, b] = [(); 2].map(|()| Connection::new(budget.clone()));
+    let [a, b] = [(); 2].map(|()| Connection::new(budget.clone(), Account::new(Arc::default())));
     assert!(a.hold(900 << 10));
     assert!(a.hold(900 << 10), "these bytes are reserved already");
     assert!(!b.hold(200 << 10) && b.hold(16 << 10));
@@ -43,9 +49,6 @@ struct Server {
 }
 
 async fn serving(places: usize) -> Server {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let at = listener.local_addr().expect("its address");
-    let clients = Clients::with_places(places, Hosts::default());
     let late = async || {
         sleep(Duration::from_millis(50)).await;
         "late"
@@ -53,7 +56,13 @@ async fn serving(places: usize) -> Server {
     let large = async || vec![b'x'; LARGE];
     let whole = async |request: Request| read_body(request.into_body(), LARGE).await;
     let router = Router::new().route("/", get("here")).route("/large", get(large)).route("/slow", get(late));
-    let router = router.route("/whole", put(whole));
+    serving_with(places, router.route("/whole", put(whole))).await
+}
+
+async fn serving_with(places: usize, router: Router) -> Server {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let at = listener.local_addr().expect("its address");
+    let clients = Clients::with_places(places, Hosts::default());
     let (stop, stopping) = oneshot::channel();
     let serving = clients.clone().serve(listener, move || router.clone(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();
@@ -73,6 +82,38 @@ impl Server {
             assert!(client.read_buf(&mut answer).await.expect("an answer") > 0, "the connection was closed");
         }
     }
+}
+
+/// Waits for a state, for so many seconds of the test's clock.
+async fn within(seconds: u64, what: &str, holds: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed().as_secs() < seconds, "{what}: not within {seconds} s");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Routes that behave like etcd's: they wait, follow, answer each message, or say much.
+async fn serving_like_etcd() -> Server {
+    let piece = |bytes| Ok::<_, io::Error>(vec![b'x'; bytes]);
+    let waits = post(async |_: Bytes| std::future::pending::<()>().await);
+    let follows = post(async |body: Body| Body::from_stream(body.into_data_stream().chain(stream::pending())));
+    let floods = post(move || async move { Body::from_stream(stream::repeat(1 << 20).map(piece)) });
+    let echoes = post(async |body: Body| Body::from_stream(body.into_data_stream()));
+    let reads = post(async |body: Body| read_body(body, 3 << 20).await.map(|all| format!("{} bytes", all.len())));
+    let routes = [
+        ("/v3/lock/lock", "/v3lockpb.Lock/Lock", waits),
+        ("/v3/watch", "/etcdserverpb.Watch/Watch", follows),
+        ("/v3/election/observe", "/v3electionpb.Election/Observe", floods),
+        ("/v3/lease/keepalive", "/etcdserverpb.Lease/LeaseKeepAlive", echoes),
+        ("/v3/kv/put", "/etcdserverpb.KV/Put", reads),
+        ("/v3/kv/range", "/etcdserverpb.KV/Range", post(async || vec![0; LARGE])),
+    ];
+    let mut router = Router::new().route("/", get("here"));
+    for (json, grpc, route) in routes {
+        router = router.route(json, route.clone()).route(grpc, route);
+    }
+    serving_with(20, router).await
 }
 
 /// Whether the other side has closed or reset the connection. Reads what still arrives.
@@ -176,9 +217,10 @@ fn who_is_waited_for_and_for_how_long() {
         // Nothing that is written waits for the client.
         (Phase::Answering, None),
         (Phase::Streaming, None),
+        (Phase::Following, None),
         (Phase::Lingering, Some(31)),
     ] {
-        let connection = Connection::new(Arc::default());
+        let connection = Connection::new(Arc::default(), Account::new(Arc::default()));
         connection.enter(phase);
         let stays = (1..1_000).find(|_| {
             connection.look();
@@ -189,7 +231,7 @@ fn who_is_waited_for_and_for_how_long() {
         assert!(seconds.is_none() || connection.instruction() == instruction, "{phase:?}");
     }
     // A connection that was asked to finish is closed earlier.
-    let connection = Connection::new(Arc::default());
+    let connection = Connection::new(Arc::default(), Account::new(Arc::default()));
     connection.enter(Phase::Receiving);
     connection.ask(Instruction::Finish);
     (0..5).for_each(|_| connection.look());

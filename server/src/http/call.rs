@@ -1,0 +1,119 @@
+//! What the head of a request says about how long it may last, and about the errors that its client understands.
+
+use axum::BoxError;
+use axum::http::{Method, Request, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::body::Frame;
+use serde_json::json;
+use tonic::{Code, Status};
+
+use crate::rest::problem::{Outcome, Problem, Unread};
+
+/// The interface that a request is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Interface {
+    Rest,
+    Grpc,
+    /// etcd's JSON gateway.
+    Gateway,
+}
+
+/// See the [module](self).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call {
+    pub(super) interface: Interface,
+    /// Whether it lasts as long as its client wants. A server that stops does not wait for it.
+    pub(super) lasts: bool,
+    /// Whether its body is a series of messages, which may stay open while answers flow.
+    pub(super) is_duplex: bool,
+    /// Whether its method says that it changes nothing.
+    pub(super) reads: bool,
+}
+
+impl Call {
+    pub(crate) fn of<B>(request: &Request<B>) -> Self {
+        if request.method() != Method::POST {
+            let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+            return Self { interface: Interface::Rest, lasts: false, is_duplex: false, reads };
+        }
+        let (path, headers) = (request.uri().path(), request.headers());
+        let method = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
+        let interface = match headers.get(header::CONTENT_TYPE) {
+            _ if method.is_some() => Interface::Gateway,
+            Some(kind) if kind.as_bytes().starts_with(b"application/grpc") => Interface::Grpc,
+            _ => Interface::Rest,
+        };
+        let (lasts, is_duplex) = match method.unwrap_or(path) {
+            // These renewals are all that will come.
+            "lease/keepalive" if headers.contains_key(header::CONTENT_LENGTH) => (false, true),
+            "watch" | "/etcdserverpb.Watch/Watch" => (true, true),
+            "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive" => (true, true),
+            "lock/lock" | "/v3lockpb.Lock/Lock" => (true, false),
+            "election/campaign" | "/v3electionpb.Election/Campaign" => (true, false),
+            "election/observe" | "/v3electionpb.Election/Observe" => (true, false),
+            "/grpc.health.v1.Health/Watch" => (true, false),
+            _ => (false, false),
+        };
+        Self { interface, lasts, is_duplex, reads: false }
+    }
+
+    /// The answer after which a client of etcd tries again, or at another node; `None` for other clients.
+    pub(crate) fn unavailable(self, message: &str) -> Option<Response> {
+        match self.interface {
+            Interface::Rest => None,
+            Interface::Grpc => Some(Status::unavailable(message).into_http()),
+            Interface::Gateway => {
+                let error = json!({ "error": message, "code": Code::Unavailable as i32, "message": message });
+                let json = [(header::CONTENT_TYPE, "application/json")];
+                Some((StatusCode::SERVICE_UNAVAILABLE, json, error.to_string()).into_response())
+            }
+        }
+    }
+
+    /// An answer in the place of the router's.
+    pub(super) fn refusal(self, why: Unread) -> Response {
+        self.unavailable(message(why)).unwrap_or_else(|| self.problem(why.into()))
+    }
+
+    /// The answer of the REST API to a request that has changed nothing.
+    pub(super) fn problem(self, problem: Problem) -> Response {
+        if self.reads { problem } else { problem.with_outcome(Outcome::NotApplied) }.into_response()
+    }
+
+    /// The end of an answer that has begun and cannot go on; `None` if the interface cannot say that.
+    pub(super) fn last_frame(self, why: Unread) -> Option<Frame<Bytes>> {
+        match self.interface {
+            Interface::Rest => None,
+            Interface::Grpc => {
+                let mut trailers = header::HeaderMap::new();
+                Status::unavailable(message(why)).add_header(&mut trailers).ok()?;
+                Some(Frame::trailers(trailers))
+            }
+            Interface::Gateway => {
+                let code = Code::Unavailable as i32;
+                let error = json!({ "grpc_code": code, "code": code, "http_code": 503, "message": message(why) });
+                Some(Frame::data(format!("{}\n", json!({ "error": error })).into()))
+            }
+        }
+    }
+
+    /// The error of a body, in the form that its reader passes on to the client.
+    pub(super) fn body_error(self, why: Unread) -> BoxError {
+        match self.interface {
+            Interface::Grpc => Status::unavailable(message(why)).into(),
+            Interface::Rest | Interface::Gateway => why.into(),
+        }
+    }
+}
+
+fn message(why: Unread) -> &'static str {
+    match why {
+        Unread::Overloaded => {
+            "etcdserver: the node is busy: requests and answers under way use all the memory that it allows them; \
+             try again later, or at another node"
+        }
+        // Clients compare this text.
+        Unread::Stopping => "etcdserver: server stopped",
+    }
+}

@@ -1,0 +1,198 @@
+//! The task of one stream: it brings the request to the router, and the answer back as fast as the client takes it.
+
+use std::future::{pending, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, SystemTime};
+
+use axum::body::{Body, HttpBody};
+use axum::http::{HeaderValue, Request, header};
+use axum::response::Response;
+use axum::{BoxError, Router};
+use bytes::Bytes;
+use h2::server::SendResponse;
+use h2::{Reason, RecvStream, SendStream};
+use hyper::body::{Frame, SizeHint};
+use tokio::time::{sleep, timeout};
+use tower::Service;
+
+use super::stream::{Piece, Stream};
+use crate::http::account::{SMALL_BYTES, Use};
+use crate::http::call::Interface;
+use crate::http::metered::{Claimed, Metered};
+use crate::rest::problem::Unread;
+
+/// A client that takes less than [`PROGRESS_BYTES`] of an answer in this time has stalled. The stream is reset if memory is short, or
+/// if the connection is to end.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+const PROGRESS_BYTES: usize = 64 << 10;
+/// Otherwise that happens after so many of these times in a row, and never to a watch.
+const STALLS_MAX: u32 = 6;
+/// Between two looks of an endless answer for room.
+const LOOKS_EVERY: Duration = Duration::from_millis(50);
+
+/// Answers a request. It is dropped as soon as its client takes it back.
+pub(super) async fn exchange(
+    stream: Arc<Stream>,
+    mut router: Router,
+    request: Request<RecvStream>,
+    mut respond: SendResponse<Piece>,
+) {
+    let (call, account, claimed) = (stream.call, &stream.all.account, Claimed::default());
+    let missing = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let request = request.map(|body| match body.is_end_stream() {
+        true => Body::empty(),
+        false => Body::new(Metered::new(Received { body, missing }, call, account.clone(), claimed.clone())),
+    });
+    let mut response = tokio::select! {
+        biased;
+        _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
+        Ok(response) = router.call(request) => response,
+        () = interrupted(&stream) => call.refusal(Unread::Stopping),
+    };
+    drop(claimed);
+    let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
+    let may_refuse = call.reads || call.interface != Interface::Rest;
+    if may_refuse && bytes > SMALL_BYTES && !account.has_room(Use::Answers, bytes) {
+        response = call.refusal(Unread::Overloaded);
+    }
+    send(stream, response, respond).await;
+}
+
+/// Sends an answer.
+pub(super) async fn send(stream: Arc<Stream>, response: Response, mut respond: SendResponse<Piece>) {
+    let (mut head, body) = response.into_parts();
+    if stream.call.interface != Interface::Grpc
+        && let Ok(date) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now()))
+    {
+        head.headers.insert(header::DATE, date);
+    }
+    let is_empty = body.is_end_stream();
+    let Ok(out) = respond.send_response(Response::from_parts(head, ()), is_empty) else { return };
+    let mut sending = Sending { stream, out };
+    if !is_empty && sending.all(body).await.is_none() {
+        // After this code, etcd's client resumes a watch.
+        sending.out.send_reset(Reason::INTERNAL_ERROR);
+    }
+}
+
+/// Ends when a request that has no end of its own must go on at another node.
+async fn interrupted(stream: &Stream) {
+    if !stream.call.lasts {
+        return pending().await;
+    }
+    stream.all.ending.wait().await;
+}
+
+/// The body of an answer on its way. Its methods return `None` if the stream is broken.
+struct Sending {
+    stream: Arc<Stream>,
+    out: SendStream<Piece>,
+}
+
+impl Sending {
+    async fn all(&mut self, mut body: Body) -> Option<()> {
+        // The trailers follow a single message at once, so that they are written together.
+        let mut waits = self.stream.call.lasts;
+        loop {
+            let frame = tokio::select! {
+                biased;
+                _ = poll_fn(|cx| self.out.poll_reset(cx)) => return None,
+                () = interrupted(&self.stream) => return self.break_off(Unread::Stopping),
+                frame = next_frame(&self.stream, &mut body) => frame.transpose().ok()?,
+            };
+            let is_last = frame.as_ref().is_none_or(Frame::is_trailers) || body.is_end_stream();
+            if self.put(frame.unwrap_or_else(|| Frame::data(Bytes::new())), is_last).is_none() {
+                return self.break_off(Unread::Overloaded);
+            }
+            if is_last {
+                drop(body);
+                return self.drained().await;
+            }
+            if std::mem::replace(&mut waits, true) {
+                self.drained().await?;
+            }
+        }
+    }
+
+    /// Also `None` if there is no room for the frame.
+    fn put(&mut self, frame: Frame<Bytes>, is_last: bool) -> Option<()> {
+        let bytes = match frame.into_data() {
+            Ok(bytes) => bytes,
+            Err(frame) => return self.out.send_trailers(frame.into_trailers().ok()?).ok(),
+        };
+        let (account, call) = (&self.stream.all.account, self.stream.call);
+        let claim = match bytes.len() {
+            ..=SMALL_BYTES => None,
+            // Only gRPC can refuse a request after the head of its answer.
+            len if call.interface == Interface::Grpc && !call.lasts => Some(account.claim(Use::Answers, len)?),
+            len => Some(account.overdraw(len)?),
+        };
+        self.out.send_data(self.stream.piece(bytes, claim), is_last).ok()
+    }
+
+    fn break_off(&mut self, why: Unread) -> Option<()> {
+        // The last word would wait behind what the client does not take.
+        self.put(self.stream.call.last_frame(why).filter(|_| self.stream.is_drained())?, true)
+    }
+
+    /// Waits until the client has taken nearly all that there is.
+    async fn drained(&mut self) -> Option<()> {
+        let (stream, mut stalls) = (&self.stream, 0);
+        while !stream.is_drained() {
+            stream.take_sent();
+            // A reset, and the end of the connection, drop the pieces.
+            if timeout(STALLED_AFTER, poll_fn(|cx| stream.poll_drained(cx))).await.is_ok() {
+                break;
+            }
+            stalls = if stream.take_sent() < PROGRESS_BYTES { stalls + 1 } else { 0 };
+            let is_urgent = stream.all.ending.initialized() || !stream.all.account.has_room(Use::Answers, 0);
+            if (stalls > 0 && is_urgent) || (stalls >= STALLS_MAX && !stream.call.lasts) {
+                return None;
+            }
+        }
+        Some(())
+    }
+}
+
+/// An endless answer produces nothing while there is no room: one large event for thousands of watchers is sent to some at a time.
+async fn next_frame(stream: &Stream, body: &mut Body) -> Option<Result<Frame<Bytes>, axum::Error>> {
+    loop {
+        let frame = poll_fn(|cx| match stream.call.lasts && !stream.all.account.has_room(Use::Answers, 0) {
+            true => Poll::Ready(None),
+            false => Pin::new(&mut *body).poll_frame(cx).map(Some),
+        });
+        match frame.await {
+            Some(frame) => return frame,
+            None => sleep(LOOKS_EVERY).await,
+        }
+    }
+}
+
+/// The body of a request. The client may send as much again as is read.
+struct Received {
+    body: RecvStream,
+    /// What is left of its `content-length`.
+    missing: Option<u64>,
+}
+
+impl HttpBody for Received {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let Some(piece) = ready!(self.body.poll_data(cx)?) else { return Poll::Ready(None) };
+        self.body.flow_control().release_capacity(piece.len())?;
+        self.missing = self.missing.map(|missing| missing.saturating_sub(piece.len() as u64));
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.missing.map_or_else(SizeHint::default, SizeHint::with_exact)
+    }
+}

@@ -1,0 +1,190 @@
+//! HTTP/2 without TLS, which clients of gRPC speak, on the same port as HTTP/1.1.
+//!
+//! A connection has many requests at once, and some of them last as long as their clients want: a watch may say nothing for hours. So the server
+//! does not measure the time between two requests. It asks silent clients whether they are still there.
+//!
+//! This uses `h2` without hyper, which can neither tell when an answer is written nor reset a stream that is not read, and which ends a
+//! connection when two thousand small messages wait.
+
+mod exchange;
+mod stream;
+mod wire;
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::Request;
+use h2::server::{Builder, SendResponse};
+use h2::{Ping, PingPong, Reason, RecvStream};
+use tokio::io::ReadBuf;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use self::stream::{Piece, Streams};
+use self::wire::Wire;
+use super::call::{Call, Interface};
+use super::connection::{Connection, Instruction};
+use super::hosts::Hosts;
+use super::{BUFFER_BYTES_MAX, ConnectionSlot, DRAIN};
+use crate::rest::problem::Unread;
+
+/// What clients are told. Memory sets a lower limit, at which a client gets an error; at this one it would wait without a word.
+const STREAMS_MAX: u32 = 20_000;
+/// What a client may send ahead. A stream gets half, so that one that is not read does not stop the others.
+const WINDOW_BYTES: u32 = 1 << 20;
+/// `h2` counts 256 bytes for each small frame that waits. This is enough for a stream's window full of renewals of leases.
+const SMALL_FRAMES_BYTES: usize = 20 << 20;
+/// So many streams that the server has ended are remembered, since more of their requests may be on the way.
+const ENDED_MAX: usize = 4_096;
+/// How a connection begins; no method of HTTP/1.1 is called like this.
+const BEGINS: &[u8] = b"PRI ";
+/// Between two looks for the rest of these bytes.
+const LOOKS_EVERY: Duration = Duration::from_millis(1);
+/// A client that is silent for so long is asked whether it is there, and has as long again to answer.
+const SILENT_MAX: Duration = Duration::from_secs(10);
+/// When the server stops, answers that are complete have so much time to be sent.
+const LAST_BYTES_WITHIN: Duration = Duration::from_millis(100);
+
+/// Whether the client speaks HTTP/2, as soon as it says anything; `None` if the connection is to end before that.
+pub(super) async fn is_spoken(stream: &TcpStream, connection: &Connection) -> Option<bool> {
+    loop {
+        let mut begins = [0; BEGINS.len()];
+        let mut begins = ReadBuf::new(&mut begins);
+        let arrived = poll_fn(|cx| {
+            connection.register(cx.waker());
+            if connection.instruction() == Instruction::Cut || connection.is_over() {
+                return Poll::Ready(None);
+            }
+            stream.poll_peek(cx, &mut begins).map(Some)
+        });
+        match arrived.await? {
+            Ok(len) if (1..BEGINS.len()).contains(&len) && BEGINS.starts_with(begins.filled()) => {
+                sleep(LOOKS_EVERY).await;
+            }
+            // An error, or the end, is for the server of HTTP/1.1 to find.
+            _ => return Some(begins.filled() == BEGINS),
+        }
+    }
+}
+
+/// Serves the requests of a connection until its client closes it, or the server stops.
+pub(super) async fn serve(socket: TcpStream, seat: &ConnectionSlot, routes: impl Fn() -> Router) {
+    let (connection, wire) = (&seat.connection, Wire::new(socket));
+    let streams = Streams::new(connection.account().clone());
+    let Some(mut http) = greet(&wire, connection).await else { return };
+    connection.request(false);
+    let pings = http.ping_pong().expect("it is taken once");
+    let mut has_yielded = false;
+    // Errors of the connection are ignored: only its client needs to know them.
+    let turns = poll_fn(|cx| {
+        connection.register(cx.waker());
+        if connection.instruction() != Instruction::Stay && streams.ending.set(()).is_ok() {
+            http.graceful_shutdown();
+        }
+        wire.begin_turn();
+        while let Poll::Ready(accepted) = http.poll_accept(cx) {
+            let Some(Ok((request, respond))) = accepted else { return Poll::Ready(()) };
+            admit(&streams, &seat.clients.hosts, routes(), request, respond);
+        }
+        // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
+        has_yielded = !has_yielded && streams.count() > 1 && wire.has_gathered();
+        if has_yielded {
+            cx.waker().wake_by_ref();
+        } else if let Poll::Ready(Err(_)) = wire.poll_send(cx) {
+            return Poll::Ready(());
+        }
+        Poll::Pending
+    });
+    tokio::select! {
+        biased;
+        () = fallen_silent(&wire, pings) => {}
+        () = wound_up(&streams, connection) => {}
+        () = turns => {}
+    }
+}
+
+/// Reads the rest of the client's preface; `None` if it is wrong or does not come.
+async fn greet<'a>(wire: &'a Wire, connection: &Connection) -> Option<h2::server::Connection<&'a Wire, Piece>> {
+    let greeted = Builder::new()
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(BUFFER_BYTES_MAX as u32)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .initial_window_size(WINDOW_BYTES / 2)
+        .data_frame_budget(SMALL_FRAMES_BYTES)
+        .max_concurrent_reset_streams(ENDED_MAX)
+        // A client may take back any number of requests. No more of them wait than are read in one turn.
+        .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+        .handshake(wire);
+    let is_over = poll_fn(|cx| {
+        connection.register(cx.waker());
+        if connection.instruction() < Instruction::Finish { Poll::Pending } else { Poll::Ready(()) }
+    });
+    tokio::select! {
+        biased;
+        greeted = timeout(SILENT_MAX, greeted) => greeted.ok()?.ok(),
+        () = is_over => None,
+    }
+}
+
+/// Starts the task of a request, if its client still wants it, and there is room.
+fn admit(
+    streams: &Arc<Streams>,
+    hosts: &Hosts,
+    router: Router,
+    request: Request<RecvStream>,
+    mut respond: SendResponse<Piece>,
+) {
+    if respond.poll_reset(&mut Context::from_waker(Waker::noop())).is_ready() {
+        return;
+    }
+    let call = Call::of(&request);
+    let Some(stream) = streams.open(call, &request) else {
+        // Neither has a body, which would have to wait for the client.
+        return match call.interface {
+            Interface::Grpc => drop(respond.send_response(call.refusal(Unread::Overloaded).map(drop), true)),
+            Interface::Rest | Interface::Gateway => respond.send_reset(Reason::REFUSED_STREAM),
+        };
+    };
+    match hosts.check(&request) {
+        Ok(()) => tokio::spawn(exchange::exchange(stream, router, request, respond)),
+        Err(problem) => tokio::spawn(exchange::send(stream, call.problem(problem), respond)),
+    };
+}
+
+/// Ends when the client says nothing although it was asked.
+async fn fallen_silent(wire: &Wire, mut pings: PingPong) {
+    loop {
+        sleep(SILENT_MAX).await;
+        if wire.take_heard() {
+            continue;
+        }
+        // Any byte counts as an answer. But `h2` sends no ping until the answer to the last one is taken.
+        let _ = pings.poll_pong(&mut Context::from_waker(Waker::noop()));
+        let _ = pings.send_ping(Ping::opaque());
+        sleep(SILENT_MAX).await;
+        // If this process was paused, the answer has not been read yet.
+        sleep(LAST_BYTES_WITHIN).await;
+        if !wire.take_heard() {
+            return;
+        }
+    }
+}
+
+/// Ends when the connection is to end, and has sent its answers. A client need not close it.
+async fn wound_up(streams: &Streams, connection: &Connection) {
+    streams.ending.wait().await;
+    let is_busy = || !streams.are_answered() && connection.instruction() != Instruction::Cut;
+    let answered = async {
+        let mut was_busy = true;
+        // Requests that were on their way may still come.
+        while was_busy || is_busy() {
+            was_busy = is_busy();
+            sleep(LAST_BYTES_WITHIN).await;
+        }
+    };
+    // A connection that has lost its place ends in the same time as at a stop.
+    let _ = timeout(DRAIN, answered).await;
+}

@@ -1,0 +1,129 @@
+//! The socket as `h2` sees it. A connection works in turns: it reads a limited amount, and writes all that is ready at once.
+//!
+//! By itself, `h2` reads as long as there is something before it shows the first request, and makes a system call for nearly every answer.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+/// After so many bytes, nothing more is read in a turn.
+const READ_BYTES_MAX: usize = 32 << 10;
+/// So many bytes are written without waiting for the end of the turn.
+const GATHERED_BYTES_MAX: usize = 48 << 10;
+
+/// Only the task of the connection takes the lock, itself and through `h2`.
+#[derive(Debug)]
+pub(super) struct Wire(Mutex<State>);
+
+#[derive(Debug)]
+struct State {
+    socket: TcpStream,
+    gathered: Vec<u8>,
+    /// Bytes that were read in this turn.
+    read: usize,
+    heard: bool,
+}
+
+impl Wire {
+    pub(super) fn new(socket: TcpStream) -> Self {
+        Self(Mutex::new(State { socket, gathered: Vec::new(), read: 0, heard: false }))
+    }
+
+    pub(super) fn begin_turn(&self) {
+        self.state().read = 0;
+    }
+
+    /// Writes what was gathered.
+    pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.state();
+        let was_full = state.gathered.len() >= GATHERED_BYTES_MAX;
+        let sent = state.poll_below(1, cx);
+        if was_full && state.gathered.len() < GATHERED_BYTES_MAX {
+            // `h2` may be waiting for this room.
+            cx.waker().wake_by_ref();
+        }
+        sent
+    }
+
+    pub(super) fn has_gathered(&self) -> bool {
+        !self.state().gathered.is_empty()
+    }
+
+    /// Whether the client has sent anything since the last call.
+    pub(super) fn take_heard(&self) -> bool {
+        std::mem::take(&mut self.state().heard)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Writes until fewer than so many bytes are left.
+    fn poll_below(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.gathered.len() >= bytes {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.gathered))? {
+                0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
+                written => drop(self.gathered.drain(..written)),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncRead for &Wire {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.state();
+        // A client that takes no answers gets no more of them: even refusals need memory.
+        ready!(state.poll_below(GATHERED_BYTES_MAX, cx))?;
+        if state.read >= READ_BYTES_MAX {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut state.socket).poll_read(cx, buf))?;
+        state.read += buf.filled().len() - before;
+        state.heard = true;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for &Wire {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut state = self.state();
+        ready!(state.poll_below(GATHERED_BYTES_MAX, cx))?;
+        let before = state.gathered.len();
+        for buf in bufs {
+            let room = GATHERED_BYTES_MAX - state.gathered.len();
+            state.gathered.extend_from_slice(&buf[..buf.len().min(room)]);
+        }
+        Poll::Ready(Ok(state.gathered.len() - before))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// The end of the turn does it.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(cx))?;
+        Pin::new(&mut self.state().socket).poll_shutdown(cx)
+    }
+}
