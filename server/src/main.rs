@@ -41,7 +41,10 @@ fn main() -> ExitCode {
 }
 
 fn serve(config: &ServerConfig) -> ExitCode {
-    let log = quorate_server::telemetry::init(config.log_level(), config.log_format());
+    let log = match quorate_server::telemetry::init_for(config) {
+        Ok(log) => log,
+        Err(error) => return fail(&error, 2),
+    };
     let ended = run(config);
     if let Err((error, _)) = &ended {
         log.add_last(complaint(error).as_bytes());

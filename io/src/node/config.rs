@@ -75,7 +75,7 @@ pub struct NodeConfig {
     /// Where its data is.
     pub storage: Storage,
     /// `host:port` to listen at for peers. If `None`, it is this node's first address on the list of the initial cluster, or
-    /// else a free port of the loopback interface.
+    /// else a free port of the loopback interface. Several have commas between them, and need `peer_addrs`.
     pub peer_listen: Option<String>,
     /// `host:port` addresses where peers reach this node. If empty, they are this node's addresses on the list of the initial
     /// cluster, or else the address where it listens.

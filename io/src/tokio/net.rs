@@ -1,13 +1,15 @@
 //! TCP through tokio.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_channel::oneshot;
-use futures_util::future::select_ok;
+use futures_util::future::{select_ok, try_join_all};
 use socket2::{Domain, Socket, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -73,9 +75,9 @@ impl BoundListener {
     }
 }
 
-/// A listening TCP socket.
+/// Listening TCP sockets: one for each address of a list with commas.
 #[derive(Debug)]
-pub struct TcpListener(tokio::net::TcpListener);
+pub struct TcpListener(Vec<tokio::net::TcpListener>);
 
 impl ReadHalf for OwnedReadHalf {
     async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
@@ -117,14 +119,16 @@ impl Listener for TcpListener {
     type Write = OwnedWriteHalf;
 
     async fn accept(&mut self) -> io::Result<(OwnedReadHalf, OwnedWriteHalf, String)> {
-        let (stream, peer) = self.0.accept().await?;
+        let next =
+            poll_fn(|cx| self.0.iter().map(|one| one.poll_accept(cx)).find(Poll::is_ready).unwrap_or(Poll::Pending));
+        let (stream, peer) = next.await?;
         let (read, write) = split(stream)?;
         // A socket that listens for both families reports IPv4 addresses as IPv6: turned back here.
         Ok((read, write, SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string()))
     }
 
     fn local_addr(&self) -> io::Result<String> {
-        Ok(self.0.local_addr()?.to_string())
+        Ok(self.0[0].local_addr()?.to_string())
     }
 }
 
@@ -143,9 +147,9 @@ impl Net for TcpNet {
 
     async fn listen(&self, addr: &str) -> io::Result<TcpListener> {
         if let Some(bound) = self.bound.as_ref().and_then(|bound| bound.take(addr)) {
-            return tokio::net::TcpListener::from_std(bound).map(TcpListener);
+            return tokio::net::TcpListener::from_std(bound).map(|only| TcpListener(vec![only]));
         }
-        listen(addr).await.map(TcpListener)
+        try_join_all(addr.split(',').map(listen)).await.map(TcpListener)
     }
 }
 

@@ -79,7 +79,7 @@ pub(crate) fn known_to(command: &Command) -> Vec<String> {
 /// Whether Kubernetes or Docker has set the variable. They describe every service to each container, in variables named after
 /// the service. For a service called `quorate`, or `quorate-…`, these are `QUORATE_SERVICE_HOST`, `QUORATE_PORT` or
 /// `QUORATE_PORT_8080_TCP_ADDR`.
-fn is_service_link(rest: &str) -> bool {
+pub(super) fn is_service_link(rest: &str) -> bool {
     let rest = format!("_{rest}");
     let is_port = |after: &str| after.is_empty() || after.starts_with('_');
     rest.ends_with("_SERVICE_HOST") || rest.contains("_SERVICE_PORT") || rest.split("_PORT").skip(1).any(is_port)

@@ -4,17 +4,19 @@
 
 mod dialect;
 mod environment;
+mod go;
 mod node;
+mod parser;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::error::ContextKind;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use self::node::NodeArgs;
+use self::parser::{parse, two_dashes};
 use crate::client::Endpoints;
-use crate::config::{ConfigError, Dialect, ServerConfig};
+use crate::config::{ConfigError, ServerConfig};
 use crate::task::admin;
 use crate::task::bench::Bench;
 
@@ -122,22 +124,17 @@ impl Command {
     /// # Errors
     /// See [`ConfigError`].
     pub fn parse(args: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, ConfigError> {
-        let args: Vec<_> = args.into_iter().map(|arg| two_dashes(arg.into())).collect();
-        let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+        let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
+        let words: Vec<_> = args.iter().map(|arg| two_dashes(arg.clone()).to_string_lossy().into_owned()).collect();
         Self::parse_words(args).map_err(|error| environment::name_source(&Cli::command(), error, &words))
     }
 
     fn parse_words(args: Vec<OsString>) -> Result<Self, ConfigError> {
-        let environment = std::env::var("QUORATE_DIALECT").ok().filter(|_| task_of(&args).is_none());
-        if let Some(dialect) = dialect::named_in(&args, environment) {
-            let config = match dialect {
-                Dialect::Raftstarter => parse::<dialect::raftstarter::Args>(args)?.config(),
-                Dialect::Raftexample => parse::<dialect::raftexample::Args>(args)?.config(),
-                Dialect::Hraftd => parse::<dialect::hraftd::Args>(args)?.config(),
-            };
-            return Ok(Self::Serve(Box::new(config?)));
+        let task = task_of(&args);
+        if let Some(dialect) = dialect::named_in(&args, task.is_some()) {
+            return Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?)));
         }
-        let cli: Cli = parse(args)?;
+        let cli: Cli = parse(Cli::command(), args.iter().cloned().map(two_dashes), task)?;
         match cli.task {
             Some(Task::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
             Some(Task::Member(task)) => Ok(Self::Admin(task.into())),
@@ -176,50 +173,6 @@ pub fn warn_of_unknown_variables() {
         tracing::warn!(name, nearest, "this environment variable is unknown and has no effect: is it misspelt?");
     }
 }
-
-/// The flags `A`, or one line that says what is wrong with them.
-fn parse<A: CommandFactory + FromArgMatches>(args: Vec<OsString>) -> Result<A, ConfigError> {
-    let command = environment::heed(A::command(), task_of(&args))?;
-    let args = command.try_get_matches_from(args).and_then(|matches| A::from_arg_matches(&matches));
-    args.map_err(|error| one_line(&error))
-}
-
-/// `-name` and `-name=x` become `--name` and `--name=x`. So does everything else that begins with one dash and a letter
-/// and is longer than a short flag, so that an error shows the whole name of the flag.
-fn two_dashes(arg: OsString) -> OsString {
-    match arg.to_str().and_then(|text| text.strip_prefix('-')) {
-        Some(text) if text.len() > 1 && text.starts_with(|c: char| c.is_ascii_alphabetic()) => {
-            format!("--{text}").into()
-        }
-        _ => arg,
-    }
-}
-
-/// clap's error message on one line, without the usage.
-fn one_line(error: &clap::Error) -> ConfigError {
-    let text = error.to_string();
-    if !error.use_stderr() {
-        return ConfigError::Information(text);
-    }
-    let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
-    let lines: Vec<_> = lines.filter(|line| !line.is_empty() && !line.starts_with("For more information")).collect();
-    let line = lines.join("; ").replace(":; ", ": ");
-    let line = line.strip_prefix("error: ").unwrap_or(&line);
-    let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-    let help = match ETCD_FLAGS.iter().find(|(theirs, _)| *theirs == unknown) {
-        Some((_, ours)) => format!("etcd's {unknown} is {ours} here"),
-        None => "quorate --help lists every flag".to_owned(),
-    };
-    ConfigError::Usage(format!("{line} ({help})"))
-}
-
-/// Flags that people who know etcd try, and that are merely spelt like others of ours.
-const ETCD_FLAGS: [(&str, &str); 4] = [
-    ("--listen-client-urls", "--api-addr"),
-    ("--advertise-client-urls", "--advertise-client-url"),
-    ("--listen-peer-urls", "--peer-url"),
-    ("--initial-advertise-peer-urls", "--advertise-peer-url"),
-];
 
 #[cfg(test)]
 mod tests {

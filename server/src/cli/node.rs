@@ -11,7 +11,21 @@ use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::{Timing, TimingError};
 
 use crate::address::{Address, is_host};
-use crate::config::{ConfigError, Dialect, DialectListener, LogFormat, LogLevel, NAME_RULE, ServerConfig, is_name};
+use crate::config::{ConfigError, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name};
+use crate::service::Options;
+
+/// What `--dialect` takes. All but etcd have routes of their own, and are a [`Dialect`](crate::config::Dialect).
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum DialectName {
+    /// etcd 3.4 to 3.6: its flags, variables and configuration file
+    Etcd,
+    /// raft-starter: settings as variables, `/key` with any JSON
+    Raftstarter,
+    /// etcd's example: raw values under any path
+    Raftexample,
+    /// hashicorp/raft's example: `/key`, `/join`, `/status`
+    Hraftd,
+}
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum ClusterState {
@@ -79,9 +93,9 @@ pub(crate) struct NodeArgs {
 /// The flags that every node has, whatever dialect it speaks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CommonArgs {
-    /// Also serve the REST API of another system, and take the flags of that system: add --help to see them
+    /// Take the flags of another system, and serve its API: add --help to see them
     #[arg(long, env = "QUORATE_DIALECT")]
-    dialect: Option<Dialect>,
+    dialect: Option<DialectName>,
 
     /// Address at which the REST API listens [default: 127.0.0.1:8080; with --dialect: none]
     #[arg(long, env = "QUORATE_API_ADDR", value_name = "ADDR")]
@@ -137,8 +151,8 @@ pub(crate) struct CommonArgs {
 pub(crate) struct NodeSettings {
     pub(crate) name: String,
     pub(crate) storage: Storage,
-    pub(crate) peer_listen: Address,
-    pub(crate) peer_advertise: Address,
+    pub(crate) peer_listen: Vec<Address>,
+    pub(crate) peer_advertise: Vec<Address>,
     /// Empty for this node alone.
     pub(crate) initial_cluster: Vec<(String, Address)>,
     pub(crate) initial_state: InitialState,
@@ -159,20 +173,21 @@ impl CommonArgs {
             ));
         }
         let timing = timing(&self)?;
-        let default_api = || place.front.is_none().then(|| Address::loopback(8080));
-        let mut api_listen: Vec<_> = self.api_addr.or_else(default_api).into_iter().collect();
+        let mut api_listen: Vec<_> = self.api_addr.into_iter().collect();
         api_listen.extend(self.client_url.filter(|url| !api_listen.contains(url)));
         let joins = place.initial_state == InitialState::Existing || !place.join.is_empty();
         let begins_alone = place.initial_cluster.is_empty() && !joins;
         let initial_cluster = match place.initial_cluster {
-            list if list.is_empty() => vec![(place.name.clone(), place.peer_advertise.clone())],
+            list if list.is_empty() => {
+                place.peer_advertise.iter().map(|own| (place.name.clone(), own.clone())).collect()
+            }
             list => list,
         };
         Ok(ServerConfig {
             name: place.name,
             storage: place.storage,
             api_listen,
-            api_advertise: self.advertise_client_url,
+            api_advertise: self.advertise_client_url.into_iter().collect(),
             allowed_hosts: self.allowed_hosts,
             peer_listen: place.peer_listen,
             peer_advertise: place.peer_advertise,
@@ -187,13 +202,17 @@ impl CommonArgs {
             timing,
             log_level: self.log_level,
             log_format: self.log_format,
+            log_outputs: [LogOutput::Stderr].into(),
             front: place.front,
+            etcd: None,
+            options: Options::default(),
+            unused: Vec::new(),
         })
     }
 }
 
 impl NodeArgs {
-    pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
+    pub(crate) fn config(mut self) -> Result<ServerConfig, ConfigError> {
         if !is_name(&self.name) {
             return Err(bad("--name", &self.name, NAME_RULE));
         }
@@ -245,14 +264,15 @@ impl NodeArgs {
             return Err(bad("--join", member, &why));
         }
         let unused_dir = matches!(self.store, StoreKind::Memory).then(|| self.data_dir.clone());
+        self.common.api_addr.get_or_insert_with(|| Address::loopback(8080));
         let config = self.common.at(NodeSettings {
             name: self.name,
             storage: match self.store {
                 StoreKind::Redb => Storage::Dir(self.data_dir),
                 StoreKind::Memory => Storage::Memory,
             },
-            peer_listen: self.peer_url,
-            peer_advertise,
+            peer_listen: vec![self.peer_url],
+            peer_advertise: vec![peer_advertise],
             initial_cluster,
             initial_state: match self.initial_cluster_state {
                 ClusterState::New => InitialState::New,

@@ -35,9 +35,22 @@ pub struct Settings {
     pub(crate) peers: &'static str,
     /// Sets the data directory.
     pub(crate) data: &'static str,
+    /// Sets the address that peers dial.
+    pub(crate) advertised: &'static str,
+    /// Sets the name of the node.
+    pub(crate) name: &'static str,
 }
 
 impl Settings {
+    /// The settings of a node with etcd's flags.
+    pub(crate) const ETCD: Self = Self {
+        clients: "--listen-client-urls",
+        peers: "--listen-peer-urls",
+        data: "--data-dir",
+        advertised: "--initial-advertise-peer-urls",
+        name: "--name",
+    };
+
     /// The settings of a dialect, or of a node without one.
     pub(crate) const fn of(dialect: Option<Dialect>) -> Self {
         let (clients, peers, data) = match dialect {
@@ -46,7 +59,12 @@ impl Settings {
             Some(Dialect::Raftexample) => ("--port", "--cluster", "the working directory"),
             Some(Dialect::Hraftd) => ("--haddr", "--raddr", "the data path"),
         };
-        Self { clients, peers, data }
+        let (advertised, name) = match dialect {
+            None => ("--advertise-peer-url", "--name"),
+            Some(Dialect::Raftstarter) => ("PEERS or RAFT_ADVERTISE_ADDR", "NODE_ID"),
+            Some(Dialect::Raftexample | Dialect::Hraftd) => (peers, "--id"),
+        };
+        Self { clients, peers, data, advertised, name }
     }
 }
 

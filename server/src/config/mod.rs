@@ -1,7 +1,9 @@
 //! The configuration of the server.
 
 mod dialect;
+mod etcd;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::ValueEnum;
@@ -11,7 +13,12 @@ use quorate_core::config::Timing;
 
 pub(crate) use self::dialect::DialectListener;
 pub use self::dialect::{Dialect, Settings};
+pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
 use crate::address::Address;
+use crate::service::Options;
+
+/// A command is not this much longer than the request that it is made of.
+const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
 /// The least severe level that is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -37,21 +44,43 @@ pub enum LogFormat {
     Text,
 }
 
+/// Where log lines go.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LogOutput {
+    Stderr,
+    Stdout,
+    File(PathBuf),
+}
+
+/// A setting that was given and has no effect. The log says so.
+#[derive(Clone, Debug)]
+pub(crate) struct Unused {
+    /// As the user wrote it.
+    pub(crate) setting: String,
+    pub(crate) why: String,
+}
+
+impl Unused {
+    pub(crate) fn new(setting: impl Into<String>, why: impl Into<String>) -> Self {
+        Self { setting: setting.into(), why: why.into() }
+    }
+}
+
 /// The configuration of the server. Only [`ServerConfig::parse`] creates it, and makes sure that
 /// 1. the name is not empty and has no `=`, `,` or control character;
 /// 2. every address that others dial has a port and does not mean every interface;
-/// 3. in a new cluster the initial members include this node, with the address it advertises, and no name or address is
-///    repeated;
+/// 3. in a new cluster the initial members include this node, with the address it advertises, and no address is repeated;
 /// 4. the timing is one that works ([`Timing`]).
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
     pub(crate) name: String,
     pub(crate) storage: Storage,
     pub(crate) api_listen: Vec<Address>,
-    pub(crate) api_advertise: Option<Address>,
+    pub(crate) api_advertise: Vec<Address>,
     pub(crate) allowed_hosts: Vec<String>,
-    pub(crate) peer_listen: Address,
-    pub(crate) peer_advertise: Address,
+    pub(crate) peer_listen: Vec<Address>,
+    pub(crate) peer_advertise: Vec<Address>,
+    /// A member is in it once for each of its addresses.
     pub(crate) initial_cluster: Vec<(String, Address)>,
     /// Whether that list was not given: it names this node alone.
     pub(crate) begins_alone: bool,
@@ -65,25 +94,39 @@ pub struct ServerConfig {
     pub(crate) timing: Timing,
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
+    pub(crate) log_outputs: BTreeSet<LogOutput>,
     pub(crate) front: Option<DialectListener>,
+    pub(crate) etcd: Option<EtcdConfig>,
+    pub(crate) options: Options,
+    pub(crate) unused: Vec<Unused>,
 }
 
 impl ServerConfig {
-    /// The addresses at which the REST API listens: one or two. With a dialect, none unless one is set.
+    /// The addresses at which the REST API listens. With a dialect other than etcd, none unless one is set.
     pub fn api_listen(&self) -> &[Address] {
         &self.api_listen
     }
 
     /// The address that this node reports to its peers, if other hosts cannot dial it although the node listens for them.
     pub(crate) fn tells_loopback(&self) -> Option<&Address> {
-        Some(&self.peer_advertise).filter(|told| told.is_loopback() && self.peer_listen.is_wildcard())
+        let is_hidden = self.peer_advertise.iter().all(Address::is_loopback);
+        self.peer_advertise.first().filter(|_| is_hidden && self.peer_listen.iter().any(Address::is_wildcard))
+    }
+
+    /// What messages call the settings of this node.
+    pub(crate) fn settings(&self) -> Settings {
+        match self.etcd {
+            Some(_) => Settings::ETCD,
+            None => Settings::of(self.front.as_ref().map(|front| front.dialect)),
+        }
     }
 
     /// The host names and addresses in this node's own configuration.
     pub(crate) fn own_hosts(&self) -> Vec<String> {
-        let own = self.api_listen.iter().chain(&self.api_advertise).chain([&self.peer_advertise]);
+        let own = self.api_listen.iter().chain(&self.api_advertise).chain(&self.peer_advertise);
         let own = own.chain(self.front.iter().map(|front| &front.listen));
-        own.map(|address| address.host().to_owned()).collect()
+        let listed = self.etcd.iter().flat_map(|etcd| etcd.hosts.iter().cloned());
+        own.map(|address| address.host().to_owned()).chain(listed).collect()
     }
 
     /// The least severe level that is logged.
@@ -99,24 +142,26 @@ impl ServerConfig {
     /// The configuration of the node itself. `api_bound` are the addresses that the API is bound to. The node reports them to
     /// others, unless `--advertise-client-url` is set; an address that means every interface gets the host that peers dial.
     pub fn node_config(&self, api_bound: &[Address]) -> NodeConfig {
-        let advertised = |bound: &Address| match bound.is_wildcard() {
-            true => bound.at_host_of(&self.peer_advertise).to_string(),
-            false => bound.to_string(),
+        let advertised = |address: &Address| match self.peer_advertise.first() {
+            Some(peer) if address.is_wildcard() => address.at_host_of(peer).to_string(),
+            _ => address.to_string(),
         };
-        let api_addrs = match &self.api_advertise {
-            Some(address) => vec![address.to_string()],
-            None => api_bound.iter().map(advertised).collect(),
-        };
-        let members = self.initial_cluster.iter().map(|(name, address)| (name.clone(), vec![address.to_string()]));
-        let mut config = NodeConfig::in_memory(&self.name).listen(self.peer_listen.to_string());
+        let texts = |addresses: &[Address]| addresses.iter().map(Address::to_string).collect::<Vec<_>>();
+        let api = if self.api_advertise.is_empty() { api_bound } else { &self.api_advertise };
+        let mut members = BTreeMap::<_, Vec<_>>::new();
+        for (name, address) in &self.initial_cluster {
+            members.entry(name.clone()).or_default().push(address.to_string());
+        }
+        let mut config = NodeConfig::in_memory(&self.name).listen(texts(&self.peer_listen).join(","));
         config.storage = self.storage.clone();
-        config.peer_addrs = vec![self.peer_advertise.to_string()];
-        config.api_addrs = api_addrs;
-        config.initial_cluster =
-            InitialCluster { token: self.initial_cluster_token.clone(), members: members.collect() };
+        config.peer_addrs = texts(&self.peer_advertise);
+        config.api_addrs = api.iter().map(advertised).collect();
+        config.initial_cluster = InitialCluster { token: self.initial_cluster_token.clone(), members };
+        config.command_bytes_max =
+            config.command_bytes_max.max(self.options.request_bytes_max + COMMAND_OVERHEAD_BYTES);
         config.begins_alone = self.begins_alone;
         config.initial_state = self.initial_cluster_state;
-        config.join = self.join.iter().map(Address::to_string).collect();
+        config.join = texts(&self.join);
         config.force_new_cluster = self.force_new_cluster;
         config.reserve_bytes = self.reserve_bytes;
         config.timing = self.timing;

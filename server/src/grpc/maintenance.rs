@@ -8,7 +8,8 @@ use super::messages::{
     AlarmRequest, AlarmResponse, Empty, HashRequest, HashResponse, MoveLeaderRequest, StatusResponse,
 };
 use super::routes::Routes;
-use super::{STORAGE_VERSION, VERSION, snapshot};
+use super::{STORAGE_VERSION, snapshot};
+use crate::config::ETCD_VERSION;
 use crate::service::{Error, Roster, Store};
 
 const ACTIVATE: i32 = 1;
@@ -47,7 +48,7 @@ async fn status<P: Platform>(store: Store<P>, _: Empty) -> Result<StatusResponse
     let applied = view.applied().map_or(0, |last| last.index);
     Ok(StatusResponse {
         header: Some(header),
-        version: VERSION.to_owned(),
+        version: ETCD_VERSION.to_owned(),
         db_size: sizes.file_bytes.max(1).cast_signed(),
         leader: leader.map_or(0, |leader| roster.public_id(leader)),
         raft_index: applied,

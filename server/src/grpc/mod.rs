@@ -32,10 +32,9 @@ use quorate::Node;
 use quorate::inside::Platform;
 
 use self::routes::Routes;
+use crate::config::ETCD_VERSION;
 use crate::service::Store;
 
-/// The release of etcd whose behaviour this API has. Clients compare it: Kubernetes uses consistent watches from 3.5.13 on.
-pub(crate) const VERSION: &str = "3.6.16";
 const STORAGE_VERSION: &str = "3.6.0";
 
 /// The services of etcd's v3 API, and their JSON gateway, over `node`, whose state machine is [`quorate_kv::Kv`]. [`app`](crate::app)
@@ -79,6 +78,6 @@ pub(crate) fn routes<P: Platform>(store: Store<P>) -> Router {
 /// Programs such as kubeadm ask for it before they use the other interfaces.
 async fn version() -> Response {
     let versions =
-        format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"{STORAGE_VERSION}","storage":"{STORAGE_VERSION}"}}"#);
+        format!(r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{STORAGE_VERSION}","storage":"{STORAGE_VERSION}"}}"#);
     gateway::json(StatusCode::OK, versions.into())
 }

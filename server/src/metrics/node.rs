@@ -9,7 +9,7 @@ use quorate::inside::Platform;
 use quorate::{ClusterStatus, MemberStatus, Metrics, Node, NodeId, NodeStatus, PeerMetrics};
 
 use super::page::{Labels, Page, Seconds};
-use crate::grpc::VERSION as ETCD_VERSION;
+use crate::config::ETCD_VERSION;
 
 pub(super) fn write<P: Platform>(page: &mut Page<'_>, node: &Node<P>) -> fmt::Result {
     let (metrics, cluster) = (node.metrics(), node.cluster());

@@ -4,8 +4,8 @@ use std::io;
 
 use tokio::net::TcpListener;
 
+use super::offer::Offer;
 use crate::address::Address;
-use crate::config::Dialect;
 
 /// A socket that is bound, and what is served there.
 #[derive(Debug)]
@@ -13,16 +13,15 @@ pub(super) struct Listener {
     pub(super) socket: TcpListener,
     /// With the port that was chosen, if port 0 was asked for.
     pub(super) address: Address,
-    /// `None` for the REST API.
-    pub(super) dialect: Option<Dialect>,
+    pub(super) offer: Offer,
 }
 
 impl Listener {
-    pub(super) async fn bind(address: &Address, dialect: Option<Dialect>) -> io::Result<Self> {
+    pub(super) async fn bind(address: &Address, offer: Offer) -> io::Result<Self> {
         let socket = quorate::inside::tokio::listen(&address.to_string()).await?;
         let bound = socket.local_addr()?;
         // Keep the host as it was written: a name may resolve to another address on other hosts.
         let address = if address.port() == 0 { Address::from_socket(bound) } else { address.clone() };
-        Ok(Self { socket, address, dialect })
+        Ok(Self { socket, address, offer })
     }
 }

@@ -1,7 +1,10 @@
 //! The process of a node: listeners, the node, and an orderly stop.
 
+mod foreign;
 mod listener;
+mod offer;
 mod opening;
+mod ready;
 mod servers;
 mod starting;
 
@@ -17,6 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::listener::Listener;
+use self::offer::Offer;
 use self::opening::announce;
 use self::servers::Servers;
 use crate::address::Address;
@@ -84,14 +88,24 @@ impl ServeError {
 /// See [`ServeError`].
 // In a box, so that the future is compiled with this crate, and not once more with the program.
 pub fn serve(config: &ServerConfig) -> Pin<Box<dyn Future<Output = Result<(), ServeError>> + '_>> {
-    Box::pin(run(config))
+    Box::pin(async move {
+        match run(config).await {
+            // etcd ends with 0 then, so that its units do not start it again.
+            Err(ServeError::Node(why @ StopError::Removed(_))) if config.etcd.is_some() => {
+                tracing::warn!(%why, "the member has been permanently removed from the cluster");
+                Ok(())
+            }
+            ended => ended,
+        }
+    })
 }
 
 async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let clients = Clients::new(Hosts { own: config.own_hosts(), allowed: config.allowed_hosts.clone() });
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().watch());
-    let settings = Settings::of(config.front.as_ref().map(|front| front.dialect));
+    let settings = config.settings();
+    foreign::check(&config.storage).map_err(|error| ServeError::Start { error, settings })?;
     let listeners = bind_all(config).await?;
     let mut signals = Signals::listen().map_err(ServeError::Signals)?;
     announce(config);
@@ -148,14 +162,17 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 
 /// Lets clients in to a node that has started.
 fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<CountingKv>) {
-    servers.run(crate::admit_reserved(node.clone()));
-    let (store, limits) = (Store::new(node.clone()), Limits::default());
+    let (store, limits) = (Store::with(node.clone(), config.options), Limits::default());
+    servers.run(store.clone().do_duties());
     let metrics = Metrics::new(store.clone(), Some(machine));
     let api = with_metrics(router(store.clone(), limits), &metrics);
-    servers.open(|spoken| match spoken {
-        None => api.clone(),
-        Some(spoken) => dialect::router(spoken, store.clone(), limits).layer(metrics.layer(Paths::Dialect)),
+    servers.open(|offer| match offer {
+        Offer::Dialect(spoken) => dialect::router(spoken, store.clone(), limits).layer(metrics.layer(Paths::Dialect)),
+        offer => offer.part_of(api.clone(), config),
     });
+    if config.etcd.is_some() {
+        servers.run(ready::tell_when_ready(store, servers.api_addresses()));
+    }
     if let Some((address, request)) = config.front.as_ref().and_then(|front| front.join.clone()) {
         servers.run(dialect::ask_to_join(address, request));
     }
@@ -169,15 +186,12 @@ async fn finish<P: Platform>(node: &Node<P>, ended: Result<(), StopError>) -> Re
     Ok(())
 }
 
-/// Listens at the addresses of the REST API, and then at that of the dialect.
+/// Listens at every address for clients.
 async fn bind_all(config: &ServerConfig) -> Result<Vec<Listener>, ServeError> {
-    let api = config.api_listen().iter().map(|address| (address, None));
-    let front = config.front.as_ref().map(|front| (&front.listen, Some(front.dialect)));
     let mut listeners = Vec::new();
-    for (address, dialect) in api.chain(front) {
-        let failed =
-            |error| ServeError::Bind { address: address.clone(), error, setting: Settings::of(dialect).clients };
-        listeners.push(Listener::bind(address, dialect).await.map_err(failed)?);
+    for (address, offer) in Offer::all(config) {
+        let failed = |error| ServeError::Bind { address: address.clone(), error, setting: offer.setting(config) };
+        listeners.push(Listener::bind(address, offer).await.map_err(failed)?);
     }
     Ok(listeners)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, absolute};
 use quorate::Storage;
 use quorate::inside::has_data;
 
-use crate::config::ServerConfig;
+use crate::config::{ServerConfig, Unused};
 
 /// Logs which node starts, and whether its data directory has data. An operator who starts it in the wrong directory, or with
 /// a wrong flag, sees that it begins without data.
@@ -31,11 +31,15 @@ pub(crate) fn announce(config: &ServerConfig) {
              did not mean this, stop the node, and start it without --store and QUORATE_STORE"
         );
     }
+    for Unused { setting, why } in &config.unused {
+        tracing::warn!("{setting} has no effect: {why}");
+    }
     if let Some(address) = config.tells_loopback() {
         tracing::warn!(
             %address,
             "this node listens on every interface, but it reports a loopback address to its peers, which no other host can \
-             dial: set --advertise-peer-url if nodes on other hosts are to join"
+             dial: set {} if nodes on other hosts are to join",
+            config.settings().advertised
         );
     }
 }

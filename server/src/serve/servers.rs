@@ -7,9 +7,9 @@ use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
 use super::listener::Listener;
+use super::offer::Offer;
 use super::starting::{Door, starting};
 use crate::address::Address;
-use crate::config::Dialect;
 use crate::http::Clients;
 
 /// See the [module](self).
@@ -24,7 +24,7 @@ pub(super) struct Servers {
 #[derive(Debug)]
 struct Server {
     address: Address,
-    dialect: Option<Dialect>,
+    offer: Offer,
     door: Door,
 }
 
@@ -32,26 +32,26 @@ impl Servers {
     /// Serves clients at these sockets.
     pub(super) fn start(clients: &Arc<Clients>, listeners: Vec<Listener>) -> Self {
         let mut servers = Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false) };
-        for Listener { socket, address, dialect } in listeners {
+        for Listener { socket, address, offer } in listeners {
             let door = Door::new(SetOnce::new());
-            let (opened, closed) = (door.clone(), starting(door.clone(), dialect.is_none()));
+            let (opened, closed) = (door.clone(), starting(door.clone(), !matches!(offer, Offer::Dialect(_))));
             let routes = move || opened.get().and_then(Option::as_ref).unwrap_or(&closed).clone();
             servers.tasks.spawn(clients.clone().serve(socket, routes, servers.stopping()));
-            servers.all.push(Server { address, dialect, door });
+            servers.all.push(Server { address, offer, door });
         }
         servers
     }
 
     /// Where the REST API is served.
     pub(super) fn api_addresses(&self) -> Vec<Address> {
-        self.all.iter().filter(|server| server.dialect.is_none()).map(|server| server.address.clone()).collect()
+        self.all.iter().filter(|server| server.offer == Offer::Api).map(|server| server.address.clone()).collect()
     }
 
-    /// The node has started: the clients of each address are served by the app for its dialect.
-    pub(super) fn open(&self, app_for: impl Fn(Option<Dialect>) -> Router) {
-        for Server { address, dialect, door } in &self.all {
-            let app = app_for(*dialect);
-            tracing::info!(%address, dialect = dialect.map_or("quorate", Dialect::name), "serving the API");
+    /// The node has started: the clients of each address are served by the app for its offer.
+    pub(super) fn open(&self, app_for: impl Fn(Offer) -> Router) {
+        for Server { address, offer, door } in &self.all {
+            let app = app_for(*offer);
+            tracing::info!(%address, dialect = offer.name(), "serving the API");
             door.set(Some(app)).expect("a node starts once");
         }
     }

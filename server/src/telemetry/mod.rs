@@ -1,4 +1,4 @@
-//! Log lines on stderr; stdout is left to the user.
+//! Log lines on stderr, unless etcd's `--log-outputs` names other places.
 //!
 //! openraft's events are in the same stream, under targets that begin with `openraft`. Below `debug` only its
 //! errors are shown: while a peer is away, openraft warns several times a second, and the node itself reports it once. At
@@ -7,9 +7,11 @@
 //! The process never waits for the reader of its log: see [`Lines`].
 
 mod lines;
+mod outputs;
+mod zap;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
@@ -17,18 +19,41 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt};
 
 pub use self::lines::Lines;
-use crate::config::{LogFormat, LogLevel};
+use self::outputs::Outputs;
+use crate::config::{ConfigError, LogFormat, LogLevel, LogOutput, ServerConfig};
 
 /// Sends every event of the process, and the messages of panics, to stderr. Returns the queue, which is to be flushed before
 /// the process ends. Only the first call of a process has an effect on events.
 pub fn init(level: LogLevel, format: LogFormat) -> Lines {
-    let stderr = Lines::start(std::io::stderr(), |lost| {
+    start(level, Style { format, has_colours: std::io::stderr().is_terminal(), is_etcd: false }, std::io::stderr())
+}
+
+/// As [`init`], with the level, the format and the outputs of `config`.
+///
+/// # Errors
+/// A log file cannot be opened.
+pub fn init_for(config: &ServerConfig) -> Result<Lines, ConfigError> {
+    let has_colours = config.log_outputs.iter().eq([&LogOutput::Stderr]) && std::io::stderr().is_terminal();
+    let style = Style { format: config.log_format, has_colours, is_etcd: config.etcd.is_some() };
+    Ok(start(config.log_level, style, Outputs::open(&config.log_outputs)?))
+}
+
+/// How a line looks.
+struct Style {
+    format: LogFormat,
+    has_colours: bool,
+    is_etcd: bool,
+}
+
+fn start(level: LogLevel, style: Style, out: impl Write + Send + 'static) -> Lines {
+    let queue = Lines::start(out, |lost| {
         tracing::warn!(lost, "lines of this log were lost: stderr was not read in time");
     });
-    let lines = fmt::layer().with_writer(stderr.clone());
-    let lines = match format {
+    let lines = fmt::layer().with_writer(queue.clone());
+    let lines = match style.format {
+        LogFormat::Json if style.is_etcd => lines.event_format(zap::Zap).boxed(),
         LogFormat::Json => lines.with_ansi(false).json().flatten_event(true).with_current_span(false).boxed(),
-        LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
+        LogFormat::Text => lines.with_ansi(style.has_colours).boxed(),
     };
     // An embedding program that has set a subscriber of its own keeps it.
     if tracing_subscriber::registry().with(lines.with_filter(targets(level))).try_init().is_ok() {
@@ -41,7 +66,7 @@ pub fn init(level: LogLevel, format: LogFormat) -> Lines {
             }
         }));
     }
-    stderr
+    queue
 }
 
 fn targets(level: LogLevel) -> Targets {

@@ -52,8 +52,8 @@ impl Args {
         let place = NodeSettings {
             name,
             storage: if self.inmem { Storage::Memory } else { Storage::Dir(self.raft_data_path) },
-            peer_listen: self.raddr.clone(),
-            peer_advertise: self.raddr,
+            peer_listen: vec![self.raddr.clone()],
+            peer_advertise: vec![self.raddr],
             initial_cluster: Vec::new(),
             initial_state: if self.join.is_some() { InitialState::Existing } else { InitialState::New },
             join: Vec::new(),

@@ -1,22 +1,68 @@
 //! The flags of other systems' nodes. The routes of these systems are in `rest/dialect`.
 
-pub(super) mod hraftd;
-pub(super) mod raftexample;
-pub(super) mod raftstarter;
+mod etcd;
+mod hraftd;
+mod raftexample;
+mod raftstarter;
 #[cfg(test)]
 mod tests;
 
+use std::env;
 use std::ffi::OsString;
+use std::path::Path;
 
-use clap::ValueEnum;
+use clap::{Parser, ValueEnum};
 
-use crate::config::Dialect;
+use super::node::DialectName;
+use super::parser::{self, two_dashes};
+use crate::config::{ConfigError, ServerConfig, Settings, Unused};
 
-/// The dialect that the command line names, or else `environment`. `None` if neither does, or if the name is unknown.
-pub(super) fn named_in(args: &[OsString], environment: Option<String>) -> Option<Dialect> {
-    let words = || args.iter().map(|arg| arg.to_string_lossy());
-    let after = words().skip_while(|arg| arg != "--dialect").nth(1).map(|name| name.into_owned());
-    let joined = || words().find_map(|arg| arg.strip_prefix("--dialect=").map(str::to_owned));
-    let name = after.or_else(joined).or(environment)?;
-    Dialect::from_str(&name, false).ok()
+/// The dialect that the command line names. For a node, else that of `QUORATE_DIALECT`, or `etcd` if the program has this name.
+/// `None` also if the name is unknown.
+pub(super) fn named_in(args: &[OsString], is_task: bool) -> Option<DialectName> {
+    let words: Vec<_> = args.iter().map(|arg| two_dashes(arg.clone()).to_string_lossy().into_owned()).collect();
+    let flag = words.windows(2).rev().find_map(|pair| match pair[0].as_str() {
+        "--dialect" => Some(pair[1].clone()),
+        _ => pair[1].strip_prefix("--dialect=").map(str::to_owned),
+    });
+    let variable = env::var("QUORATE_DIALECT").ok().filter(|name| !name.is_empty());
+    let program = args.first().filter(|program| Path::new(program).ends_with("etcd")).map(|_| "etcd".to_owned());
+    DialectName::from_str(&flag.or(variable.or(program).filter(|_| !is_task))?, false).ok()
+}
+
+/// The configuration that a command line makes in a dialect.
+pub(super) fn config(dialect: DialectName, args: &[OsString]) -> Result<ServerConfig, ConfigError> {
+    let mut config = match dialect {
+        DialectName::Etcd => etcd::config(args.get(1..).unwrap_or_default(), env::vars_os()),
+        DialectName::Raftstarter => parse::<raftstarter::Args>(args)?.config(),
+        DialectName::Raftexample => parse::<raftexample::Args>(args)?.config(),
+        DialectName::Hraftd => parse::<hraftd::Args>(args)?.config(),
+    }?;
+    config.unused.extend(replaced_variables(config.settings()));
+    Ok(config)
+}
+
+/// As in Go, the last value of a flag counts.
+fn parse<A: Parser>(args: &[OsString]) -> Result<A, ConfigError> {
+    let command = A::command().args_override_self(true);
+    let usage = command.get_name().to_owned();
+    parser::parse(command.bin_name(usage), args.iter().cloned().map(two_dashes), None)
+}
+
+/// The variables that are set, and that only a node without a dialect reads.
+fn replaced_variables(settings: Settings) -> impl Iterator<Item = Unused> {
+    let own = "its own settings (see --help)";
+    let variables = [
+        ("QUORATE_NAME", settings.name),
+        ("QUORATE_DATA_DIR", settings.data),
+        ("QUORATE_PEER_URL", settings.peers),
+        ("QUORATE_ADVERTISE_PEER_URL", settings.advertised),
+        ("QUORATE_INITIAL_CLUSTER", own),
+        ("QUORATE_INITIAL_CLUSTER_STATE", own),
+        ("QUORATE_JOIN", own),
+        ("QUORATE_FORCE_NEW_CLUSTER", own),
+        ("QUORATE_STORE", own),
+    ];
+    let set = variables.into_iter().filter(|(name, _)| env::var_os(name).is_some_and(|value| !value.is_empty()));
+    set.map(|(name, instead)| Unused::new(name, format!("this dialect uses {instead}")))
 }

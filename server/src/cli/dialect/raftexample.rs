@@ -57,8 +57,8 @@ impl Args {
         let place = NodeSettings {
             name: self.id.to_string(),
             storage: Storage::Dir(PathBuf::from(format!("raftexample-{}", self.id))),
-            peer_listen: own.clone(),
-            peer_advertise: own,
+            peer_listen: vec![own.clone()],
+            peer_advertise: vec![own],
             // A list of one is how the first node of a cluster is started that others join.
             initial_cluster: match self.join || others.is_empty() {
                 true => Vec::new(),

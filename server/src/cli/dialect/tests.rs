@@ -104,7 +104,7 @@ fn the_rest_api_stands_beside_a_dialect() {
 #[test]
 fn what_is_wrong_is_one_line() {
     for (args, parts) in [
-        ("--dialect etcd", &["--dialect", "etcd", "raftexample"][..]),
+        ("--dialect consul", &["--dialect", "consul", "etcd", "raftexample"][..]),
         ("--dialect", &["--dialect", "value"]),
         ("--dialect raftstarter --node-id a=b", &["NODE_ID", "a=b"]),
         ("--dialect raftstarter --node-id c --peers a@h:1,b@h:2", &["PEERS", "\"c\"", "NODE_ID"]),

@@ -1,0 +1,133 @@
+//! Every flag of etcd 3.4 to 3.6, and what becomes of it here.
+
+/// What becomes of a flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Honoured,
+    /// It does no harm to run without it, for this reason.
+    Ignored(&'static str),
+    /// It is an error unless it has its default, for this reason.
+    Refused(&'static str),
+}
+
+/// A flag of etcd.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Flag {
+    pub(super) name: &'static str,
+    /// Of an ignored flag, it is only known if that is a switch.
+    pub(super) default: &'static str,
+    pub(super) fate: Fate,
+}
+
+impl Flag {
+    /// The flag of this name, or that had this name in an earlier release.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        // Each release takes this prefix from some flags.
+        let name = match name.strip_prefix("experimental-").unwrap_or(name) {
+            "log-output" => "log-outputs",
+            "snapshot-catch-up-entries" => "snapshot-catchup-entries",
+            name => name,
+        };
+        Self::all().find(|flag| flag.name == name)
+    }
+
+    /// Those with the same fate follow each other.
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        FLAGS.iter().flat_map(|&(fate, flags)| {
+            flags.split_whitespace().map(move |flag| {
+                let (name, default) = flag.split_once('=').unwrap_or((flag, ""));
+                Self { name, default, fate }
+            })
+        })
+    }
+
+    /// Whether the next word of a command line is not its value.
+    pub(super) fn is_switch(self) -> bool {
+        matches!(self.default, "true" | "false")
+    }
+}
+
+pub(super) const NO_TLS: &str = "Quorate has no TLS yet; use http:// without certificates, in a network that you trust";
+
+/// Each flag is `name` or `name=default`.
+const FLAGS: &[(Fate, &str)] = &[
+    (
+        Fate::Honoured,
+        "config-file name=default data-dir
+         listen-client-urls=http://localhost:2379 listen-client-http-urls listen-metrics-urls advertise-client-urls
+         listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls
+         initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster force-new-cluster=false
+         heartbeat-interval=100 election-timeout=1000 strict-reconfig-check=true max-learners=1
+         quota-backend-bytes=0 max-txn-ops=128 max-request-bytes=1572864 watch-progress-notify-interval=10m
+         auto-compaction-mode=periodic auto-compaction-retention=0 enable-grpc-gateway=true host-whitelist=*
+         log-level=info log-format=json log-outputs=default debug=false",
+    ),
+    (Fate::Ignored("the log is in the data directory"), "wal-dir"),
+    (Fate::Ignored("every write is synced"), "unsafe-no-fsync=false"),
+    (
+        Fate::Ignored("it tunes etcd's storage, and Quorate has its own"),
+        "snapshot-count snapshot-catchup-entries max-snapshots max-wals backend-bbolt-freelist-type
+         backend-batch-interval backend-batch-limit compaction-batch-limit compaction-sleep-interval memory-mlock=false
+         txn-mode-write-with-shared-buffer=true bootstrap-defrag-threshold-megabytes stop-grpc-service-on-defrag=false",
+    ),
+    (
+        Fate::Ignored("Quorate always checks its checksums, and compares the states of the members"),
+        "initial-corrupt-check=false corrupt-check-time compact-hash-check-enabled=false compact-hash-check-time",
+    ),
+    (
+        Fate::Ignored("Quorate has its own rules for elections and for the time of leases"),
+        "pre-vote=true initial-election-tick-advance=true enable-lease-checkpoint=false
+         enable-lease-checkpoint-persist=false",
+    ),
+    (
+        Fate::Ignored("Quorate has its own limits and options for connections"),
+        "max-concurrent-streams grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout
+         raft-read-timeout raft-write-timeout socket-reuse-port=false socket-reuse-address=false",
+    ),
+    (Fate::Ignored("pages of other origins cannot read answers"), "cors"),
+    (
+        Fate::Ignored("Quorate has its own log lines and metrics, and no profiles or traces"),
+        "logger log-package-levels warning-apply-duration warning-unary-request-duration metrics enable-pprof=false
+         enable-distributed-tracing=false distributed-tracing-address distributed-tracing-service-name
+         distributed-tracing-instance-id distributed-tracing-sampling-rate",
+    ),
+    (
+        Fate::Ignored("Quorate only appends to a log file; rotate it with logrotate's copytruncate"),
+        "enable-log-rotation=false log-rotation-config-json",
+    ),
+    (
+        Fate::Ignored("it is about differences between releases of etcd"),
+        "feature-gates v2-deprecation downgrade-check-time next-cluster-version-compatible=false",
+    ),
+    (
+        Fate::Ignored("etcd ignores it, too"),
+        "cluster-active-size=false cluster-remove-delay=false cluster-sync-interval=false config=false force=false
+         max-result-buffer=false max-retry-attempts=false peer-heartbeat-interval=false peer-election-timeout=false
+         retry-interval=false snapshot=false v=false vv=false",
+    ),
+    (
+        Fate::Refused(NO_TLS),
+        "cert-file key-file client-cert-file client-key-file client-cert-auth=false client-crl-file
+         client-cert-allowed-hostname trusted-ca-file auto-tls=false
+         peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-client-cert-auth=false
+         peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname peer-trusted-ca-file peer-auto-tls=false
+         peer-skip-client-san-verification=false self-signed-cert-validity=1 cipher-suites tls-min-version=TLS1.2
+         tls-max-version",
+    ),
+    (
+        Fate::Refused("Quorate has no authentication yet; run without it only if every client may do everything"),
+        "auth-token=simple auth-token-ttl=300 bcrypt-cost=10",
+    ),
+    (
+        Fate::Refused("Quorate has no discovery; list the members in --initial-cluster"),
+        "discovery discovery-srv discovery-srv-name discovery-fallback=proxy discovery-proxy discovery-endpoints
+         discovery-token discovery-dial-timeout=2s discovery-request-timeout=5s discovery-keepalive-time=2s
+         discovery-keepalive-timeout=6s discovery-insecure-transport=true discovery-insecure-skip-tls-verify=false
+         discovery-cert discovery-key discovery-cacert discovery-user discovery-password",
+    ),
+    (
+        Fate::Refused("Quorate has no v2 API and no v2 proxy; let clients use v3"),
+        "enable-v2=false enable-v2v3 proxy=off proxy-failure-wait=5000 proxy-refresh-interval=30000
+         proxy-dial-timeout=1000 proxy-write-timeout=5000 proxy-read-timeout=0",
+    ),
+];

@@ -1,0 +1,51 @@
+//! `--help` and `--version`.
+
+use std::env::consts::{ARCH, OS};
+
+use clap::{Arg, Command};
+
+use super::flags::{Fate, Flag};
+use crate::config::ETCD_VERSION;
+
+const OPENING: &str = "\
+A Quorate node with the flags of etcd 3.4 to 3.6.
+
+Usage: quorate --dialect etcd [FLAGS]
+       etcd [FLAGS]    (this program under that name)
+
+Every flag is also a variable: --data-dir is ETCD_DATA_DIR. A name may begin with experimental-.
+The data is in ./<name>.etcd unless --data-dir is set.
+";
+
+/// Lists etcd's flags by their fates, and then those of `own`.
+pub(super) fn usage(own: &Command) -> String {
+    let (mut text, mut last) = (OPENING.to_owned(), None);
+    for Flag { name, default, fate } in Flag::all() {
+        if last.replace(fate) != Some(fate) {
+            text += &match fate {
+                Fate::Honoured => "\nHonoured:\n".to_owned(),
+                Fate::Ignored(why) => format!("\nIgnored ({why}):\n"),
+                Fate::Refused(why) => format!("\nRefused, except for the default ({why}):\n"),
+            };
+        }
+        text += &match default.is_empty() || matches!(fate, Fate::Ignored(_)) {
+            true => format!("  --{name}\n"),
+            false => format!("  --{name} '{default}'\n"),
+        };
+    }
+    text += "\nQuorate's own (see quorate --help):\n";
+    let own = own.get_arguments().filter_map(Arg::get_long).filter(|name| Flag::named(name).is_none());
+    text.extend(own.map(|name| format!("  --{name}\n")));
+    text
+}
+
+/// Scripts read the first line, and some count on all four.
+pub(super) fn version() -> String {
+    let arch = match ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let own = env!("CARGO_PKG_VERSION");
+    format!("etcd Version: {ETCD_VERSION}\nGit SHA: quorate-{own}\nGo Version: none\nGo OS/Arch: {OS}/{arch}\n")
+}

@@ -1,0 +1,114 @@
+//! etcd: its flags, its variables and its configuration file. It needs no routes, since the ordinary API includes etcd's.
+//!
+//! clap does not read these: it stops at the first flag that it does not know, and whoever moves over wants to see all at once.
+
+mod file;
+mod flags;
+mod given;
+mod help;
+mod member;
+mod store;
+#[cfg(test)]
+mod tests;
+mod words;
+
+use std::ffi::OsString;
+
+use clap::{Args, Command, ValueEnum};
+use quorate_core::config::Timing;
+
+use self::given::Given;
+use crate::cli::node::{CommonArgs, bad};
+use crate::cli::{go, parser};
+use crate::config::{ConfigError, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
+
+/// The configuration that a command line, without the program's name, and these variables make.
+pub(in crate::cli) fn config(
+    args: &[OsString],
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<ServerConfig, ConfigError> {
+    let (mut given, own) = (Given::default(), own_flags());
+    words::read_variables(&mut given, variables)?;
+    let passed_on = words::read_flags(&mut given, args, &own)?;
+    given.check()?;
+    if let Some(path) = given.get("config-file").map(str::to_owned) {
+        let source = given.source("config-file");
+        given.give_way_to_file();
+        file::read(&mut given, &path).map_err(|why| bad(&source, &path, &why))?;
+        given.check()?;
+    }
+    let common: CommonArgs = parser::parse(own, passed_on, None)?;
+    let mut config = common.at(member::settings(&mut given)?)?;
+    if let Some(token) = member::token(&given, config.initial_cluster_state) {
+        token.clone_into(&mut config.initial_cluster_token);
+    }
+    if given.get("heartbeat-interval").or(given.get("election-timeout")).is_some() {
+        config.timing = timing(&given)?;
+    }
+    set_clients(&given, &mut config)?;
+    set_log(&given, &mut config)?;
+    config.options = store::options(&mut given)?;
+    config.unused = given.into_unused();
+    Ok(config)
+}
+
+/// The flags that every node has, with etcd's timing.
+fn own_flags() -> Command {
+    CommonArgs::augment_args(Command::new("quorate --dialect etcd").no_binary_name(true).args_override_self(true))
+        .mut_arg("heartbeat_ms", |arg| arg.default_value("100"))
+        .mut_arg("election_timeout_min_ms", |arg| arg.default_value("1000"))
+        .mut_arg("election_timeout_max_ms", |arg| arg.default_value("2000"))
+}
+
+/// etcd draws its timeouts between the flag's value and twice as much.
+fn timing(given: &Given) -> Result<Timing, ConfigError> {
+    let ms = |name| given.parsed(name, go::integer::<u32>).map(u64::from);
+    let (heartbeat, election) = (ms("heartbeat-interval")?, ms("election-timeout")?);
+    Timing::new(heartbeat, election, 2 * election)
+        .map_err(|error| given.bad("election-timeout", &format!("{error}; change it or --heartbeat-interval")))
+}
+
+fn set_clients(given: &Given, config: &mut ServerConfig) -> Result<(), ConfigError> {
+    let urls = given.urls("listen-client-urls")?;
+    config.api_listen.retain(|own| !urls.contains(own));
+    config.api_listen.splice(..0, urls);
+    if given.get("advertise-client-urls").is_some() {
+        config.api_advertise = given.urls("advertise-client-urls")?;
+        // The port that the system chooses is told instead.
+        config.api_advertise.retain(|url| url.port() != 0);
+    }
+    config.etcd = Some(EtcdConfig {
+        http_listen: given.urls("listen-client-http-urls")?,
+        metrics_listen: given.urls("listen-metrics-urls")?,
+        has_gateway: given.parsed("enable-grpc-gateway", go::boolean)?,
+        hosts: given.list("host-whitelist").filter(|host| *host != "*").map(str::to_owned).collect(),
+    });
+    Ok(())
+}
+
+fn set_log(given: &Given, config: &mut ServerConfig) -> Result<(), ConfigError> {
+    config.log_level = match given.get("log-level") {
+        _ if given.parsed("debug", go::boolean)? => LogLevel::Debug,
+        None => config.log_level,
+        Some("dpanic" | "panic" | "fatal") => LogLevel::Error,
+        Some(level) => LogLevel::from_str(level, true)
+            .map_err(|_| given.bad("log-level", "write debug, info, warn, error, panic or fatal"))?,
+    };
+    config.log_format = match given.get("log-format") {
+        None => config.log_format,
+        Some("json") => LogFormat::Json,
+        Some("console" | "text") => LogFormat::Text,
+        Some(_) => return Err(given.bad("log-format", "write json or console")),
+    };
+    let outputs = given.list("log-outputs").map(|output| match output {
+        // systemd connects stderr to the journal.
+        "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,
+        "stdout" => LogOutput::Stdout,
+        path => LogOutput::File(path.strip_prefix("file://").unwrap_or(path).into()),
+    });
+    config.log_outputs = outputs.collect();
+    if config.log_outputs.is_empty() {
+        return Err(given.bad("log-outputs", "write stderr, stdout or the path of a file"));
+    }
+    Ok(())
+}

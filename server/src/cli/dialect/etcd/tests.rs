@@ -1,0 +1,196 @@
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::time::Duration;
+
+use quorate::{NodeConfig, Storage};
+use quorate_core::bootstrap::DEFAULT_TOKEN;
+use quorate_core::config::Timing;
+use quorate_kv::Retention;
+
+use super::flags::{Fate, Flag};
+use crate::config::{ConfigError, LogLevel, ServerConfig};
+use crate::service::{FirstSettings, Options};
+
+/// Words that begin with `ETCD_` are variables.
+fn parse(line: &str) -> Result<ServerConfig, ConfigError> {
+    let (variables, args): (Vec<_>, Vec<_>) = line.split_whitespace().partition(|word| word.starts_with("ETCD_"));
+    let variables = variables.iter().filter_map(|word| word.split_once('='));
+    let args: Vec<_> = args.iter().map(OsString::from).collect();
+    super::config(&args, variables.map(|(name, value)| (name.into(), value.into())))
+}
+
+fn node(line: &str) -> NodeConfig {
+    let config = parse(line).expect(line);
+    config.node_config(config.api_listen())
+}
+
+fn with_file(test: &str, text: &str, line: &str) -> Result<ServerConfig, ConfigError> {
+    let path = std::env::temp_dir().join(format!("quorate-{test}-{}.yml", std::process::id()));
+    std::fs::write(&path, text).expect("the directory is writable");
+    let config = parse(&format!("--config-file {} {line}", path.display()));
+    std::fs::remove_file(path).expect("it was written");
+    config
+}
+
+fn unused(config: &ServerConfig) -> Vec<&str> {
+    config.unused.iter().map(|unused| unused.setting.as_str()).collect()
+}
+
+#[track_caller]
+fn is_refused(parsed: Result<ServerConfig, ConfigError>, part: &str) {
+    let Err(ConfigError::Usage(line)) = parsed else { panic!("no error with {part:?}") };
+    assert!(line.lines().count() == 1 && line.contains(part), "{part:?} is not in {line:?}");
+}
+
+#[test]
+fn the_defaults_are_etcds() {
+    let config = node("");
+    assert_eq!(config.storage, Storage::Dir("default.etcd".into()));
+    assert_eq!([config.api_addrs, config.peer_addrs], [["localhost:2379"], ["localhost:2380"]]);
+    assert_eq!(Ok(config.timing), Timing::new(100, 1000, 2000));
+    let first = FirstSettings { retention: Retention::UNLIMITED, quota_bytes: 2 << 30, txn_ops_max: 128 };
+    assert_eq!(parse("").expect("valid").options, Options { first: Some(first), ..Options::default() });
+}
+
+#[test]
+fn the_flag_or_the_name_of_the_program_chooses_it() {
+    for (line, is_etcd) in [
+        ("/usr/bin/etcd", true),
+        ("quorate -dialect=hraftd --dialect etcd", true),
+        ("etcd --dialect raftexample", false),
+        ("/opt/etcd/not-etcd", false),
+    ] {
+        assert_eq!(ServerConfig::parse(line.split(' ')).expect(line).etcd.is_some(), is_etcd, "{line}");
+    }
+    let Err(ConfigError::Information(version)) = parse("-version") else { panic!("no version") };
+    assert!(version.starts_with("etcd Version: 3.6.") && version.lines().count() == 4, "{version}");
+}
+
+#[test]
+fn every_flag_has_one_fate_and_takes_its_default() {
+    let Err(ConfigError::Information(help)) = parse("-h") else { panic!("no help") };
+    let mut names = BTreeSet::new();
+    for flag @ Flag { name, default, fate } in Flag::all() {
+        assert!(names.insert(name) && help.contains(&format!("  --{name}")), "{name}");
+        parse(&format!("--{name}={default}")).expect(name);
+        let variable = format!("ETCD_{}", name.replace('-', "_").to_uppercase());
+        let value = if flag.is_switch() { (default == "false").to_string() } else { "7".to_owned() };
+        for source in [format!("--{name}"), variable] {
+            let line = format!("{source}={value}");
+            match fate {
+                Fate::Honoured => {}
+                Fate::Ignored(_) => assert_eq!(unused(&parse(&line).expect(name)), [&source]),
+                Fate::Refused(why) => is_refused(parse(&line), &format!("refused: {source} ({why})")),
+            }
+        }
+    }
+}
+
+#[test]
+fn the_last_flag_counts_and_then_the_variable() {
+    let config =
+        node("ETCD_NAME=a ETCD_ELECTION_TIMEOUT=0x200 -name=b --force-new-cluster -name -c --reserve-mib 40 --");
+    assert_eq!((config.name.as_str(), config.force_new_cluster, config.reserve_bytes), ("-c", true, 40 << 20));
+    assert_eq!(Ok(config.timing), Timing::new(100, 512, 1024));
+    let config = parse("ETCD_DATADIR=d ETCD_SERVICE_HOST=h ETCD_CERT_FILE= --auto-tls --auto-tls=F").expect("valid");
+    assert_eq!(unused(&config), ["ETCD_DATADIR"]);
+}
+
+#[test]
+fn the_flags_of_the_store() {
+    let config = parse(
+        "--quota-backend-bytes -1 --max-txn-ops 9 --max-request-bytes 33554432 --auto-compaction-retention 2 \
+         --experimental-watch-progress-notify-interval=5s --max-learners 3 --strict-reconfig-check=false",
+    );
+    let config = config.expect("valid");
+    let expected = Options {
+        request_bytes_max: 10 << 20,
+        progress_every: Duration::from_secs(5),
+        learners_max: 3,
+        guards_quorum: false,
+        revisions_kept: None,
+        first: Some(FirstSettings { retention: Retention { seconds: 7200, bytes: 0 }, quota_bytes: 0, txn_ops_max: 9 }),
+    };
+    assert_eq!((config.options, unused(&config)), (expected, vec!["--max-request-bytes above 10485760"]));
+    assert!(config.node_config(&[]).command_bytes_max > 10 << 20);
+    for (retention, seconds, revisions) in
+        [("5m", 300, None), ("1ms", 1, None), ("8 --auto-compaction-mode revision", 0, Some(8))]
+    {
+        let options = parse(&format!("--auto-compaction-retention {retention}")).expect(retention).options;
+        assert_eq!((options.first.expect("set").retention.seconds, options.revisions_kept), (seconds, revisions));
+    }
+}
+
+#[test]
+fn what_is_advertised() {
+    for (line, peers) in [
+        ("--listen-peer-urls http://b:1,http://a:1", &["a:1", "b:1"][..]),
+        ("--initial-cluster default=http://b:1,other=http://c:1,default=http://a:1", &["a:1", "b:1"]),
+        ("--initial-cluster default=http://a:1 --initial-advertise-peer-urls http://10.0.0.1:1", &["a:1"]),
+        ("--initial-cluster default=http://0.0.0.0:1 --initial-advertise-peer-urls http://0.0.0.0:1", &["127.0.0.1:1"]),
+    ] {
+        let config = node(line);
+        assert_eq!([&config.peer_addrs, &config.initial_cluster.members["default"]], [peers, peers], "{line}");
+    }
+    assert_eq!(node("--advertise-client-urls http://0.0.0.0:1,http://c:2").api_addrs, ["localhost:1", "c:2"]);
+}
+
+#[test]
+fn a_new_member_knows_nobody_to_ask_and_has_no_token() {
+    let list = "--name b --initial-cluster a=http://a:1,b=http://b:1,=http://c:1 --initial-cluster-token t";
+    let (first, later) = (node(list), node(&format!("{list} --initial-cluster-state existing")));
+    assert_eq!((first.initial_cluster.members.len(), first.initial_cluster.token.as_str()), (2, "t"));
+    assert_eq!(later.initial_cluster.members, [("b".to_owned(), vec!["b:1".to_owned()])].into());
+    assert_eq!((later.initial_cluster.token.as_str(), later.begins_alone), (DEFAULT_TOKEN, false));
+}
+
+#[test]
+fn what_is_wrong_is_one_line() {
+    for (line, part) in [
+        ("--nme x --auto-tls -foo=1 stray", "unknown: --nme, --foo, \"stray\" (quorate --dialect etcd --help"),
+        ("--nme x --auto-tls ETCD_LISTEN_PEER_URLS=https://a:1", "refused: --auto-tls, ETCD_LISTEN_PEER_URLS"),
+        ("--config-file f --client-cert-auth", "refused: --client-cert-auth"),
+        ("--force-new-cluster false", "\"false\" without ="),
+        ("--force-new-cluster=no", "true or false"),
+        ("--name", "--name needs a value"),
+        ("grpc-proxy start", "no grpc-proxy"),
+        ("--listen-client-urls unix://a:1", "unix://"),
+        ("--listen-peer-urls ,", "no URL"),
+        ("--initial-cluster a=http://a:1", "not in the list"),
+        ("--initial-cluster default=http://a:1,b=http://a:1", "twice"),
+        ("ETCD_QUOTA_BACKEND_BYTES=8G", "ETCD_QUOTA_BACKEND_BYTES \"8G\""),
+        ("--heartbeat-interval 500", "--election-timeout \"1000\""),
+        ("--reserve-mib 1", "quorate --dialect etcd --help"),
+        ("--config-file /nowhere", "--config-file \"/nowhere\""),
+    ] {
+        is_refused(parse(line), part);
+    }
+}
+
+#[test]
+fn a_file_counts_alone() {
+    let text = "name: 'a' # comment\ndata-dir:\nlog-outputs: [stderr, stdout]\nstrict-reconfig-check: no\nproxy: 'off'\n\
+                experimental-watch-progress-notify-interval: 5000000000\nmax-wals: 5\n\
+                peer-transport-security:\n  cert-file:\n  auto-tls: false\n";
+    let config = with_file("alone", text, "--data-dir d ETCD_LOG_LEVEL=debug").expect("valid");
+    assert_eq!(unused(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL"]);
+    assert_eq!((config.storage, config.log_level), (Storage::Dir("a.etcd".into()), LogLevel::Info));
+    assert_eq!((config.log_outputs.len(), config.options.guards_quorum), (2, false));
+    assert_eq!(config.options.progress_every, Duration::from_secs(5));
+    assert_eq!(with_file("alone", r#"{"name": "json"}"#, "").expect("valid").name, "json");
+    assert_eq!(with_file("alone", "", "").expect("valid").name, "default");
+}
+
+#[test]
+fn what_is_wrong_with_a_file_is_one_line() {
+    for (text, part) in [
+        ("client-transport-security:\n  cert-file: c", "refused: client-transport-security.cert-file"),
+        ("peer-transport-security: {allowed-cn: [a]}", "refused: peer-transport-security.allowed-cn"),
+        ("nme: a\nfoo: {b: 1}", "unknown: nme in --config-file, foo in"),
+        ("ETCD_NAME=a", "key: value"),
+        ("name: {a: b}", "name must have a value"),
+        ("name: [", "not YAML"),
+    ] {
+        is_refused(with_file("wrong", text, ""), part);
+    }
+}

@@ -1,0 +1,85 @@
+//! What is served at an address.
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use tower::ServiceExt;
+
+use crate::address::Address;
+use crate::config::{Dialect, ServerConfig, Settings};
+use crate::rest::problem::{Kind, Problem};
+use crate::rest::response::uncached;
+
+/// See the [module](self).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Offer {
+    /// The REST API and etcd's.
+    Api,
+    /// The same without gRPC.
+    Http,
+    /// `/metrics` and the probes. Such an address is often open to more hosts than the API.
+    Metrics,
+    Dialect(Dialect),
+}
+
+impl Offer {
+    /// Every address for clients, those of the API first.
+    pub(super) fn all(config: &ServerConfig) -> Vec<(&Address, Self)> {
+        let mut all: Vec<_> = config.api_listen().iter().map(|address| (address, Self::Api)).collect();
+        if let Some(etcd) = &config.etcd {
+            all.extend(etcd.http_listen.iter().map(|address| (address, Self::Http)));
+            all.extend(etcd.metrics_listen.iter().map(|address| (address, Self::Metrics)));
+        }
+        all.extend(config.front.iter().map(|front| (&front.listen, Self::Dialect(front.dialect))));
+        all
+    }
+
+    /// For the log.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Api => "quorate",
+            Self::Http => "quorate, without gRPC",
+            Self::Metrics => "only metrics and probes",
+            Self::Dialect(dialect) => dialect.name(),
+        }
+    }
+
+    /// The flag or variable that sets the address.
+    pub(super) fn setting(self, config: &ServerConfig) -> &'static str {
+        match self {
+            Self::Api if config.etcd.is_none() => Settings::of(None).clients,
+            Self::Api | Self::Dialect(_) => config.settings().clients,
+            Self::Http => "--listen-client-http-urls",
+            Self::Metrics => "--listen-metrics-urls",
+        }
+    }
+
+    /// That part of `api` which is served here.
+    pub(super) fn part_of(self, api: Router, config: &ServerConfig) -> Router {
+        let has_gateway = config.etcd.as_ref().is_none_or(|etcd| etcd.has_gateway);
+        if self == Self::Api && has_gateway {
+            return api;
+        }
+        Router::new().fallback(move |request: Request| async move {
+            match self.why_not(&request, has_gateway) {
+                None => api.oneshot(request).await.into_response(),
+                Some(why) => uncached(Problem::new(Kind::NotFound, why).into_response()),
+            }
+        })
+    }
+
+    fn why_not(self, request: &Request, has_gateway: bool) -> Option<&'static str> {
+        let first = request.uri().path().split('/').nth(1).unwrap_or_default();
+        let is_grpc =
+            request.headers().get(CONTENT_TYPE).is_some_and(|is| is.as_bytes().starts_with(b"application/grpc"));
+        match self {
+            Self::Metrics if !matches!(first, "metrics" | "health" | "healthz" | "livez" | "readyz") => {
+                Some("this address has only /metrics, /health, /livez and /readyz; use one of --listen-client-urls")
+            }
+            Self::Http if is_grpc => Some("this address has no gRPC; use one of --listen-client-urls"),
+            _ if !has_gateway && first.starts_with("v3") => Some("this node has --enable-grpc-gateway=false; use gRPC"),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The program in the place of etcd: under its name, with its flags, and for those who wait for it.
+
+use std::fs;
+use std::net::TcpStream;
+use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+
+use e2e::{DEADLINE, Directory, Process, Signal, eventually, free_port, http, kv, output, pause, quorate};
+use serde_json::Value;
+
+const READY: &str = "ready to serve client requests";
+
+fn urls(ports: &[u16]) -> String {
+    ports.iter().map(|port| format!("http://127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
+}
+
+fn etcd(directory: &Directory, name: &str, clients: &[u16], peers: &[u16]) -> Command {
+    let mut command = quorate();
+    command.arg0("/usr/bin/etcd").current_dir(directory.path()).env("ETCD_NAME", name);
+    command.args(["--listen-client-urls", &urls(clients), "--listen-peer-urls", &urls(peers)]);
+    command
+}
+
+fn logs(node: &Process, words: &str) {
+    eventually(words, DEADLINE, || if node.log().contains(words) { Ok(()) } else { Err(node.log()) });
+}
+
+#[test]
+fn systemd_and_the_log_learn_that_it_is_ready() {
+    let (directory, client) = (Directory::new("etcd-unit"), free_port());
+    // The path of a socket must be short.
+    let socket = std::env::temp_dir().join(format!("quorate-notify-{}", std::process::id()));
+    let systemd = UnixDatagram::bind(&socket).expect("the path is free");
+    systemd.set_read_timeout(Some(DEADLINE)).expect("it is not zero");
+    let mut command = etcd(&directory, "a", &[client], &[0]);
+    command.env("NOTIFY_SOCKET", &socket).args(["--snapshot-count=5", "--log-outputs=stdout,file.log"]);
+    let mut node = Process::start(command, &directory.path().join("a.log"));
+    let mut message = [0; 64];
+    let received = systemd.recv(&mut message);
+    fs::remove_file(socket).expect("it was bound");
+    assert_eq!(&message[..received.expect("it notifies")], b"READY=1");
+    assert_eq!(http::get(client, "/readyz").expect("it serves").status, 200);
+    node.signal(Signal::TERM);
+    assert_eq!(node.wait().code(), Some(0));
+
+    let log = fs::read_to_string(directory.path().join("file.log")).expect("it was written");
+    assert!(log.contains(READY) && node.log().contains(&log), "{log}");
+    assert_eq!(log.matches("--snapshot-count has no effect").count(), 1, "{log}");
+    for line in log.lines() {
+        let line: Value = serde_json::from_str(line).expect(line);
+        assert!(["ts", "caller", "msg"].iter().all(|field| line[field].is_string()), "{line}");
+        assert!(line["level"] == "info" || line["level"] == "warn", "{line}");
+    }
+    assert!(directory.path().join("a.etcd").is_dir());
+}
+
+#[test]
+fn every_url_serves_its_part() {
+    let directory = Directory::new("etcd-urls");
+    let [first, second, plain, metrics, peer, other_peer] = std::array::from_fn(|_| free_port());
+    let mut command = etcd(&directory, "a", &[first, second], &[peer, other_peer]);
+    command.args(["--listen-client-http-urls", &urls(&[plain]), "--listen-metrics-urls", &urls(&[metrics])]);
+    command.args(["--enable-grpc-gateway=false", "--max-request-bytes=33554432"]);
+    let node = Process::start(command, &directory.path().join("a.log"));
+    logs(&node, READY);
+    kv::Client::new(first, DEADLINE).put("k", "1").done().expect("it is ready");
+    for (port, path, status) in [
+        (second, "/kv/k", 200),
+        (plain, "/kv/k", 200),
+        (metrics, "/readyz", 200),
+        (metrics, "/kv/k", 404),
+        (metrics, "/health/../kv/k", 404),
+        (metrics, "/cluster/snapshot", 404),
+    ] {
+        assert_eq!(http::get(port, path).expect(path).status, status, "{path}");
+    }
+    assert!(http::get(first, "/v3/kv/range").expect("it serves").text().contains("--enable-grpc-gateway"));
+    let grpc = http::Client::new(plain, DEADLINE).put_with("/", ("Content-Type", "application/grpc"), b"");
+    assert!(grpc.expect("it serves").text().contains("no gRPC"));
+    assert!([peer, other_peer].iter().all(|port| TcpStream::connect(http::at(*port)).is_ok()));
+}
+
+#[test]
+fn a_new_member_waits_to_be_added_and_ends_well_when_it_is_removed() {
+    let directory = Directory::new("etcd-member");
+    let [client_a, peer_a, client_b, unlisted, peer_b] = std::array::from_fn(|_| free_port());
+    let mut command = etcd(&directory, "a", &[client_a], &[peer_a]);
+    command.arg("--initial-cluster-token=ours");
+    let a = Process::start(command, &directory.path().join("a.log"));
+    logs(&a, READY);
+    let waiting = |log: &str| {
+        let mut command = etcd(&directory, "b", &[client_b], &[unlisted, peer_b]);
+        command.arg(format!("--initial-cluster=a={},b={}", urls(&[peer_a]), urls(&[peer_b])));
+        command.args(["--initial-cluster-state=existing", "--initial-cluster-token=etcd-cluster"]);
+        let b = Process::start(command, &directory.path().join(log));
+        logs(&b, "serving the API");
+        // A node that asks does so at once.
+        pause(Duration::from_secs(1));
+        let members = http::get(client_a, "/cluster/nodes").expect("it serves").json();
+        assert!(members["nodes"][1].is_null() && !b.log().contains(READY), "{members}");
+        b
+    };
+    waiting("b.log").kill();
+    let mut b = waiting("b-again.log");
+    let member = |args: &[&str]| {
+        eventually("the members change", DEADLINE, || {
+            let mut command = quorate();
+            command.arg("member").args(args).args(["--api", &urls(&[client_a])]);
+            let done = output(command);
+            if done.status.success() { Ok(()) } else { Err(format!("{done:?}")) }
+        });
+    };
+    member(&["add", "b", &urls(&[peer_b])]);
+    logs(&b, READY);
+    member(&["remove", "b"]);
+    assert_eq!(b.wait().code(), Some(0));
+    logs(&b, "the member has been permanently removed from the cluster");
+}
+
+#[test]
+fn no_dialect_starts_on_the_data_of_another_system() {
+    for (file, named) in [("member/snap/db", "etcd (member/)"), ("raft.db", "raft.db"), ("0-0.wal", "*.wal")] {
+        let directory = Directory::new("foreign-data");
+        let data = directory.path().join("raftexample-1");
+        fs::create_dir_all(data.join(file).parent().expect("it has one")).expect("the directory is writable");
+        fs::write(data.join(file), "theirs").expect("the directory is writable");
+        for line in [
+            "--data-dir raftexample-1",
+            "--dialect etcd --data-dir raftexample-1",
+            "--dialect raftexample",
+            "--dialect hraftd raftexample-1",
+            "--dialect raftstarter --raft-advertise-addr 127.0.0.1 --state-dir raftexample-1",
+        ] {
+            let mut command = quorate();
+            command.current_dir(directory.path()).args(line.split(' '));
+            let ended = output(command);
+            let error = String::from_utf8_lossy(&ended.stderr);
+            assert_eq!((ended.status.code(), error.lines().count()), (Some(1), 1), "{line}: {error}");
+            assert!(error.contains(named) && error.contains("quorate import"), "{line}: {error}");
+            assert_eq!(fs::read_dir(&data).expect("it is there").count(), 1, "{line}");
+        }
+    }
+}
