@@ -26,7 +26,7 @@ pub(super) async fn unknown() -> Response {
 async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
     let metadata = Metadata::of(request.headers());
     // base64 makes four bytes of three.
-    let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 2);
+    let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 3);
     let mut requests =
         Requests { body: Some(request.into_body().into_data_stream()), objects: Objects::default(), bytes_max };
     // An empty body is one request without fields.

@@ -28,8 +28,10 @@ fn revisions<P: Platform>(page: &mut Page<'_>, store: &Store<P>) -> fmt::Result 
 }
 
 fn sizes(page: &mut Page<'_>, Sizes { file_bytes, used_bytes, quota_bytes }: Sizes) -> fmt::Result {
-    page.gauge(&["quorate_store_file_bytes", "etcd_mvcc_db_total_size_in_bytes"], "The state's file.", file_bytes)?;
-    let names = ["quorate_store_used_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"];
+    page.gauge(&["quorate_store_file_bytes"], "The state's file.", file_bytes)?;
+    // etcd's alerts compare the total size with the quota, and ask for a defragmentation if it is much more than is in use.
+    let names =
+        ["quorate_store_used_bytes", "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"];
     page.gauge(&names, "What the state uses.", used_bytes)?;
     let names = ["quorate_store_quota_bytes", "etcd_server_quota_backend_bytes"];
     let help = "What the state may use.";

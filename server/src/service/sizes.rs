@@ -4,21 +4,24 @@ use quorate::inside::Platform;
 
 use super::Store;
 
-/// The sizes of this node's state, without its log.
+/// The sizes of this node's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sizes {
     /// The length of its file, as of the last snapshot; 0 in memory mode.
     pub(crate) file_bytes: u64,
-    /// What is in use of that. Free pages count, too: they are used again, and only a pass over the whole file finds them.
+    /// What counts against the quota. A store without settings does not count: then the file, or the log if that is longer.
     pub(crate) used_bytes: u64,
     /// What it may use; 0 if there is no limit.
     pub(crate) quota_bytes: u64,
 }
 
 impl<P: Platform> Store<P> {
-    /// It needs no leader, and waits for no disk.
+    /// It needs no leader.
     pub(crate) fn sizes(&self) -> Sizes {
         let file_bytes = self.node().store().file_bytes();
-        Sizes { file_bytes, used_bytes: file_bytes, quota_bytes: 0 }
+        let usage = quorate_kv::usage(&self.node().store().view());
+        let used_bytes = usage.used_bytes.unwrap_or_else(|| file_bytes.max(self.node().log().bytes() as u64));
+        // Clients and alerts divide by it.
+        Sizes { file_bytes, used_bytes: used_bytes.max(1), quota_bytes: usage.settings.unwrap_or_default().quota_bytes }
     }
 }
