@@ -7,31 +7,35 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use quorate::inside::Platform;
 use quorate::{ClusterStatus, MemberStatus, Metrics, Node, NodeId, NodeStatus, PeerMetrics};
+use quorate_kv::Roll;
 
 use super::page::{Labels, Page, Seconds};
-use crate::config::ETCD_VERSION;
+use crate::grpc::VERSION as ETCD_VERSION;
+use crate::service::Roster;
 
 pub(super) fn write<P: Platform>(page: &mut Page<'_>, node: &Node<P>) -> fmt::Result {
     let (metrics, cluster) = (node.metrics(), node.cluster());
-    identity(page, cluster.node_id)?;
+    let state = node.store().view();
+    let roster = Roster { membership: state.membership().membership.clone(), roll: Roll::read(&state) };
+    identity(page, &etcd_id(&roster, cluster.node_id))?;
     leadership(page, node, &metrics)?;
     entries(page, &metrics)?;
     storage(page, &metrics)?;
     members(page, &cluster)?;
-    Peers { metrics: &metrics, cluster: &cluster }.write(page)
+    Peers { metrics: &metrics, cluster: &cluster, roster: &roster }.write(page)
 }
 
-fn identity(page: &mut Page<'_>, id: NodeId) -> fmt::Result {
+fn identity(page: &mut Page<'_>, id: &str) -> fmt::Result {
     let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
     page.text("quorate_build_info", "The version of this program.", "version", env!("CARGO_PKG_VERSION"))?;
     page.text("etcd_server_version", "The release of etcd whose API is served.", "server_version", ETCD_VERSION)?;
     page.text("etcd_cluster_version", "The minor release of etcd whose API is served.", "cluster_version", minor)?;
-    page.text("etcd_server_id", "The id of this member.", "server_id", &etcd_id(id))
+    page.text("etcd_server_id", "The id of this member.", "server_id", id)
 }
 
-/// A member's id as etcd prints it.
-fn etcd_id(id: NodeId) -> String {
-    format!("{:x}", id.0)
+/// A member's id as `etcdctl member list` prints it.
+fn etcd_id(roster: &Roster, id: NodeId) -> String {
+    format!("{:x}", roster.public_id(id))
 }
 
 fn leadership<P: Platform>(page: &mut Page<'_>, node: &Node<P>, metrics: &Metrics) -> fmt::Result {
@@ -94,6 +98,7 @@ fn labels(member: &MemberStatus) -> Labels {
 struct Peers<'a> {
     metrics: &'a Metrics,
     cluster: &'a ClusterStatus,
+    roster: &'a Roster,
 }
 
 impl Peers<'_> {
@@ -122,7 +127,8 @@ impl Peers<'_> {
         metric: impl Fn(&PeerMetrics) -> M,
     ) -> fmt::Result {
         page.family(&[ours], help, self.all().map(|(member, peer)| (labels(member), metric(peer))))?;
-        let series = self.all().map(|(member, peer)| (vec![(etcd_label, etcd_id(member.id))], metric(peer)));
+        let series =
+            self.all().map(|(member, peer)| (vec![(etcd_label, etcd_id(self.roster, member.id))], metric(peer)));
         page.family(&[etcds], help, series)
     }
 
