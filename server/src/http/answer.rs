@@ -11,7 +11,6 @@ use axum::http::{HeaderValue, Request, header};
 use axum::response::Response;
 use axum::{BoxError, Error, Router};
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming, SizeHint};
 use tower::Service;
@@ -34,20 +33,16 @@ pub(super) async fn answer(
     let call = Call::of(&request);
     connection.request(!request.body().is_end_stream());
     connection.set_lasting(call.lasts);
-    let mut request = request.map(|body| arriving(connection, call, body));
+    let request = request.map(|body| arriving(connection, call, body));
     let response = match hosts.check(&request) {
-        Ok(()) if call.lasts || call.is_duplex => {
-            let answered = async move {
-                invite(&mut request).await;
-                router.call(request).await
-            };
+        Ok(()) if call.lasts => {
             // A new instruction wakes this task.
             let interrupted =
                 poll_fn(|_| if is_interrupted(connection, call) { Poll::Ready(()) } else { Poll::Pending });
             tokio::select! {
                 biased;
                 () = interrupted => call.refusal(Unread::Stopping),
-                response = Box::pin(answered) => response?,
+                response = router.call(request) => response?,
             }
         }
         Ok(()) => router.call(request).await?,
@@ -85,15 +80,6 @@ fn arriving(connection: &Arc<Connection>, call: Call, body: Incoming) -> Body {
     match call.is_duplex {
         true => Body::new(Metered::new(body, call, connection.account().clone(), Claimed::default())),
         false => Body::new(body),
-    }
-}
-
-/// Waits for the first piece of a body whose client waits for `100 Continue`: once the answer has begun, that cannot be sent.
-async fn invite(request: &mut Request<Body>) {
-    if request.headers().contains_key(header::EXPECT) {
-        let mut pieces = StreamExt::fuse(std::mem::take(request.body_mut()).into_data_stream());
-        let all = stream::iter(pieces.next().await).chain(pieces);
-        *request.body_mut() = Body::from_stream(all.map_err(Error::into_inner));
     }
 }
 
@@ -152,12 +138,12 @@ impl HttpBody for Arriving {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         if self.connection.instruction() == Instruction::Refuse {
-            return Poll::Ready(Some(Err(Unread::Stopping.into())));
+            return Poll::Ready(Some(Err(self.call.body_error(Unread::Stopping))));
         }
         let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
         // A series of messages is metered instead.
         if !self.call.is_duplex && !self.connection.hold(self.bytes.saturating_add(announced)) {
-            return Poll::Ready(Some(Err(Unread::Overloaded.into())));
+            return Poll::Ready(Some(Err(self.call.body_error(Unread::Overloaded))));
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         if let Some(Ok(frame)) = &frame {

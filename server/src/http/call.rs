@@ -101,8 +101,8 @@ impl Call {
     /// The error of a body, in the form that its reader passes on to the client.
     pub(super) fn body_error(self, why: Unread) -> BoxError {
         match self.interface {
-            Interface::Grpc => Status::unavailable(message(why)).into(),
-            Interface::Rest | Interface::Gateway => why.into(),
+            Interface::Grpc | Interface::Gateway => Status::unavailable(message(why)).into(),
+            Interface::Rest => why.into(),
         }
     }
 }

@@ -72,8 +72,8 @@ impl<B: HttpBody> Metered<B> {
         }
         ready!(self.deadline.get_or_insert_with(|| Box::pin(sleep(ARRIVES_WITHIN))).as_mut().poll(cx));
         Poll::Ready(match self.call.interface {
-            Interface::Grpc => Status::unavailable(format!("etcdserver: {TOO_SLOW}")).into(),
-            Interface::Rest | Interface::Gateway => TOO_SLOW.into(),
+            Interface::Grpc | Interface::Gateway => Status::unavailable(format!("etcdserver: {TOO_SLOW}")).into(),
+            Interface::Rest => TOO_SLOW.into(),
         })
     }
 }

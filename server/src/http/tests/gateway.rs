@@ -59,9 +59,8 @@ async fn what_lasts_does_not_delay_a_stop_and_is_told_of_it() {
 #[tokio::test]
 async fn a_body_stays_open_while_answers_flow_and_only_its_longest_message_counts() {
     let server = serving_like_etcd().await;
-    let mut client =
-        send(&server, "lease/keepalive", "Expect: 100-continue\r\nTransfer-Encoding: chunked\r\n\r\n").await;
-    read_until(&mut client, "100 Continue\r\n\r\n").await;
+    let mut client = send(&server, "lease/keepalive", OPEN).await;
+    read_until(&mut client, "{}\r\n").await;
     for _ in 0..100 {
         let chunk = format!("2000\r\n{{{}}}\r\n", " ".repeat(0x2000 - 2));
         client.write_all(chunk.as_bytes()).await.expect("it is connected");
