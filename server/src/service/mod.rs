@@ -13,6 +13,7 @@ mod error;
 mod members;
 mod options;
 mod queue;
+mod scans;
 mod sizes;
 mod watch;
 
@@ -39,6 +40,7 @@ pub(crate) use self::queue::{Observer, Ticket};
 pub(crate) use self::sizes::Sizes;
 pub(crate) use self::watch::{Call, Progress, Watch, Watched, Watcher, Watching};
 
+use self::scans::Scans;
 use self::watch::Hub;
 
 /// Between two looks whether a compaction is complete.
@@ -52,6 +54,7 @@ pub(crate) struct Shared<P: Platform> {
     node: Node<P>,
     options: Options,
     hub: Hub,
+    scans: Scans,
     /// This node's; 0 until its state is known to be that of this cluster.
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last look.
@@ -90,8 +93,8 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let (hub, public_id, is_limited, settled) = Default::default();
-        Self(Arc::new(Shared { node, options, hub, public_id, is_limited, settled }))
+        let (hub, scans, public_id, is_limited, settled) = Default::default();
+        Self(Arc::new(Shared { node, options, hub, scans, public_id, is_limited, settled }))
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -166,7 +169,7 @@ impl<P: Platform> Store<P> {
         let (revision, response) = if request.range_end.is_empty() {
             view.query(|state| answer(state, &request))?
         } else {
-            self.node.query(&view, move |state| answer(state, &request)).await?
+            self.scans.query(&self.node, &view, move |state| answer(state, &request)).await?
         };
         Ok(RangeResponse { header: Some(self.header(revision)), ..response? })
     }
@@ -208,7 +211,7 @@ impl<P: Platform> Store<P> {
             let all_stale = !request.success.is_empty() && ranges.into_iter().all(is_stale);
             let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
             let read = move |state: &dyn StateRef| (quorate_kv::revision(state), quorate_kv::read_txn(state, &request));
-            let (revision, response) = self.node.query(&view, read).await?;
+            let (revision, response) = self.scans.query(&self.node, &view, read).await?;
             return Ok(TxnResponse { header: Some(self.header(revision)), ..response? });
         }
         match self.act(&Action::Txn(request)).await? {
@@ -278,7 +281,8 @@ impl<P: Platform> Store<P> {
             let keys = if with_keys { quorate_kv::attached(state, id) } else { Vec::new() };
             (quorate_kv::revision(state), quorate_kv::lease(state, id), keys)
         };
-        let (revision, lease, keys) = if with_keys { self.node.query(&view, read).await? } else { view.query(read)? };
+        let (revision, lease, keys) =
+            if with_keys { self.scans.query(&self.node, &view, read).await? } else { view.query(read)? };
         let lease = lease.map(|lease| (lease, lease.expires.saturating_sub(now)));
         Ok(Remaining { header: self.header(revision), lease, keys })
     }
@@ -286,7 +290,7 @@ impl<P: Platform> Store<P> {
     pub(crate) async fn leases(&self) -> Result<(ResponseHeader, Vec<i64>), Error> {
         let view = self.view(Consistency::Linearizable).await?;
         let read = |state: &dyn StateRef| (quorate_kv::revision(state), quorate_kv::leases(state));
-        let (revision, ids) = self.node.query(&view, read).await?;
+        let (revision, ids) = self.scans.query(&self.node, &view, read).await?;
         Ok((self.header(revision), ids))
     }
 }

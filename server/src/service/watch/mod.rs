@@ -198,7 +198,10 @@ impl<P: Platform> Watch<P> {
             return Ok(None);
         }
         let (span, next) = (watcher.span.clone(), watcher.next);
+        let turn = self.store.scans.turn::<P>().await;
         let read = move |state: &dyn StateRef| {
+            // It ends with the query: a slow client may leave the result lying for long.
+            let _turn = turn;
             (quorate_kv::events_in(state, &span, next, READ_BYTES_MAX), quorate_kv::compacted(state))
         };
         let (found, begins) = self.store.node().query(&view, read).await?;
