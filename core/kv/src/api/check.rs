@@ -56,6 +56,9 @@ impl DeleteRangeRequest {
     }
 }
 
+/// So deep transactions may be inside of a transaction. The decoder of protobuf takes 100 levels. Each transaction needs two, and the answer a few more.
+const NESTED_MAX: usize = 48;
+
 impl TxnRequest {
     /// Whether the transaction makes sense: it changes no key twice, whichever way it takes.
     ///
@@ -70,7 +73,7 @@ impl TxnRequest {
     /// # Errors
     /// What is wrong with it.
     pub fn check_within(&self, ops_max: u32) -> Result<(), Refusal> {
-        self.check_ops(ops_max as usize)?;
+        self.check_ops(ops_max as usize, NESTED_MAX)?;
         check_changes(&self.success)?;
         check_changes(&self.failure)
     }
@@ -89,7 +92,7 @@ impl TxnRequest {
         })
     }
 
-    fn check_ops(&self, ops_max: usize) -> Result<(), Refusal> {
+    fn check_ops(&self, ops_max: usize, nested_max: usize) -> Result<(), Refusal> {
         let ops = self.compare.len().max(self.success.len()).max(self.failure.len());
         let left = ops_max.checked_sub(ops).ok_or(Refusal::TooManyOps)?;
         self.compare.iter().try_for_each(|compare| check_key(&compare.key))?;
@@ -97,7 +100,7 @@ impl TxnRequest {
             Some(Request::Range(range)) => range.check(),
             Some(Request::Put(put)) => put.check(),
             Some(Request::DeleteRange(delete)) => delete.check(),
-            Some(Request::Txn(txn)) => txn.check_ops(left),
+            Some(Request::Txn(txn)) => txn.check_ops(left, nested_max.checked_sub(1).ok_or(Refusal::TooManyOps)?),
             // This is etcd's answer, too.
             None => Err(Refusal::KeyNotFound),
         })
