@@ -16,6 +16,8 @@ mod lease;
 mod maintenance;
 pub(crate) mod messages;
 mod method;
+#[cfg(test)]
+mod mutated;
 mod protobuf;
 mod routes;
 mod snapshot;
