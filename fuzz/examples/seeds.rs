@@ -18,6 +18,8 @@ use quorate_core::wire::*;
 use quorate_core::{
     ClusterId, Digest, Entry, LogId, Member, Membership, NodeId, Payload, StoredMembership, Vote, identity,
 };
+use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
+use quorate_kv::json::{self, Json};
 use quorate_kv::{Command, Condition, Document, Outcome, Response as KvResponse};
 
 const LOG: LogIdentity = LogIdentity { uuid: 0xfeed, node_id: NodeId(7) };
@@ -252,11 +254,53 @@ fn store_files() {
     write("store_file", "decisions", decisions);
 }
 
+/// A step of a script of `etcd_request`.
+fn step(kind: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[kind][..], &(bytes.len() as u16).to_le_bytes(), bytes].concat()
+}
+
+/// Writes a request as JSON, and returns it as a step.
+fn etcd_step<T: Json + prost::Message + Default>(name: &str, kind: u8, text: &str) -> Vec<u8> {
+    write("etcd_json", name, text);
+    step(kind, &json::parse::<T>(text.as_bytes()).expect("a request").encode_to_vec())
+}
+
+fn etcd_requests() {
+    let put = r#"{"key":"YQ==","value":"-_8","lease":"7","prevKv":true}"#;
+    let range = r#"{"key":"AA==","range_end":"AA==","limit":2.0,"revision":2,"sort_order":"DESCEND","sort_target":3}"#;
+    let delete = r#"{"key":"YQ==","range_end":"Yw==","prev_kv":true,"unknown":[null,"\"}"]}"#;
+    let compare = r#"{"result":"LESS","target":"MOD","key":"Yg==","mod_revision":"2"}"#;
+    let inner = r#"{"request_txn":{"success":[{"request_put":{"key":"Yg=="}}]}}"#;
+    let failure = format!(r#"{{"request_delete_range":{delete}}},{{"request_range":{range}}}"#);
+    let txn = format!(r#"{{"compare":[{compare}],"success":[{inner}],"failure":[{failure}]}}"#);
+    write("etcd_json", "stream", [txn.as_str(); 3].join("\n"));
+    let (put, range) = (etcd_step::<PutRequest>("put", 1, put), etcd_step::<RangeRequest>("range", 0, range));
+    let (delete, txn) = (etcd_step::<DeleteRangeRequest>("delete", 2, delete), etcd_step::<TxnRequest>("txn", 3, &txn));
+    let grant = step(5, &[7, 0, 0, 0, 0, 0, 0, 0, 60]);
+    for (name, middle) in [
+        ("delete", delete),
+        ("compact", step(4, &[3])),
+        ("expire", [step(6, &[7]), step(9, &[100])].concat()),
+        ("revoke", step(7, &[7])),
+        ("retain", [step(8, &[1]), step(9, &[5])].concat()),
+    ] {
+        write("etcd_request", name, [&grant[..], &put, &txn, &put, &middle, &range, &txn].concat());
+    }
+    // The decoder of protobuf takes 100 levels, and an action adds one.
+    let wrap =
+        |inner| TxnRequest { success: vec![quorate_kv::api::Request::Txn(inner).into()], ..TxnRequest::default() };
+    let innermost = json::parse(br#"{"success":[{"request_put":{"key":"YQ==","prev_kv":true}}]}"#).ok();
+    let nested = std::iter::successors(innermost, |inner: &TxnRequest| Some(wrap(inner.clone())));
+    let deep = nested.skip(45).take(6).flat_map(|txn| step(3, &prost::Message::encode_to_vec(&txn)));
+    write("etcd_request", "deep", Vec::from_iter(deep));
+}
+
 fn main() {
     messages();
     frames();
     snapshots();
     commands();
+    etcd_requests();
     logs();
     store_files();
 }

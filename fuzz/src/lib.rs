@@ -4,7 +4,9 @@
 //! and calls them with the committed corpus, so that an ordinary `cargo test` repeats what a fuzzer once found.
 
 mod codec;
+mod etcd;
 mod input;
+mod json;
 mod kv;
 mod log;
 mod medium;
@@ -12,6 +14,8 @@ mod snapshot;
 mod store_file;
 
 pub use codec::{frame, message};
+pub use etcd::etcd_request;
+pub use json::etcd_json;
 pub use kv::kv_command;
 pub use log::log_recovery;
 pub use snapshot::snapshot;
@@ -21,11 +25,13 @@ pub use store_file::store_file;
 pub type Target = fn(&[u8]);
 
 /// Every target, by the name of its folder in `corpus/`.
-pub const TARGETS: [(&str, Target); 6] = [
+pub const TARGETS: [(&str, Target); 8] = [
     ("frame", frame),
     ("message", message),
     ("log_recovery", log_recovery),
     ("snapshot", snapshot),
     ("store_file", store_file),
     ("kv_command", kv_command),
+    ("etcd_request", etcd_request),
+    ("etcd_json", etcd_json),
 ];

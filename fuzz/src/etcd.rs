@@ -1,0 +1,112 @@
+//! Requests of etcd's API: decoded, checked, and applied to the key-value machine, as the server does it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::{DecodeError, Message};
+use quorate_core::{Context, LogId, StateMachine};
+use quorate_kv::api::{EventType, KeyValue, RangeRequest, Request, TxnRequest};
+use quorate_kv::{self as kv, Action, Answer, Done, Kv, Retention};
+
+use super::input::Input;
+
+type Keys = BTreeMap<Bytes, KeyValue>;
+
+/// Runs a script of requests, each a kind, a length and that many bytes. Nothing panics, a refusal changes no key, a request makes
+/// one revision at most, its events lead from the old keys to the new ones, and the old ones can still be read.
+pub fn etcd_request(data: &[u8]) {
+    let (mut input, mut store) = (Input(data), Store::new());
+    while !input.is_empty() {
+        let (kind, len) = (input.u8(), usize::from(input.u16()));
+        // The server refuses what does not decode.
+        let _ = store.step(kind, input.bytes(len));
+    }
+}
+
+/// The machine's state, and its clock.
+pub struct Store {
+    state: BTreeMap<Bytes, Bytes>,
+    context: Context,
+}
+
+impl Store {
+    /// An empty one with a history.
+    pub fn new() -> Self {
+        let (mut state, context) = (BTreeMap::new(), Context::new(LogId::default()).as_version(Kv.version()));
+        Kv.apply(&context, &Action::Begin { cluster: 1 }.encode(), &mut state);
+        Self { state, context }
+    }
+
+    /// Applies a transaction if it passes the checks. One that only reads has the same answer without the log.
+    pub fn txn(&mut self, txn: TxnRequest) {
+        if txn.check().is_err() {
+            return;
+        }
+        let outcome = self.act(&Action::Txn(txn.clone())).outcome;
+        if txn.only_reads() && outcome.is_ok() {
+            assert_eq!(kv::read_txn(&self.state, &txn).map(Done::Txn), outcome);
+        }
+    }
+
+    fn step(&mut self, kind: u8, bytes: &[u8]) -> Result<(), DecodeError> {
+        let alone = |request: Request| TxnRequest { success: vec![request.into()], ..TxnRequest::default() };
+        let mut numbers = Input(bytes);
+        let (first, second) = (numbers.u64(), numbers.u64());
+        let id = first.cast_signed();
+        match kind % 10 {
+            0 => self.txn(alone(Request::Range(Message::decode(bytes)?))),
+            1 => self.txn(alone(Request::Put(Message::decode(bytes)?))),
+            2 => self.txn(alone(Request::DeleteRange(Message::decode(bytes)?))),
+            3 => self.txn(Message::decode(bytes)?),
+            4 => drop(self.act(&Action::Compact { revision: id })),
+            5 => drop(self.act(&Action::Grant { id, ttl_s: second.cast_signed() })),
+            6 => drop(self.act(&Action::Renew { ids: vec![id, second.cast_signed()] })),
+            7 => drop(self.act(&Action::Revoke { id })),
+            8 => drop(self.act(&Action::Retain(Retention { seconds: first, bytes: second }))),
+            _ => self.wait(Duration::from_secs(first % 10_000)),
+        }
+        Ok(())
+    }
+
+    fn act(&mut self, action: &Action) -> Answer {
+        let (revision, keys) = (kv::revision(&self.state), self.keys(0));
+        let answer = Kv.apply(&self.context, &action.encode(), &mut self.state);
+        let answer = Answer::decode(&answer).expect("the machine understands what has passed the checks");
+        assert_eq!(answer.revision, kv::revision(&self.state));
+        assert!((revision..=revision + u64::from(answer.outcome.is_ok())).contains(&answer.revision));
+        self.check_since(revision, keys);
+        answer
+    }
+
+    fn wait(&mut self, time: Duration) {
+        let (revision, keys) = (kv::revision(&self.state), self.keys(0));
+        self.context.time += time;
+        Kv.on_deadline(&self.context, &mut self.state);
+        self.check_since(revision, keys);
+    }
+
+    /// `keys` are what there was at `revision`.
+    fn check_since(&self, revision: u64, mut keys: Keys) {
+        assert_eq!(self.keys(revision), keys);
+        for event in kv::events(&self.state, revision + 1, usize::MAX).expect("they are the newest").events {
+            let new = event.kv.clone().expect("an event has a key");
+            let old = match event.r#type() {
+                EventType::Put => keys.insert(new.key.clone(), new),
+                EventType::Delete => keys.remove(&new.key),
+            };
+            assert_eq!(event.prev_kv, old);
+        }
+        assert_eq!(self.keys(0), keys);
+        for KeyValue { key, lease, .. } in keys.values().filter(|one| one.lease != 0) {
+            assert!(kv::lease(&self.state, *lease).is_some() && kv::attached(&self.state, *lease).contains(key));
+        }
+    }
+
+    fn keys(&self, revision: u64) -> Keys {
+        let revision = revision.cast_signed();
+        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), revision, ..RangeRequest::default() };
+        let found = kv::range(&self.state, &all).expect("the revision can be read");
+        found.kvs.into_iter().map(|one| (one.key.clone(), one)).collect()
+    }
+}
