@@ -15,6 +15,7 @@ mod cluster;
 mod directory;
 mod eventually;
 pub mod http;
+pub mod http2;
 pub mod kv;
 mod ports;
 mod process;

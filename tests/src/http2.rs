@@ -1,0 +1,213 @@
+//! A client of gRPC that writes the frames of HTTP/2 itself, so that it can do what no library allows. It does not decode headers.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufReader, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::eventually::{DEADLINE, eventually};
+use crate::http;
+
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RESET: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const WINDOW_UPDATE: u8 = 8;
+const CONTINUATION: u8 = 9;
+const END_STREAM: u8 = 1;
+const ACK: u8 = 1;
+const END_HEADERS: u8 = 4;
+const FRAME_BYTES_MAX: usize = 16 << 10;
+/// A window that no test uses up.
+pub const WIDE: u32 = 2_000_000_000;
+
+/// What the server has sent on a stream.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Answer {
+    /// Whether its head has come.
+    pub has_begun: bool,
+    /// The length of its body so far.
+    pub bytes: usize,
+    /// Whether it is complete, or was reset. Without a body, that is an error.
+    pub has_ended: bool,
+}
+
+/// What the server has sent on a connection.
+#[derive(Debug, Default)]
+pub struct Heard {
+    /// By the id of the stream.
+    pub answers: BTreeMap<u32, Answer>,
+    /// Whether the connection has ended.
+    pub is_closed: bool,
+    window: usize,
+}
+
+/// A connection. A thread reads all that comes. Errors of writing are ignored: see [`Heard::is_closed`].
+#[derive(Debug)]
+pub struct Client {
+    socket: Arc<Mutex<TcpStream>>,
+    heard: Arc<Mutex<Heard>>,
+    next_id: u32,
+}
+
+impl Client {
+    /// Connects to a node of the test. The client takes `window` bytes of each answer, and never more.
+    #[allow(clippy::disallowed_methods, reason = "there is no executor in these tests")]
+    pub fn connect(port: u16, window: u32) -> Self {
+        let mut socket = http::connect(http::at(port), DEADLINE).expect("it listens");
+        socket.set_read_timeout(None).expect("it is a socket");
+        socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").expect("it is connected");
+        let reader = BufReader::new(socket.try_clone().expect("it is a socket"));
+        let socket = Arc::new(Mutex::new(socket));
+        write(&socket, SETTINGS, 0, 0, &[&[0, 4][..], &window.to_be_bytes()].concat());
+        write(&socket, WINDOW_UPDATE, 0, 0, &WIDE.to_be_bytes());
+        let heard = Arc::new(Mutex::new(Heard { window: 65_535, ..Heard::default() }));
+        let client = Self { socket: socket.clone(), heard: heard.clone(), next_id: 1 };
+        std::thread::spawn(move || {
+            let _ = listen(reader, &socket, &heard);
+            lock(&heard).is_closed = true;
+        });
+        client
+    }
+
+    /// Begins a call of a method such as `KV/Put`, with so many bytes of metadata. Returns the id of its stream.
+    pub fn open(&mut self, method: &str, metadata_bytes: usize) -> u32 {
+        let (id, path, metadata) = (self.next_id, format!("/etcdserverpb.{method}"), "m".repeat(metadata_bytes));
+        self.next_id += 2;
+        let pseudo = [(":method", "POST"), (":scheme", "http"), (":authority", "localhost"), (":path", &path)];
+        let headers = pseudo.into_iter().chain([("content-type", "application/grpc"), ("note", &metadata)]);
+        let block = Vec::from_iter(headers.flat_map(|(name, value)| [vec![0], literal(name), literal(value)])).concat();
+        let last = (block.len() - 1) / FRAME_BYTES_MAX;
+        // No other frame may come between these.
+        let mut socket = lock(&self.socket);
+        for (number, part) in block.chunks(FRAME_BYTES_MAX).enumerate() {
+            let kind = if number == 0 { HEADERS } else { CONTINUATION };
+            let _ = socket.write_all(&frame(kind, if number == last { END_HEADERS } else { 0 }, id, part));
+        }
+        id
+    }
+
+    /// Sends a part of a request, unless the stream has ended. It heeds the window of the connection, but not that of the stream.
+    pub fn send(&self, id: u32, bytes: &[u8]) {
+        for part in bytes.chunks(FRAME_BYTES_MAX) {
+            self.wait("the window opens", |heard| heard.window >= part.len() || heard.is_closed);
+            let mut heard = lock(&self.heard);
+            if heard.is_closed || heard.answers.get(&id).is_some_and(|answer| answer.has_ended) {
+                return;
+            }
+            heard.window -= part.len();
+            drop(heard);
+            write(&self.socket, DATA, 0, id, part);
+        }
+    }
+
+    /// Closes the client's half of a stream.
+    pub fn finish(&self, id: u32) {
+        write(&self.socket, DATA, END_STREAM, id, &[]);
+    }
+
+    /// Takes a request back.
+    pub fn cancel(&self, id: u32) {
+        write(&self.socket, RESET, 0, id, &8_u32.to_be_bytes());
+    }
+
+    /// Begins a call with its first message, and returns the id of its stream.
+    pub fn ask(&mut self, method: &str, fields: &[u8]) -> u32 {
+        let id = self.open(method, 0);
+        self.send(id, &message(fields));
+        id
+    }
+
+    /// Makes a whole call, and returns the length of the answer: 0 for an error.
+    pub fn call(&mut self, method: &str, fields: &[u8]) -> usize {
+        let id = self.ask(method, fields);
+        self.finish(id);
+        self.wait(method, |heard| heard.is_closed || heard.answers.get(&id).is_some_and(|answer| answer.has_ended));
+        lock(&self.heard).answers.remove(&id).unwrap_or_default().bytes
+    }
+
+    /// How many answers are like this.
+    pub fn count(&self, is: impl Fn(&Answer) -> bool) -> usize {
+        lock(&self.heard).answers.values().filter(|answer| is(answer)).count()
+    }
+
+    /// Waits until at least so many answers are like this.
+    pub fn wait_for(&self, answers: usize, is: impl Fn(&Answer) -> bool) {
+        let mut before = 0;
+        // The deadline is for progress: a busy machine needs long for thousands.
+        while before < answers {
+            before = eventually("more answers come", DEADLINE, || match self.count(&is) {
+                count if count > before => Ok(count),
+                count => Err(format!("{count} of {answers}; closed: {}", lock(&self.heard).is_closed)),
+            });
+        }
+    }
+
+    /// Waits until something holds.
+    pub fn wait(&self, what: &str, holds: impl Fn(&Heard) -> bool) {
+        eventually(what, DEADLINE, || holds(&lock(&self.heard)).then_some(()).ok_or_else(|| "not yet".to_owned()));
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        // The server may have closed it.
+        let _ = lock(&self.socket).shutdown(Shutdown::Both);
+    }
+}
+
+/// A field of protobuf with bytes or a message.
+pub fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[number << 3 | 2][..], &varint(bytes.len()), bytes].concat()
+}
+
+/// A message with gRPC's prefix.
+pub fn message(fields: &[u8]) -> Vec<u8> {
+    [&[0][..], &(fields.len() as u32).to_be_bytes(), fields].concat()
+}
+
+fn listen(mut reader: impl Read, socket: &Mutex<TcpStream>, heard: &Mutex<Heard>) -> io::Result<()> {
+    let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | usize::from(*byte));
+    loop {
+        let mut head = [0; 9];
+        reader.read_exact(&mut head)?;
+        let (mut payload, kind, flags, id) = (vec![0; number(&head[..3])], head[3], head[4], number(&head[5..]));
+        reader.read_exact(&mut payload)?;
+        match kind {
+            SETTINGS if flags != ACK => write(socket, SETTINGS, ACK, 0, &[]),
+            PING => write(socket, PING, ACK, 0, &payload),
+            WINDOW_UPDATE if id == 0 => lock(heard).window += number(&payload),
+            DATA | HEADERS | RESET => {
+                let mut heard = lock(heard);
+                let answer = heard.answers.entry(id as u32).or_default();
+                answer.has_begun |= kind == HEADERS;
+                answer.bytes += if kind == DATA { payload.len() } else { 0 };
+                answer.has_ended |= kind == RESET || flags & END_STREAM != 0;
+            }
+            _ => {}
+        }
+    }
+}
+
+fn write(socket: &Mutex<TcpStream>, kind: u8, flags: u8, id: u32, payload: &[u8]) {
+    let _ = lock(socket).write_all(&frame(kind, flags, id, payload));
+}
+
+fn frame(kind: u8, flags: u8, id: u32, payload: &[u8]) -> Vec<u8> {
+    [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &id.to_be_bytes(), payload].concat()
+}
+
+/// A string of HPACK that is not compressed.
+fn literal(text: &str) -> Vec<u8> {
+    let rest = text.len().checked_sub(127).map(varint).unwrap_or_default();
+    [&[text.len().min(127) as u8][..], &rest, text.as_bytes()].concat()
+}
+
+fn varint(number: usize) -> Vec<u8> {
+    if number < 128 { vec![number as u8] } else { [vec![number as u8 | 128], varint(number >> 7)].concat() }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

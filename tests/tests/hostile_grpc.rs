@@ -1,0 +1,190 @@
+//! Clients of gRPC that ask for too much, finish nothing, or read nothing. They get errors, the node's memory has a bound, and others
+//! are served. Clients that are only demanding get all that they want.
+
+use e2e::Cluster;
+use e2e::http2::{Client, WIDE, field, message};
+
+/// A node with four large values, and a client that behaves.
+struct Scene {
+    cluster: Cluster,
+    good: Client,
+    before_mib: u64,
+}
+
+const VALUE_BYTES: usize = 256 << 10;
+
+impl Scene {
+    fn new(test: &str) -> Self {
+        let mut cluster = Cluster::started(test, 1);
+        let mut good = Client::connect(cluster.nodes[0].api_port, WIDE);
+        for key in [b"b1", b"b2", b"b3", b"b4"] {
+            assert!(good.call("KV/Put", &put(key, VALUE_BYTES)) > 0);
+        }
+        Self { before_mib: cluster.nodes[0].process().peak_mib(), cluster, good }
+    }
+
+    fn connect(&self, window: u32) -> Client {
+        Client::connect(self.cluster.nodes[0].api_port, window)
+    }
+
+    #[track_caller]
+    fn serves_within(&mut self, mib: u64) {
+        assert!(self.good.call("KV/Put", &put(b"good", VALUE_BYTES)) > 0, "a write is refused");
+        assert!(self.good.call("KV/Range", &large_values()) > 4 * VALUE_BYTES, "a listing is refused");
+        let cost = self.cluster.nodes[0].process().peak_mib() - self.before_mib;
+        println!("it costs {cost} MiB");
+        assert!(cost < mib, "{cost} MiB");
+    }
+}
+
+fn put(key: &[u8], bytes: usize) -> Vec<u8> {
+    [field(1, key), field(2, &vec![b'x'; bytes])].concat()
+}
+
+fn large_values() -> Vec<u8> {
+    [field(1, b"b"), field(2, b"c")].concat()
+}
+
+fn watch() -> Vec<u8> {
+    field(1, &field(1, b"watched"))
+}
+
+#[test]
+fn ten_thousand_watches_on_a_connection_are_served_and_twice_as_many_are_not() {
+    let mut scene = Scene::new("grpc-streams");
+    let mut client = scene.connect(WIDE);
+    for _ in 0..10_000 {
+        client.ask("Watch/Watch", &watch());
+    }
+    client.wait_for(10_000, |answer| answer.bytes > 0);
+    scene.good.call("KV/Put", &put(b"watched", 100));
+    client.wait_for(10_000, |answer| answer.bytes > 100 && !answer.has_ended);
+    scene.serves_within(300);
+    for _ in 0..10_000 {
+        client.ask("Watch/Watch", &watch());
+    }
+    client.wait_for(20_000, |answer| answer.has_begun);
+    assert!((3_000..5_000).contains(&client.count(|answer| answer.has_ended)));
+    scene.serves_within(450);
+}
+
+#[test]
+fn streams_that_are_half_closed_too_early_get_errors() {
+    let mut scene = Scene::new("grpc-half-closed");
+    let mut client = scene.connect(WIDE);
+    let whole = message(&put(b"half", 10));
+    for number in 0..10_000 {
+        let id = client.open("KV/Put", 0);
+        client.send(id, &whole[..number % whole.len()]);
+        client.finish(id);
+    }
+    client.wait_for(10_000, |answer| answer.has_ended && answer.bytes == 0);
+    scene.serves_within(100);
+}
+
+#[test]
+fn half_closed_streams_count_until_their_answers_are_taken() {
+    let mut scene = Scene::new("grpc-small-answers");
+    let mut client = scene.connect(0);
+    for _ in 0..19_000 {
+        let id = client.ask("KV/Range", &field(1, b"nothing"));
+        client.finish(id);
+    }
+    client.wait_for(19_000, |answer| answer.has_begun);
+    assert!(client.count(|answer| answer.has_ended) > 2_000);
+    scene.serves_within(450);
+}
+
+#[test]
+fn a_flood_of_resets_leaves_nothing_behind_and_ends_no_other_stream() {
+    let mut scene = Scene::new("grpc-resets");
+    let mut client = scene.connect(1_000);
+    let kept = client.ask("Watch/Watch", &watch());
+    for _ in 0..15_000 {
+        let (watch, range) = (client.ask("Watch/Watch", &watch()), client.ask("KV/Range", &large_values()));
+        client.finish(range);
+        client.cancel(watch);
+        client.cancel(range);
+    }
+    assert!(client.call("KV/Put", &put(b"watched", 100)) > 0);
+    client.wait("the event comes", |heard| heard.answers.get(&kept).is_some_and(|answer| answer.bytes > 100));
+    scene.serves_within(100);
+}
+
+#[test]
+fn metadata_is_limited_for_each_stream_and_for_all_together() {
+    let mut scene = Scene::new("grpc-metadata");
+    let mut endless = scene.connect(WIDE);
+    endless.open("KV/Range", 8 << 20);
+    endless.wait("it is turned away", |heard| heard.is_closed);
+    let mut client = scene.connect(WIDE);
+    client.open("KV/Range", 65 << 10);
+    client.wait_for(1, |answer| answer.has_ended);
+    scene.serves_within(40);
+    for _ in 0..4_000 {
+        client.open("Watch/Watch", 60 << 10);
+    }
+    client.wait_for(500, |answer| answer.has_ended);
+    scene.serves_within(450);
+}
+
+#[test]
+fn large_messages_that_never_end_share_a_budget() {
+    let mut scene = Scene::new("grpc-unfinished");
+    let mut client = scene.connect(WIDE);
+    let whole = message(&put(b"never", 1 << 20));
+    let ids = Vec::from_iter((0..1_000).map(|_| client.open("KV/Put", 0)));
+    ids.iter().for_each(|id| client.send(*id, &whole[..100]));
+    client.wait_for(900, |answer| answer.has_ended);
+    ids.iter().for_each(|id| client.send(*id, &whole[100..500_000]));
+    scene.serves_within(150);
+}
+
+#[test]
+fn listings_that_nobody_reads_share_a_budget() {
+    let mut scene = Scene::new("grpc-unread");
+    let mut client = scene.connect(0);
+    for _ in 0..1_000 {
+        let id = client.ask("KV/Range", &large_values());
+        client.finish(id);
+    }
+    client.wait_for(800, |answer| answer.has_ended);
+    scene.serves_within(350);
+}
+
+#[test]
+fn watches_of_the_past_that_nobody_reads_share_a_budget() {
+    let mut scene = Scene::new("grpc-unread-watches");
+    let mut client = scene.connect(100);
+    let from_the_first_revision = [3 << 3, 1];
+    for _ in 0..1_000 {
+        client.ask("Watch/Watch", &field(1, &[&large_values()[..], &from_the_first_revision].concat()));
+    }
+    client.wait_for(1, |answer| answer.has_ended);
+    scene.serves_within(350);
+}
+
+#[test]
+fn a_large_event_reaches_a_thousand_streams_and_does_not_stay_in_memory() {
+    let mut scene = Scene::new("grpc-large-event");
+    let mut client = scene.connect(WIDE);
+    for _ in 0..1_000 {
+        client.ask("Watch/Watch", &watch());
+    }
+    client.wait_for(1_000, |answer| answer.bytes > 0);
+    scene.good.call("KV/Put", &put(b"watched", 500_000));
+    client.wait_for(1_000, |answer| answer.bytes > 500_000 && !answer.has_ended);
+    scene.serves_within(350);
+}
+
+#[test]
+fn a_burst_of_renewals_is_answered() {
+    let mut scene = Scene::new("grpc-renewals");
+    let mut client = scene.connect(WIDE);
+    let lease = [1 << 3, 7];
+    let each = client.call("Lease/LeaseKeepAlive", &lease);
+    let id = client.open("Lease/LeaseKeepAlive", 0);
+    (0..30_000).for_each(|_| client.send(id, &message(&lease)));
+    client.wait_for(1, |answer| each > 0 && answer.bytes == 30_000 * each);
+    scene.serves_within(100);
+}
