@@ -21,7 +21,7 @@ async fn raftstarter_has_any_json_and_null() {
     for value in values {
         starter.post("/key", format!("{{\"k\": {value}}}")).await.empty(200);
         let got = starter.get("/key/k").await.ok();
-        assert_eq!(got.header("content-type"), Some("application/json"));
+        assert_eq!(got.header("content-type"), Some("text/plain; charset=utf-8"));
         assert_eq!(got.text(), format!("{{\"k\":{value}}}"));
         assert_eq!(server.get("/kv/k").await.ok().text(), value, "the REST API returns another value");
     }
@@ -61,6 +61,24 @@ async fn what_no_key_request_is() {
 }
 
 #[tokio::test]
+async fn a_post_has_any_path_and_a_limit_for_each_value() {
+    let server = Server::start().await;
+    for dialect in [Dialect::Raftstarter, Dialect::Hraftd] {
+        let spoken = server.in_dialect(dialect);
+        for path in ["/key/", "/key/foo"] {
+            spoken.post(path, json!({ "k": path }).to_string()).await.empty(200);
+            assert_eq!(spoken.get("/key/k").await.ok().text(), json!({ "k": path }).to_string());
+        }
+        assert_eq!(server.get("/kv/foo").await.status, 404);
+        let longest = json!("x".repeat(LIMITS.value_bytes_max - 2));
+        let many = |keys| (0..keys).map(|key: u8| (key.to_string(), longest.clone())).collect::<serde_json::Value>();
+        spoken.post("/key", many(15).to_string()).await.empty(200);
+        assert_eq!(server.get("/kv/14").await.ok().json(), longest);
+        spoken.post("/key", many(16).to_string()).await.not_applied(413, "too-large");
+    }
+}
+
+#[tokio::test]
 async fn hraftd_has_strings() {
     let server = Server::start().await;
     let hraftd = server.in_dialect(Dialect::Hraftd);
@@ -95,6 +113,8 @@ async fn raftexample_has_raw_values_under_any_target() {
     for value in [&b"foo"[..], b"", b"{\"not\": json", b"\xff\x00\xfe", b"\"quoted\""] {
         example.put("/key", value.to_vec()).await.empty(204);
         assert_eq!(example.get("/key").await.ok().body, value);
+        let guessed = if value.contains(&0) { "application/octet-stream" } else { "text/plain; charset=utf-8" };
+        assert_eq!(example.get("/key").await.header("content-type"), Some(guessed));
     }
     example.put("/my/key?with=query", "bar").await.empty(204);
     assert_eq!(example.get("/my/key?with=query").await.ok().text(), "bar");

@@ -1,28 +1,34 @@
 //! The routes under `/key` of hraftd and raftstarter: `GET /key/{key}`, `POST /key` with an object of keys and values,
-//! `DELETE /key/{key}`.
+//! `DELETE /key/{key}`. A key in the path of a `POST` means nothing.
 //!
 //! Values are stored byte for byte, as in the REST API. A `POST` of several keys makes one write for each, in the order of
 //! the keys. If one fails, the writes before it are done.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::post;
 use quorate::inside::Platform;
 use quorate_kv::{Command, Document};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{read, write};
+use super::{read, untyped, write};
 use crate::percent;
 use crate::rest::api::Api;
 use crate::rest::body::read_body;
 use crate::rest::problem::{Kind, Outcome, Problem};
-use crate::rest::response::document;
 use crate::rest::store::checked_key;
+
+/// A `POST` may be as long as so many of the longest values.
+const LONGEST_VALUES_MAX: usize = 16;
+/// Most keys of a `POST`. A short one takes many times its length in memory.
+const KEYS_MAX: usize = 150_000;
 
 /// What values may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +48,8 @@ struct Keys<P: Platform> {
 pub(super) fn routes<P: Platform>(api: Api<P>, values: Values) -> Router {
     Router::new()
         .route("/key", post(set::<P>).get(no_key).delete(nothing_removed))
-        .route("/key/", get(no_key).delete(nothing_removed))
-        .route("/key/{*key}", get(value::<P>).delete(remove::<P>))
+        .route("/key/", post(set::<P>).get(no_key).delete(nothing_removed))
+        .route("/key/{*key}", post(set::<P>).get(value::<P>).delete(remove::<P>))
         .with_state(Keys { api, values })
 }
 
@@ -66,7 +72,7 @@ async fn value<P: Platform>(State(keys): State<Keys<P>>, uri: Uri) -> Result<Res
     let mut body = format!("{{{}:", serde_json::Value::from(key)).into_bytes();
     body.extend_from_slice(found.as_deref().unwrap_or(absent));
     body.push(b'}');
-    Ok(document(body))
+    Ok(untyped(body.into()))
 }
 
 async fn set<P: Platform>(State(keys): State<Keys<P>>, body: Body) -> Result<(), Problem> {
@@ -90,8 +96,9 @@ fn path_key(uri: &Uri) -> Result<String, Problem> {
 }
 
 async fn commands<P: Platform>(body: Body, keys: &Keys<P>) -> Result<Vec<Command>, Problem> {
-    let body = read_body(body, keys.api.limits.value_bytes_max).await?;
-    let entries: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(&body).map_err(|error| {
+    let value_bytes_max = keys.api.limits.value_bytes_max;
+    let body = read_body(body, value_bytes_max.saturating_mul(LONGEST_VALUES_MAX)).await?;
+    let Entries(entries) = serde_json::from_slice(&body).map_err(|error| {
         Problem::new(Kind::InvalidRequest, format!("the body is not a JSON object of keys and values: {error}"))
     })?;
     let command = |(key, value): (String, Box<RawValue>)| {
@@ -99,10 +106,53 @@ async fn commands<P: Platform>(body: Body, keys: &Keys<P>) -> Result<Vec<Command
             let detail = format!("the value of {key:?} is not a string; all values must be strings");
             return Err(Problem::new(Kind::InvalidRequest, detail));
         }
+        if value.get().len() > value_bytes_max {
+            return Err(Problem::too_large("a value", value_bytes_max));
+        }
         let key = checked_key(key.into_bytes())?.into();
         let value = Box::<str>::from(value).into_boxed_bytes().into_vec().into();
         let document = Document::parse(&value).map_err(|error| Problem::not_json(&error))?;
         Ok(Command::Put { key, document, condition: None })
     };
     entries.into_iter().map(command).collect()
+}
+
+/// The keys and values of a `POST`.
+struct Entries(BTreeMap<String, Box<RawValue>>);
+
+impl<'de> Deserialize<'de> for Entries {
+    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_map(Self(BTreeMap::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Entries {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<Self, A::Error> {
+        while let Some((key, value)) = object.next_entry()? {
+            self.0.insert(key, value);
+            if self.0.len() > KEYS_MAX {
+                return Err(A::Error::custom(format!("it may have {KEYS_MAX} keys at most; split it")));
+            }
+        }
+        Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_a_post_are_counted() {
+        for (keys, is_taken) in [(KEYS_MAX, true), (KEYS_MAX + 1, false)] {
+            let entries: Vec<_> = (0..keys).map(|key| format!("\"{key}\":0")).collect();
+            assert_eq!(serde_json::from_str::<Entries>(&format!("{{{}}}", entries.join(","))).is_ok(), is_taken);
+        }
+    }
 }

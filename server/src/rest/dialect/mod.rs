@@ -10,7 +10,9 @@ mod keys;
 mod raftexample;
 
 use axum::Router;
+use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::middleware::from_fn;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use quorate::inside::Platform;
 use quorate::{Consistency, MemberError, NewMember, Node};
@@ -45,6 +47,14 @@ pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Lim
 }
 
 pub(crate) use hraftd::ask_to_join;
+
+/// An answer with the type that Go guesses from its first bytes. Only text and binary data are told apart: a value must not
+/// become a page that a browser runs.
+fn untyped(body: Bytes) -> Response {
+    let is_binary = body.iter().take(512).any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f));
+    let guessed = if is_binary { "application/octet-stream" } else { "text/plain; charset=utf-8" };
+    ([(CONTENT_TYPE, guessed), (X_CONTENT_TYPE_OPTIONS, "nosniff")], body).into_response()
+}
 
 /// The document at `key`, from a linearizable read.
 async fn read<P: Platform>(node: &Node<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {

@@ -16,7 +16,7 @@ use quorate::inside::Platform;
 use quorate_kv::{Command, Document};
 use serde::{Deserialize, Serialize};
 
-use super::{add_voter, read, write};
+use super::{add_voter, read, untyped, write};
 use crate::address::Address;
 use crate::rest::api::Api;
 use crate::rest::body::read_body;
@@ -38,7 +38,7 @@ async fn handle<P: Platform>(
     match method {
         Method::PUT => put(&api, key, body).await,
         Method::GET => match read(&api.node, &checked_key(key.into())?).await? {
-            Some(document) => Ok(raw(&document).into_response()),
+            Some(document) => Ok(untyped(raw(&document))),
             None => Ok(failed(StatusCode::NOT_FOUND, "Failed to GET")),
         },
         Method::POST => add(&api, key, body).await,
