@@ -22,6 +22,8 @@ fn usage_errors_are_one_line_and_exit_with_2() {
         (run(&["--nme", "x"], &[]), "--nme"),
         (run(&["-api-addr", "nowhere"], &[]), "--api-addr"),
         (run(&["--initial-cluster", "a=:1"], &[]), "--initial-cluster"),
+        (run(&["--dialect", "raftstarter"], &[("HTTP_PORT", "x")]), "the variable HTTP_PORT"),
+        (run(&["--log-outputs", "/dev/null/log"], &[("QUORATE_DIALECT", "etcd")]), "--log-outputs \"/dev/null/log\""),
         (run(&[], &[("QUORATE_STORE", "boltdb")]), "boltdb"),
         (run(&[], &[("QUORATE_ELECTION_TIMEOUT_MAX_MS", "1")]), "--election-timeout-max-ms"),
     ] {

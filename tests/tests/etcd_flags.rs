@@ -59,9 +59,10 @@ fn systemd_and_the_log_learn_that_it_is_ready() {
 #[test]
 fn every_url_serves_its_part() {
     let directory = Directory::new("etcd-urls");
-    let [first, second, plain, metrics, peer, other_peer] = std::array::from_fn(|_| free_port());
+    let [first, second, plain, metrics, peer, other_peer, of_image] = std::array::from_fn(|_| free_port());
     let mut command = etcd(&directory, "a", &[first, second], &[peer, other_peer]);
     command.args(["--listen-client-http-urls", &urls(&[plain]), "--listen-metrics-urls", &urls(&[metrics])]);
+    command.env("QUORATE_API_ADDR", urls(&[of_image]));
     command.args(["--enable-grpc-gateway=false", "--max-request-bytes=33554432"]);
     let node = Process::start(command, &directory.path().join("a.log"));
     logs(&node, READY);
@@ -79,6 +80,7 @@ fn every_url_serves_its_part() {
     assert!(http::get(first, "/v3/kv/range").expect("it serves").text().contains("--enable-grpc-gateway"));
     let grpc = http::Client::new(plain, DEADLINE).put_with("/", ("Content-Type", "application/grpc"), b"");
     assert!(grpc.expect("it serves").text().contains("no gRPC"));
+    assert!(TcpStream::connect(http::at(of_image)).is_err() && node.log().contains("QUORATE_API_ADDR has no effect"));
     assert!([peer, other_peer].iter().all(|port| TcpStream::connect(http::at(*port)).is_ok()));
 }
 

@@ -2,6 +2,14 @@
 
 use std::time::Duration;
 
+use clap::{Arg, ArgAction};
+
+/// Lets a switch be written `--join`, `--join=true` or `--join=false`. The next word is never its value.
+pub(super) fn switch(arg: Arg) -> Arg {
+    let arg = arg.action(ArgAction::Set).num_args(0..=1).require_equals(true).value_name("BOOL");
+    arg.default_value("false").default_missing_value("true").value_parser(boolean)
+}
+
 /// `strconv.ParseBool`.
 pub(super) fn boolean(text: &str) -> Result<bool, &'static str> {
     match text {

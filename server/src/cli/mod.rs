@@ -126,7 +126,8 @@ impl Command {
     pub fn parse(args: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, ConfigError> {
         let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
         let words: Vec<_> = args.iter().map(|arg| two_dashes(arg.clone()).to_string_lossy().into_owned()).collect();
-        Self::parse_words(args).map_err(|error| environment::name_source(&Cli::command(), error, &words))
+        let flags = dialect::named_in(&args, task_of(&args).is_some()).map_or_else(Cli::command, dialect::flags);
+        Self::parse_words(args).map_err(|error| environment::name_source(&flags, error, &words))
     }
 
     fn parse_words(args: Vec<OsString>) -> Result<Self, ConfigError> {

@@ -6,8 +6,8 @@ use std::path::Path;
 use quorate::inside::has_data;
 use quorate::{StartError, Storage};
 
-const IMPORT: &str =
-    "take a snapshot with `etcdctl snapshot save`, and let `quorate import` make a new data directory of it";
+const IMPORT: &str = "start etcd on it again, copy its keys with `quorate import FILE --from URL`, and let \
+                      `quorate restore FILE` make a new data directory";
 const WRITE_AGAIN: &str =
     "start with an empty directory, and write the keys again through the API (`quorate import` reads only etcd's data)";
 

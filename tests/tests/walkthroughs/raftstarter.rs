@@ -58,6 +58,20 @@ fn a_single_node_and_every_kind_of_value() {
 }
 
 #[test]
+fn the_log_names_what_has_no_effect_and_advises_its_own_variables() {
+    let w = walkthrough("raftstarter-unused");
+    let unused = "QUORATE_DATA_DIR=d QUORATE_NAME=n QUORATE_STORE=memory QUORATE_PEER_URL=:1 RAFT_ADVERTISE_PORT=1";
+    let used = "NODE_ID=a HTTP_ADDR=127.0.0.1 HTTP_PORT=11001 RAFT_PORT=12001 PEERS=a@127.0.0.1:12001";
+    let node = start(&w, "a", &format!("{unused} {used} app --dialect raftstarter"));
+    w.curl_until("curl localhost:11001/key/k", 200, r#"{"k":null}"#);
+    let log = node.log();
+    for (name, _) in unused.split(' ').filter_map(|variable| variable.split_once('=')) {
+        assert!(log.contains(&format!("{name} has no effect")), "{name}: {log}");
+    }
+    assert!(log.contains("set PEERS or") && !log.contains("--advertise-peer-url"), "{log}");
+}
+
+#[test]
 fn the_procfile() {
     with_each_node_restarted("boltdb");
 }

@@ -7,12 +7,13 @@ use quorate::{InitialState, Storage};
 use serde_json::json;
 
 use crate::address::Address;
+use crate::cli::go;
 use crate::cli::node::{CommonArgs, NodeSettings, bad, dialable};
 use crate::config::{ConfigError, Dialect, DialectListener, NAME_RULE, ServerConfig, is_name};
 
 /// A node with the flags and the REST interface of hraftd.
 #[derive(Debug, Parser)]
-#[command(name = "quorate --dialect hraftd", version, max_term_width = 120)]
+#[command(name = "quorate --dialect hraftd", version, max_term_width = 120, mut_arg("inmem", go::switch))]
 pub(crate) struct Args {
     /// Directory for all durable data
     raft_data_path: PathBuf,
@@ -31,7 +32,7 @@ pub(crate) struct Args {
 
     /// The --haddr of a node of the cluster to join
     #[arg(long, value_name = "ADDR")]
-    join: Option<Address>,
+    join: Option<String>,
 
     /// Keep everything in memory
     #[arg(long)]
@@ -44,7 +45,10 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
         dialable("--raddr", &self.raddr)?;
-        let name = self.id.unwrap_or_else(|| self.raddr.to_string());
+        // In Go an empty text is a flag that is not set, and scripts write -join "$JOIN".
+        let address = |text: String| text.parse::<Address>().map_err(|error| bad("--join", &text, &error.to_string()));
+        let join = self.join.filter(|text| !text.is_empty()).map(address).transpose()?;
+        let name = self.id.filter(|id| !id.is_empty()).unwrap_or_else(|| self.raddr.to_string());
         if !is_name(&name) {
             return Err(bad("--id", &name, NAME_RULE));
         }
@@ -55,13 +59,13 @@ impl Args {
             peer_listen: vec![self.raddr.clone()],
             peer_advertise: vec![self.raddr],
             initial_cluster: Vec::new(),
-            initial_state: if self.join.is_some() { InitialState::Existing } else { InitialState::New },
+            initial_state: if join.is_some() { InitialState::Existing } else { InitialState::New },
             join: Vec::new(),
             force_new_cluster: false,
             front: Some(DialectListener {
                 dialect: Dialect::Hraftd,
                 listen: self.haddr,
-                join: self.join.map(|address| (address, request)),
+                join: join.map(|address| (address, request)),
             }),
         };
         self.common.at(place)

@@ -11,11 +11,11 @@ use std::env;
 use std::ffi::OsString;
 use std::path::Path;
 
-use clap::{Parser, ValueEnum};
+use clap::{Command, CommandFactory, Parser, ValueEnum};
 
 use super::node::DialectName;
 use super::parser::{self, two_dashes};
-use crate::config::{ConfigError, ServerConfig, Settings, Unused};
+use crate::config::{ConfigError, ServerConfig, Unused};
 
 /// The dialect that the command line names. For a node, else that of `QUORATE_DIALECT`, or `etcd` if the program has this name.
 /// `None` also if the name is unknown.
@@ -38,8 +38,18 @@ pub(super) fn config(dialect: DialectName, args: &[OsString]) -> Result<ServerCo
         DialectName::Raftexample => parse::<raftexample::Args>(args)?.config(),
         DialectName::Hraftd => parse::<hraftd::Args>(args)?.config(),
     }?;
-    config.unused.extend(replaced_variables(config.settings()));
+    config.unused.extend(replaced_variables(&config));
     Ok(config)
+}
+
+/// The flags that clap reads in a dialect.
+pub(super) fn flags(dialect: DialectName) -> Command {
+    match dialect {
+        DialectName::Etcd => etcd::own_flags(),
+        DialectName::Raftstarter => raftstarter::Args::command(),
+        DialectName::Raftexample => raftexample::Args::command(),
+        DialectName::Hraftd => hraftd::Args::command(),
+    }
 }
 
 /// As in Go, the last value of a flag counts.
@@ -50,7 +60,8 @@ fn parse<A: Parser>(args: &[OsString]) -> Result<A, ConfigError> {
 }
 
 /// The variables that are set, and that only a node without a dialect reads.
-fn replaced_variables(settings: Settings) -> impl Iterator<Item = Unused> {
+fn replaced_variables(config: &ServerConfig) -> Vec<Unused> {
+    let settings = config.settings();
     let own = "its own settings (see --help)";
     let variables = [
         ("QUORATE_NAME", settings.name),
@@ -63,6 +74,8 @@ fn replaced_variables(settings: Settings) -> impl Iterator<Item = Unused> {
         ("QUORATE_FORCE_NEW_CLUSTER", own),
         ("QUORATE_STORE", own),
     ];
-    let set = variables.into_iter().filter(|(name, _)| env::var_os(name).is_some_and(|value| !value.is_empty()));
-    set.map(|(name, instead)| Unused::new(name, format!("this dialect uses {instead}")))
+    let api = config.etcd.as_ref().map(|_| ("QUORATE_API_ADDR", settings.clients));
+    let set =
+        variables.into_iter().chain(api).filter(|(name, _)| env::var_os(name).is_some_and(|value| !value.is_empty()));
+    set.map(|(name, instead)| Unused::new(name, format!("this dialect uses {instead}"))).collect()
 }

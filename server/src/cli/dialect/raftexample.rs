@@ -2,27 +2,28 @@
 
 use std::path::PathBuf;
 
-use clap::Parser;
+use clap::{ArgAction, Parser};
 use quorate::{InitialState, Storage};
 
 use crate::address::Address;
+use crate::cli::go;
 use crate::cli::node::{CommonArgs, NodeSettings, bad, dialable};
 use crate::config::{ConfigError, Dialect, DialectListener, ServerConfig};
 
 /// A node with the flags and the REST interface of etcd's raftexample. Its data is in ./raftexample-<ID>.
 #[derive(Debug, Parser)]
-#[command(name = "quorate --dialect raftexample", version, max_term_width = 120)]
+#[command(name = "quorate --dialect raftexample", version, max_term_width = 120, mut_arg("join", go::switch))]
 pub(crate) struct Args {
     /// Number of this node: its place in --cluster, from 1
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = go::integer::<u64>)]
     id: u64,
 
     /// Peer addresses of the nodes 1, 2, …
-    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', default_value = "http://127.0.0.1:9021")]
+    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', action = ArgAction::Set, default_value = "http://127.0.0.1:9021")]
     cluster: Vec<Address>,
 
     /// Port at which this node listens for clients, on every interface
-    #[arg(long, default_value_t = 9121)]
+    #[arg(long, default_value_t = 9121, value_parser = go::integer::<u16>)]
     port: u16,
 
     /// Join the cluster of the other nodes, instead of bootstrapping one with them

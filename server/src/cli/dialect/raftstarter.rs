@@ -9,7 +9,7 @@ use quorate::{InitialState, Storage};
 
 use crate::address::Address;
 use crate::cli::node::{CommonArgs, NodeSettings, bad, dialable, initial_members};
-use crate::config::{ConfigError, Dialect, DialectListener, NAME_RULE, ServerConfig, is_name};
+use crate::config::{ConfigError, Dialect, DialectListener, NAME_RULE, ServerConfig, Unused, is_name};
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum KvStore {
@@ -59,11 +59,11 @@ pub(crate) struct Args {
     )]
     raft_port: u16,
 
-    /// Host that peers dial [default: this node's entry in PEERS, else the IPv4 address of the host's name]
+    /// Host that peers dial, without PEERS [default: the IPv4 address of the host's name]
     #[arg(long, env = "RAFT_ADVERTISE_ADDR", value_name = "HOST")]
     raft_advertise_addr: Option<String>,
 
-    /// Port that peers dial [default: that of this node's entry in PEERS, else RAFT_PORT]
+    /// Port that peers dial, without PEERS [default: RAFT_PORT]
     #[arg(long, env = "RAFT_ADVERTISE_PORT", value_name = "PORT")]
     raft_advertise_port: Option<u16>,
 
@@ -86,6 +86,7 @@ impl Args {
         }
         let peers = self.peers.as_deref().map_or(Ok(Vec::new()), |list| initial_members("PEERS", list, '@'))?;
         let peer_advertise = self.advertised(&name, &peers)?;
+        let unused = self.overruled_by(&peer_advertise);
         let place = NodeSettings {
             storage: match self.kv_store {
                 KvStore::Boltdb => {
@@ -106,31 +107,34 @@ impl Args {
                 join: None,
             }),
         };
-        self.common.at(place)
+        Ok(ServerConfig { unused, ..self.common.at(place)? })
     }
 
-    /// The address that peers dial. It is looked up in `peers` first, since the host's name may not resolve yet.
+    /// The address that peers dial. In raft-starter that is the entry in `peers`, whatever the node advertises.
     fn advertised(&self, name: &str, peers: &[(String, Address)]) -> Result<Address, ConfigError> {
-        let listed = peers.iter().find(|(peer, _)| peer == name).map(|(_, address)| address);
-        if listed.is_none() && !peers.is_empty() {
-            let why = format!("this node, {name:?}, is not in the list; add it, or set NODE_ID");
-            return Err(bad("PEERS", self.peers.as_deref().unwrap_or_default(), &why));
+        if let Some((_, listed)) = peers.iter().find(|(peer, _)| peer == name) {
+            return Ok(listed.clone());
         }
-        let told = match (&self.raft_advertise_addr, listed) {
-            (None, Some(listed)) => listed.with_port(self.raft_advertise_port.unwrap_or(listed.port())),
-            (host, _) => {
-                let host = host.clone().map_or_else(own_ip, Ok)?;
-                address("RAFT_ADVERTISE_ADDR", &host, self.raft_advertise_port.unwrap_or(self.raft_port))?
-            }
-        };
+        if let Some(list) = &self.peers {
+            return Err(bad(
+                "PEERS",
+                list,
+                &format!("this node, {name:?}, is not in the list; add it, or set NODE_ID"),
+            ));
+        }
+        let host = self.raft_advertise_addr.clone().map_or_else(own_ip, Ok)?;
+        let told = address("RAFT_ADVERTISE_ADDR", &host, self.raft_advertise_port.unwrap_or(self.raft_port))?;
         dialable("RAFT_ADVERTISE_ADDR", &told)?;
-        match listed {
-            Some(listed) if *listed != told => {
-                let why = format!("PEERS lists {name} at {listed}; write the same address in both");
-                Err(bad("RAFT_ADVERTISE_ADDR and RAFT_ADVERTISE_PORT", &told, &why))
-            }
-            _ => Ok(told),
-        }
+        Ok(told)
+    }
+
+    /// The variables that name another address than the one that peers dial.
+    fn overruled_by(&self, dialled: &Address) -> Vec<Unused> {
+        let is_other = |host: &&String| address("RAFT_ADVERTISE_ADDR", host, dialled.port()).as_ref() != Ok(dialled);
+        let host = self.raft_advertise_addr.as_ref().filter(is_other).map(|_| "RAFT_ADVERTISE_ADDR");
+        let port = self.raft_advertise_port.filter(|port| *port != dialled.port()).map(|_| "RAFT_ADVERTISE_PORT");
+        let why = format!("peers dial this node's entry in PEERS, {dialled}");
+        host.into_iter().chain(port).map(|variable| Unused::new(variable, &why)).collect()
     }
 }
 

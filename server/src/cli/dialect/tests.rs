@@ -40,6 +40,41 @@ fn raftstarter_takes_its_address_from_its_peers() {
 }
 
 #[test]
+fn raftstarter_prefers_its_peers_to_what_it_advertises() {
+    for (told, unused) in [
+        ("--raft-advertise-addr 10.0.0.1", &["RAFT_ADVERTISE_ADDR"][..]),
+        ("--raft-advertise-port 2", &["RAFT_ADVERTISE_PORT"]),
+        ("--raft-advertise-addr H --raft-advertise-port 1", &[]),
+    ] {
+        let config = parse(&format!("--dialect raftstarter --node-id a --peers a@h:1,b@g:1 {told}")).expect(told);
+        assert_eq!(config.node_config(&[]).peer_addrs, ["h:1"]);
+        assert_eq!(config.unused.iter().map(|unused| unused.setting.as_str()).collect::<Vec<_>>(), unused);
+    }
+}
+
+#[test]
+fn flags_have_the_forms_of_go() {
+    let twice = "--dialect raftexample --id 1 --id 0x2 --cluster x:1,y:1 --cluster a:1,b:1";
+    for (join, asked) in [("--join=true", &["a:1"][..]), ("-join=1", &["a:1"]), ("--join --join=false", &[])] {
+        let (config, _) = node(&format!("{twice} {join}"));
+        assert_eq!(config.peer_addrs, ["b:1"]);
+        assert_eq!(config.join, asked, "{join}");
+    }
+    assert_eq!(node("--dialect hraftd -inmem=true d").0.storage, Storage::Memory);
+    let (config, _) = node("--dialect hraftd -inmem=false -id= -join a:1 -join= d");
+    assert_eq!((config.storage, config.initial_state), (Storage::Dir("d".into()), InitialState::New));
+    assert_eq!(config.name, "localhost:12000");
+}
+
+#[test]
+fn the_usage_names_the_dialect() {
+    for name in ["etcd", "raftstarter", "raftexample", "hraftd"] {
+        let Err(ConfigError::Information(help)) = parse(&format!("--dialect {name} -help")) else { panic!("{name}") };
+        assert!(help.contains(&format!("Usage: quorate --dialect {name} ")), "{help}");
+    }
+}
+
+#[test]
 fn raftexample_numbers_its_nodes() {
     let (config, listen) = node("-dialect raftexample --id 1 --cluster http://127.0.0.1:12379 --port 12380");
     assert_eq!((config.name.as_str(), listen.as_str()), ("1", "0.0.0.0:12380"));
@@ -109,7 +144,9 @@ fn what_is_wrong_is_one_line() {
         ("--dialect raftstarter --node-id a=b", &["NODE_ID", "a=b"]),
         ("--dialect raftstarter --node-id c --peers a@h:1,b@h:2", &["PEERS", "\"c\"", "NODE_ID"]),
         ("--dialect raftstarter --node-id a --peers a=h:1", &["PEERS", "name@address"]),
-        ("--dialect raftstarter --node-id a --peers a@h:1 --raft-advertise-addr g", &["RAFT_ADVERTISE_ADDR", "h:1"]),
+        ("--dialect raftexample --join=maybe", &["--join", "true or false", "quorate --dialect raftexample --help"]),
+        ("--dialect hraftd -join nowhere d", &["--join", "port"]),
+        ("--dialect hraftd --listen-peer-urls a:1 d", &["quorate --dialect hraftd --help"]),
         ("--dialect raftstarter --raft-advertise-addr 0.0.0.0", &["RAFT_ADVERTISE_ADDR", "0.0.0.0"]),
         ("--dialect raftstarter --kv-store redb", &["redb", "boltdb, memory"]),
         ("--dialect raftstarter --http-port 99999", &["--http-port", "99999"]),

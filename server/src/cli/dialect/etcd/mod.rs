@@ -53,8 +53,10 @@ pub(in crate::cli) fn config(
 }
 
 /// The flags that every node has, with etcd's timing.
-fn own_flags() -> Command {
+pub(super) fn own_flags() -> Command {
     CommonArgs::augment_args(Command::new("quorate --dialect etcd").no_binary_name(true).args_override_self(true))
+        // The image sets this variable to every interface. That must not open a store whose URLs are on loopback.
+        .mut_arg("api_addr", |arg| arg.env(None::<&'static str>))
         .mut_arg("heartbeat_ms", |arg| arg.default_value("100"))
         .mut_arg("election_timeout_min_ms", |arg| arg.default_value("1000"))
         .mut_arg("election_timeout_max_ms", |arg| arg.default_value("2000"))
