@@ -16,7 +16,8 @@ IMAGE ?= quorate
 TRIPLE = $(shell rustc -vV | sed -n 's/^host: //p')
 image: ## Build the container image from a static binary: needs Docker
 	RUSTFLAGS=-Ctarget-feature=+crt-static cargo build --locked --profile image --target $(TRIPLE) --target-dir $(TARGET_DIR)
-	rm -rf $(TARGET_DIR)/image && mkdir -p $(TARGET_DIR)/image/data
+	rm -rf $(TARGET_DIR)/image && mkdir -p $(TARGET_DIR)/image/data $(TARGET_DIR)/image/bin
+	ln -s /quorate $(TARGET_DIR)/image/bin/etcd
 	strip -o $(TARGET_DIR)/image/quorate $(TARGET_DIR)/$(TRIPLE)/image/quorate
 	DOCKER_BUILDKIT=0 docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile $(TARGET_DIR)/image
 test: ## Every test, the simulator's seeds included

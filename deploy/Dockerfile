@@ -1,7 +1,12 @@
-# The image has the static binary and an empty directory for its data. `make image` puts both into the build context.
+# The image has the static binary and empty directories for its data. `make image` puts them into the build context.
 FROM scratch
 COPY quorate /quorate
+# A link named etcd, where etcd's own image has that program.
+COPY bin /usr/local/bin
 COPY --chown=65532:65532 data /data
+# Unless they are told otherwise, dialects keep their data in the working directory, or raftstarter in /tmp.
+COPY --chown=65532:65532 data /tmp
+WORKDIR /data
 USER 65532:65532
 ENV QUORATE_DATA_DIR=/data QUORATE_API_ADDR=:8080 QUORATE_PEER_URL=:2380
 # Return freed memory to the system at once. By default the allocator keeps it, and may never use it again. We measured no loss

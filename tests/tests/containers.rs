@@ -131,10 +131,34 @@ impl Drop for Project {
     }
 }
 
+/// A container without a network. Dropping it removes it.
+struct Alone(String);
+
+impl Drop for Alone {
+    fn drop(&mut self) {
+        // A panic here would hide that of the test.
+        let _ = run(&mut docker(&["rm", "--force", "--volumes", &self.0]));
+    }
+}
+
+/// Each of them finds a directory that it may write to.
+fn every_dialect_starts(image: &str) {
+    for (line, api) in [
+        (format!("--entrypoint etcd {image}"), "localhost:2379"),
+        (format!("{image} --dialect raftexample"), ":8080"),
+        (format!("{image} --dialect hraftd node0"), ":8080"),
+        (format!("--env RAFT_ADVERTISE_ADDR=127.0.0.1 {image} --dialect raftstarter"), ":8080"),
+    ] {
+        let node = Alone(must(docker(&["run", "--detach", "--network", "none"]).args(line.split(' '))));
+        eventually(&line, DEADLINE, || run(&mut docker(&["exec", &node.0, "/quorate", "ready", "--api", api])));
+    }
+}
+
 #[test]
 #[ignore = "builds the image, which takes minutes"]
 fn three_containers() {
     let Some(project) = Project::start() else { return };
+    every_dialect_starts(&project.name);
 
     // Convergence: all three agree on one leader.
     let all = [0, 1, 2];
