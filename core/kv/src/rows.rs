@@ -18,6 +18,11 @@ pub(crate) fn row(kind: u8, key: &[u8]) -> Vec<u8> {
     row
 }
 
+/// Whether this row of the state is that of a key which is there, and not one of the history, of a lease, or of the store itself.
+pub fn is_row_of_key(row: &[u8]) -> bool {
+    row.first() == Some(&RECORD)
+}
+
 /// A time as it is stored.
 pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)

@@ -1,0 +1,150 @@
+//! The state of a store that goes on from the keys and leases of another one, such as etcd.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::api::KeyValue;
+use crate::record::{Place, Record, Trail};
+use crate::rows::{Counter, RECORD, row};
+use crate::{KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER, beginning, expiry, lease};
+
+/// So many bytes of a key an error shows.
+const SHOWN_BYTES: usize = 80;
+
+/// Makes the rows of a state from what another store had at one revision. The state is all rows of [`Import::store`], and of [`Import::key`] and
+/// [`Import::lease`] for each key and each lease. No two calls make the same row, so the state need not fit into memory.
+///
+/// The state is like that in a backup of the other cluster: the cluster that gets it goes on [far above](SKIPPED_BY_NEW_CLUSTER) its revision.
+///
+/// ```
+/// use quorate_kv::{Import, api::KeyValue};
+///
+/// let import = Import::new(0xe7cd, 90)?;
+/// let mut state = import.store();
+/// let kv = KeyValue { key: "a".into(), value: "1".into(), create_revision: 5, mod_revision: 80, version: 3, lease: 0 };
+/// state.extend(import.key(&kv)?);
+/// assert_eq!(quorate_kv::get(&state, b"a").map(|kv| kv.mod_revision), Some(80));
+/// # Ok::<(), quorate_kv::NotImported>(())
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct Import {
+    cluster: u64,
+    revision: i64,
+}
+
+/// What the other store has, and this one cannot hold.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotImported {
+    /// The revision is not positive, or leaves no room for later ones.
+    #[error("no store can go on from revision {0}")]
+    Revision(i64),
+    /// This key is empty, or longer than [`KEY_BYTES_MAX`].
+    #[error("the key {} has {} bytes, and Quorate holds keys of 1 to {KEY_BYTES_MAX} bytes", shown(.0), .0.len())]
+    KeyLength(Bytes),
+    /// This key was changed before it was created, or after the store's revision, or never.
+    #[error("the revisions or the version of the key {} are impossible", shown(.0))]
+    KeyRevisions(Bytes),
+    /// The lease has the id 0, or lives longer than [`TTL_S_MAX`](crate::TTL_S_MAX).
+    #[error("the id or the time to live of the lease {0:016x} is impossible")]
+    Lease(i64),
+}
+
+impl Import {
+    /// For what the cluster with this id had at this revision.
+    ///
+    /// # Errors
+    /// [`NotImported::Revision`].
+    pub fn new(cluster: u64, revision: i64) -> Result<Self, NotImported> {
+        let has_room = revision.checked_add_unsigned(2 * SKIPPED_BY_NEW_CLUSTER).is_some();
+        (revision > 0 && has_room).then_some(Self { cluster, revision }).ok_or(NotImported::Revision(revision))
+    }
+
+    /// The rows of the store itself. Its history begins at the revision.
+    pub fn store(&self) -> BTreeMap<Bytes, Bytes> {
+        let mut rows = BTreeMap::new();
+        Counter { revision: self.revision.unsigned_abs(), written: 0 }.write(&mut rows);
+        beginning::begin(&mut rows).enter(&mut rows, self.cluster);
+        rows
+    }
+
+    /// The rows of a key. If it has a lease, the state needs the rows of that, too.
+    ///
+    /// # Errors
+    /// [`NotImported::KeyLength`], [`NotImported::KeyRevisions`].
+    pub fn key(&self, kv: &KeyValue) -> Result<BTreeMap<Bytes, Bytes>, NotImported> {
+        if !(1..=KEY_BYTES_MAX).contains(&kv.key.len()) {
+            return Err(NotImported::KeyLength(kv.key.clone()));
+        }
+        if kv.version < 1 || ![1, kv.create_revision, kv.mod_revision, self.revision].is_sorted() {
+            return Err(NotImported::KeyRevisions(kv.key.clone()));
+        }
+        let version = kv.version.unsigned_abs();
+        let record = Record {
+            create_revision: kv.create_revision.unsigned_abs(),
+            // The place within the revision only leads to a row of the history, and there is none.
+            at: Place { revision: kv.mod_revision.unsigned_abs(), sub: 0 },
+            version,
+            lease: kv.lease,
+            is_json: false,
+            trail: Trail::short(version),
+            value: kv.value.clone(),
+        };
+        let mut rows = BTreeMap::from([(Bytes::from(row(RECORD, &kv.key)), record.encode())]);
+        lease::moves(&mut rows, &kv.key, 0, kv.lease);
+        Ok(rows)
+    }
+
+    /// The rows of a lease. It has its whole time to live when the cluster begins: its owner may have renewed it until just before.
+    ///
+    /// # Errors
+    /// [`NotImported::Lease`].
+    pub fn lease(id: i64, ttl_s: i64) -> Result<BTreeMap<Bytes, Bytes>, NotImported> {
+        let mut rows = BTreeMap::new();
+        expiry::grant(&mut rows, Duration::ZERO, id, ttl_s).map_err(|_| NotImported::Lease(id))?;
+        Ok(rows)
+    }
+}
+
+fn shown(key: &[u8]) -> String {
+    let (first, rest) = key.split_at(key.len().min(SHOWN_BYTES));
+    format!("\"{}{}\"", first.escape_ascii(), if rest.is_empty() { "" } else { "…" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kv(create_revision: i64, mod_revision: i64, version: i64) -> KeyValue {
+        KeyValue { key: "a".into(), value: "x".into(), create_revision, mod_revision, version, lease: -7 }
+    }
+
+    #[test]
+    fn a_lease_lives_for_its_whole_time_and_takes_its_keys_along() {
+        let import = Import::new(1, 90).expect("a revision");
+        let mut state = import.store();
+        state.extend(import.key(&kv(5, 90, 16)).expect("a key"));
+        state.extend(Import::lease(-7, 10).expect("a lease"));
+        for (now_ms, is_there, revision) in [(9_999, true, 90), (10_000, false, 91)] {
+            expiry::expire(&mut state, Duration::from_millis(now_ms));
+            assert_eq!((crate::get(&state, b"a").is_some(), crate::revision(&state)), (is_there, revision));
+        }
+    }
+
+    #[test]
+    fn what_no_store_can_hold_is_refused() {
+        for revision in [-1, 0, i64::MAX] {
+            assert_eq!(Import::new(1, revision).err(), Some(NotImported::Revision(revision)));
+        }
+        let import = Import::new(1, 90).expect("a revision");
+        for kv in [kv(0, 5, 1), kv(6, 5, 1), kv(5, 91, 2), kv(5, 5, 0)] {
+            assert_eq!(import.key(&kv), Err(NotImported::KeyRevisions(kv.key)));
+        }
+        for (len, fits) in [(0, false), (KEY_BYTES_MAX, true), (KEY_BYTES_MAX + 1, false)] {
+            assert_eq!(import.key(&KeyValue { key: vec![0; len].into(), ..kv(5, 5, 1) }).is_ok(), fits);
+        }
+        assert_eq!(Import::lease(3, i64::MAX), Err(NotImported::Lease(3)));
+    }
+}
