@@ -41,6 +41,7 @@ pub use grpc::{admit_reserved, etcd};
 pub use rest::{app, dialect, problem};
 pub use serve::{ServeError, serve};
 pub use signals::{interrupted, interrupted_again};
-pub use task::admin::{AdminError, Request, ready};
+pub use task::admin::{AdminError, ready};
 pub use task::backup::{BackupError, back_up, restore_from};
 pub use task::bench::{Bench, BenchError};
+pub use task::request::Request;

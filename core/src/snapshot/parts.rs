@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::{
     CHUNK_HEADER_BYTES, ChunkVerifier, Manifest, SnapshotError, TRAILER_BYTES, Trailer, chunk_len, damaged, manifest,
 };
-use crate::state_keys::is_machines;
+use crate::state_keys::shown;
 
 /// The most bytes in one part: each has been sent in one frame.
 const PART_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -140,13 +140,24 @@ impl BackupVerifier {
     /// # Errors
     /// Something in them is damaged, or out of order.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
+        self.push_and_visit(bytes, |_| {})
+    }
+
+    /// As [`BackupVerifier::push`], and calls `visit` with the key of each pair of the state machine that these bytes complete.
+    ///
+    /// # Errors
+    /// Something in them is damaged, or out of order.
+    pub fn push_and_visit(&mut self, bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<(), SnapshotError> {
         self.reader.push(bytes);
         while let Some(part) = self.reader.next_part()? {
             match part {
                 Part::Manifest(_) => {}
                 Part::Chunk(chunk) => {
                     let pairs = self.chunks.chunk(&chunk)?;
-                    self.pairs += pairs.iter().filter(|(key, _)| is_machines(key)).count() as u64;
+                    for key in pairs.iter().filter_map(|(key, _)| shown(key)) {
+                        self.pairs += 1;
+                        visit(&key);
+                    }
                 }
                 Part::Trailer(trailer) => self.chunks.finish(&trailer)?,
             }

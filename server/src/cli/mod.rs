@@ -19,6 +19,7 @@ use crate::client::Endpoints;
 use crate::config::{ConfigError, ServerConfig};
 use crate::task::admin;
 use crate::task::bench::Bench;
+use crate::task::request::{Operation, Request};
 
 /// What the program can do besides running a node.
 #[derive(Debug, Subcommand)]
@@ -31,12 +32,8 @@ enum Task {
         #[arg(long)]
         records: bool,
     },
-    /// List, add, remove or promote members of a running cluster
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
-    Member(admin::MemberTask),
-    /// Transfer the leadership of a running cluster
-    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
-    Leader(admin::LeaderTask),
+    #[command(flatten)]
+    Operation(Operation),
     /// Write a backup of a running cluster to a new file
     Backup {
         /// The file to create; - is the standard output
@@ -57,7 +54,7 @@ enum Task {
     /// Create the data directory of a node from a backup; the node is then the only member of a new cluster, which others may
     /// join. Takes the same flags and variables as the node
     Restore {
-        /// A file that `quorate backup` wrote
+        /// A file that `quorate backup` or `quorate import` wrote
         file: PathBuf,
         #[command(flatten)]
         node: Box<NodeArgs>,
@@ -91,8 +88,8 @@ pub enum Command {
         /// Whether to print every record of the log.
         records: bool,
     },
-    /// `quorate member …`, `quorate leader …`: list or change the members or the leader of a running cluster.
-    Admin(admin::Request),
+    /// `quorate member …`, `quorate leader …`, `quorate import`: every command that has no variant of its own.
+    Admin(Request),
     /// `quorate backup`: get a backup from a running cluster.
     Backup {
         /// The file to create, or `-` for the standard output.
@@ -138,8 +135,7 @@ impl Command {
         let cli: Cli = parse(Cli::command(), args.iter().cloned().map(two_dashes), task)?;
         match cli.task {
             Some(Task::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
-            Some(Task::Member(task)) => Ok(Self::Admin(task.into())),
-            Some(Task::Leader(task)) => Ok(Self::Admin(task.into())),
+            Some(Task::Operation(operation)) => Ok(Self::Admin(Request(operation))),
             Some(Task::Backup { file, stale, api }) => Ok(Self::Backup { file, api: api.into(), stale }),
             Some(Task::Ready { api }) => Ok(Self::Ready { api: api.into() }),
             Some(Task::Bench(bench)) => Ok(Self::Bench(bench)),

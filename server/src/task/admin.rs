@@ -78,9 +78,9 @@ pub(crate) enum LeaderTask {
     },
 }
 
-/// A request to a running cluster, as the command line gave it.
+/// A call of the REST API of a running cluster.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub(super) struct Call {
     api: Endpoints,
     method: Method,
     target: String,
@@ -92,7 +92,7 @@ pub struct Request {
 /// Why a request of an operator failed: one line.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct AdminError(String);
+pub struct AdminError(pub(super) String);
 
 /// Asks a node whether it is ready. Returns what to print.
 ///
@@ -107,7 +107,7 @@ pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
     }
 }
 
-impl From<MemberTask> for Request {
+impl From<MemberTask> for Call {
     fn from(task: MemberTask) -> Self {
         let member = |who: &str| format!("/cluster/nodes/{}", segment(who));
         match task {
@@ -135,7 +135,7 @@ impl From<MemberTask> for Request {
     }
 }
 
-impl From<LeaderTask> for Request {
+impl From<LeaderTask> for Call {
     fn from(LeaderTask::Transfer { to, api }: LeaderTask) -> Self {
         let body = Some(json!({ "to": to }).to_string().into_bytes());
         let done = Some("the leader is now".to_owned());
@@ -148,12 +148,12 @@ fn segment(who: &str) -> String {
     percent::encode(who.as_bytes()).replace('/', "%2F")
 }
 
-impl Request {
+impl Call {
     /// Sends the request, and returns what to print.
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn run(self) -> Result<String, AdminError> {
+    pub(super) async fn run(self) -> Result<String, AdminError> {
         let changes = self.method != Method::GET;
         let api = self.api.reach().await;
         let answer = client::send(&api, self.method, &self.target, self.body).await.map_err(|error| match error {

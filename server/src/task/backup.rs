@@ -1,17 +1,17 @@
 //! `quorate backup` and `quorate restore`.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{TryStreamExt, stream};
 use quorate::{RestoreError, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 
 use super::etcd_files;
+use super::new_file::NewFile;
 use crate::address::Address;
 use crate::client::{self, Endpoints};
 use crate::config::ServerConfig;
@@ -69,20 +69,9 @@ pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, 
         let _ = writeln!(io::stderr(), "{taken}");
         return Ok(String::new());
     }
-    if to.exists() {
-        return Err(failed(io::Error::other("the file exists already; remove it, or choose another name")));
-    }
-    let mut name = to.as_os_str().to_owned();
-    // A name of its own: two backups may be written to the same file name at once.
-    name.push(format!(".{:016x}.part", rand::random::<u64>()));
-    let partial = Partial(name.into());
-    // The backup has all data of all clients, so that only this user may read it.
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial.0).map_err(failed)?;
-    let taken = take(api, stale, &mut file, failed).await?;
-    file.sync_all().map_err(failed)?;
-    fs::rename(&partial.0, to).map_err(failed)?;
-    let dir = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)?;
+    let mut new = NewFile::create(to).map_err(failed)?;
+    let taken = take(api, stale, &mut new.file, failed).await?;
+    new.complete().map_err(failed)?;
     Ok(format!("{}: {taken}\n", to.display()))
 }
 
@@ -97,11 +86,11 @@ async fn take(
         SnapshotError::UnknownVersion { .. } => BackupError::Refused(format!("the backup that {api} sent: {error}")),
         _ => BackupError::NotWhole(api.clone(), error.to_string()),
     };
-    let (mut verifier, mut len, mut bad) = (BackupVerifier::default(), 0, None);
+    let (mut count, mut len, mut bad) = (KeyCount::default(), 0, None);
     let target = if stale { "/cluster/snapshot?consistency=stale" } else { "/cluster/snapshot" };
     let taken = client::download(api, target, |bytes| {
         len += bytes.len();
-        verifier.push(bytes).map_err(|error| io::Error::other(bad.insert(error).to_string()))?;
+        count.push(bytes).map_err(|error| io::Error::other(bad.insert(error).to_string()))?;
         file.write_all(bytes)
     });
     let taken = taken.await;
@@ -118,24 +107,27 @@ async fn take(
         Err(client::ClientError::Taken(error)) => return Err(failed(error)),
         Err(error) => return Err(BackupError::NoAnswer(error.to_string())),
     }
-    let pairs = verifier.finish().map_err(not_whole)?;
-    Ok(format!("{}, {len} bytes", keys(pairs)))
+    count.verifier.finish().map_err(not_whole)?;
+    Ok(format!("{}, {len} bytes", count.in_words()))
 }
 
-/// One of the pairs is the store's revision, once there is one. The others are documents.
-fn keys(pairs: u64) -> String {
-    match pairs.saturating_sub(1) {
-        1 => "1 key".to_owned(),
-        keys => format!("{keys} keys"),
+/// Counts the keys of clients in a backup. Its other pairs are the history, leases, and the store's own.
+#[derive(Default)]
+struct KeyCount {
+    verifier: BackupVerifier,
+    keys: u64,
+}
+
+impl KeyCount {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
+        self.verifier.push_and_visit(bytes, |row| self.keys += u64::from(quorate_kv::is_row_of_key(row)))
     }
-}
 
-/// A file that is removed when this is dropped, unless it was renamed.
-struct Partial(PathBuf);
-
-impl Drop for Partial {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0);
+    fn in_words(&self) -> String {
+        match self.keys {
+            1 => "1 key".to_owned(),
+            keys => format!("{keys} keys"),
+        }
     }
 }
 
@@ -170,8 +162,13 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
             Err(error) => Some((Err(error), file)),
         }
     });
+    let mut count = KeyCount::default();
+    let pieces = pieces.inspect_ok(|piece| {
+        // The restore finds the same damage, and reports it.
+        let _ = count.push(piece);
+    });
     let restored = quorate::restore(&config.node_config(&[]), pieces).await?;
-    let (keys, cluster, node) = (keys(restored.pairs), restored.cluster_id, restored.node_id);
+    let (keys, cluster, node) = (count.in_words(), restored.cluster_id, restored.node_id);
     Ok(format!(
         "restored {keys} as node {node}, the only member of the new cluster {cluster}; start this node, then start the others with \
          empty data directories: do not restore the backup on them\n"

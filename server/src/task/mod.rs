@@ -4,3 +4,6 @@ pub(crate) mod admin;
 pub(crate) mod backup;
 pub(crate) mod bench;
 mod etcd_files;
+mod import;
+mod new_file;
+pub(crate) mod request;

@@ -1,0 +1,43 @@
+//! Why an import fails.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_kv::NotImported;
+
+use crate::address::Address;
+
+/// The way around TLS and users.
+pub(super) const BY_A_COPY: &str =
+    "import from a temporary copy of that etcd (`etcdctl snapshot save`, then `etcdutl snapshot restore`)";
+
+/// One line, with the way out.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImportError {
+    #[error("{}: {}", .0.display(), .1)]
+    File(PathBuf, io::Error),
+    #[error("cannot write a temporary file: {0}; an import needs space for twice the size of all keys and values")]
+    Scratch(io::Error),
+    #[error("cannot connect to {0}: {1}; set --from to the client address of a running etcd")]
+    Connect(Address, io::Error),
+    #[error("no answer of etcd from {0}: {1}; check that etcd serves clients there. If it demands TLS, {BY_A_COPY}")]
+    NoAnswer(Address, String),
+    #[error("{0} demands a user, which is not supported; {BY_A_COPY}, after `etcdctl auth disable` on that copy")]
+    NeedsUser(Address),
+    #[error("{0} refuses: {1}; set --from to a voting member of a healthy cluster")]
+    Refused(Address, String),
+    #[error("the source has compacted the revision that was being read; stop its clients, and try again")]
+    Compacted,
+    #[error("an answer of the source is too large: {0}")]
+    TooLarge(String),
+    #[error("the answers of the source do not fit together: {0}; set --from to another member")]
+    Inconsistent(&'static str),
+    #[error("{0}; change that in the source, and try again")]
+    NotImported(#[from] NotImported),
+}
+
+impl ImportError {
+    pub(super) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::File(path.to_owned(), error)
+    }
+}

@@ -1,0 +1,145 @@
+//! `quorate import`: makes a backup from the keys and leases of a running etcd.
+//!
+//! ```text
+//! source ──pages at one revision, then leases──► rows of the state ──► sorter ──► backup
+//! ```
+//!
+//! A backup has its rows in order, and those that attach keys to leases come first. So nothing can be written before all is read.
+
+mod error;
+mod pages;
+mod report;
+mod sorter;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use futures_util::future::try_join_all;
+use quorate_core::bootstrap::BootstrapRecord;
+use quorate_core::snapshot::{ChunkWriter, Manifest};
+use quorate_core::{FEATURE_LEVEL, NodeId, StateMachine, StoredMembership, state_keys};
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::{Import, Kv, TTL_S_MIN};
+
+use self::error::{BY_A_COPY, ImportError};
+use self::pages::Pages;
+use self::report::{Progress, Report, tell};
+use self::sorter::Sorter;
+use self::source::Source;
+use super::etcd_files;
+use super::new_file::NewFile;
+use crate::address::{Address, AddressError};
+
+/// So many bytes of rows are sorted in memory.
+const RUN_BYTES: usize = 16 << 20;
+/// Each lease takes a request of its own.
+const LEASES_AT_ONCE: usize = 32;
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ImportTask {
+    /// The file to create; - is the standard output
+    file: PathBuf,
+    /// Client address of one member of the etcd cluster, without TLS and users. It is only read
+    #[arg(long, value_name = "ADDR", value_parser = source_address)]
+    from: Address,
+}
+
+impl ImportTask {
+    /// Returns what to print.
+    pub(super) async fn run(self) -> Result<String, ImportError> {
+        if self.file == Path::new("-") {
+            let report = self.write(&mut io::stdout(), &std::env::temp_dir().join("quorate-import")).await?;
+            tell(&report.summary());
+            return Ok(String::new());
+        }
+        let mut new = NewFile::create(&self.file).map_err(ImportError::file(&self.file))?;
+        let report = self.write(&mut new.file, &self.file).await?;
+        new.complete().map_err(ImportError::file(&self.file))?;
+        Ok(format!("{}: {}\n", self.file.display(), report.summary()))
+    }
+
+    async fn write(&self, to: &mut impl Write, scratch: &Path) -> Result<Report, ImportError> {
+        let mut rows = Sorter::new(NewFile::scratch(scratch).map_err(ImportError::file(scratch))?, RUN_BYTES);
+        let source = Source::connect(&self.from).await?;
+        let report = read(&source, source.now().await?, &mut rows).await?;
+        write_backup(rows, to).await.map_err(ImportError::file(&self.file))?;
+        report.warnings().iter().for_each(|warning| tell(&format!("warning: {warning}")));
+        Ok(report)
+    }
+}
+
+fn source_address(text: &str) -> Result<Address, String> {
+    text.parse().map_err(|error| match error {
+        AddressError::Scheme(scheme) if scheme == "https" => format!("TLS is not supported; {BY_A_COPY}"),
+        _ if text.contains(',') => "name only one member: each has all keys".to_owned(),
+        _ => etcd_files::advice(Path::new(text)).unwrap_or_else(|| error.to_string()),
+    })
+}
+
+/// Makes all rows of what the source had when it answered with the header `at`.
+async fn read(source: &Source, at: ResponseHeader, rows: &mut Sorter) -> Result<Report, ImportError> {
+    let import = Import::new(at.cluster_id, at.revision)?;
+    rows.extend(import.store()).map_err(ImportError::Scratch)?;
+    let mut report = Report { revision: at.revision, ..Report::default() };
+    let (mut pages, mut progress, mut in_use) = (Pages::at(at.revision), Progress::of("keys"), BTreeSet::new());
+    while let Some(page) = pages.next(source).await? {
+        for kv in &page {
+            rows.extend(import.key(kv)?).map_err(ImportError::Scratch)?;
+            in_use.extend((kv.lease != 0).then_some(kv.lease));
+            report.count(kv);
+        }
+        progress.tell(report.keys, pages.keys());
+    }
+    read_leases(source, &in_use, rows, &mut report).await?;
+    report.last_revision = source.now().await?.revision;
+    Ok(report)
+}
+
+/// Leases have no history, so these are the present ones, and those that the keys have.
+async fn read_leases(
+    source: &Source,
+    in_use: &BTreeSet<i64>,
+    rows: &mut Sorter,
+    report: &mut Report,
+) -> Result<(), ImportError> {
+    let ids: Vec<_> = source.leases().await?.union(in_use).copied().collect();
+    let mut progress = Progress::of("leases");
+    for some in ids.chunks(LEASES_AT_ONCE) {
+        let ttls = try_join_all(some.iter().map(|id| source.granted_ttl_s(*id))).await?;
+        for (id, ttl_s) in some.iter().zip(ttls) {
+            // One that has ended meanwhile took its keys along. So it does in the new cluster, as soon as that runs.
+            let Some(ttl_s) = ttl_s.or(in_use.contains(id).then_some(TTL_S_MIN)) else { continue };
+            rows.extend(Import::lease(*id, ttl_s)?).map_err(ImportError::Scratch)?;
+            report.leases += 1;
+        }
+        progress.tell(report.leases, ids.len() as u64);
+    }
+    Ok(())
+}
+
+async fn write_backup(rows: Sorter, to: &mut impl Write) -> io::Result<()> {
+    to.write_all(&manifest().encode())?;
+    let (mut rows, mut chunks) = (rows.sorted()?, ChunkWriter::default());
+    while let Some((key, value)) = rows.take()? {
+        chunks.push(&state_keys::stored(&key), &value).map_err(io::Error::other)?;
+        while chunks.is_full() {
+            to.write_all(&chunks.finish_chunk().unwrap_or_default())?;
+            // A signal can end the task here.
+            tokio::task::yield_now().await;
+        }
+    }
+    to.write_all(&chunks.finish_chunk().unwrap_or_default())?;
+    to.write_all(&chunks.trailer().encode())?;
+    to.flush()
+}
+
+/// A restore replaces the member. It only learns from it which version of the state machine these rows need.
+fn manifest() -> Manifest {
+    let record = BootstrapRecord::alone("", "import", NodeId(1), &[]).of_program(Kv.version(), FEATURE_LEVEL);
+    Manifest { membership: StoredMembership { log_id: None, membership: record.membership() }, ..Manifest::default() }
+}
