@@ -19,7 +19,7 @@ test_endpoint() {
     before="$said" revision="$(json .header.revision get a)"
     ctl put hashed 1 >/dev/null
     expect_soon "endpoint hashkv, after a write" "3 !(${before#3 }|*[!0-9]*)" hashes
-    expect "endpoint hashkv --rev" "$before" hashes --rev "$revision"
+    expect "endpoint hashkv --rev" "3 ${before#3 }" hashes --rev "$revision"
     expect "endpoint hashkv, compacted" "*required revision has been compacted (status $number)" ctl endpoint hashkv --rev 2
     expect "endpoint hashkv, future" "*required revision is a future revision (status $number)" ctl endpoint hashkv --rev 999
 
