@@ -104,7 +104,7 @@ class Comparison:
             return client.call(method, step["raw"].encode("latin-1") if "raw" in step else client.encode(request, step))
 
         ours = ask(self.clients.quorate)
-        if self.exemptions.is_refused_on_purpose(request, ours):
+        if self.exemptions.is_refused_on_purpose(step, request, ours):
             return Both(ours, ours)
         self.exemptions.adapt_for_etcd(request)
         if method == "LeaseGrant" and request.ID == 0 and int(ours.get("ID", 0)) > 0:

@@ -22,9 +22,9 @@ class Exemptions:
         self.counts = counts
         self.slowest_step_s = 0
 
-    def is_refused_on_purpose(self, request, ours):
+    def is_refused_on_purpose(self, step, request, ours):
         """Then etcd does not get the request: it would apply it, or crash."""
-        name = ours.get("code") == INVALID_ARGUMENT and _reason_to_refuse(request, ours.get("message", ""))
+        name = ours.get("code") == INVALID_ARGUMENT and _reason_to_refuse(step, request, ours.get("message", ""))
         if name:
             self.counts[name] += 1
         return bool(name)
@@ -87,15 +87,16 @@ class Exemptions:
                     answer[field] = "(the words of a library)"
 
 
-def _reason_to_refuse(request, message):
+def _reason_to_refuse(step, request, message):
+    if message.startswith("sort_order: ") and '"sort_order": "UP"' in step.get("raw", ""):
+        return "on purpose: the gateway refuses an unknown name in an enum"
     if message == "etcdserver: invalid sort option":
         reads = _parts(request, rpc.RangeRequest)
         if any(read.sort_order not in range(3) or read.sort_target not in range(5) for read in reads):
             return "as 3.6: an unknown sort option is refused"
     if message == "etcdserver: key is too long":
-        parts = _parts(request, (rpc.RangeRequest, rpc.PutRequest, rpc.DeleteRangeRequest, rpc.Compare))
-        if any(len(part.key) > KEY_BYTES_MAX for part in parts):
-            return "on purpose: a key above 4096 bytes is refused"
+        if any(len(put.key) > KEY_BYTES_MAX for put in _parts(request, rpc.PutRequest)):
+            return "on purpose: a put of a key above 4096 bytes is refused"
     if message == "etcdserver: duplicate key given in txn request":
         names = list(_deleted_puts(request))
         if names and all(names):
@@ -138,7 +139,7 @@ def _parts(message, kind):
     if isinstance(message, kind):
         yield message
     if isinstance(message, rpc.TxnRequest):
-        for part in (*message.compare, *message.success, *message.failure):
+        for part in (*message.success, *message.failure):
             yield from _parts(part, kind)
     elif isinstance(message, rpc.RequestOp) and (field := message.WhichOneof("request")):
         yield from _parts(getattr(message, field), kind)
