@@ -42,6 +42,8 @@ pub struct Change {
 struct Revision {
     keys: Keys,
     changes: Vec<Change>,
+    /// Where the history began when it was made.
+    begins: u64,
 }
 
 /// The store, with everything that it ever was.
@@ -81,6 +83,11 @@ impl Store {
         self.limit.cut
     }
 
+    /// A node that is at this revision has compacted at least so far.
+    pub(super) fn compacted_at(&self, revision: u64) -> u64 {
+        self.revisions.get(&revision).map_or(0, |revision| revision.begins)
+    }
+
     /// The keys after a revision, if it was made.
     pub fn keys_at(&self, revision: u64) -> Option<&Keys> {
         self.revisions.get(&revision).map(|revision| &revision.keys)
@@ -115,7 +122,8 @@ impl Store {
                     // Clients may remember later revisions than this store has.
                     self.compacted = self.revision() + SKIPPED_BY_NEW_CLUSTER;
                     let keys = self.now().clone();
-                    self.revisions.insert(self.compacted, Revision { keys, changes: Vec::new() });
+                    self.revisions
+                        .insert(self.compacted, Revision { keys, changes: Vec::new(), begins: self.compacted });
                 }
                 Ok(Done::Done)
             }
@@ -252,7 +260,7 @@ struct Changing<'a> {
 
 impl<'a> Changing<'a> {
     fn new(store: &'a Store) -> Self {
-        Self { store, made: Revision { keys: store.now().clone(), changes: Vec::new() } }
+        Self { store, made: Revision { keys: store.now().clone(), changes: Vec::new(), begins: store.compacted } }
     }
 
     /// The store's revision with the changes so far.

@@ -17,6 +17,8 @@ pub const WHOLE_REVISIONS: &str = "a watch never tells a part of a revision";
 pub const PROGRESS_IS_TRUE: &str = "a watch says how far it is only after all events up to there";
 /// A client must know that it has to read everything again.
 pub const GAPS_ARE_TOLD: &str = "a watch ends by itself only where the history is gone";
+/// Else the answer would depend on who else watches at that node.
+pub const COMPACTED_IS_GONE: &str = "a watch from a revision that its node has compacted tells no changes";
 
 /// A request to be told of changes, and what came of it.
 #[derive(Clone, Debug)]
@@ -122,7 +124,7 @@ pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
     let compactions: Vec<(u64, u64)> = history.iter().filter_map(compaction).collect();
     for (index, operation) in history.iter().enumerate() {
         let Op::Watch(watch) = &operation.op else { continue };
-        let mut stream = Stream { store, compactions: &compactions, watch, next: None, left: Vec::new() };
+        let mut stream = Stream { store, compactions: &compactions, watch, begins: 0, next: None, left: Vec::new() };
         for message in watch.told.messages() {
             stream.take(&message).map_err(|(property, explanation)| Violation::new(property, explanation, [index]))?;
         }
@@ -143,6 +145,8 @@ struct Stream<'a> {
     store: &'a Store,
     compactions: &'a [(u64, u64)],
     watch: &'a Watch,
+    /// Its node had compacted at least so far when it began.
+    begins: u64,
     /// The first revision of which nothing was told yet; `None` before the watch has begun.
     next: Option<u64>,
     /// The changes that are still to be told, the next one last.
@@ -155,6 +159,9 @@ impl Stream<'_> {
     fn take(&mut self, message: &Message) -> Result<(), Wrong> {
         match &message.says {
             Says::Begun => self.begin(message.revision),
+            Says::Changes(_) if (1..self.begins).contains(&self.watch.from) => {
+                Err((COMPACTED_IS_GONE, format!("the history began at {}, and it told {message:?}", self.begins)))
+            }
             Says::Changes(events) => {
                 events.iter().try_for_each(|event| self.event(message, event))?;
                 self.ends_with_a_revision(message, events)
@@ -171,6 +178,7 @@ impl Stream<'_> {
         let wanted = self.store.changes_from(from).filter(|change| self.watch.span.contains(&change.key));
         self.left = wanted.collect();
         self.left.reverse();
+        self.begins = self.store.compacted_at(revision);
         match self.next.replace(from) {
             None => Ok(()),
             Some(_) => Err((TELLS_CHANGES, "it began twice".to_owned())),

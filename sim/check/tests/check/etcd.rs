@@ -6,7 +6,8 @@ use quorate_check::etcd::leases::{NEVER_EARLY, NOT_LATE};
 use quorate_check::etcd::request::{Answer, Condition, Done, Put, Range, Span, Step, Txn, Write};
 use quorate_check::etcd::store::{Store, find};
 use quorate_check::etcd::watches::{
-    Event, GAPS_ARE_TOLD, Message, PROGRESS_IS_TRUE, Says, TELLS_CHANGES, Tape, Until, WHOLE_REVISIONS, Watch,
+    COMPACTED_IS_GONE, Event, GAPS_ARE_TOLD, Message, PROGRESS_IS_TRUE, Says, TELLS_CHANGES, Tape, Until,
+    WHOLE_REVISIONS, Watch,
 };
 use quorate_check::etcd::{Logged, Op, Operation, Outcome, Page, answers, attribution, leases, order, reads, watches};
 use quorate_check::log_order::{
@@ -75,7 +76,7 @@ impl Run {
     fn watch(&mut self, says: impl IntoIterator<Item = (u64, Says)>) -> &mut Self {
         let told = Tape::default();
         let at_ns = self.seconds * 1_000_000_000;
-        [(5, Says::Begun)]
+        [(self.store.revision(), Says::Begun)]
             .into_iter()
             .chain(says)
             .for_each(|(revision, says)| told.push(Message { at_ns, revision, says }));
@@ -162,6 +163,17 @@ fn what_a_watch_must_not_do() {
     let Says::Changes(mut events) = run.changes(0..2) else { panic!("they are changes") };
     events[0].before = None;
     assert_eq!(watch(vec![(3, Says::Changes(events))]), Err(TELLS_CHANGES), "nothing before it");
+}
+
+#[test]
+fn a_watch_tells_nothing_that_its_node_has_compacted() {
+    let mut run = Run::new();
+    let told = [(5, run.changes(0..4))];
+    run.write(Write::Compact(4));
+    assert_eq!(run.clone().watch(told.clone()).judge(), Ok(()), "its node may not have applied the compaction");
+    run.write(all(vec![put("d", "5")]));
+    assert_eq!(run.clone().watch(told).judge(), Err(COMPACTED_IS_GONE));
+    assert_eq!(run.watch([(0, Says::Compacted(4))]).judge(), Ok(()));
 }
 
 #[test]
