@@ -4,7 +4,7 @@
 use quorate_sim::plan::{Plan, PlanError};
 use quorate_sim::run::Stats;
 
-use crate::{etcd, kv};
+use crate::{etcd, kv, services};
 
 /// An interface of the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -14,17 +14,20 @@ pub enum Api {
     Rest,
     /// That of etcd.
     Etcd,
+    /// etcd's other services: locks, elections, members, alarms and hashes.
+    Services,
 }
 
 impl Api {
     /// All interfaces.
-    pub const ALL: [Self; 2] = [Self::Rest, Self::Etcd];
+    pub const ALL: [Self; 3] = [Self::Rest, Self::Etcd, Self::Services];
 
     /// The name in plans.
     fn name(self) -> &'static str {
         match self {
             Self::Rest => "",
             Self::Etcd => "etcd",
+            Self::Services => "services",
         }
     }
 
@@ -41,7 +44,10 @@ impl Api {
         let named = Self::ALL.into_iter().find(|api| api.name() == plan.workload.api);
         let unknown = || PlanError::Field {
             field: "workload.api".to_owned(),
-            what: format!("{:?} is no interface of the server: write \"etcd\", or leave it out", plan.workload.api),
+            what: format!(
+                "{:?} is no interface of the server: write \"etcd\" or \"services\", or leave it out",
+                plan.workload.api
+            ),
         };
         named.ok_or_else(unknown)
     }
@@ -66,8 +72,8 @@ impl Api {
 
     /// The interface that clients used in runs with these figures: every run counts all situations of its clients, also those that it did not meet.
     pub(crate) fn that_ran(stats: &Stats) -> Self {
-        let is_etcd = etcd::REACHED.iter().any(|(what, _)| stats.reached.contains_key(what));
-        if is_etcd { Self::Etcd } else { Self::Rest }
+        let ran = |api: &Self| api.reached().iter().any(|(what, _)| stats.reached.contains_key(what));
+        [Self::Etcd, Self::Services].into_iter().find(ran).unwrap_or_default()
     }
 
     /// How often clients must have met each situation in a thousand seeds.
@@ -75,6 +81,7 @@ impl Api {
         match self {
             Self::Rest => &kv::REACHED,
             Self::Etcd => &etcd::REACHED,
+            Self::Services => &services::REACHED,
         }
     }
 }

@@ -4,6 +4,7 @@
 //!  seeds ──sweep──► runs of the key-value store ──► figures, failures by property, what was not reached
 //!                    kv: clients ask production's REST router; two checkers judge what they saw
 //!                    etcd: clients of etcd's API ask production's gRPC services, and have rules of their own
+//!                    services: clients of etcd's locks, elections, members and alarms ask production's JSON gateway
 //!                    replay: the command that runs a failure again
 //!
 //!  short histories ──crash_states──► every state that a power loss can leave on a disk, recovered
@@ -29,4 +30,5 @@ pub mod memory;
 mod percent;
 pub mod replay;
 pub mod run;
+pub mod services;
 pub mod sweep;

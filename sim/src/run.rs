@@ -7,7 +7,7 @@ use quorate_sim::{Recorded, explain, timeline};
 
 use crate::api::Api;
 use crate::replay::commands;
-use crate::{etcd, kv};
+use crate::{etcd, kv, services};
 
 /// A run through any interface, with the history as text.
 pub type Report = quorate_sim::run::Report<String>;
@@ -16,6 +16,7 @@ pub type Report = quorate_sim::run::Report<String>;
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
     match Api::of(plan) {
         Ok(Api::Etcd) => etcd::run(plan, trace_keep).into_text(),
+        Ok(Api::Services) => services::run(plan, trace_keep).into_text(),
         _ => kv::run(plan, trace_keep).into_text(),
     }
 }
@@ -25,6 +26,10 @@ pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
     match Api::of(plan) {
         Ok(Api::Etcd) => {
             let (report, recorded) = etcd::record(plan);
+            (report.into_text(), recorded)
+        }
+        Ok(Api::Services) => {
+            let (report, recorded) = services::record(plan);
             (report.into_text(), recorded)
         }
         _ => {
@@ -38,6 +43,7 @@ pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
 pub fn failure(plan: &Plan) -> Option<Failure<String>> {
     match Api::of(plan) {
         Ok(Api::Etcd) => shrink::failure(&etcd::run(plan, 0)),
+        Ok(Api::Services) => shrink::failure(&services::run(plan, 0)),
         _ => shrink::failure(&kv::run(plan, 0)),
     }
 }
@@ -49,6 +55,12 @@ pub fn page(plan: &Plan, file: Option<String>) -> (Report, String) {
             let (report, recorded) = etcd::record(plan);
             let report = etcd::Report { file, ..report };
             let page = timeline::page::<etcd::Etcd>(&report, recorded, &commands(&report));
+            (report.into_text(), page)
+        }
+        Ok(Api::Services) => {
+            let (report, recorded) = services::record(plan);
+            let report = services::Report { file, ..report };
+            let page = timeline::page::<services::Services>(&report, recorded, &commands(&report));
             (report.into_text(), page)
         }
         _ => {
@@ -69,6 +81,7 @@ pub fn explain(
 ) -> Option<Explained> {
     match Api::of(plan.0) {
         Ok(Api::Etcd) => explain::explain(&etcd::Etcd, plan, effort, commands, found),
+        Ok(Api::Services) => explain::explain(&services::Services, plan, effort, commands, found),
         _ => explain::explain(&kv::Kv, plan, effort, commands, found),
     }
 }

@@ -1,9 +1,10 @@
-//! Simulated clusters whose clients speak etcd's API. `sim sweep --api etcd` runs more of them.
+//! Simulated clusters whose clients speak etcd's API. `sim sweep --api etcd` and `--api services` run more of them.
 
 use quorate_sim::plan::Plan;
 use sim::api::Api;
 use sim::replay::describe;
 use sim::run::run;
+use sim::services::joining;
 use sim::sweep::{Order, perform};
 
 /// The allocator of the `sim` binary.
@@ -12,16 +13,30 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[test]
 fn no_seed_violates_a_property_and_every_seed_repeats() {
-    let order = Order { api: Api::Etcd, ..Order::all(0..40, 2) };
+    sweep(Api::Etcd);
+}
+
+#[test]
+fn nor_does_a_seed_of_the_other_services() {
+    sweep(Api::Services);
+}
+
+#[test]
+fn a_node_gets_its_reserved_id_whenever_the_leader_dies() {
+    (0..16).for_each(joining::join);
+}
+
+fn sweep(api: Api) {
+    let order = Order { api, ..Order::all(0..40, 2) };
     let summary = perform(&order, |_, _| ());
     if let Some(first) = summary.failures.iter().min_by_key(|report| report.seed) {
         panic!("{} of {} seeds failed. The first:\n{}", summary.failures.len(), summary.seeds, describe(first));
     }
-    for (what, _) in Api::Etcd.reached() {
+    for (what, _) in api.reached() {
         assert!(summary.stats.reached.get(what).is_some_and(|count| *count > 0), "not reached: {what}");
     }
     for seed in 0..5 {
-        assert_eq!(run(&Api::Etcd.draw(seed), 0).hash, summary.hashes[&seed], "seed {seed}");
+        assert_eq!(run(&api.draw(seed), 0).hash, summary.hashes[&seed], "seed {seed}");
     }
 }
 

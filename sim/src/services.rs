@@ -1,0 +1,117 @@
+//! etcd's other services, reached through production's JSON gateway: locks, elections, members, alarms and hashes.
+//!
+//! ```text
+//! draw ─► op ─► client ─► gateway ─► node
+//!                 │                    │ the log
+//!                 ▼                    ▼
+//!          rules: queues, members ◄─ past: the keys at every revision, and the quota
+//! ```
+
+mod client;
+mod draw;
+mod gateway;
+pub mod joining;
+mod members;
+mod op;
+mod past;
+mod queues;
+mod rules;
+
+use std::sync::Arc;
+
+use quorate::{Health, Node};
+use quorate_core::StateMachine;
+use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::platform::SimPlatform;
+use quorate_sim::run::ReportOf;
+use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
+use quorate_sim::{Recorded, SplitMix};
+
+use draw::Memory;
+use gateway::Gateway;
+use op::{Op, Operation, Outcome};
+pub use rules::REACHED;
+
+/// These services, as a [`Subject`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Services;
+
+/// A run, and its verdict.
+pub type Report = ReportOf<Services>;
+
+/// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
+pub fn run(plan: &Plan, trace_keep: usize) -> Report {
+    quorate_sim::run::run(&Services, plan, trace_keep)
+}
+
+/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
+pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record(&Services, plan)
+}
+
+impl Subject for Services {
+    type Service = Gateway;
+    type Op = Op;
+    type Outcome = Outcome;
+    type Memory = Memory;
+
+    const NOT_APPLIED: Outcome = Outcome::Failed;
+    const FIRST_VERSION: u32 = past::VERSION;
+
+    fn machine(&self) -> Arc<dyn StateMachine> {
+        Arc::new(quorate_kv::Kv)
+    }
+
+    fn serve(&self, node: &Node<SimPlatform>) -> Gateway {
+        Gateway::new(node.clone())
+    }
+
+    fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
+        draw::draw(workload, rng, serials)
+    }
+
+    fn hang(&self, op: Op, memory: &Memory, _workload: &Workload, rng: &mut SplitMix) -> Op {
+        memory.hang(op, rng)
+    }
+
+    fn remember(&self, memory: &mut Memory, op: &Op, outcome: &Outcome) {
+        memory.remember(op, outcome);
+    }
+
+    fn again(&self, op: Op, _workload: &Workload, _serials: &mut Serials) -> Op {
+        op
+    }
+
+    /// It needs no space: an alarm may be left.
+    fn probe_write(&self, _rng: &mut SplitMix, _serials: &mut Serials) -> Op {
+        Op::Unlock("nothing".to_owned())
+    }
+
+    fn probe_read(&self, _rng: &mut SplitMix, _serials: &mut Serials) -> Option<Op> {
+        Some(Op::List)
+    }
+
+    fn is_write(op: &Op) -> bool {
+        op.is_write()
+    }
+
+    fn fate(outcome: &Outcome) -> Fate {
+        match outcome {
+            Outcome::Failed => Fate::NotApplied,
+            Outcome::Unknown => Fate::Unknown,
+            _ => Fate::Done,
+        }
+    }
+
+    async fn ask(gateway: Gateway, op: Op) -> Answer<Outcome> {
+        client::ask(gateway, op).await
+    }
+
+    async fn probe(gateway: Gateway) -> Option<Health> {
+        Some(gateway.node.health())
+    }
+
+    fn judge(&self, history: &[Operation], log: &Applied) -> Judgement {
+        rules::judge(history, log)
+    }
+}

@@ -1,0 +1,131 @@
+//! The requests of each operation. They are written from etcd's documentation, and share nothing with the server.
+
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::WriteError;
+use quorate_kv::{Action, Settings};
+use quorate_sim::platform::SimRuntime;
+use quorate_sim::subject::Answer;
+use serde_json::{Value, json};
+
+use super::gateway::{Gateway, decoded, encoded, next, number, text};
+use super::op::{Claim, ELECTION, Held, LOCK, List, Member, Op, Outcome};
+
+/// Runs in the node's process.
+pub(super) async fn ask(gateway: Gateway, op: Op) -> Answer<Outcome> {
+    gateway.begin_duties();
+    let (outcome, disk_full) = match attempt(&gateway, &op).await {
+        Err(Outcome::Unknown) if !op.is_write() => (Outcome::Failed, false),
+        // No quota or alarm forbids the others.
+        Err(Outcome::NoSpace) if !matches!(op, Op::Acquire(_) | Op::Proclaim(_) | Op::Put { .. }) => {
+            (Outcome::Failed, true)
+        }
+        Ok(outcome) | Err(outcome) => (outcome, false),
+    };
+    Answer { outcome, disk_full }
+}
+
+async fn attempt(gateway: &Gateway, op: &Op) -> Result<Outcome, Outcome> {
+    let alarm = |action, id| ("maintenance/alarm", json!({ "action": action, "memberID": id, "alarm": "NOSPACE" }));
+    let (path, request) = match op {
+        Op::Acquire(claim) => return acquire(gateway, *claim).await,
+        Op::Observe { name, lasts_ms } => return Ok(observe(gateway, name, *lasts_ms).await),
+        Op::Quota(bytes) => return Ok(limit(gateway, *bytes).await),
+        Op::List => return list(gateway).await.map(Outcome::Listed),
+        Op::Unlock(key) => ("lock/unlock", json!({ "key": encoded(key) })),
+        Op::Resign(held) => ("election/resign", json!({ "leader": leader(held) })),
+        Op::Proclaim(held) => ("election/proclaim", json!({ "leader": leader(held), "value": encoded("news") })),
+        Op::Revoke(id) => ("lease/revoke", json!({ "ID": id })),
+        Op::Put { key, bytes } => ("kv/put", json!({ "key": encoded(key), "value": encoded(&"x".repeat(*bytes)) })),
+        Op::Compact(revision) => ("kv/compaction", json!({ "revision": revision })),
+        Op::Hash(revision) => ("maintenance/hashkv", json!({ "revision": revision })),
+        Op::Raise(id) => alarm("ACTIVATE", id),
+        Op::Disarm(id) => alarm("DEACTIVATE", id),
+        Op::Add { url, is_learner } => ("cluster/member/add", json!({ "peerURLs": [url], "isLearner": is_learner })),
+        Op::Update { id, url } => ("cluster/member/update", json!({ "ID": id, "peerURLs": [url] })),
+        Op::Promote(id) => ("cluster/member/promote", json!({ "ID": id })),
+        Op::Remove(id) => ("cluster/member/remove", json!({ "ID": id })),
+    };
+    let answer = gateway.call(path, request).await?;
+    Ok(match op {
+        Op::Add { .. } => Outcome::Added(number(&answer["member"]["ID"])),
+        Op::Hash(_) => {
+            let [revision, compacted, hash] =
+                ["hash_revision", "compact_revision", "hash"].map(|name| number(&answer[name]));
+            Outcome::Hashed { revision, compacted, hash }
+        }
+        _ => Outcome::Done(revision(&answer)),
+    })
+}
+
+async fn acquire(gateway: &Gateway, claim: Claim) -> Result<Outcome, Outcome> {
+    match gateway.call("lease/grant", json!({ "ID": claim.lease, "TTL": claim.ttl_s })).await {
+        Ok(_) | Err(Outcome::Refused(_)) => {}
+        Err(outcome) => return Err(outcome),
+    }
+    let mut call = Box::pin(queue_up(gateway.clone(), claim));
+    if let Ok(held) = SimRuntime::timeout(Duration::from_millis(claim.waits_ms), &mut call).await {
+        return held.map(Outcome::Holds);
+    }
+    drop(SimRuntime::spawn(SimRuntime::timeout(Duration::from_millis(claim.lingers_ms), call)));
+    Ok(Outcome::GaveUp)
+}
+
+async fn queue_up(gateway: Gateway, Claim { name, lease, .. }: Claim) -> Result<Held, Outcome> {
+    let path = if name == LOCK { "lock/lock" } else { "election/campaign" };
+    let answer = gateway.call(path, json!({ "name": encoded(name), "lease": lease })).await?;
+    let own = answer.get("leader").unwrap_or(&answer);
+    Ok(Held { key: decoded(&own["key"]), lease, created: own.get("rev").map(number), revision: revision(&answer) })
+}
+
+async fn observe(gateway: &Gateway, name: &str, lasts_ms: u64) -> Outcome {
+    let mut holders = Vec::new();
+    let listen = async {
+        let mut answers = gateway.open("election/observe", json!({ "name": encoded(name) })).await;
+        while let Some(answer) = next(&mut answers).await.as_ref().and_then(|line| line.get("result")) {
+            let (kv, revision) = (&answer["kv"], revision(answer));
+            let created = Some(number(&kv["create_revision"]));
+            holders.push(Held { key: decoded(&kv["key"]), lease: number(&kv["lease"]), created, revision });
+        }
+    };
+    // What it told counts, however it ends.
+    let _ = SimRuntime::timeout(Duration::from_millis(lasts_ms), listen).await;
+    Outcome::Observed(holders)
+}
+
+/// etcd's API has no such request, so the node is asked as the REST API asks it.
+async fn limit(gateway: &Gateway, quota_bytes: u64) -> Outcome {
+    let settings = Settings::new(quota_bytes, Settings::default().txn_ops_max);
+    match gateway.node.write(Action::Configure(settings).encode()).await {
+        Ok(_) => Outcome::Done(0),
+        Err(WriteError::NotApplied(_)) => Outcome::Failed,
+        Err(WriteError::Unknown(_)) => Outcome::Unknown,
+    }
+}
+
+/// The members come first: alarms alone may be read from an old state.
+async fn list(gateway: &Gateway) -> Result<List, Outcome> {
+    let members = gateway.call("cluster/member/list", json!({ "linearizable": true })).await?;
+    let alarms = gateway.call("maintenance/alarm", json!({})).await?;
+    let member = |member: &Value| Member {
+        id: number(&member["ID"]),
+        name: text(&member["name"]),
+        url: text(&member["peerURLs"][0]),
+        is_learner: member["isLearner"] == true,
+    };
+    Ok(List {
+        node: gateway.node.node_id().0,
+        own_id: number(&members["header"]["member_id"]),
+        members: members["members"].as_array().into_iter().flatten().map(member).collect(),
+        alarms: alarms["alarms"].as_array().into_iter().flatten().map(|alarm| number(&alarm["memberID"])).collect(),
+    })
+}
+
+fn leader(held: &Held) -> Value {
+    json!({ "name": encoded(ELECTION), "key": encoded(&held.key), "rev": held.created, "lease": held.lease })
+}
+
+fn revision(answer: &Value) -> u64 {
+    number(&answer["header"]["revision"])
+}

@@ -1,0 +1,97 @@
+//! What clients ask for. Most of the time they compete for one lock and one election.
+
+use quorate_sim::SplitMix;
+use quorate_sim::plan::Workload;
+use quorate_sim::subject::Serials;
+
+use super::op::{Claim, ELECTION, Held, LOCK, Member, Op, Outcome};
+
+/// The longest wait, in milliseconds. A client waits for any answer for five seconds.
+const WAIT_MS_MAX: u64 = 2_000;
+/// Hashes are of multiples of this revision, so that clients ask for the same ones.
+const HASHED_EVERY: u64 = 4;
+
+/// Draws an operation. [`Memory::hang`] fills in what the client knows.
+pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &Serials) -> Op {
+    let name = if rng.chance(500) { LOCK } else { ELECTION };
+    // Few, so that clients want the same. No node is there.
+    let url = format!("http://absent{}:2380", rng.below(8));
+    let bytes = workload.padding_bytes;
+    match rng.below(50) {
+        0..3 => Op::Observe { name, lasts_ms: rng.skewed(20, WAIT_MS_MAX) },
+        3..7 => Op::Put { key: format!("k{}", rng.below(workload.keys.into())), bytes },
+        7 => Op::Compact(0),
+        8..12 => Op::Hash(0),
+        12 => Op::Quota(rng.skewed(2, 100) * (100 + bytes as u64)),
+        13 => Op::Raise(serials.client),
+        14..17 => Op::Add { url, is_learner: rng.chance(200) },
+        17..19 => Op::Update { id: 0, url },
+        19..21 => Op::Remove(0),
+        21..25 => Op::List,
+        _ => Op::Acquire(Claim {
+            name,
+            lease: serials.client,
+            ttl_s: rng.between(1, 3),
+            waits_ms: rng.skewed(2, WAIT_MS_MAX),
+            lingers_ms: rng.skewed(1, WAIT_MS_MAX),
+        }),
+    }
+}
+
+/// What a client remembers.
+#[derive(Default)]
+pub struct Memory {
+    /// The queue in which it may have a key.
+    wanted: Option<&'static str>,
+    held: Option<Held>,
+    /// An alarm that may be raised.
+    alarm: Option<u64>,
+    lacks_space: bool,
+    members: Vec<Member>,
+    newest: u64,
+}
+
+impl Memory {
+    pub(super) fn hang(&self, op: Op, rng: &mut SplitMix) -> Op {
+        if let Some(id) = self.alarm.filter(|_| !matches!(op, Op::List | Op::Put { .. })) {
+            return Op::Disarm(id);
+        }
+        if self.lacks_space {
+            return if rng.chance(500) { Op::Quota(0) } else { Op::Compact(self.newest) };
+        }
+        match (op, &self.held) {
+            (Op::Acquire(_), Some(held)) => match (rng.below(8), held.created) {
+                (0, _) => Op::Revoke(held.lease),
+                (_, None) => Op::Unlock(held.key.clone()),
+                (1..3, _) => Op::Proclaim(held.clone()),
+                _ => Op::Resign(held.clone()),
+            },
+            (Op::Acquire(claim), None) => Op::Acquire(Claim { name: self.wanted.unwrap_or(claim.name), ..claim }),
+            (Op::Compact(_), _) => Op::Compact(self.newest),
+            (Op::Hash(_), _) => Op::Hash(self.newest - self.newest % HASHED_EVERY),
+            (Op::Update { url, .. }, _) => self.one_of(rng, |_| true).map_or(Op::List, |id| Op::Update { id, url }),
+            // Only the run's operator knows which nodes the cluster can do without.
+            (Op::Remove(_), _) => self.one_of(rng, |member| member.name.is_empty()).map_or(Op::List, Op::Remove),
+            (op, _) => op,
+        }
+    }
+
+    pub(super) fn remember(&mut self, op: &Op, outcome: &Outcome) {
+        self.newest = self.newest.max(outcome.revision());
+        self.lacks_space = matches!(outcome, Outcome::NoSpace);
+        match (op, outcome) {
+            (_, Outcome::Holds(held)) => (self.wanted, self.held) = (None, Some(held.clone())),
+            (_, Outcome::Listed(list)) => self.members.clone_from(&list.members),
+            (Op::Acquire(claim), _) => self.wanted = Some(claim.name),
+            (Op::Unlock(_) | Op::Resign(_) | Op::Revoke(_), _) => self.held = None,
+            (Op::Raise(id), _) => self.alarm = Some(*id),
+            (Op::Disarm(_), Outcome::Done(_)) => self.alarm = None,
+            _ => {}
+        }
+    }
+
+    fn one_of(&self, rng: &mut SplitMix, fits: fn(&&Member) -> bool) -> Option<u64> {
+        let fitting: Vec<_> = self.members.iter().filter(fits).collect();
+        fitting.get(rng.below(fitting.len() as u64) as usize).map(|member| member.id)
+    }
+}

@@ -1,0 +1,201 @@
+//! A fourth node joins with an id that `MemberAdd` has reserved, and the leader dies meanwhile. The seed says at which step, whether the node is a
+//! learner, and whether the power fails: 16 seeds in a row have every combination.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::{Consistency, InitialState, NodeConfig};
+use quorate_kv::{Kv, Roll};
+use quorate_sim::platform::{Machine, SimRuntime, World, WorldConfig, global_now, run, start};
+use quorate_sim::{SplitMix, Trace};
+
+use super::client;
+use super::gateway::Gateway;
+use super::op::{List, Op, Outcome};
+
+/// The index of the node that joins; those before it begin the cluster.
+const NEW: usize = 3;
+/// A run that takes longer waits for something that does not come.
+const RUN_NS_MAX: u64 = 60_000_000_000;
+
+/// How far a join is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Reserved,
+    Named,
+    Member,
+    Taken,
+}
+
+/// The node joins, is promoted if it is a learner, and is removed.
+///
+/// # Panics
+/// If that does not happen, or the node ever has another id.
+pub fn join(seed: u64) {
+    run(seed, move || async move {
+        let (mut scene, id) = Scene::begin(seed).await;
+        scene.restart(scene.leader().await).await;
+        let has_joined = |list: &List| {
+            let member =
+                list.member(id).filter(|it| it.is_learner == is_learner(seed) && list.members.len() == NEW + 1);
+            member.unwrap_or_else(|| panic!("seed {seed}: {id} was reserved: {list:?}")).name == name(NEW)
+        };
+        scene.until_all_list(has_joined).await;
+        if is_learner(seed) {
+            scene.until(0, Op::Promote(id), |outcome| matches!(outcome, Outcome::Done(_))).await;
+        }
+        scene.restart(NEW).await;
+        scene.until(NEW, Op::List, |outcome| matches!(outcome, Outcome::Listed(list) if list.own_id == id)).await;
+        scene.remove(id).await;
+    });
+}
+
+/// A client removes the member while its node joins.
+///
+/// # Panics
+/// If the node is a member in the end.
+pub fn cancel(seed: u64) {
+    run(seed, move || async move {
+        let (mut scene, id) = Scene::begin(seed).await;
+        scene.remove(id).await;
+    });
+}
+
+struct Scene {
+    seed: u64,
+    machines: Vec<Machine>,
+    gateways: Vec<Gateway>,
+}
+
+impl Scene {
+    /// Reserves an id, starts the node, and returns at the step of this seed.
+    async fn begin(seed: u64) -> (Self, u64) {
+        let (disk, link) = Default::default();
+        let world = World::new(WorldConfig { seed, disk, link, trace: Trace::default() });
+        let machines: Vec<_> = (0..=NEW).map(|index| world.machine(&name(index))).collect();
+        let mut gateways = Vec::new();
+        for (index, machine) in machines.iter().enumerate().take(NEW) {
+            gateways.push(boot(machine, index).await);
+        }
+        let mut scene = Self { seed, machines, gateways };
+        scene.until_all_list(|list| list.members.len() == NEW).await;
+        let add = Op::Add { url: format!("http://{}", addr(NEW)), is_learner: is_learner(seed) };
+        let Outcome::Added(id) = scene.ask(0, add).await else { panic!("seed {seed}: no id was reserved") };
+        scene.gateways.push(boot(&scene.machines[NEW], NEW).await);
+        let step = [Step::Reserved, Step::Named, Step::Member, Step::Taken][seed as usize % 4];
+        while scene.step().await < Some(step) {
+            scene.wait(1, &format!("the join does not get to {step:?}")).await;
+        }
+        (scene, id)
+    }
+
+    /// As the leader has applied it.
+    async fn step(&self) -> Option<Step> {
+        let leader = self.leader().await;
+        let node = self.gateways[leader].node.clone();
+        let look = async move {
+            let view = node.read(Consistency::Stale).await.ok()?;
+            Some(match view.query(|state| Roll::read(state)).ok()?.seats.first()? {
+                seat if seat.is_taken => Step::Taken,
+                _ if view.membership().members.len() > NEW => Step::Member,
+                seat if seat.node != 0 => Step::Named,
+                _ => Step::Reserved,
+            })
+        };
+        self.machines[leader].spawn(look)?.await.ok()?
+    }
+
+    /// The leader dies as soon as the client is answered.
+    async fn remove(&mut self, id: u64) {
+        let is_gone = |outcome: &Outcome| match outcome {
+            Outcome::Refused(why) => why == "member not found",
+            other => matches!(other, Outcome::Done(_)),
+        };
+        self.until(0, Op::Remove(id), is_gone).await;
+        self.restart(self.leader().await).await;
+        self.until_all_list(|list| list.members.len() == NEW && list.member(id).is_none()).await;
+    }
+
+    async fn restart(&mut self, index: usize) {
+        let mut rng = SplitMix::labelled(self.seed, "restart");
+        SimRuntime::sleep(Duration::from_micros(rng.skewed(1, 10_000))).await;
+        let machine = &self.machines[index];
+        if self.seed & 8 == 0 {
+            machine.kill()
+        } else {
+            machine.power_loss()
+        }
+        SimRuntime::sleep(Duration::from_millis(rng.skewed(10, 3_000))).await;
+        self.gateways[index] = boot(machine, index).await;
+    }
+
+    async fn leader(&self) -> usize {
+        loop {
+            match self.gateways[..NEW].iter().position(|gateway| gateway.node.leadership().current().is_local) {
+                Some(leader) => return leader,
+                None => self.wait(10, "nobody leads").await,
+            }
+        }
+    }
+
+    async fn until_all_list(&self, is_so: impl Fn(&List) -> bool) {
+        for index in 0..NEW {
+            self.until(index, Op::List, |outcome| matches!(outcome, Outcome::Listed(list) if is_so(list))).await;
+        }
+    }
+
+    async fn until(&self, index: usize, op: Op, is_so: impl Fn(&Outcome) -> bool) {
+        loop {
+            match self.ask(index, op.clone()).await {
+                outcome if is_so(&outcome) => return,
+                outcome => self.wait(50, &format!("{} still answers {op} with {outcome}", name(index))).await,
+            }
+        }
+    }
+
+    async fn ask(&self, index: usize, op: Op) -> Outcome {
+        let asked = self.machines[index].spawn(client::ask(self.gateways[index].clone(), op));
+        asked.expect("it runs").await.expect("nobody kills it meanwhile").outcome
+    }
+
+    async fn wait(&self, ms: u64, why: &str) {
+        assert!(global_now() < RUN_NS_MAX, "seed {}: {why}", self.seed);
+        SimRuntime::sleep(Duration::from_millis(ms)).await;
+    }
+}
+
+impl Drop for Scene {
+    fn drop(&mut self) {
+        self.machines.iter().for_each(Machine::kill);
+    }
+}
+
+/// With the settings that `etcdctl member add` prints.
+async fn boot(machine: &Machine, index: usize) -> Gateway {
+    let mut config = NodeConfig::durable(name(index), "/data").listen(addr(index)).advertise(addr(index));
+    config.initial_cluster.members = (0..NEW).chain([index]).map(|index| (name(index), vec![addr(index)])).collect();
+    config.initial_state = if index == NEW { InitialState::Existing } else { InitialState::New };
+    // Small, since a simulated disk is in memory.
+    (config.reserve_bytes, config.log.options.segment_bytes) = (1 << 20, 64 << 10);
+    (config.command_bytes_max, config.transport.append_bytes_max) = (64 << 10, 64 << 10);
+    config.transport.stream_bytes_max = 256 << 10;
+    let process = machine.boot(|platform| async move {
+        let gateway = Gateway::new(start(platform, config, Arc::new(Kv)).await.expect("its disk is whole"));
+        gateway.begin_duties();
+        gateway
+    });
+    process.await.expect("nobody kills it meanwhile")
+}
+
+fn is_learner(seed: u64) -> bool {
+    seed & 4 != 0
+}
+
+fn name(index: usize) -> String {
+    format!("n{}", index + 1)
+}
+
+fn addr(index: usize) -> String {
+    format!("{}:2380", name(index))
+}

@@ -1,0 +1,81 @@
+//! Judges a run, and counts what it reached.
+
+use std::collections::BTreeMap;
+
+use quorate_check::history::Violation;
+use quorate_sim::subject::{Applied, Judgement};
+
+use super::op::{Op, Operation, Outcome};
+use super::past::Past;
+use super::{members, queues};
+
+/// How often clients must have met each situation in a thousand seeds.
+pub const REACHED: [(&str, u64); 8] = [
+    (HELD, 2_000),
+    (WAITED, 300),
+    (GAVE_UP, 2_000),
+    (OBSERVED, 100),
+    (COMPARED, 500),
+    (NO_SPACE, 500),
+    (CHANGED, 1_000),
+    (ALARMS, 300),
+];
+
+const HELD: &str = "locks and elections won";
+const WAITED: &str = "elections won after waiting";
+const GAVE_UP: &str = "clients that gave up waiting";
+const OBSERVED: &str = "observers that saw a change";
+const COMPARED: &str = "hashes compared";
+const NO_SPACE: &str = "requests refused for want of space";
+const CHANGED: &str = "members added, updated or removed by clients";
+const ALARMS: &str = "alarms raised";
+
+const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
+
+pub(super) fn judge(history: &[Operation], log: &Applied) -> Judgement {
+    let (checked, mut reached) = (check(history, log), reached(history));
+    reached.insert(COMPARED, checked.as_ref().copied().unwrap_or_default());
+    Judgement { violation: checked.err(), reached, written: Vec::new() }
+}
+
+/// Returns how many hashes were compared.
+fn check(history: &[Operation], log: &Applied) -> Result<u64, Violation> {
+    queues::check(&Past::of(log)?, history)?;
+    members::check(history)?;
+    compare_hashes(history)
+}
+
+fn compare_hashes(history: &[Operation]) -> Result<u64, Violation> {
+    let (mut hashes, mut compared) = (BTreeMap::new(), 0);
+    for (index, operation) in history.iter().enumerate() {
+        let Outcome::Hashed { revision, compacted, hash } = operation.outcome else { continue };
+        let Some((other, known)) = hashes.insert((revision, compacted), (index, hash)) else { continue };
+        if known != hash {
+            return Err(Violation::new(HASHES_AGREE, format!("revision {revision} has two"), [other, index]));
+        }
+        compared += 1;
+    }
+    Ok(compared)
+}
+
+fn reached(history: &[Operation]) -> BTreeMap<&'static str, u64> {
+    let mut reached: BTreeMap<_, _> = REACHED.iter().map(|(what, _)| (*what, 0)).collect();
+    let mut count = |what| *reached.entry(what).or_default() += 1;
+    for operation in history {
+        match (&operation.op, &operation.outcome) {
+            (_, Outcome::Holds(held)) => {
+                count(HELD);
+                if held.created.is_some_and(|created| created < held.revision) {
+                    count(WAITED);
+                }
+            }
+            (_, Outcome::GaveUp) => count(GAVE_UP),
+            (_, Outcome::Observed(all)) if all.len() > 1 => count(OBSERVED),
+            (_, Outcome::NoSpace) => count(NO_SPACE),
+            (_, Outcome::Added(_)) | (Op::Update { .. } | Op::Remove(_), Outcome::Done(_)) => count(CHANGED),
+            (Op::Raise(_), Outcome::Done(_)) => count(ALARMS),
+            _ => {}
+        }
+    }
+    reached
+}
