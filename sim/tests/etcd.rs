@@ -26,6 +26,11 @@ fn a_node_gets_its_reserved_id_whenever_the_leader_dies() {
     (0..16).for_each(joining::join);
 }
 
+#[test]
+fn a_member_that_is_removed_while_it_joins_stays_out() {
+    (0..16).for_each(joining::cancel);
+}
+
 fn sweep(api: Api) {
     let order = Order { api, ..Order::all(0..40, 2) };
     let summary = perform(&order, |_, _| ());
