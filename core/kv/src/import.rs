@@ -65,7 +65,7 @@ impl Import {
     /// The rows of the store itself. Its history begins at the revision.
     pub fn store(&self) -> BTreeMap<Bytes, Bytes> {
         let mut rows = BTreeMap::new();
-        Counter { revision: self.revision.unsigned_abs(), written: 0 }.write(&mut rows);
+        Counter { revision: self.revision.unsigned_abs(), written: 0, added: None }.write(&mut rows);
         beginning::begin(&mut rows).enter(&mut rows, self.cluster);
         rows
     }

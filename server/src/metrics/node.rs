@@ -10,7 +10,7 @@ use quorate::{ClusterStatus, MemberStatus, Metrics, Node, NodeId, NodeStatus, Pe
 use quorate_kv::Roll;
 
 use super::page::{Labels, Page, Seconds};
-use crate::grpc::VERSION as ETCD_VERSION;
+use crate::config::ETCD_VERSION;
 use crate::service::Roster;
 
 pub(super) fn write<P: Platform>(page: &mut Page<'_>, node: &Node<P>) -> fmt::Result {
