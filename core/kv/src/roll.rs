@@ -48,12 +48,15 @@ pub struct Seat {
     /// Whether that node became a member: then no other one gets it.
     #[prost(bool, tag = "5")]
     pub is_taken: bool,
-    /// Until then, the nodes that were members when it was reserved: it is for none of them.
+    /// Until then, the nodes that were seen as members with other ids: it is for none of them.
     #[prost(fixed64, repeated, tag = "6")]
     pub not_for: Vec<u64>,
     /// From then on, where the node was when the URLs were set. If it moves, they are outdated.
     #[prost(string, repeated, tag = "7")]
     pub seen_at: Vec<String>,
+    /// Whether a client removed it while its node was being added. If that node becomes a member, the leader removes it.
+    #[prost(bool, tag = "8")]
+    pub is_cancelled: bool,
 }
 
 /// An alarm: etcd's `AlarmMember`.

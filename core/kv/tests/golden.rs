@@ -77,7 +77,16 @@ fn key_value_machine_with_a_history() {
 #[test]
 fn key_value_machine_with_settings_and_a_roll() {
     let (peer_urls, seen_at) = (vec!["http://a:1".to_owned()], vec!["a:1".to_owned()]);
-    let seat = Seat { id: 1, peer_urls, is_learner: true, node: 2, is_taken: true, not_for: vec![3], seen_at };
+    let seat = Seat {
+        id: 1,
+        peer_urls,
+        is_learner: true,
+        node: 2,
+        is_taken: true,
+        not_for: vec![3],
+        seen_at,
+        is_cancelled: false,
+    };
     let put = Request::Put(PutRequest { key: "a".into(), ..PutRequest::default() });
     let actions = [
         ("compact", Action::Compact { revision: 1 }),

@@ -36,11 +36,21 @@ impl<P: Platform> Store<P> {
     /// Returns why nodes that answer were not admitted.
     async fn fill_seats(&self) -> Result<BTreeSet<String>, Error> {
         // Not `view`: a store that only gets REST requests keeps no history.
-        let mut roster = Roster::of(&self.node.read(Consistency::Stale).await?)?;
+        let view = self.node.read(Consistency::Stale).await?;
+        if self.options.first.is_some() && !self.learn(&view)? {
+            // The first settings had to wait until all members were upgraded.
+            self.enter().await?;
+        }
+        let mut roster = Roster::of(&view)?;
+        drop(view);
         let before = roster.roll.clone();
         roster.tidy();
         if roster.roll != before {
-            self.enrol(|_| Ok(())).await?;
+            roster = self.enrol(|tidied| Ok(tidied.clone())).await?;
+        }
+        for node in roster.unwanted() {
+            self.node.remove_member(&node.to_string(), false).await?;
+            tracing::warn!(%node, "removed a node whose member id was removed while it joined; to add it again, empty its data directory");
         }
         let tries = roster.reserved().map(|seat| async move {
             let error = self.admit(seat).await.err()?;

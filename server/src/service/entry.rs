@@ -68,7 +68,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// Takes this node's id and role from a state, if that is complete. Returns whether it is.
-    fn learn(&self, view: &View) -> Result<bool, Error> {
+    pub(super) fn learn(&self, view: &View) -> Result<bool, Error> {
         let own = self.node.node_id();
         if !view.membership().members.contains_key(&own) || !self.lacks(view)?.is_empty() {
             return Ok(false);

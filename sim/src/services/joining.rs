@@ -115,6 +115,10 @@ impl Scene {
         self.until(0, Op::Remove(id), is_gone).await;
         self.restart(self.leader().await).await;
         self.until_all_list(|list| list.members.len() == NEW && list.member(id).is_none()).await;
+        // A list does not show the node of a cancelled seat.
+        while self.gateways[self.leader().await].node.cluster().nodes.len() > NEW {
+            self.wait(50, "the node is still a member").await;
+        }
     }
 
     async fn restart(&mut self, index: usize) {

@@ -22,7 +22,10 @@ impl Roster {
 
 impl<P: Platform> Store<P> {
     pub(crate) async fn roster(&self, consistency: Consistency) -> Result<Roster, Error> {
-        let mut roster = Roster::of(&self.view(consistency).await?)?;
+        let view = self.view(consistency).await?;
+        // A node that joined by itself while its seat was reserved may have got that since.
+        self.learn(&view)?;
+        let mut roster = Roster::of(&view)?;
         // Members tell each other where their clients reach them. The membership may lack that.
         for known in self.node.cluster().nodes {
             roster.membership.members.entry(known.id).and_modify(|member| member.api_addrs = known.member.api_addrs);
@@ -71,7 +74,9 @@ impl<P: Platform> Store<P> {
     pub(crate) async fn remove_member(&self, id: u64) -> Result<Vec<Listed>, Error> {
         let cancel = |roster: &mut Roster| {
             let node = roster.find(id)?.node;
-            roster.roll.seats.retain(|seat| seat.id != id || node.is_some());
+            if node.is_none() {
+                roster.cancel(id);
+            }
             Ok((node, roster.list()))
         };
         let (node, mut others) = self.enrol(cancel).await?;
@@ -122,17 +127,8 @@ impl<P: Platform> Store<P> {
             Err(MemberError::Unreachable(_)) => return Ok(()),
             found => found?,
         };
-        let name_it = |roster: &mut Roster| {
-            let open = roster.seat_mut(seat.id).filter(|now| !now.is_taken && now.peer_urls == seat.peer_urls);
-            Ok(open.map(|open| open.node = node.0).is_some())
-        };
-        if !self.enrol(name_it).await? {
-            return Ok(());
-        }
-        let added = self.node.add_member(NewMember { name, peer_addrs, learner: seat.is_learner }).await?;
-        if self.enrol(|roster| Ok(roster.seat_mut(seat.id).is_none())).await? {
-            // A client has removed the seat meanwhile.
-            self.node.remove_member(&added.to_string(), false).await?;
+        if self.enrol(|roster| Ok(roster.name(seat, node))).await? {
+            self.node.add_member(NewMember { name, peer_addrs, learner: seat.is_learner }).await?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! MemberAdd ─► reserved ─► a node waits there: the seat names it ─► it is a member: taken ─► it was removed: dropped
+//!                                     MemberRemove: cancelled ─► if it becomes a member, the leader removes it
 //! ```
 //!
 //! A member without a seat has a public id that is computed from its node id.
@@ -35,7 +36,9 @@ pub(crate) struct Roster {
 impl Roster {
     /// All, by their ids.
     pub(crate) fn list(&self) -> Vec<Listed> {
-        let members = self.membership.members.iter().map(|(node, member)| self.listed(*node, member));
+        let is_wanted = |node| self.seat_of(node).is_none_or(|seat| !seat.is_cancelled);
+        let members = self.membership.members.iter().filter(|(node, _)| is_wanted(**node));
+        let members = members.map(|(node, member)| self.listed(*node, member));
         let reserved = self.reserved().map(|seat| Listed {
             id: seat.id,
             peer_urls: seat.peer_urls.clone(),
@@ -63,24 +66,32 @@ impl Roster {
 
     /// The seats that wait for a node.
     pub(crate) fn reserved(&self) -> impl Iterator<Item = &Seat> {
-        self.roll.seats.iter().filter(|seat| !seat.is_taken && self.holder(seat).is_none())
+        self.roll.seats.iter().filter(|seat| !seat.is_taken && !seat.is_cancelled && self.holder(seat).is_none())
+    }
+
+    /// The nodes that became members although their seats were cancelled.
+    pub(crate) fn unwanted(&self) -> impl Iterator<Item = NodeId> {
+        self.roll.seats.iter().filter(|seat| seat.is_cancelled && seat.is_taken).map(|seat| NodeId(seat.node))
     }
 
     /// Writes down who has taken a seat, and drops the seats and alarms of those who have left.
     pub(crate) fn tidy(&mut self) {
-        for mut seat in std::mem::take(&mut self.roll.seats) {
+        for mut seat in self.roll.seats.clone() {
             match self.holder(&seat) {
                 None if seat.is_taken => {
                     self.roll.alarms.retain(|alarm| alarm.member != seat.id);
-                    continue;
+                    self.roll.seats.retain(|other| other.id != seat.id);
                 }
                 Some((node, member)) if !seat.is_taken => {
                     (seat.node, seat.is_taken, seat.not_for) = (node.0, true, Vec::new());
                     seat.seen_at.clone_from(&member.peer_addrs);
                 }
+                None if !seat.is_cancelled => seat.not_for = self.nodes(),
                 _ => {}
             }
-            self.roll.seats.push(seat);
+            if let Some(stored) = self.seat_mut(seat.id) {
+                *stored = seat;
+            }
         }
     }
 
@@ -95,9 +106,27 @@ impl Roster {
         if is_learner && self.list().iter().filter(|listed| listed.is_learner).count() >= learners_max {
             return Err(Denial::TooManyLearners);
         }
-        let not_for = self.membership.members.keys().map(|node| node.0).collect();
-        self.roll.seats.push(Seat { id, peer_urls, is_learner, not_for, ..Seat::default() });
+        self.roll.seats.push(Seat { id, peer_urls, is_learner, not_for: self.nodes(), ..Seat::default() });
         Ok(())
+    }
+
+    /// Lets a seat name the node that waits at its URLs. Returns whether both were still free.
+    pub(crate) fn name(&mut self, seat: &Seat, node: NodeId) -> bool {
+        let is_open = self.reserved().any(|now| now.id == seat.id && now.peer_urls == seat.peer_urls);
+        let has_other = self.reserved().any(|other| other.id != seat.id && other.node == node.0);
+        if !is_open || has_other || self.membership.members.contains_key(&node) {
+            return false;
+        }
+        self.roll.seats.retain(|old| !old.is_cancelled || old.node != node.0);
+        self.seat_mut(seat.id).map(|open| open.node = node.0).is_some()
+    }
+
+    /// Gives up a reserved seat.
+    pub(crate) fn cancel(&mut self, id: u64) {
+        match self.seat_mut(id) {
+            Some(seat) if seat.node != 0 => seat.is_cancelled = true,
+            _ => self.roll.seats.retain(|seat| seat.id != id),
+        }
     }
 
     /// Sets the URLs that are shown. Peers reach a node that runs where it says it is.
@@ -117,7 +146,11 @@ impl Roster {
         Ok(())
     }
 
-    pub(crate) fn seat_mut(&mut self, id: u64) -> Option<&mut Seat> {
+    fn nodes(&self) -> Vec<u64> {
+        self.membership.members.keys().map(|node| node.0).collect()
+    }
+
+    fn seat_mut(&mut self, id: u64) -> Option<&mut Seat> {
         self.roll.seats.iter_mut().find(|seat| seat.id == id)
     }
 
@@ -141,8 +174,9 @@ impl Roster {
     fn holder(&self, seat: &Seat) -> Option<(NodeId, &Member)> {
         let members = || self.membership.members.iter().map(|(node, member)| (*node, member));
         members().find(|(node, _)| node.0 == seat.node).or_else(|| {
-            let wanted = addrs(&seat.peer_urls).ok().filter(|_| !seat.is_taken)?;
-            let mut new = members().filter(|(node, _)| !seat.not_for.contains(&node.0));
+            let wanted = addrs(&seat.peer_urls).ok().filter(|_| !seat.is_taken && !seat.is_cancelled)?;
+            let is_named = |node: NodeId| self.roll.seats.iter().any(|other| other.node == node.0);
+            let mut new = members().filter(|(node, _)| !seat.not_for.contains(&node.0) && !is_named(*node));
             new.find(|(_, member)| member.peer_addrs.iter().any(|addr| wanted.contains(addr)))
         })
     }
@@ -206,6 +240,33 @@ mod tests {
         assert_eq!(roster.find(7), Err(Denial::MemberNotFound));
         roster.tidy();
         assert_eq!(roster.roll.seats, []);
+    }
+
+    #[test]
+    fn a_later_member_that_moves_to_the_urls_of_a_seat_keeps_its_id() {
+        let mut roster = one_member();
+        roster.reserve(7, &urls("http://b:1"), false, 1).expect("it is free");
+        is_at(&mut roster, 2, "c:1");
+        roster.tidy();
+        is_at(&mut roster, 2, "b:1");
+        assert_eq!(roster.find(7).map(|listed| listed.node), Ok(None));
+    }
+
+    #[test]
+    fn the_node_of_a_cancelled_seat_is_unwanted_unless_a_new_seat_names_it() {
+        for (is_named_again, unwanted) in [(false, &[NodeId(2)][..]), (true, &[])] {
+            let mut roster = one_member();
+            roster.reserve(7, &urls("http://b:1"), false, 1).expect("it is free");
+            assert!(roster.name(&roster.roll.seats[0].clone(), NodeId(2)));
+            roster.cancel(7);
+            roster.reserve(8, &urls("http://b:1"), false, 1).expect("it is free again");
+            assert!(!is_named_again || roster.name(&roster.roll.seats[1].clone(), NodeId(2)));
+            is_at(&mut roster, 2, "b:1");
+            roster.tidy();
+            assert_eq!(Vec::from_iter(roster.unwanted()), unwanted);
+            assert_eq!(roster.find(7), Err(Denial::MemberNotFound));
+            assert_eq!(roster.find(8).map(|listed| listed.node.is_some()), Ok(is_named_again));
+        }
     }
 
     #[test]
