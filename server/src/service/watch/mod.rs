@@ -109,6 +109,10 @@ impl<P: Platform> Watch<P> {
         if watcher.next == 0 {
             watcher.next = revision + 1;
         }
+        if watcher.next <= revision {
+            // Clients expect all that is past in one answer.
+            self.store.hub().advance(&self.store).await?;
+        }
         // The ring may still have what was compacted.
         let follows = watcher.next >= begins && self.store.hub().follow(self.client, id, &watcher.span, watcher.next);
         if !follows {
