@@ -1,7 +1,7 @@
 //! The service `Maintenance`.
 
+use quorate::Consistency;
 use quorate::inside::Platform;
-use quorate::{Consistency, StateRef};
 use quorate_kv::Alarm;
 
 use super::messages::{
@@ -78,12 +78,10 @@ async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<Al
 }
 
 async fn hash<P: Platform>(store: Store<P>, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {
-    let view = store.best_view().await?;
-    let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
-    let (header, (hash, compact_revision)) = (store.header_of(&view)?, store.node().query(&view, read).await?);
+    let (header, hash, compact_revision) = store.hash(revision).await?;
     Ok(HashResponse {
         header: Some(header),
-        hash: hash?,
+        hash,
         compact_revision,
         hash_revision: if revision > 0 { revision } else { header.revision },
     })

@@ -231,6 +231,14 @@ impl<P: Platform> Store<P> {
         }
     }
 
+    /// The hash of this node's state at a revision, and the revision of the last compaction.
+    pub(crate) async fn hash(&self, revision: i64) -> Result<(ResponseHeader, u32, i64), Error> {
+        let view = self.best_view().await?;
+        let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
+        let (hash, compacted) = self.scans.query(&self.node, &view, read).await?;
+        Ok((self.header_of(&view)?, hash?, compacted))
+    }
+
     pub(crate) async fn usage(&self) -> Result<Usage, Error> {
         Ok(self.node.read(Consistency::Linearizable).await?.query(|state| quorate_kv::usage(state))?)
     }
