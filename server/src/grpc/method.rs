@@ -9,6 +9,8 @@ use quorate::Bytes;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
+use crate::service::{Denial, Error};
+
 /// One request as it came.
 pub(super) enum Encoded {
     Protobuf(Bytes),
@@ -53,12 +55,24 @@ impl<A: Message + Json> Answer for A {
 pub(super) struct Metadata {
     /// Whether it wants an error instead of an answer where no leader is known.
     pub(super) needs_leader: bool,
+    /// Whether it is the Go client of etcd 3.4 or 3.5.
+    is_older: bool,
 }
 
 impl Metadata {
     pub(super) fn of(headers: &HeaderMap) -> Self {
         let wanted = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
-        Self { needs_leader: wanted.is_some_and(|wanted| wanted == "true") }
+        let is_older = headers.get("client-api-version").is_some_and(|version| version == "3.4" || version == "3.5");
+        Self { needs_leader: wanted.is_some_and(|wanted| wanted == "true"), is_older }
+    }
+
+    /// An error as this client knows it.
+    pub(super) fn status(self, error: Error) -> Status {
+        match error {
+            // Only then it asks another node.
+            Error::Denied(Denial::Learner) if self.is_older => Status::unavailable(error.to_string()),
+            error => error.into(),
+        }
     }
 }
 

@@ -62,7 +62,11 @@ impl<P: Platform> Routes<P> {
         let gate = self.gate(name);
         let call = move |metadata, request: Encoded| {
             let gate = gate.clone();
-            async move { Ok(untyped(answer(gate.pass(metadata).await?, request.decode()?).await?)) }.boxed()
+            let answered = async move {
+                let store = gate.pass(metadata).await?;
+                answer(store, request.decode()?).await.map(untyped).map_err(|error| metadata.status(error))
+            };
+            answered.boxed()
         };
         self.add(name, paths, Calls::Unary(Box::new(call)))
     }
@@ -146,7 +150,7 @@ impl<P: Platform> Gate<P> {
             P::Runtime::timeout(ELECTED_WITHIN, led).await.map_err(|_| no_leader())?;
         }
         if !self.is_of_learners {
-            self.store.check_not_learner().await?;
+            self.store.check_not_learner().await.map_err(|error| metadata.status(error))?;
         }
         Ok(self.store)
     }
