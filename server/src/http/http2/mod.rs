@@ -6,6 +6,7 @@
 //! This uses `h2` without hyper, which can neither tell when an answer is written nor reset a stream that is not read, and which ends a
 //! connection when two thousand small messages wait.
 
+mod authority;
 mod exchange;
 mod stream;
 mod wire;

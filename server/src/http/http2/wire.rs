@@ -10,6 +10,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::authority::Mender;
+
 /// After so many bytes, nothing more is read in a turn.
 const READ_BYTES_MAX: usize = 32 << 10;
 /// So many bytes are written without waiting for the end of the turn.
@@ -22,6 +24,8 @@ pub(super) struct Wire(Mutex<State>);
 #[derive(Debug)]
 struct State {
     socket: TcpStream,
+    /// `None` once the client is known not to need it.
+    mender: Option<Mender>,
     gathered: Vec<u8>,
     /// Bytes that were read in this turn.
     read: usize,
@@ -30,7 +34,7 @@ struct State {
 
 impl Wire {
     pub(super) fn new(socket: TcpStream) -> Self {
-        Self(Mutex::new(State { socket, gathered: Vec::new(), read: 0, heard: false }))
+        Self(Mutex::new(State { socket, mender: Some(Mender::new()), gathered: Vec::new(), read: 0, heard: false }))
     }
 
     pub(super) fn begin_turn(&self) {
@@ -64,6 +68,21 @@ impl Wire {
 }
 
 impl State {
+    fn poll_receive(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.mender.take_if(|mender| mender.is_done());
+        let Some(mender) = &mut self.mender else { return Pin::new(&mut self.socket).poll_read(cx, buf) };
+        while !mender.pass(buf) {
+            let mut arrived = [0; 4096];
+            let mut arrived = ReadBuf::new(&mut arrived);
+            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut arrived))?;
+            if arrived.filled().is_empty() {
+                break;
+            }
+            mender.push(arrived.filled());
+        }
+        Poll::Ready(Ok(()))
+    }
+
     /// Writes until fewer than so many bytes are left.
     fn poll_below(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.gathered.len() >= bytes {
@@ -86,7 +105,7 @@ impl AsyncRead for &Wire {
             return Poll::Pending;
         }
         let before = buf.filled().len();
-        ready!(Pin::new(&mut state.socket).poll_read(cx, buf))?;
+        ready!(state.poll_receive(cx, buf))?;
         state.read += buf.filled().len() - before;
         state.heard = true;
         Poll::Ready(Ok(()))

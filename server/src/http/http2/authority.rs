@@ -1,0 +1,163 @@
+//! Replaces an `:authority` that is no host, before `h2` refuses it. etcd's Go client 3.4 sends `http://host:port` with its calls of
+//! `Maintenance`, and 3.5.0 sends `#initially=[…]` with all.
+//!
+//! The value is overwritten where it stands in the header block (RFC 7541). It gets no longer, so the server's table of headers forgets nothing
+//! that the client's still has. A connection whose first request needs no change is not looked at again.
+
+use bytes::{Buf, BytesMut};
+use tokio::io::ReadBuf;
+
+const PREFACE_BYTES: usize = 24;
+const FRAME_HEAD_BYTES: usize = 9;
+/// `h2` refuses a longer frame.
+const PAYLOAD_BYTES_MAX: usize = 16 << 10;
+const HEADERS: u8 = 1;
+const PADDED_OR_PRIORITY: u8 = 0x28;
+/// Its index in the static table.
+const AUTHORITY: usize = 1;
+/// How the wrong values begin, and the letter `X`: as they are, and in Huffman's code.
+const PLAIN: ([&[u8]; 2], u8) = ([b"http://", b"#i"], b'X');
+const CODED: ([&[u8]; 2], u8) = ([b"\x9d\x29\xae\xe3\x0c", b"\xff\xa3"], 0xfc);
+
+/// Stands between the socket and `h2`.
+#[derive(Debug)]
+pub(super) struct Mender {
+    bytes: BytesMut,
+    /// So many bytes may pass. Some of them may not have arrived yet.
+    cleared: usize,
+    /// `None` before the first request.
+    is_needed: Option<bool>,
+}
+
+impl Mender {
+    pub(super) fn new() -> Self {
+        Self { bytes: BytesMut::new(), cleared: PREFACE_BYTES, is_needed: None }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.is_needed == Some(false) && self.bytes.is_empty()
+    }
+
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+        while let Some(len) = self.next_frame() {
+            self.cleared += len;
+        }
+        if self.is_needed == Some(false) {
+            self.cleared = self.bytes.len();
+        }
+    }
+
+    /// Gives out bytes, and returns whether there were any.
+    pub(super) fn pass(&mut self, out: &mut ReadBuf<'_>) -> bool {
+        let ready = self.cleared.min(self.bytes.len());
+        let len = ready.min(out.remaining());
+        out.put_slice(&self.bytes[..len]);
+        self.bytes.advance(len);
+        self.cleared -= len;
+        ready > 0
+    }
+
+    /// Mends the next frame, and returns its length; `None` if too little of it has arrived.
+    fn next_frame(&mut self) -> Option<usize> {
+        let (head, rest) = self.bytes.get_mut(self.cleared..)?.split_first_chunk_mut::<FRAME_HEAD_BYTES>()?;
+        let [high, middle, low, kind, flags, ..] = *head;
+        let len = u32::from_be_bytes([0, high, middle, low]) as usize;
+        if kind == HEADERS && len <= PAYLOAD_BYTES_MAX {
+            // Go sets neither flag.
+            let is_mended = flags & PADDED_OR_PRIORITY == 0 && mend(rest.get_mut(..len)?).is_some();
+            self.is_needed.get_or_insert(is_mended);
+        }
+        Some(FRAME_HEAD_BYTES + len)
+    }
+}
+
+/// `None` if the block has no wrong authority.
+fn mend(block: &mut [u8]) -> Option<()> {
+    let mut at = 0;
+    loop {
+        let (bits, has_value) = match block.get(at)? {
+            0x80.. => (7, false),
+            0x40.. => (6, true),
+            0x20.. => (5, false),
+            _ => (4, true),
+        };
+        let name = integer(block, &mut at, bits)?;
+        if !has_value {
+            continue;
+        }
+        // A name that no table has: the pseudo-headers are over.
+        let is_coded = block.get(at).filter(|_| name != 0)? & 0x80 != 0;
+        let len = integer(block, &mut at, 7)?;
+        let value = block.get_mut(at..at + len)?;
+        if name == AUTHORITY {
+            let (wrong, letter) = if is_coded { CODED } else { PLAIN };
+            return wrong.iter().any(|begins| value.starts_with(begins)).then(|| value.fill(letter));
+        }
+        at += len;
+    }
+}
+
+/// Reads an integer that begins in the last `bits` of a byte.
+fn integer(block: &[u8], at: &mut usize, bits: u32) -> Option<usize> {
+    let mut bytes = block.get(*at..)?.iter().map(|byte| usize::from(*byte)).inspect(|_| *at += 1);
+    let all = (1 << bits) - 1;
+    let mut value = bytes.next()? & all;
+    if value < all {
+        return Some(value);
+    }
+    for (shift, byte) in [0, 7, 14].into_iter().zip(bytes) {
+        value += (byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A preface, and twice a request whose body looks like its head.
+    fn connection(authority: &[u8]) -> Vec<u8> {
+        let frame = |kind, payload: &[u8]| [&[0, 0, payload.len() as u8, kind, 4, 0, 0, 0, 1], payload].concat();
+        let head =
+            |authority: &[u8]| frame(HEADERS, &[b"\x3f\xe1\x1f\x83\x86\x45\x02/a\x41", authority, b"\xbe"].concat());
+        [vec![0; PREFACE_BYTES], [head(authority), frame(0, &head(b"\x02#i"))].concat().repeat(2)].concat()
+    }
+
+    fn mended(sent: &[u8], cut: usize) -> (Vec<u8>, bool) {
+        let (mut mender, mut out) = (Mender::new(), [0; 1024]);
+        let mut out = ReadBuf::new(&mut out);
+        for piece in sent.chunks(cut) {
+            mender.push(piece);
+            mender.pass(&mut out);
+        }
+        (out.filled().to_vec(), mender.is_done())
+    }
+
+    #[test]
+    fn only_wrong_authorities_change_however_the_bytes_arrive() {
+        for (sent, seen) in [
+            (&b"\x03a:1"[..], &b"\x03a:1"[..]),
+            (b"\x0ahttp://a:1", b"\x0aXXXXXXXXXX"),
+            (b"\x86\x9d\x29\xae\xe3\x0c\x0f", b"\x86\xfc\xfc\xfc\xfc\xfc\xfc"),
+            (b"\x83\xff\xa3\x7f", b"\x83\xfc\xfc\xfc"),
+        ] {
+            for cut in 1..150 {
+                assert_eq!(mended(&connection(sent), cut), (connection(seen), sent == seen));
+            }
+        }
+    }
+
+    #[test]
+    fn damaged_frames_are_left_to_h2() {
+        let whole = connection(b"\x03a:1");
+        for (at, byte) in (0..whole.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut sent = whole.clone();
+            sent[at] = byte;
+            assert!(mended(&sent, 7).0.iter().zip(&sent).all(|(seen, sent)| seen == sent || *seen == b'X'));
+        }
+    }
+}
