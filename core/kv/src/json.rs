@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde_json::Map;
 pub use serde_json::Value;
 
-pub use objects::Objects;
+pub use objects::{Nesting, Objects};
 
 /// The names of an enum's values, from 0 on. Empty for everything else.
 pub type Names = &'static [&'static str];

@@ -97,13 +97,13 @@ fn lines(answers: Messages<Box<dyn Answer>>) -> Body {
     Body::from_stream(lines.map(Ok::<_, Infallible>))
 }
 
-fn last_line(status: &Status) -> String {
+pub(crate) fn last_line(status: &Status) -> String {
     let (code, http, message) =
         (i32::from(status.code()), http_status(status.code()).as_u16(), Value::from(status.message()));
     format!("{{\"error\":{{\"grpc_code\":{code},\"http_code\":{http},\"code\":{code},\"message\":{message}}}}}\n")
 }
 
-fn refusal(status: &Status) -> Response {
+pub(crate) fn refusal(status: &Status) -> Response {
     let (code, message) = (i32::from(status.code()), Value::from(status.message()));
     json(http_status(status.code()), format!("{{\"error\":{message},\"code\":{code},\"message\":{message}}}").into())
 }

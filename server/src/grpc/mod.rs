@@ -9,7 +9,7 @@
 mod auth;
 mod cluster;
 mod election;
-mod gateway;
+pub(crate) mod gateway;
 mod health;
 mod kv;
 mod lease;

@@ -101,7 +101,7 @@ fn leaving(connection: &Arc<Connection>, call: Call, response: Response) -> (Res
     } else {
         (!call.reads || connection.hold(bytes)).then_some(response)
     };
-    (counted.unwrap_or_else(|| call.refusal(Unread::Overloaded)), Phase::Answering)
+    (counted.unwrap_or_else(|| call.unsent()), Phase::Answering)
 }
 
 /// Bytes that count until hyper has written them.

@@ -1,14 +1,17 @@
 //! What the head of a request says about how long it may last, and about the errors that its client understands.
 
 use axum::BoxError;
-use axum::http::{Method, Request, StatusCode, header};
+use axum::http::{Method, Request, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::body::Frame;
-use serde_json::json;
-use tonic::{Code, Status};
+use tonic::Status;
 
+use crate::grpc::gateway;
 use crate::rest::problem::{Outcome, Problem, Unread};
+
+const UNSENT: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
+                      read again later, or at another node";
 
 /// The interface that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,17 +66,18 @@ impl Call {
         match self.interface {
             Interface::Rest => None,
             Interface::Grpc => Some(Status::unavailable(message).into_http()),
-            Interface::Gateway => {
-                let error = json!({ "error": message, "code": Code::Unavailable as i32, "message": message });
-                let json = [(header::CONTENT_TYPE, "application/json")];
-                Some((StatusCode::SERVICE_UNAVAILABLE, json, error.to_string()).into_response())
-            }
+            Interface::Gateway => Some(gateway::refusal(&Status::unavailable(message))),
         }
     }
 
     /// An answer in the place of the router's.
     pub(super) fn refusal(self, why: Unread) -> Response {
         self.unavailable(message(why)).unwrap_or_else(|| self.problem(why.into()))
+    }
+
+    /// An answer in the place of one for which there is no room.
+    pub(super) fn unsent(self) -> Response {
+        self.unavailable(UNSENT).unwrap_or_else(|| self.problem(Unread::Overloaded.into()))
     }
 
     /// The answer of the REST API to a request that has changed nothing.
@@ -83,18 +87,15 @@ impl Call {
 
     /// The end of an answer that has begun and cannot go on; `None` if the interface cannot say that.
     pub(super) fn last_frame(self, why: Unread) -> Option<Frame<Bytes>> {
+        let status = Status::unavailable(if matches!(why, Unread::Overloaded) { UNSENT } else { message(why) });
         match self.interface {
             Interface::Rest => None,
             Interface::Grpc => {
                 let mut trailers = header::HeaderMap::new();
-                Status::unavailable(message(why)).add_header(&mut trailers).ok()?;
+                status.add_header(&mut trailers).ok()?;
                 Some(Frame::trailers(trailers))
             }
-            Interface::Gateway => {
-                let code = Code::Unavailable as i32;
-                let error = json!({ "grpc_code": code, "code": code, "http_code": 503, "message": message(why) });
-                Some(Frame::data(format!("{}\n", json!({ "error": error })).into()))
-            }
+            Interface::Gateway => Some(Frame::data(gateway::last_line(&status).into())),
         }
     }
 

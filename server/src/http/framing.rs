@@ -1,5 +1,7 @@
 //! Finds where the messages of a body end, without keeping any. Its reader holds one message at a time.
 
+use quorate_kv::json::Nesting;
+
 use super::call::{Call, Interface};
 
 /// Before a message of gRPC: whether it is compressed, and its length.
@@ -22,11 +24,7 @@ enum Syntax {
         length: u32,
     },
     /// One object after another.
-    Json {
-        depth: usize,
-        in_string: bool,
-        is_escaped: bool,
-    },
+    Json(Nesting),
 }
 
 impl Framing {
@@ -34,7 +32,7 @@ impl Framing {
     pub(super) fn new(call: Call, announced: usize) -> Self {
         let (syntax, longest) = match call.interface {
             Interface::Grpc => (Syntax::Grpc { length: 0 }, 0),
-            Interface::Gateway if call.is_duplex => (Syntax::Json { depth: 0, in_string: false, is_escaped: false }, 0),
+            Interface::Gateway if call.is_duplex => (Syntax::Json(Nesting::default()), 0),
             Interface::Gateway | Interface::Rest => (Syntax::Whole, announced),
         };
         Self { syntax, begun: 0, longest }
@@ -58,7 +56,7 @@ impl Framing {
     }
 
     pub(super) fn is_between_messages(&self) -> bool {
-        self.begun == 0 || matches!(self.syntax, Syntax::Json { depth: 0, .. })
+        self.begun == 0 || matches!(&self.syntax, Syntax::Json(nesting) if nesting.is_outside())
     }
 
     /// How many of the `available` bytes to pass, and whether a message ends with them.
@@ -74,17 +72,7 @@ impl Framing {
                 let missing = *length as usize - (self.begun - PREFIX_BYTES);
                 (missing.min(available), missing <= available)
             }
-            Syntax::Json { depth, in_string, is_escaped } => {
-                match first {
-                    _ if *is_escaped => *is_escaped = false,
-                    b'"' => *in_string = !*in_string,
-                    _ if *in_string => *is_escaped = first == b'\\',
-                    b'{' => *depth += 1,
-                    b'}' => *depth = depth.saturating_sub(1),
-                    _ => {}
-                }
-                (1, *depth == 0 && !*in_string && first == b'}')
-            }
+            Syntax::Json(nesting) => (1, nesting.ends_with(first)),
         }
     }
 }

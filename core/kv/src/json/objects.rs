@@ -8,9 +8,7 @@ pub struct Objects {
     bytes: BytesMut,
     /// So many of them were looked at.
     seen: usize,
-    depth: usize,
-    in_string: bool,
-    after_backslash: bool,
+    nesting: Nesting,
 }
 
 impl Objects {
@@ -23,18 +21,8 @@ impl Objects {
     pub fn pop(&mut self) -> Option<Bytes> {
         while let Some(byte) = self.bytes.get(self.seen).copied() {
             self.seen += 1;
-            match byte {
-                _ if self.after_backslash => self.after_backslash = false,
-                b'\\' if self.in_string => self.after_backslash = true,
-                b'"' => self.in_string = !self.in_string,
-                _ if self.in_string => {}
-                b'{' => self.depth += 1,
-                b'}' if self.depth > 1 => self.depth -= 1,
-                b'}' => {
-                    self.depth = 0;
-                    return Some(self.bytes.split_to(std::mem::take(&mut self.seen)).freeze());
-                }
-                _ => {}
+            if self.nesting.ends_with(byte) {
+                return Some(self.bytes.split_to(std::mem::take(&mut self.seen)).freeze());
             }
         }
         None
@@ -43,6 +31,39 @@ impl Objects {
     /// What has come, and was not taken.
     pub fn rest(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+/// A place in such a stream.
+#[derive(Debug, Default)]
+pub struct Nesting {
+    depth: usize,
+    in_string: bool,
+    after_backslash: bool,
+}
+
+impl Nesting {
+    /// Passes a byte, and returns whether it is the last of an outermost object.
+    #[inline]
+    pub fn ends_with(&mut self, byte: u8) -> bool {
+        match byte {
+            _ if self.after_backslash => self.after_backslash = false,
+            b'\\' if self.in_string => self.after_backslash = true,
+            b'"' => self.in_string = !self.in_string,
+            _ if self.in_string => {}
+            b'{' => self.depth += 1,
+            b'}' => {
+                self.depth = self.depth.saturating_sub(1);
+                return self.is_outside();
+            }
+            _ => {}
+        }
+        false
+    }
+
+    /// Whether no object is open.
+    pub fn is_outside(&self) -> bool {
+        self.depth == 0
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) async fn exchange(
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
     let may_refuse = call.reads || call.interface != Interface::Rest;
     if may_refuse && bytes > SMALL_BYTES && !account.has_room(Use::Answers, bytes) {
-        response = call.refusal(Unread::Overloaded);
+        response = call.unsent();
     }
     send(stream, response, respond).await;
 }
