@@ -105,14 +105,19 @@ const FLAGS: &[(Fate, &str)] = &[
          max-result-buffer=false max-retry-attempts=false peer-heartbeat-interval=false peer-election-timeout=false
          retry-interval=false snapshot=false v=false vv=false",
     ),
+    // etcd's own sample configurations set these.
+    (Fate::Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
+    (
+        Fate::Ignored("it tunes TLS, which is off"),
+        "self-signed-cert-validity cipher-suites tls-min-version tls-max-version",
+    ),
     (
         Fate::Refused(NO_TLS),
         "cert-file key-file client-cert-file client-key-file client-cert-auth=false client-crl-file
          client-cert-allowed-hostname trusted-ca-file auto-tls=false
          peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-client-cert-auth=false
          peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname peer-trusted-ca-file peer-auto-tls=false
-         peer-skip-client-san-verification=false self-signed-cert-validity=1 cipher-suites tls-min-version=TLS1.2
-         tls-max-version",
+         peer-skip-client-san-verification=false",
     ),
     (
         Fate::Refused("Quorate has no authentication yet; run without it only if every client may do everything"),
@@ -127,7 +132,7 @@ const FLAGS: &[(Fate, &str)] = &[
     ),
     (
         Fate::Refused("Quorate has no v2 API and no v2 proxy; let clients use v3"),
-        "enable-v2=false enable-v2v3 proxy=off proxy-failure-wait=5000 proxy-refresh-interval=30000
+        "enable-v2v3 proxy=off proxy-failure-wait=5000 proxy-refresh-interval=30000
          proxy-dial-timeout=1000 proxy-write-timeout=5000 proxy-read-timeout=0",
     ),
 ];
