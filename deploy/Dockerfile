@@ -4,9 +4,8 @@ COPY quorate /quorate
 # A link named etcd, where etcd's own image has that program.
 COPY bin /usr/local/bin
 COPY --chown=65532:65532 data /data
-# Unless they are told otherwise, dialects keep their data in the working directory, or raftstarter in /tmp.
+# The dialect raftstarter keeps its data there, unless it is told otherwise.
 COPY --chown=65532:65532 data /tmp
-WORKDIR /data
 USER 65532:65532
 ENV QUORATE_DATA_DIR=/data QUORATE_API_ADDR=:8080 QUORATE_PEER_URL=:2380
 # Return freed memory to the system at once. By default the allocator keeps it, and may never use it again. We measured no loss

@@ -55,7 +55,7 @@ impl Args {
         let request = json!({ "addr": self.raddr.to_string(), "id": name }).to_string();
         let place = NodeSettings {
             name,
-            storage: if self.inmem { Storage::Memory } else { Storage::Dir(self.raft_data_path) },
+            storage: if self.inmem { Storage::Memory } else { Storage::Dir(super::placed(self.raft_data_path)) },
             peer_listen: vec![self.raddr.clone()],
             peer_advertise: vec![self.raddr],
             initial_cluster: Vec::new(),

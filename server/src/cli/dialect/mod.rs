@@ -9,9 +9,11 @@ mod tests;
 
 use std::env;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
 use clap::{Command, CommandFactory, Parser, ValueEnum};
+use quorate::Storage;
+use rustix::fs::{Access, access};
 
 use super::node::DialectName;
 use super::parser::{self, two_dashes};
@@ -59,13 +61,24 @@ fn parse<A: Parser>(args: &[OsString]) -> Result<A, ConfigError> {
     parser::parse(command.bin_name(usage), args.iter().cloned().map(two_dashes), None)
 }
 
+/// Where the data directory of a dialect is. A relative one that cannot be in the working directory, as in the image, is below `QUORATE_DATA_DIR`.
+fn placed(dir: PathBuf) -> PathBuf {
+    let first = dir.components().find(|part| *part != Component::CurDir);
+    let is_absent = matches!(first, Some(Component::Normal(first)) if Path::new(first).symlink_metadata().is_err());
+    let other = own_data_dir().filter(|_| is_absent).map(|own| own.join(&dir));
+    other.filter(|other| other.exists() || access(".", Access::WRITE_OK).is_err()).unwrap_or(dir)
+}
+
+fn own_data_dir() -> Option<PathBuf> {
+    env::var_os("QUORATE_DATA_DIR").filter(|dir| !dir.is_empty()).map(PathBuf::from)
+}
+
 /// The variables that are set, and that only a node without a dialect reads.
 fn replaced_variables(config: &ServerConfig) -> Vec<Unused> {
     let settings = config.settings();
     let own = "its own settings (see --help)";
     let variables = [
         ("QUORATE_NAME", settings.name),
-        ("QUORATE_DATA_DIR", settings.data),
         ("QUORATE_PEER_URL", settings.peers),
         ("QUORATE_ADVERTISE_PEER_URL", settings.advertised),
         ("QUORATE_INITIAL_CLUSTER", own),
@@ -75,7 +88,8 @@ fn replaced_variables(config: &ServerConfig) -> Vec<Unused> {
         ("QUORATE_STORE", own),
     ];
     let api = config.etcd.as_ref().map(|_| ("QUORATE_API_ADDR", settings.clients));
-    let set =
-        variables.into_iter().chain(api).filter(|(name, _)| env::var_os(name).is_some_and(|value| !value.is_empty()));
+    let is_below = matches!((&config.storage, own_data_dir()), (Storage::Dir(dir), Some(own)) if dir.starts_with(&own));
+    let all = variables.into_iter().chain((!is_below).then_some(("QUORATE_DATA_DIR", settings.data))).chain(api);
+    let set = all.filter(|(name, _)| env::var_os(name).is_some_and(|value| !value.is_empty()));
     set.map(|(name, instead)| Unused::new(name, format!("this dialect uses {instead}"))).collect()
 }

@@ -57,7 +57,7 @@ impl Args {
         }
         let place = NodeSettings {
             name: self.id.to_string(),
-            storage: Storage::Dir(PathBuf::from(format!("raftexample-{}", self.id))),
+            storage: Storage::Dir(super::placed(PathBuf::from(format!("raftexample-{}", self.id)))),
             peer_listen: vec![own.clone()],
             peer_advertise: vec![own],
             // A list of one is how the first node of a cluster is started that others join.

@@ -89,9 +89,9 @@ impl Args {
         let unused = self.overruled_by(&peer_advertise);
         let place = NodeSettings {
             storage: match self.kv_store {
-                KvStore::Boltdb => {
-                    Storage::Dir(self.state_dir.unwrap_or_else(|| PathBuf::from("/tmp").join(name.replace('/', "_"))))
-                }
+                KvStore::Boltdb => Storage::Dir(
+                    self.state_dir.map_or_else(|| PathBuf::from("/tmp").join(name.replace('/', "_")), super::placed),
+                ),
                 KvStore::Memory => Storage::Memory,
             },
             name,

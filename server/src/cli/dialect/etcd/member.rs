@@ -8,6 +8,7 @@ use quorate_core::bootstrap::{self, DEFAULT_TOKEN};
 
 use super::given::Given;
 use crate::address::Address;
+use crate::cli::dialect::placed;
 use crate::cli::go;
 use crate::cli::node::NodeSettings;
 use crate::config::{ConfigError, NAME_RULE, Unused, is_name};
@@ -17,7 +18,7 @@ pub(super) fn settings(given: &mut Given) -> Result<NodeSettings, ConfigError> {
     if !is_name(&name) {
         return Err(given.bad("name", NAME_RULE));
     }
-    let dir = given.get("data-dir").map_or_else(|| format!("{name}.etcd").into(), PathBuf::from);
+    let dir = placed(given.get("data-dir").map_or_else(|| format!("{name}.etcd").into(), PathBuf::from));
     let (initial_state, is_member) = (given.parsed("initial-cluster-state", state)?, has_cluster(&dir));
     let bootstraps = initial_state == InitialState::New && !is_member;
     let list = initial_cluster(given)?;
