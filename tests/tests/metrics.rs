@@ -90,7 +90,7 @@ fn the_size_is_that_of_the_file() {
     }
     wait(port, "etcd_disk_backend_commit_duration_seconds_count", |commits| commits >= 1.0);
     let length = || fs::metadata(&store).expect("it is there").len() as f64;
-    wait(port, "etcd_mvcc_db_total_size_in_bytes", |bytes| bytes > 16e6 && bytes == length());
+    wait(port, "quorate_store_file_bytes", |bytes| bytes > 16e6 && bytes == length());
 }
 
 #[test]
