@@ -1,22 +1,43 @@
 //! What comes before the first answer of a process: the store is that of this cluster, has its first settings, and this node knows its public id.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_kv::{Action, Retention, Settings};
 
 use super::{Denial, Error, FirstSettings, Roster, Store};
 
+/// So long a stale read waits for a write that this node has answered.
+const APPLIED_WITHIN: Duration = Duration::from_secs(1);
+
 impl<P: Platform> Store<P> {
     /// The state, once its history is that of this cluster. So it has a revision: 0 means "now" to clients.
     pub(crate) async fn view(&self, consistency: Consistency) -> Result<View, Error> {
-        let view = self.node.read(consistency).await?;
+        let answered = self.answered.load(Ordering::Acquire);
+        let mut view = self.node.read(consistency).await?;
+        if view.applied().is_some_and(|applied| applied.index < answered) {
+            drop(view);
+            Box::pin(self.wait_for_own_write(answered)).await;
+            view = self.node.read(consistency).await?;
+        }
         if self.has_entered() || self.learn(&view)? {
             return Ok(view);
         }
         Box::pin(self.enter()).await?;
         Ok(self.node.read(consistency).await?)
+    }
+
+    /// A follower passes on the leader's answer before it has applied the write. A member of etcd has applied it, and clients rely on that: a new
+    /// watch must not tell them of their last write. A node that was cut off in between goes on without it.
+    async fn wait_for_own_write(&self, index: u64) {
+        let mut applied = self.node.applied();
+        let reached = async { while applied.changed().await.is_some_and(|last| last.index < index) {} };
+        if P::Runtime::timeout(APPLIED_WITHIN, reached).await.is_err() {
+            let _ = self.answered.compare_exchange(index, 0, Ordering::AcqRel, Ordering::Acquire);
+        }
     }
 
     /// Refuses a request if this node is a learner in etcd's sense. Clients then ask another one.

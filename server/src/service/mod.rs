@@ -61,6 +61,8 @@ pub(crate) struct Shared<P: Platform> {
     is_limited: AtomicBool,
     /// Whether the history, if there is one, is known to be that of this cluster.
     settled: AtomicBool,
+    /// The index in the log of the last write that was answered here.
+    answered: AtomicU64,
 }
 
 impl<P: Platform> Deref for Store<P> {
@@ -93,8 +95,8 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let (hub, scans, public_id, is_limited, settled) = Default::default();
-        Self(Arc::new(Shared { node, options, hub, scans, public_id, is_limited, settled }))
+        let (hub, scans, public_id, is_limited, settled, answered) = Default::default();
+        Self(Arc::new(Shared { node, options, hub, scans, public_id, is_limited, settled, answered }))
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -150,6 +152,7 @@ impl<P: Platform> Store<P> {
             return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
         let written = self.node.write(command).await?;
+        self.answered.fetch_max(written.log_id.index, Ordering::AcqRel);
         let Answer { revision, outcome } =
             Answer::decode(&written.response).map_err(|error| Error::Broken(error.to_string()))?;
         Ok((self.header(revision), outcome?))

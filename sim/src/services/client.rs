@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::WriteError;
 use quorate_kv::{Action, Settings};
-use quorate_sim::platform::SimRuntime;
+use quorate_sim::platform::{SimRuntime, global_now};
 use quorate_sim::subject::Answer;
 use serde_json::{Value, json};
 
@@ -50,6 +50,7 @@ async fn attempt(gateway: &Gateway, op: &Op) -> Result<Outcome, Outcome> {
     let answer = gateway.call(path, request).await?;
     Ok(match op {
         Op::Add { .. } => Outcome::Added(number(&answer["member"]["ID"])),
+        Op::Put { key, .. } => read_back(gateway, key, revision(&answer)).await,
         Op::Hash(_) => {
             let [revision, compacted, hash] =
                 ["hash_revision", "compact_revision", "hash"].map(|name| number(&answer[name]));
@@ -57,6 +58,15 @@ async fn attempt(gateway: &Gateway, op: &Op) -> Result<Outcome, Outcome> {
         }
         _ => Outcome::Done(revision(&answer)),
     })
+}
+
+/// A node that has waited long for the write may do without it.
+async fn read_back(gateway: &Gateway, key: &str, written: u64) -> Outcome {
+    let soon_ns = global_now() + 300_000_000;
+    match gateway.call("kv/range", json!({ "key": encoded(key), "serializable": true })).await {
+        Ok(read) if revision(&read) < written && global_now() < soon_ns => Outcome::Unseen(written),
+        _ => Outcome::Done(written),
+    }
 }
 
 async fn acquire(gateway: &Gateway, claim: Claim) -> Result<Outcome, Outcome> {

@@ -56,6 +56,8 @@ pub struct Held {
 pub enum Outcome {
     /// With the store's revision; 0 if the answer has none.
     Done(u64),
+    /// A put has made this revision, and then the same node showed an older one.
+    Unseen(u64),
     Holds(Held),
     GaveUp,
     Observed(Vec<Held>),

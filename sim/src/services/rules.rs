@@ -30,6 +30,7 @@ const NO_SPACE: &str = "requests refused for want of space";
 const CHANGED: &str = "members added, updated or removed by clients";
 const ALARMS: &str = "alarms raised";
 
+const SHOWS_OWN: &str = "a node shows the writes that it has answered";
 const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
 
 pub(super) fn judge(history: &[Operation], log: &Applied) -> Judgement {
@@ -42,6 +43,9 @@ pub(super) fn judge(history: &[Operation], log: &Applied) -> Judgement {
 fn check(history: &[Operation], log: &Applied) -> Result<u64, Violation> {
     queues::check(&Past::of(log)?, history)?;
     members::check(history)?;
+    if let Some(index) = history.iter().position(|operation| matches!(operation.outcome, Outcome::Unseen(_))) {
+        return Err(Violation::new(SHOWS_OWN, "a serializable read came from before it".to_owned(), [index]));
+    }
     compare_hashes(history)
 }
 
