@@ -40,7 +40,9 @@ impl Mender {
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
-        while let Some(len) = self.next_frame() {
+        while self.is_needed != Some(false)
+            && let Some(len) = self.next_frame()
+        {
             self.cleared += len;
         }
         if self.is_needed == Some(false) {
