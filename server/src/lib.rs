@@ -24,6 +24,7 @@ mod client;
 mod config;
 mod grpc;
 mod http;
+mod list;
 mod metrics;
 mod percent;
 mod rest;

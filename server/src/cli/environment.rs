@@ -6,6 +6,7 @@
 use clap::{Arg, Command};
 
 use crate::config::ConfigError;
+use crate::list::ENDS_NAME;
 
 const PREFIX: &str = "QUORATE_";
 
@@ -15,8 +16,10 @@ const PREFIX: &str = "QUORATE_";
 /// The value of a variable that is used has quotes or blanks around it, which would become part of a path or a name.
 pub(crate) fn heed(command: Command, task: Option<&str>) -> Result<Command, ConfigError> {
     let read = task.map_or(Some(&command), |task| command.find_subcommand(task));
-    for (name, value) in read.into_iter().flat_map(Command::get_arguments).filter_map(variable) {
-        check(&name, &value)?;
+    for arg in read.into_iter().flat_map(Command::get_arguments) {
+        let Some((name, value)) = variable(arg) else { continue };
+        let is_list = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with(ENDS_NAME)));
+        check(&name, if is_list { value.trim() } else { &value })?;
     }
     let command = if task.is_some() { command.mut_args(|arg| arg.env(None::<&'static str>)) } else { command };
     Ok(without_empty(command))

@@ -12,6 +12,7 @@ use quorate_core::config::{Timing, TimingError};
 
 use crate::address::{Address, is_host};
 use crate::config::{ConfigError, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name};
+use crate::list::{List, items};
 use crate::service::Options;
 
 /// What `--dialect` takes. All but etcd have routes of their own, and are a [`Dialect`](crate::config::Dialect).
@@ -68,14 +69,8 @@ pub(crate) struct NodeArgs {
     initial_cluster_state: ClusterState,
 
     /// Join the cluster that has a member at one of these peer addresses, instead of bootstrapping one
-    #[arg(
-        long,
-        env = "QUORATE_JOIN",
-        value_name = "ADDR,…",
-        value_delimiter = ',',
-        conflicts_with = "initial_cluster"
-    )]
-    join: Vec<Address>,
+    #[arg(long, env = "QUORATE_JOIN", value_name = "ADDR,…", conflicts_with = "initial_cluster")]
+    join: Vec<List<Address>>,
 
     /// For a node that is left after a majority was lost permanently: continue as the only member of a new cluster, with the
     /// data of this node. Writes that only the lost nodes have are lost. Takes effect once: remove the flag afterwards
@@ -110,8 +105,8 @@ pub(crate) struct CommonArgs {
     advertise_client_url: Option<Address>,
 
     /// Host names under which browsers may use the API; pages of these hosts may also write. Other clients need no entry
-    #[arg(long, env = "QUORATE_ALLOWED_HOSTS", value_name = "HOST,…", value_delimiter = ',')]
-    allowed_hosts: Vec<String>,
+    #[arg(long, env = "QUORATE_ALLOWED_HOSTS", value_name = "HOST,…")]
+    allowed_hosts: Vec<List<String>>,
 
     /// Distinguishes clusters that are bootstrapped from the same list of nodes
     #[arg(long, env = "QUORATE_INITIAL_CLUSTER_TOKEN", value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
@@ -165,14 +160,15 @@ impl CommonArgs {
     /// The configuration of a node with these settings.
     pub(crate) fn at(self, place: NodeSettings) -> Result<ServerConfig, ConfigError> {
         self.advertise_client_url.as_ref().map_or(Ok(()), |address| dialable("--advertise-client-url", address))?;
-        if let Some(host) = self.allowed_hosts.iter().find(|host| host.is_empty() || !is_host(host)) {
+        let timing = timing(&self)?;
+        let allowed_hosts = items(self.allowed_hosts);
+        if let Some(host) = allowed_hosts.iter().find(|host| !is_host(host)) {
             return Err(bad(
                 "--allowed-hosts",
                 host,
                 "this is not a host; write a name such as kv.example.com, without a port",
             ));
         }
-        let timing = timing(&self)?;
         let mut api_listen: Vec<_> = self.api_addr.into_iter().collect();
         api_listen.extend(self.client_url.filter(|url| !api_listen.contains(url)));
         let joins = place.initial_state == InitialState::Existing || !place.join.is_empty();
@@ -188,7 +184,7 @@ impl CommonArgs {
             storage: place.storage,
             api_listen,
             api_advertise: self.advertise_client_url.into_iter().collect(),
-            allowed_hosts: self.allowed_hosts,
+            allowed_hosts,
             peer_listen: place.peer_listen,
             peer_advertise: place.peer_advertise,
             initial_cluster,
@@ -227,8 +223,9 @@ impl NodeArgs {
             ));
         }
         self.advertise_peer_url.as_ref().map_or(Ok(()), |address| dialable("--advertise-peer-url", address))?;
-        self.join.iter().try_for_each(|address| dialable("--join", address))?;
-        let new = matches!(self.initial_cluster_state, ClusterState::New) && self.join.is_empty();
+        let join = items(self.join);
+        join.iter().try_for_each(|address| dialable("--join", address))?;
+        let new = matches!(self.initial_cluster_state, ClusterState::New) && join.is_empty();
         if new && !initial_cluster.is_empty() && own_entry.is_none() {
             let list = self.initial_cluster.as_deref().unwrap_or_default();
             let why = format!("this node, {:?}, is not in the list; add it, or set --name", self.name);
@@ -253,7 +250,7 @@ impl NodeArgs {
                 return Err(bad("--peer-url", &self.peer_url, &why));
             }
         };
-        if let Some(member) = self.join.iter().find(|member| member.is_ip() && !member.is_loopback())
+        if let Some(member) = join.iter().find(|member| member.is_ip() && !member.is_loopback())
             && peer_advertise.is_loopback()
         {
             let why = format!(
@@ -278,7 +275,7 @@ impl NodeArgs {
                 ClusterState::New => InitialState::New,
                 ClusterState::Existing => InitialState::Existing,
             },
-            join: self.join,
+            join,
             force_new_cluster: self.force_new_cluster,
             front: None,
         })?;
@@ -305,7 +302,8 @@ pub(crate) fn dialable(flag: &str, address: &Address) -> Result<(), ConfigError>
 /// The members in a list of `name=address`. `between` is the character between name and address.
 pub(crate) fn initial_members(flag: &str, list: &str, between: char) -> Result<Vec<(String, Address)>, ConfigError> {
     let mut members: Vec<(String, Address)> = Vec::new();
-    for entry in list.split(',').map(str::trim) {
+    let List::<String>(entries) = list.parse().map_err(|why: String| bad(flag, list, &why))?;
+    for entry in &entries {
         let Some((name, address)) = entry.split_once(between).filter(|(name, _)| is_name(name.trim())) else {
             let why = format!(
                 "an entry must be name{between}address; write n1{between}10.0.0.1:2380,n2{between}10.0.0.2:2380,…"
@@ -410,7 +408,8 @@ mod tests {
             ("--initial-cluster a=a:1", &["--initial-cluster", "\"default\"", "--name"]),
             ("--initial-cluster a=a:1 --advertise-peer-url b:1", &["--initial-cluster", "\"default\"", "--name"]),
             ("--initial-cluster a", &["--initial-cluster \"a\"", "name=address"]),
-            ("--initial-cluster default=a:1,", &["--initial-cluster \"\"", "name=address"]),
+            ("--initial-cluster default=a:1,,b=b:1", &["--initial-cluster", "item 2", "empty"]),
+            ("--join ,", &["--join", "item 1", "empty"]),
             ("--initial-cluster default=a:1,default=b:1", &["default=b:1", "twice"]),
             ("--initial-cluster default=a:1,b=a:1", &["b=a:1", "twice"]),
             ("--initial-cluster default=:1", &["--initial-cluster", "0.0.0.0:1"]),
@@ -457,6 +456,11 @@ mod tests {
         let plain = list("n1=n1.example:1,n2=n2:2");
         assert_eq!(plain, list("n1=http://N1.Example.:1, n2=N2:2"));
         assert_eq!(plain, list("n2 = n2:2 ,\n n1=n1.example:1"));
+        assert_eq!(plain, list("n1=n1.example:1, n2=n2:2, "));
+        let config =
+            ServerConfig::parse(["quorate", "--allowed-hosts", "a, b,", "--join", "a:1, b:1,", "--join", "c:1"]);
+        let config = config.expect("valid");
+        assert_eq!((config.allowed_hosts, config.join.len()), (vec!["a".to_owned(), "b".to_owned()], 3));
     }
 
     #[test]

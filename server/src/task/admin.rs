@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::address::Address;
 use crate::client::{self, ClientError, Endpoints};
+use crate::list::{List, items};
 use crate::percent;
 
 /// Which node is asked.
@@ -14,15 +15,15 @@ use crate::percent;
 pub(crate) struct ApiFlag {
     /// Address of the REST API of any node; of several, separated by commas, the first that answers is used
     /// [default: the port of QUORATE_API_ADDR on this host, or http://127.0.0.1:8080]
-    #[arg(long, env = "QUORATE_API", value_name = "ADDR", value_delimiter = ',')]
-    api: Vec<Address>,
+    #[arg(long, env = "QUORATE_API", value_name = "ADDR,…")]
+    api: Vec<List<Address>>,
 }
 
 impl From<ApiFlag> for Endpoints {
     fn from(ApiFlag { api }: ApiFlag) -> Self {
         // In the environment of a node, for instance in its container, the default is that node.
         let own = || std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse().ok());
-        Self::new(api).unwrap_or_else(|| own().unwrap_or(Address::loopback(8080)).into())
+        Self::new(items(api)).unwrap_or_else(|| own().unwrap_or(Address::loopback(8080)).into())
     }
 }
 
@@ -38,8 +39,8 @@ pub(crate) enum MemberTask {
         /// The name that the node was started with
         name: String,
         /// Address at which peers reach the node
-        #[arg(value_name = "PEER_ADDR", required = true, value_delimiter = ',')]
-        peer_addrs: Vec<Address>,
+        #[arg(value_name = "PEER_ADDR", required = true)]
+        peer_addrs: Vec<List<Address>>,
         /// Add it as a learner: it receives the log and never votes
         #[arg(long)]
         learner: bool,
@@ -115,7 +116,7 @@ impl From<MemberTask> for Call {
                 Self { api: api.into(), method: Method::GET, target: "/cluster/nodes".into(), body: None, done: None }
             }
             MemberTask::Add { name, peer_addrs, learner, api } => {
-                let peer_addrs: Vec<_> = peer_addrs.iter().map(Address::to_string).collect();
+                let peer_addrs: Vec<_> = items(peer_addrs).iter().map(Address::to_string).collect();
                 let body = json!({ "name": &name, "peer_addrs": peer_addrs, "learner": learner });
                 let body = Some(body.to_string().into_bytes());
                 let done = Some(format!("added {name}"));

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::address::Address;
 use crate::client::{self, ClientError, Endpoints};
+use crate::list::{List, items};
 
 /// How long to wait for an answer: longer than any node takes.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -31,14 +32,8 @@ const PREFIX: &str = "bench-";
 #[derive(Clone, Debug, Args)]
 pub struct Bench {
     /// Addresses of the REST API, separated by commas; the clients are spread over them
-    #[arg(
-        long,
-        env = "QUORATE_API",
-        value_name = "ADDR",
-        value_delimiter = ',',
-        default_value = "http://127.0.0.1:8080"
-    )]
-    api: Vec<Address>,
+    #[arg(long, env = "QUORATE_API", value_name = "ADDR,…", default_value = "http://127.0.0.1:8080")]
+    api: Vec<List<Address>>,
     /// Clients: each has a connection of its own, and one request under way
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=10_000))]
     clients: u32,
@@ -230,14 +225,11 @@ impl Bench {
     /// # Errors
     /// See [`BenchError`].
     pub async fn run(self) -> Result<String, BenchError> {
-        let mut bench = self;
-        if let Some(endpoints) = Endpoints::new(std::mem::take(&mut bench.api)) {
-            bench.api = endpoints.reachable().await;
-        }
-        let bench = Arc::new(bench);
+        let api = Endpoints::new(items(self.api.clone())).expect("no list is empty").reachable().await;
+        let bench = Arc::new(self);
         let mut connections = Vec::new();
         for client in 0..bench.clients as usize {
-            let opened = BenchClient::open(&bench.api[client % bench.api.len()]).await;
+            let opened = BenchClient::open(&api[client % api.len()]).await;
             connections.push(opened.map_err(|error| BenchError::Unreachable(error.to_string()))?);
         }
         if bench.reads > 0 {

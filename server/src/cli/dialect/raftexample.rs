@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgAction, Parser};
+use clap::Parser;
 use quorate::{InitialState, Storage};
 
 use crate::address::Address;
 use crate::cli::go;
 use crate::cli::node::{CommonArgs, NodeSettings, bad, dialable};
 use crate::config::{ConfigError, Dialect, DialectListener, ServerConfig};
+use crate::list::List;
 
 /// A node with the flags and the REST interface of etcd's raftexample. Its data is in ./raftexample-<ID>.
 #[derive(Debug, Parser)]
@@ -19,8 +20,8 @@ pub(crate) struct Args {
     id: u64,
 
     /// Peer addresses of the nodes 1, 2, …
-    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', action = ArgAction::Set, default_value = "http://127.0.0.1:9021")]
-    cluster: Vec<Address>,
+    #[arg(long, value_name = "ADDR,…", default_value = "http://127.0.0.1:9021")]
+    cluster: List<Address>,
 
     /// Port at which this node listens for clients, on every interface
     #[arg(long, default_value_t = 9121, value_parser = go::integer::<u16>)]
@@ -36,21 +37,20 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
-        self.cluster.iter().try_for_each(|address| dialable("--cluster", address))?;
-        if let Some(twice) =
-            (1..self.cluster.len()).find(|index| self.cluster[..*index].contains(&self.cluster[*index]))
-        {
-            return Err(bad("--cluster", &self.cluster[twice], "the address is in the list twice; remove one of them"));
+        let List(cluster) = self.cluster;
+        cluster.iter().try_for_each(|address| dialable("--cluster", address))?;
+        if let Some(twice) = (1..cluster.len()).find(|index| cluster[..*index].contains(&cluster[*index])) {
+            return Err(bad("--cluster", &cluster[twice], "the address is in the list twice; remove one of them"));
         }
         let place = usize::try_from(self.id).ok().and_then(|id| id.checked_sub(1));
-        let Some(own) = place.and_then(|place| self.cluster.get(place)).cloned() else {
+        let Some(own) = place.and_then(|place| cluster.get(place)).cloned() else {
             let why = format!(
                 "--cluster has {} addresses, and --id must be the place of one of them, counted from 1",
-                self.cluster.len()
+                cluster.len()
             );
             return Err(bad("--id", &self.id, &why));
         };
-        let others: Vec<_> = self.cluster.iter().filter(|address| **address != own).cloned().collect();
+        let others: Vec<_> = cluster.iter().filter(|address| **address != own).cloned().collect();
         if self.join && others.is_empty() {
             let why = "--join also needs the addresses of the nodes that already run: list every node, in the same order on each";
             return Err(bad("--cluster", &own, why));
@@ -63,7 +63,7 @@ impl Args {
             // A list of one is how the first node of a cluster is started that others join.
             initial_cluster: match self.join || others.is_empty() {
                 true => Vec::new(),
-                false => (1..).zip(self.cluster).map(|(id, address): (u64, _)| (id.to_string(), address)).collect(),
+                false => (1..).zip(cluster).map(|(id, address): (u64, _)| (id.to_string(), address)).collect(),
             },
             initial_state: InitialState::New,
             join: if self.join { others } else { Vec::new() },
