@@ -23,6 +23,7 @@ mod handshake;
 mod member;
 mod message;
 mod pull;
+mod question;
 mod rope;
 mod wanted;
 
@@ -39,4 +40,5 @@ pub use message::{
     TransferRefusal, VoteRequest, VoteResponse,
 };
 pub use pull::{Begun, PullRequest, PulledPart};
+pub use question::{ANSWER_BYTES_MAX, QUESTION_BYTES_MAX, Question, Reply};
 pub use wanted::{Contact, Wanted};

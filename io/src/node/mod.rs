@@ -27,6 +27,7 @@ mod metrics;
 mod on_tokio;
 mod parts;
 mod peers;
+mod questions;
 mod reads;
 mod requests;
 mod service;
@@ -37,9 +38,13 @@ mod tasks;
 mod tracker;
 mod writes;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
+use quorate_core::wire::Question;
 use quorate_core::{ClusterId, NodeId, StateMachine};
 
 pub use backup::{RestoreError, Restored};
@@ -52,6 +57,7 @@ pub use members::{MemberError, NewMember};
 pub use metrics::{Metrics, PeerMetrics};
 pub(crate) use on_tokio::RealDisk;
 pub use on_tokio::restore;
+pub use questions::NoAnswer;
 pub use reads::Applied;
 pub(crate) use start::directory::HALF_RESTORED;
 pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
@@ -146,6 +152,11 @@ impl<P: Platform> Node<P> {
         self.inner.base.node_id()
     }
 
+    /// The name that this node was started with.
+    pub fn name(&self) -> &str {
+        &self.inner.base.config.name
+    }
+
     /// The cluster that this node belongs to; [`ClusterId::NONE`] if it is in none yet.
     pub fn cluster_id(&self) -> ClusterId {
         self.inner.base.identity.cluster()
@@ -154,6 +165,27 @@ impl<P: Platform> Node<P> {
     /// The address at which this node listens for peers, with the port that was chosen if 0 was asked for.
     pub fn peer_addr(&self) -> String {
         self.inner.base.peer_addr()
+    }
+
+    /// From now on `handler` answers the questions of this topic, in place of an earlier one. Its error is told to the node that asks. It must
+    /// not hold a handle of this node, which would then never be dropped.
+    #[doc(hidden)]
+    pub fn answer_questions<F>(&self, topic: &str, handler: impl Fn(Bytes) -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = Result<Bytes, String>> + Send + 'static,
+    {
+        self.inner.questions.register(topic, handler);
+    }
+
+    /// Asks all members at once, and this node also if it is none. It needs no leader, and ends `within` this time.
+    #[doc(hidden)]
+    pub async fn ask_members(
+        &self,
+        topic: &str,
+        body: Bytes,
+        within: Duration,
+    ) -> BTreeMap<NodeId, Result<Bytes, NoAnswer>> {
+        self.inner.questions.ask_all(Question { topic: topic.to_owned(), body }, within).await
     }
 
     /// For metrics and triggers of consensus that this interface does not cover.

@@ -12,6 +12,7 @@ use super::leadership::Leaders;
 use super::lifecycle::Lifecycle;
 use super::members::MemberChanges;
 use super::peers::PeerWatch;
+use super::questions::Questions;
 use super::reads::Reads;
 use super::requests::Requests;
 use super::tracker::Tracker;
@@ -46,6 +47,8 @@ pub(crate) struct Parts<P: Platform> {
     pub(crate) members: Arc<MemberChanges<P>>,
     /// Notices a disk that fails.
     pub(crate) disk_watch: Arc<DiskWatch<P>>,
+    /// Asks and answers the questions of the program around it.
+    pub(crate) questions: Questions<P>,
 }
 
 impl<P: Platform> Parts<P> {
@@ -91,6 +94,21 @@ impl<P: Platform> Parts<P> {
             compaction: compaction.clone(),
             leaders: leaders.clone(),
         });
-        Self { base, life, tracker, space, compaction, cluster, leaders, reads, writes, peers, members, disk_watch }
+        let questions = Questions::new(&base);
+        Self {
+            base,
+            life,
+            tracker,
+            space,
+            compaction,
+            cluster,
+            leaders,
+            reads,
+            writes,
+            peers,
+            members,
+            disk_watch,
+            questions,
+        }
     }
 }

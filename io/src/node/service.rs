@@ -17,8 +17,8 @@ use quorate_core::copied_disk::copied;
 use quorate_core::process::Promises;
 use quorate_core::snapshot::{Manifest, ResumePoint, Trailer};
 use quorate_core::wire::{
-    Answer, AppendRequest, AppendResponse, Begun, Hello, PulledPart, Reason, Refusal, RefusalCode, Request, Response,
-    SnapshotMeta, SnapshotPart, TransferLeader, VoteRequest, Wanted, WriteError,
+    Answer, AppendRequest, AppendResponse, Begun, Hello, PulledPart, Question, Reason, Refusal, RefusalCode, Request,
+    Response, SnapshotMeta, SnapshotPart, TransferLeader, VoteRequest, Wanted, WriteError,
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 
@@ -231,7 +231,13 @@ impl<P: Platform> PeerService for Service<P> {
             Request::TransferLeader(request) => self.transfer(&from, request).await,
             Request::Write(write) => Ok(self.node.writes.handle_write(write).await),
             Request::ReadIndex => return self.node.reads.handle_read_index().await,
-            Request::Bootstrap(shown) => Ok(Response::Bootstrap(self.node.cluster.handle_bootstrap(&from, shown))),
+            Request::Bootstrap(shown) => match Question::in_ping(&shown) {
+                None => Ok(Response::Bootstrap(self.node.cluster.handle_bootstrap(&from, shown))),
+                Some(_) if !member || from.cluster_id == ClusterId::NONE => {
+                    Err(not_ready("not members of the same cluster"))
+                }
+                Some(question) => Ok(Response::Bootstrap(self.node.questions.reply(question).await.into_response())),
+            },
             Request::Member(request) => Ok(self.node.members.handle_member(&from, request).await),
         };
         result.unwrap_or_else(Response::Failed).into()

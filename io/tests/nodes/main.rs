@@ -18,6 +18,7 @@ mod force;
 mod host;
 mod members;
 mod other_clusters;
+mod questions;
 mod ready;
 mod rebuild;
 mod requests;

@@ -12,6 +12,8 @@ mod entry;
 mod error;
 mod members;
 mod options;
+#[allow(dead_code, reason = "its first callers follow")]
+mod questions;
 mod queue;
 mod scans;
 mod sizes;
