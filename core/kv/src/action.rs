@@ -11,13 +11,13 @@ use quorate_core::{Context, StateMut};
 use crate::api::{TxnRequest, TxnResponse};
 use crate::beginning::{self, Beginning, Due};
 use crate::rows::Counter;
-use crate::{Malformed, Refusal, Retention, Roll, Settings, expiry, rows, survey, txn};
+use crate::{LastBackup, Malformed, Refusal, Retention, Roll, Settings, expiry, rows, survey, txn};
 
 /// A write to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Action {
-    /// Lets the history begin, if there is none. Every other action does that, too. An empty store gets revision 1, since 0 means "now" to
+    /// Lets the history begin, if there is none. Every other action but `NoteBackup` does that, too. An empty store gets revision 1, since 0 means "now" to
     /// clients of etcd's API.
     ///
     /// It also says whose store this is. If it was that of another cluster, its revisions go on [far above](crate::SKIPPED_BY_NEW_CLUSTER): clients may
@@ -56,6 +56,8 @@ pub enum Action {
     Configure(Settings),
     /// Replaces the roll by its next edition.
     Enrol(Roll),
+    /// Notes a backup. It lets no history begin, and no alarm refuses it.
+    NoteBackup(LastBackup),
 }
 
 /// The machine's answer to an [`Action`].
@@ -91,7 +93,11 @@ impl Action {
 
     /// The first version of the machine that knows it.
     pub fn version(&self) -> u32 {
-        if matches!(self, Self::Configure(_) | Self::Enrol(_)) { crate::GUARDED } else { crate::HISTORY }
+        if matches!(self, Self::Configure(_) | Self::Enrol(_) | Self::NoteBackup(_)) {
+            crate::GUARDED
+        } else {
+            crate::HISTORY
+        }
     }
 
     /// The action as bytes.
@@ -108,6 +114,7 @@ impl Action {
                 proto::Kind::Configure(proto::Configure { quota_bytes, txn_ops_max })
             }
             Self::Enrol(roll) => proto::Kind::Enrol(roll),
+            Self::NoteBackup(backup) => proto::Kind::NoteBackup(backup),
         };
         proto::Action { kind: Some(action) }.encode_to_vec().into()
     }
@@ -131,6 +138,7 @@ impl Action {
             proto::Kind::Revoke(revoke) => Self::Revoke { id: revoke.id },
             proto::Kind::Configure(limits) => Self::Configure(Settings::new(limits.quota_bytes, limits.txn_ops_max)),
             proto::Kind::Enrol(roll) => Self::Enrol(roll),
+            proto::Kind::NoteBackup(backup) => Self::NoteBackup(backup),
         })
     }
 
@@ -144,6 +152,7 @@ impl Action {
     ) -> Answer {
         let (beginning, current) = match beginning {
             Some(beginning) => (beginning, current),
+            None if matches!(self, Self::NoteBackup(_)) => (Beginning::at(current.revision), current),
             None => (beginning::begin(state), Counter::read(state).unwrap_or_default()),
         };
         let outcome = self.carry_out(context, current, beginning, state);
@@ -198,6 +207,10 @@ impl Action {
                 beginning.write(state);
                 Ok(Done::Done)
             }
+            Self::NoteBackup(backup) => {
+                backup.write(state);
+                Ok(Done::Done)
+            }
         }
     }
 }
@@ -238,7 +251,7 @@ mod proto {
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct Action {
-        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
+        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
         pub(super) kind: Option<Kind>,
     }
 
@@ -262,6 +275,8 @@ mod proto {
         Configure(Configure),
         #[prost(message, tag = "12")]
         Enrol(crate::Roll),
+        #[prost(message, tag = "13")]
+        NoteBackup(crate::LastBackup),
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

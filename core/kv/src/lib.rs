@@ -50,6 +50,7 @@
 
 mod action;
 pub mod api;
+mod backup;
 mod beginning;
 mod change;
 mod command;
@@ -81,6 +82,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use action::{Action, Answer, Done};
+pub use backup::LastBackup;
 pub use beginning::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
 pub use command::{Command, Malformed, Outcome, Response};
 pub use condition::Condition;

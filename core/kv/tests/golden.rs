@@ -11,7 +11,9 @@ use bytes::Bytes;
 use files::golden;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
-use quorate_kv::{Action, Alarm, Answer, Command, Condition, Document, Kv, Outcome, Response, Roll, Seat, Settings};
+use quorate_kv::{
+    Action, Alarm, Answer, Command, Condition, Document, Kv, LastBackup, Outcome, Response, Roll, Seat, Settings,
+};
 
 /// All pairs, each with the lengths of its key and its value.
 fn dump(state: &BTreeMap<Bytes, Bytes>) -> Vec<u8> {
@@ -101,4 +103,22 @@ fn key_value_machine_with_settings_and_a_roll() {
         Kv.apply(&Context::new(LogId::new(1, 1)).as_version(2), &held, &mut state);
     }
     golden("kv-state-with-a-roll-v2", &dump(&state));
+}
+
+/// The note of a backup is one row: no history begins, and the revision stays.
+#[test]
+fn key_value_machine_with_a_backup() {
+    let backup = |time_s, revision| LastBackup { time_s, revision, node: "n1".to_owned() };
+    let held = golden("kv-action-note-backup-v2", &Action::NoteBackup(backup(1_800_000_000, 7)).encode());
+    let mut state = BTreeMap::new();
+    let context = |version| Context::new(LogId::new(1, 1)).as_version(version);
+    Kv.apply(&context(1), &held, &mut state);
+    assert!(state.is_empty());
+    let answer = Answer::decode(&Kv.apply(&context(2), &held, &mut state)).expect("whole");
+    assert_eq!((answer.revision, answer.outcome.is_ok(), state.len()), (0, true, 1));
+    golden("kv-state-with-a-backup-v2", &dump(&state));
+    for (next, noted) in [(backup(1_900_000_000, 6), backup(1_800_000_000, 7)), (backup(5, 7), backup(5, 7))] {
+        Kv.apply(&context(2), &Action::NoteBackup(next).encode(), &mut state);
+        assert_eq!(LastBackup::read(&state), Some(noted));
+    }
 }
