@@ -3,6 +3,7 @@
 //! | route | does |
 //! |---|---|
 //! | `GET /` | name, version, links |
+//! | `GET /ui` | the page for people; a browser that asks for `/` is sent there |
 //! | `GET /healthz`, `GET /livez` | `ok` while the node is alive |
 //! | `GET /readyz` | `ok` while the node can serve |
 //! | `GET /metrics` | numbers for Prometheus |
@@ -39,8 +40,10 @@ mod query;
 pub(crate) mod response;
 mod snapshot;
 mod store;
+mod ui;
 
 use axum::Router;
+use axum::extract::Request;
 use axum::http::{Method, Uri};
 use axum::middleware::from_fn;
 use axum::response::Response;
@@ -91,6 +94,9 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
+        .route("/ui", get(ui::page))
+        .route("/ui/", get(ui::file))
+        .route("/ui/{file}", get(ui::file))
         .route("/healthz", get(health::live::<P>))
         .route("/livez", get(checks::live::<P>))
         .route("/livez/{check}", get(checks::live::<P>))
@@ -115,11 +121,14 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .merge(etcd)
 }
 
-async fn index() -> Response {
+async fn index(request: Request) -> Response {
+    if let Some(to_page) = ui::for_browser(&request) {
+        return to_page;
+    }
     response::json(&json!({
         "name": "quorate",
         "version": env!("CARGO_PKG_VERSION"),
-        "links": { "nodes": "/cluster/nodes", "keys": "/kv", "live": "/livez", "ready": "/readyz" },
+        "links": { "nodes": "/cluster/nodes", "keys": "/kv", "live": "/livez", "ready": "/readyz", "ui": "/ui" },
     }))
 }
 

@@ -51,7 +51,8 @@ impl Servers {
     pub(super) fn open(&self, app_for: impl Fn(Offer) -> Router) {
         for Server { address, offer, door } in &self.all {
             let app = app_for(*offer);
-            tracing::info!(%address, dialect = offer.name(), "serving the API");
+            let ui = matches!(offer, Offer::Api | Offer::Http).then(|| format!("http://{}/ui", address.dialled()));
+            tracing::info!(%address, dialect = offer.name(), ui, "serving the API");
             door.set(Some(app)).expect("a node starts once");
         }
     }

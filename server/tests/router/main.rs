@@ -5,6 +5,7 @@ mod dialects;
 mod gateway;
 mod members;
 mod preconditions;
+mod ui;
 
 use axum::Router;
 use axum::body::Body;

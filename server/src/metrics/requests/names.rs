@@ -14,6 +14,7 @@ pub(super) const HTTP_METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", OTHE
 pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("", &["/", KEY, MEMBER, PROMOTE, DIALECT, OTHER]),
     ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "kv"]),
+    ("/", &["ui"]),
     ("/cluster/", &["nodes", "leader", "history", "limits", "snapshot"]),
     ("/v3/", &["watch"]),
     ("/v3/kv/", &["range", "put", "deleterange", "txn", "compaction"]),
@@ -86,7 +87,7 @@ pub(super) fn pattern(path: &str) -> &str {
     if let Some(rest) = path.strip_prefix("/cluster/nodes/") {
         return if rest.ends_with("/promote") { PROMOTE } else { MEMBER };
     }
-    if let Some(probe) = ["/livez/", "/readyz/"].into_iter().find(|probe| path.starts_with(probe)) {
+    if let Some(probe) = ["/livez/", "/readyz/", "/ui/"].into_iter().find(|probe| path.starts_with(probe)) {
         return probe.trim_end_matches('/');
     }
     path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/")).unwrap_or(path)

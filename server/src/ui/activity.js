@@ -1,0 +1,74 @@
+// The view of what the clients do: which requests were slow and why, who is loud, and what is growing.
+
+import { get } from './api.js';
+import { button, card, h, notice, show, table } from './dom.js';
+import { bytes, count, millis, rate, seconds, sentence, time } from './format.js';
+import { decode, encode, label, link } from './key.js';
+import { poll } from './poll.js';
+import { program } from './writers.js';
+
+const ROWS_MAX = 20;
+
+export function activity(main, signal) {
+  const part = (id, title, everyMs, read) => {
+    const [errors, body] = [h('div'), h('div', { id })];
+    main.append(card(title, errors, body));
+    return poll({ signal, everyMs, errors }, async () => show(body, await read()));
+  };
+  part('clients', 'Which client is loud?', 3000, async () => clients(await get('cluster/clients')));
+  part('slow', 'Why was that request slow?', 3000, async () => slow(await get('cluster/slow')));
+
+  // Counting takes a pass over the keys, so it is done when the user asks.
+  const [errors, body] = [h('div'), h('div', { id: 'usage' })];
+  main.append(card('What is growing?', errors, body));
+  let wanted = null;
+  const countNow = poll({ signal, everyMs: 5000, errors }, async () => {
+    const asked = wanted;
+    if (!asked) return;
+    show(body, usage(asked.prefix, await get('cluster/usage', { prefix: encode(asked.prefix) }), () => go(asked.prefix)));
+    if (wanted === asked) wanted = null;
+  });
+  const go = prefix => countNow((wanted = { prefix }));
+  return go;
+}
+
+const lacking = missing => missing?.length > 0 && notice('warn', `No answer from ${missing.join(', ')}: this list may be incomplete.`);
+
+function clients({ window_seconds, clients, missing }) {
+  const rows = clients.slice(0, ROWS_MAX).map(client => ({
+    cells: [h('span.mono', client.address), program(client.agent ?? ''), client.node, count(client.connections),
+      rate(client.requests_per_second), rate(client.writes_per_second), bytes(client.bytes_per_second)],
+  }));
+  return [
+    h('p.muted', `In the last ${seconds(window_seconds)}, the loudest first.`),
+    lacking(missing),
+    table(['Client', 'Program', 'Node', '#Connections', '#Requests/s', '#Writes/s', '#Bytes/s'], rows, 'No client has sent anything.'),
+  ];
+}
+
+function slow({ threshold_ms, requests, missing }) {
+  const rows = requests.slice(0, ROWS_MAX).map(request => ({
+    cells: [time(request.time), request.node, [h('span.mono', request.request), h('small', request.client)], millis(request.total_ms),
+      [sentence(request.why), h('small', request.parts.map(({ name, ms }) => `${name} ${millis(ms)}`).join(' · '))]],
+  }));
+  return [
+    h('p.muted', `Requests that took longer than ${millis(threshold_ms)}, the newest first.`),
+    lacking(missing),
+    table(['Time', 'Node', 'Request', '#Took', 'Why'], rows, 'No request was that slow.'),
+  ];
+}
+
+function usage(within, { revision, window_seconds, prefixes }, countAgain) {
+  const rows = prefixes.slice(0, 5 * ROWS_MAX).map(row => {
+    const prefix = decode(row.prefix);
+    const name = prefix.endsWith('/') && prefix !== within ? h('a.mono', { href: link('activity', prefix) }, label(prefix)) : h('span.mono', label(prefix) || '(no folder)');
+    return { cells: [name, count(row.keys), bytes(row.bytes), bytes(row.history_bytes), (row.growth_bytes > 0 ? '+' : '') + bytes(row.growth_bytes)] };
+  });
+  const above = within.replace(/[^/]*\/?$/, '');
+  return [
+    h('p.muted', within ? ['Under ', h('span.mono', label(within))] : 'All keys', ` at revision ${count(revision)}.`,
+      window_seconds > 0 && ` The growth is that of the last ${seconds(window_seconds)}.`),
+    table(['Prefix', '#Keys', '#Size', '#History', '#Growth'], rows, 'There are no keys here.'),
+    h('div.actions', within !== '' && h('a.button', { href: link('activity', above) }, 'One level up'), button('Count again', countAgain)),
+  ];
+}

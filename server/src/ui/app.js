@@ -1,0 +1,73 @@
+// The frame of the page: which view the address names, the keyboard, light and dark.
+
+import { activity } from './activity.js';
+import { cluster } from './cluster.js';
+import { graphs } from './graphs.js';
+import { followHealth } from './health.js';
+import { decode } from './key.js';
+import { keys } from './keys.js';
+import { leases } from './leases.js';
+import { watch } from './watch.js';
+
+/**
+ * An address is `#section/argument`. A view fills an element, and works until its signal aborts. It may return a function that takes each
+ * address of its sections.
+ */
+const VIEWS = { cluster, keys, history: keys, new: keys, watch, leases, graphs, activity };
+
+const main = document.getElementById('view');
+const tabs = [...document.querySelectorAll('nav a')];
+let current = null;
+
+function route() {
+  const [name, ...rest] = location.hash.slice(1).split('/');
+  const section = Object.hasOwn(VIEWS, name) ? name : 'cluster';
+  const view = VIEWS[section];
+  if (current?.view !== view) {
+    current?.life.abort();
+    main.replaceChildren();
+    main.dataset.view = view.name;
+    for (const tab of tabs) tab.ariaCurrent = tab.hash === `#${view.name}` ? 'page' : null;
+    const life = new AbortController();
+    current = { view, life, go: view(main, life.signal) };
+  }
+  current.go?.(decode(rest.join('/')), section);
+}
+
+function shortcut(event) {
+  if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector('dialog')) return;
+  if (event.target.matches('input, textarea, select')) {
+    if (event.key === 'Escape') (main.querySelector('[role=treeitem][tabindex="0"]') ?? main).focus();
+  } else if (event.key === '/' && document.getElementById('prefix')) {
+    event.preventDefault();
+    document.getElementById('prefix').focus();
+  } else if (tabs[event.key - 1]) {
+    location.hash = tabs[event.key - 1].hash;
+    main.focus({ preventScroll: true });
+  }
+}
+
+/** The system chooses, until the user chooses the opposite. */
+function offerThemes() {
+  const root = document.documentElement.dataset;
+  // A browser may forbid storage. Then the choice lasts until the page is loaded again.
+  const stored = use => {
+    try {
+      return use(localStorage);
+    } catch {
+      return null;
+    }
+  };
+  root.theme = stored(storage => storage.getItem('quorate-theme')) ?? '';
+  document.getElementById('theme').onclick = () => {
+    const opposite = matchMedia('(prefers-color-scheme: dark)').matches ? 'light' : 'dark';
+    root.theme = root.theme === opposite ? '' : opposite;
+    stored(storage => storage.setItem('quorate-theme', root.theme));
+  };
+}
+
+addEventListener('hashchange', route);
+addEventListener('keydown', shortcut);
+offerThemes();
+followHealth();
+route();

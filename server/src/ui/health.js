@@ -1,0 +1,60 @@
+// The newest answer of /cluster/health. The header of the page shows it in every view.
+
+import { request } from './api.js';
+import { badge, h, show } from './dom.js';
+import { sentence, time } from './format.js';
+import { poll } from './poll.js';
+
+export const VERDICTS = {
+  healthy: { tone: 'good', word: 'Healthy' },
+  degraded: { tone: 'warn', word: 'Degraded' },
+  'at-risk': { tone: 'risk', word: 'At risk' },
+  down: { tone: 'bad', word: 'Down' },
+};
+
+const changes = new EventTarget();
+let [health, heardAt] = [null, null];
+
+/** Calls `listener` with the health, if it is known, and with each new one. */
+export function onHealth(signal, listener) {
+  changes.addEventListener('change', () => listener(health), { signal });
+  if (health) listener(health);
+}
+
+/** How to read: without a quorum only the node's own state can be read. */
+export const consistency = () => (health?.verdict === 'down' ? 'stale' : null);
+
+/** The page of another member. A member may announce any text as its URL. */
+export const pageOf = ({ api_url }) => (/^https?:\/\//.test(api_url ?? '') ? `${api_url.replace(/\/$/, '')}/ui` : null);
+
+export function followHealth() {
+  poll({ everyMs: 2000 }, async () => {
+    try {
+      health = await (await request('cluster/health')).json();
+    } catch (error) {
+      return showGone(error);
+    }
+    heardAt = Date.now();
+    showState(VERDICTS[health.verdict]);
+    show(document.getElementById('gone'));
+    changes.dispatchEvent(new Event('change'));
+  });
+}
+
+function showState({ tone, word }) {
+  show(document.getElementById('state'), h('span.muted', health?.node), badge(tone, word));
+  document.title = [word, health?.node, 'Quorate'].filter(Boolean).join(' · ');
+  document.body.classList.toggle('gone', tone === 'none');
+}
+
+function showGone(error) {
+  const name = health?.node ?? 'The node';
+  const others = (health?.members ?? []).filter(member => member.name !== name && pageOf(member));
+  const isSilent = error.kind === 'no-answer' || !error.kind;
+  showState({ tone: 'none', word: 'No answer' });
+  show(document.getElementById('gone'), h('p',
+    h('strong', isSilent ? `${name} does not answer. ` : `${name} cannot serve this page. ${sentence(error.message)} `),
+    heardAt && `What you see is from ${time(heardAt)}. `,
+    'This page keeps trying.',
+    others.length > 0 && [' Or ask ', others.map((member, at) => [at > 0 && ' or ', h('a', { href: pageOf(member) }, member.name)]), '.']));
+}

@@ -1,0 +1,60 @@
+// The changes of one key, newest first: what changed, and who changed it.
+
+import { get, request } from './api.js';
+import { difference } from './diff.js';
+import { badge, button, h, notice, show } from './dom.js';
+import { count } from './format.js';
+import { inPath } from './key.js';
+import { failure, poll } from './poll.js';
+import { ofItem } from './value.js';
+import { writers } from './writers.js';
+
+const PAGE_CHANGES = 10;
+
+export function history(parent, signal, key) {
+  const [errors, list] = [h('div'), h('div', { id: 'history' })];
+  parent.append(errors, list);
+  /** Where each page before this one began. */
+  const trail = [];
+  let [before, drawn, isKept] = [null, null, false];
+  const turn = to => {
+    before = to;
+    readNow();
+  };
+  const begin = () => request('cluster/history', { method: 'PUT', body: '{}' }).then(readNow, error => list.append(failure(error)));
+
+  const readNow = poll({ signal, everyMs: 2000, errors }, async () => {
+    // Reading a key's history would let the store begin one. That is the user's decision.
+    isKept ||= (await get('cluster/history')).begins != null;
+    if (!isKept) {
+      return show(list, notice('info', h('p', 'This cluster keeps no old values. Keeping them takes some disk space, and a little time for each write.'),
+        button('Keep a history from now on', begin, { id: 'keep-history' })));
+    }
+    // One change tells whether the page is still the same.
+    const newest = await get(`history/${inPath(key)}`, { limit: 1, before });
+    const state = [before, newest.changes[0]?.mod_revision].join();
+    if (state === drawn) return;
+    // One more than is shown, to compare the last one with.
+    const { changes, begins, next } = await get(`history/${inPath(key)}`, { limit: PAGE_CHANGES + 1, before });
+    const shown = changes.slice(0, next == null ? PAGE_CHANGES : Math.max(1, changes.length - 1));
+    const hasOlder = next != null || shown.length < changes.length;
+    const who = await writers(shown.map(change => change.mod_revision));
+    drawn = state;
+    show(list,
+      shown.map((change, index) => entry(change, changes[index + 1], who.get(change.mod_revision))),
+      !changes.length && h('p.empty', 'No change of this key is known.'),
+      !hasOlder && h('p.muted', `The history begins at revision ${count(begins)}.`),
+      h('div.actions',
+        trail.length > 0 && button('Newer', () => turn(trail.pop())),
+        hasOlder && button('Older', () => trail.push(before) && turn(shown.at(-1).mod_revision), { id: 'older' })));
+  });
+}
+
+function entry(change, older, writer) {
+  const value = change => (change?.type === 'put' ? ofItem(change) : null);
+  const [tone, word] = change.type === 'delete' ? ['bad', 'deleted'] : change.version === 1 ? ['good', 'created'] : ['info', `version ${count(change.version)}`];
+  return h('article.change', { 'data-id': change.mod_revision },
+    h('div.facts', h('strong', `Revision ${count(change.mod_revision)}`), badge(tone, word), h('span', writer ?? 'The writer is not known.')),
+    !older && change.version > 1 && h('p.muted', 'The version before it is not kept. This is the whole value.'),
+    (older || change.type === 'put') && difference(value(older), value(change)));
+}

@@ -1,0 +1,43 @@
+// Repeats work while somebody can see its result.
+
+import { notice, show } from './dom.js';
+import { sentence } from './format.js';
+
+/** After slow work the pause is this many times as long as the work, so a busy node is asked less often. */
+const PAUSE_PER_WORK = 4;
+const PAUSE_MAX_MS = 10_000;
+
+/**
+ * Calls `work` now, and again after each pause, until `signal` aborts. A hidden tab does nothing. A failure is shown in the element
+ * `errors`. Returns a function that ends the pause.
+ */
+export function poll({ signal, everyMs, errors }, work) {
+  let [isDue, endPause] = [false, () => {}];
+  const again = () => {
+    isDue = true;
+    endPause();
+  };
+  document.addEventListener('visibilitychange', again, { signal });
+  (async () => {
+    while (!signal?.aborted) {
+      const began = performance.now();
+      isDue = false;
+      if (!document.hidden) await reporting(errors, work);
+      const pauseMs = Math.max(everyMs, Math.min(PAUSE_MAX_MS, PAUSE_PER_WORK * (performance.now() - began)));
+      if (!isDue) await new Promise(resolve => setTimeout((endPause = resolve), pauseMs));
+    }
+  })();
+  return again;
+}
+
+async function reporting(errors, work) {
+  try {
+    await work();
+    if (errors) show(errors);
+  } catch (error) {
+    // The banner at the top of the page says that the node is gone.
+    if (errors) show(errors, error.kind !== 'no-answer' && failure(error));
+  }
+}
+
+export const failure = error => notice('bad', sentence(error.message));

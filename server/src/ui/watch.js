@@ -1,0 +1,64 @@
+// The view of a running watch: the newest changes under a prefix.
+
+import { badge, button, form, h, keyInput, show, table } from './dom.js';
+import { follow } from './follow.js';
+import { count, time } from './format.js';
+import { decode, label, link, typed } from './key.js';
+import { preview } from './value.js';
+
+const ROWS_MAX = 200;
+const DRAW_EVERY_MS = 200;
+
+/** It outlives the view: a watch continues where it was when the user comes back. */
+const kept = { prefix: '', isRunning: false, position: {}, rows: [], rowsMade: 0 };
+
+export function watch(main, signal) {
+  const prefix = keyInput({ id: 'prefix', placeholder: 'Keys that begin with… (empty: all keys)', 'aria-label': 'Prefix', value: label(kept.prefix) });
+  const [controls, state, list] = [h('span.actions'), h('p.state', { id: 'watch-state', role: 'status' }), h('div', { id: 'changes' })];
+  let [life, drawing] = [null, null];
+
+  const draw = () => {
+    drawing = null;
+    show(controls,
+      h('button.primary', { id: 'start' }, 'Watch'),
+      button(kept.isRunning || !kept.position.next && !kept.position.skipsFrom ? 'Pause' : 'Resume', () => run(!kept.isRunning), { id: 'pause', disabled: !life }),
+      button('Clear', () => draw((kept.rows = []))));
+    show(list, table(['Seen at', '#Revision', 'Change', 'Key', 'Value'], kept.rows.map(row), 'No changes yet.'));
+  };
+  const add = rows => {
+    kept.rows = [...rows.map(row => ({ ...row, id: kept.rowsMade++, seenAt: Date.now() })).reverse(), ...kept.rows].slice(0, ROWS_MAX);
+    drawing ??= setTimeout(draw, DRAW_EVERY_MS);
+  };
+  const listener = {
+    changes: changes => add(changes.map(brief)),
+    skipped: (from, to) => add([{ type: 'skipped', text: `Revisions ${count(from)} to ${count(to)} are not shown.` }]),
+    state: (tone, text) => show(state, h(`span.dot.${tone}`), text),
+  };
+  const run = isRunning => {
+    life?.abort();
+    [life, kept.isRunning] = [new AbortController(), isRunning];
+    if (isRunning) follow(kept.prefix, kept.position, life.signal, listener);
+    listener.state('none', isRunning ? 'Connecting…' : 'Paused. It resumes where it stopped.');
+    draw();
+  };
+  const start = () => {
+    Object.assign(kept, { prefix: typed(prefix.value), position: {}, rows: [] });
+    run(true);
+  };
+
+  main.append(h('section.card', form('form.bar', start, prefix, controls), state, list));
+  signal.addEventListener('abort', () => life?.abort());
+  listener.state('none', 'Not started. A watch makes the cluster keep a history, if it keeps none yet.');
+  if (kept.isRunning || kept.position.next) run(kept.isRunning);
+  draw();
+}
+
+/** Only the beginning of the value is kept. A slice of a string would keep all of it in memory, so it is copied. */
+const brief = change =>
+  ({ type: change.type, revision: change.mod_revision, key: decode(change.key), text: change.type === 'put' ? [...preview(change)].join('') : '' });
+
+function row({ id, seenAt, type, revision, key, text }) {
+  const tone = { put: 'info', delete: 'bad', skipped: 'warn' }[type];
+  const name = key && h('a.mono', { href: link(type === 'put' ? 'keys' : 'history', key) }, label(key));
+  return { id, cells: [time(seenAt), count(revision), badge(tone, type), name, h(key ? 'span.mono' : 'span', text)] };
+}

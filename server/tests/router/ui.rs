@@ -1,0 +1,45 @@
+//! The files of the page at `/ui`, and the ways to it. `tests/tests/ui` uses it in a browser.
+
+use super::*;
+
+const FIREFOX: &str = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
+
+async fn accepting(server: &Server, uri: &str, accept: &str) -> Answer {
+    server.call(Request::get(uri).header("accept", accept).body(Body::empty()).expect("a request")).await
+}
+
+#[tokio::test]
+async fn every_file_of_the_page_is_served_with_a_policy() {
+    let server = Server::start().await;
+    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/ui")).expect("the folder is there") {
+        let path = entry.expect("it can be read").path();
+        let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
+        let answer =
+            server.get(&if name == "index.html" { "/ui".to_owned() } else { format!("/ui/{name}") }).await.ok();
+        assert_eq!(answer.text(), std::fs::read_to_string(&path).expect("it is text"), "{name}");
+        let policy = answer.header("content-security-policy").expect("a policy");
+        assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
+    }
+    server.get("/ui/nothing.js").await.problem(404, "not-found");
+    server.put("/ui", "1").await.problem(405, "method-not-allowed");
+}
+
+#[tokio::test]
+async fn only_browsers_are_sent_to_the_page_wherever_the_router_is() {
+    let server = Server::start().await;
+    for accept in ["*/*", "application/json", "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2"] {
+        assert_eq!(accepting(&server, "/", accept).await.ok().json()["links"]["ui"], "/ui");
+    }
+    let nested = Server { node: server.node.clone(), app: Router::new().nest("/a/store", server.app.clone()) };
+    for (server, uri, location) in [
+        (&server, "/", "./ui"),
+        (&server, "/ui/", "../ui"),
+        (&nested, "/a/store", "store/ui"),
+        (&nested, "/a/store/ui/", "../ui"),
+    ] {
+        let answer = accepting(server, uri, FIREFOX).await;
+        assert_eq!((answer.status, answer.header("location")), (303, Some(location)), "{uri}");
+    }
+    assert!(nested.get("/a/store/ui").await.ok().text().contains(r#"src="ui/app.js""#));
+    nested.get("/a/store/ui/app.js").await.ok();
+}
