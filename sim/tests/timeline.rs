@@ -1,10 +1,8 @@
 //! The timeline: its data has what happened, and its page works in a real browser.
 
-#[path = "timeline/browser.rs"]
-mod browser;
-
 use std::path::{Path, PathBuf};
 
+use e2e::Browser;
 use quorate_check::history::{Outcome, Violation};
 use quorate_check::revision_order::REAL_TIME;
 use quorate_sim::Recorded;
@@ -13,8 +11,6 @@ use quorate_sim::timeline;
 use serde_json::{Value, json};
 use sim::kv::{Kv, Report, record, run};
 use sim::replay::commands;
-
-use browser::Browser;
 
 fn page(report: &Report, recorded: Vec<Recorded>) -> String {
     timeline::page::<Kv>(report, recorded, &commands(report))

@@ -11,6 +11,7 @@
 
 mod admin;
 mod binary;
+mod browser;
 mod cluster;
 mod directory;
 mod eventually;
@@ -27,6 +28,7 @@ mod walkthrough;
 
 pub use admin::{ask, done, start_alone, voters};
 pub use binary::quorate;
+pub use browser::Browser;
 pub use cluster::{Cluster, Member, Node, Nodes};
 pub use directory::Directory;
 pub use eventually::{DEADLINE, STEP, eventually, pause};

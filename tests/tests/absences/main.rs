@@ -255,7 +255,7 @@ fn dependencies_point_one_way() {
         ("quorate-server", &["quorate-core", "quorate-kv", "quorate"]),
         ("quorate-check", &[]),
         ("quorate-sim", &["quorate-core", "quorate", "quorate-check"]),
-        ("sim", &["quorate-core", "quorate-kv", "quorate", "quorate-server", "quorate-check", "quorate-sim"]),
+        ("sim", &["quorate-core", "quorate-kv", "quorate", "quorate-server", "quorate-check", "quorate-sim", "e2e"]),
         ("e2e", &["quorate-core", "quorate-kv", "quorate-check"]),
     ];
     let metadata = cargo(&["metadata", "--no-deps", "--format-version", "1", "--locked", "--offline"]);

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A browser with one window. It ends when it is dropped.
+#[derive(Debug)]
 pub struct Browser {
     driver: Child,
     port: u16,
@@ -60,7 +61,7 @@ impl Browser {
         self.post("execute/async", &json!({ "script": script, "args": [] }));
     }
 
-    /// Clicks an element as a user does: it must be visible.
+    /// Clicks an element as a user does: it must be visible. Here and below, more of a CSS selector may follow the `id`.
     pub fn click(&self, id: &str) {
         let element = self.element(id);
         self.post(&format!("element/{element}/click"), &json!({}));
@@ -76,8 +77,25 @@ impl Browser {
     /// Presses and releases a key, outside of any input.
     pub fn key(&self, key: &str) {
         self.run("document.activeElement.blur()");
-        let strokes = ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
+        self.press(key);
+    }
+
+    /// Presses these keys one after the other, wherever the focus is. WebDriver's Shift, Control and Alt are held until the end.
+    pub fn press(&self, keys: &str) {
+        let is_held = |key: &char| ('\u{e008}'..='\u{e00a}').contains(key);
+        let stroke = |kind: &str, key: char| json!({ "type": kind, "value": key });
+        let mut strokes = Vec::new();
+        for key in keys.chars() {
+            strokes.push(stroke("keyDown", key));
+            strokes.extend((!is_held(&key)).then(|| stroke("keyUp", key)));
+        }
+        strokes.extend(keys.chars().filter(is_held).map(|key| stroke("keyUp", key)));
         self.post("actions", &json!({ "actions": [{ "type": "key", "id": "keys", "actions": strokes }] }));
+    }
+
+    /// Sends a command of Chromium's DevTools protocol, and returns its result.
+    pub fn devtools(&self, command: &str, parameters: &Value) -> Value {
+        self.post("goog/cdp/execute", &json!({ "cmd": command, "params": parameters }))
     }
 
     /// The text of an element, as it is in the page.
