@@ -53,7 +53,9 @@ class Editor {
     this.#form.append(...[isNew && field('Key', this.#name), this.#facts, this.#conflict, this.#text].filter(Boolean),
       h('div.bar', this.#actions, h('span.actions', isNew && field('Expires after (s)', this.#ttl), this.#formats)), this.#result);
     this.#form.hidden = true;
-    this.#form.onkeydown = event => event.key === 'Enter' && (event.ctrlKey || event.metaKey) && this.#form.requestSubmit();
+    this.#form.onkeydown = event => {
+      if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) this.#form.requestSubmit();
+    };
     parent.append(errors, this.#form);
 
     const draft = drafts.get(this.#draftId);
@@ -62,7 +64,6 @@ class Editor {
     if (draft) this.#setText(draft);
     if (isNew) this.#name.focus();
     else this.#readNow = poll({ signal, everyMs: 1000, errors }, () => this.#follow());
-    if (isNew) this.#name.setSelectionRange(this.#name.value.length, this.#name.value.length);
   }
 
   get #isEdited() {
@@ -76,7 +77,6 @@ class Editor {
     this.#newest = newest;
     if (newest.tag === this.#base?.tag) this.#base = newest;
     else if (!this.#isEdited || this.#holds(newest)) this.#load(newest);
-    else show(this.#result);
     this.#draw();
     this.#drawConflict();
   }

@@ -66,7 +66,7 @@ async function connect(prefix, position, signal, listener) {
 
 /** A function that takes the lines of one connection. Only whole revisions are passed on, because a watch resumes at a whole revision. */
 function taker(position, listener) {
-  let [revision, spent] = [[], { since: 0 }];
+  let [revision, spent] = [[], { since: -Infinity }];
   return line => {
     const event = parseAnswer(line);
     if (event.type === 'error') throw new Problem(event.problem);

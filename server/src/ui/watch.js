@@ -10,7 +10,7 @@ const ROWS_MAX = 200;
 const DRAW_EVERY_MS = 200;
 
 /** It outlives the view: a watch continues where it was when the user comes back. */
-const kept = { prefix: '', isRunning: false, position: {}, rows: [], rowsMade: 0 };
+const kept = { prefix: '', hasStarted: false, isRunning: false, position: {}, rows: [], rowsMade: 0 };
 
 export function watch(main, signal) {
   const prefix = keyInput({ id: 'prefix', placeholder: 'Keys that begin with… (empty: all keys)', 'aria-label': 'Prefix', value: label(kept.prefix) });
@@ -21,7 +21,7 @@ export function watch(main, signal) {
     drawing = null;
     show(controls,
       h('button.primary', { id: 'start' }, 'Watch'),
-      button(kept.isRunning || !kept.position.next && !kept.position.skipsFrom ? 'Pause' : 'Resume', () => run(!kept.isRunning), { id: 'pause', disabled: !life }),
+      button(kept.isRunning || !kept.hasStarted ? 'Pause' : 'Resume', () => run(!kept.isRunning), { id: 'pause', disabled: !kept.hasStarted }),
       button('Clear', () => draw((kept.rows = []))));
     show(list, table(['Seen at', '#Revision', 'Change', 'Key', 'Value'], kept.rows.map(row), 'No changes yet.'));
   };
@@ -42,14 +42,14 @@ export function watch(main, signal) {
     draw();
   };
   const start = () => {
-    Object.assign(kept, { prefix: typed(prefix.value), position: {}, rows: [] });
+    Object.assign(kept, { prefix: typed(prefix.value), hasStarted: true, position: {}, rows: [] });
     run(true);
   };
 
   main.append(h('section.card', form('form.bar', start, prefix, controls), state, list));
   signal.addEventListener('abort', () => life?.abort());
   listener.state('none', 'Not started. A watch makes the cluster keep a history, if it keeps none yet.');
-  if (kept.isRunning || kept.position.next) run(kept.isRunning);
+  if (kept.hasStarted) run(kept.isRunning);
   draw();
 }
 
