@@ -4,14 +4,14 @@ use std::io;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{Method, Request, Response, header};
+use axum::http::{HeaderMap, Method, Request, Response, header};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::address::Address;
 
@@ -19,7 +19,7 @@ use crate::address::Address;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the start of a snapshot. The node has to make its state durable before.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);
-const BODY_BYTES_MAX: usize = 16 << 20;
+const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// How long a node has to answer before the next one is tried.
 const REACH_WITHIN: Duration = Duration::from_secs(3);
@@ -37,6 +37,10 @@ impl From<Address> for Endpoints {
 impl Endpoints {
     pub(crate) fn new(addresses: Vec<Address>) -> Option<Self> {
         (!addresses.is_empty()).then_some(Self(addresses))
+    }
+
+    pub(crate) fn addresses(&self) -> &[Address] {
+        &self.0
     }
 
     /// The first address that answers. If none does, the first of all: a request to it then returns the error.
@@ -67,34 +71,108 @@ async fn answers(address: &Address) -> bool {
     matches!(timeout(REACH_WITHIN, answer).await, Ok(Ok(_)))
 }
 
+/// A request that can be sent several times.
+#[derive(Clone, Debug)]
+pub(crate) struct Question {
+    method: Method,
+    target: String,
+    headers: Vec<(&'static str, String)>,
+    body: Bytes,
+    /// Whether the body of a successful answer is read piece by piece.
+    is_streamed: bool,
+}
+
+impl Question {
+    pub(crate) fn new(method: Method, target: impl Into<String>) -> Self {
+        Self { method, target: target.into(), headers: Vec::new(), body: Bytes::new(), is_streamed: false }
+    }
+
+    pub(crate) fn get(target: impl Into<String>) -> Self {
+        Self::new(Method::GET, target)
+    }
+
+    /// A write that is applied once, at however many nodes it arrives: it has an `Idempotency-Key`.
+    pub(crate) fn once(method: Method, target: impl Into<String>) -> Self {
+        Self::new(method, target).header("idempotency-key", format!("{:032x}", rand::random::<u128>()))
+    }
+
+    pub(crate) fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.headers.push((name, value.into()));
+        self
+    }
+
+    pub(crate) fn body(self, content_type: &str, body: impl Into<Bytes>) -> Self {
+        Self { body: body.into(), ..self }.header("content-type", content_type)
+    }
+
+    pub(crate) fn json(self, body: impl Into<Bytes>) -> Self {
+        self.body("application/json", body)
+    }
+
+    pub(crate) fn streamed(self) -> Self {
+        Self { is_streamed: true, ..self }
+    }
+
+    pub(crate) fn is_write(&self) -> bool {
+        !self.method.is_safe()
+    }
+}
+
 /// The answer of a node.
 pub(crate) struct Answer {
     pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
+    /// Empty if it is streamed.
     pub(crate) body: Bytes,
+    stream: Option<(Address, Incoming)>,
 }
 
 impl Answer {
+    pub(crate) fn new(status: u16, body: Bytes) -> Self {
+        Self { status, headers: HeaderMap::new(), body, stream: None }
+    }
+
     pub(crate) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
     /// Whether the change may have been made, although the answer is an error.
     pub(crate) fn is_unknown(&self) -> bool {
-        serde_json::from_slice::<serde_json::Value>(&self.body).is_ok_and(|problem| problem["outcome"] == "unknown")
+        self.problem()["outcome"] == "unknown"
+    }
+
+    /// Whether the node promises that the change was not made. A proxy in front of it promises nothing.
+    pub(crate) fn is_not_applied(&self) -> bool {
+        self.problem()["outcome"] == "not-applied"
     }
 
     /// Whether the request failed as it does without a quorum.
     pub(crate) fn lacks_quorum(&self) -> bool {
-        let problem = serde_json::from_slice::<serde_json::Value>(&self.body).unwrap_or_default();
-        let kind = problem["type"].as_str().and_then(|kind| kind.strip_prefix("urn:quorate:problem:"));
-        kind.is_some_and(|kind| ["no-leader", "timeout"].contains(&kind))
+        ["no-leader", "timeout"].contains(&self.kind().as_str())
+    }
+
+    /// The last part of the type of the problem, such as `no-leader`. Empty if the answer is no problem.
+    pub(crate) fn kind(&self) -> String {
+        let problem = self.problem();
+        problem["type"].as_str().and_then(|kind| kind.strip_prefix("urn:quorate:problem:")).unwrap_or("").to_owned()
     }
 
     /// What went wrong, for people: the detail of a problem, or the whole body.
     pub(crate) fn complaint(&self) -> String {
-        let problem = serde_json::from_slice::<serde_json::Value>(&self.body).unwrap_or_default();
         let text = String::from_utf8_lossy(&self.body);
-        problem["detail"].as_str().unwrap_or_else(|| text.trim()).to_owned()
+        self.problem()["detail"].as_str().unwrap_or_else(|| text.trim()).to_owned()
+    }
+
+    /// The next piece of a body that is streamed, or `None` at its end.
+    pub(crate) async fn piece(&mut self, within: Duration) -> Result<Option<Bytes>, ClientError> {
+        let Some((from, stream)) = &mut self.stream else { return Ok(None) };
+        let frame = timeout(within, stream.frame()).await.map_err(|_| ClientError::Timeout(from.clone(), within))?;
+        let frame = frame.transpose().map_err(|error| lost(from, &error))?;
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
+    }
+
+    fn problem(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.body).unwrap_or_default()
     }
 }
 
@@ -105,7 +183,7 @@ pub(crate) enum ClientError {
     Connect(Address, io::Error),
     #[error("no answer from {0}: {1}")]
     Lost(Address, String),
-    #[error("no answer from {0} within {seconds} s", seconds = .1.as_secs())]
+    #[error("no answer from {0} within {seconds} s", seconds = tenths(.1))]
     Timeout(Address, Duration),
     /// The caller failed to take the body of the answer, for instance to write it to a file.
     #[error("{0}")]
@@ -119,8 +197,25 @@ pub(crate) async fn send(
     target: &str,
     body: Option<Vec<u8>>,
 ) -> Result<Answer, ClientError> {
-    let answered = exchange(to, method, target, body, TIMEOUT, async |response| collect(to, response).await);
-    within(to, TIMEOUT, answered).await
+    ask(to, &Question::new(method, target).json(body.unwrap_or_default()), TIMEOUT).await
+}
+
+/// Sends one request on a connection of its own. The time is for all of the answer that is not streamed.
+pub(crate) async fn ask(to: &Address, question: &Question, within: Duration) -> Result<Answer, ClientError> {
+    let deadline = Instant::now() + within;
+    let unconnected = |_| ClientError::Connect(to.clone(), io::ErrorKind::TimedOut.into());
+    let (mut sender, connection) = timeout_at(deadline, connect(to)).await.map_err(unconnected)??;
+    // It ends when the answer is read or dropped.
+    tokio::spawn(connection);
+    let head = Request::builder().method(&question.method).uri(&question.target).header(header::HOST, to.to_string());
+    let head = head.header(header::USER_AGENT, concat!("quorate/", env!("CARGO_PKG_VERSION")));
+    let head = question.headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
+    let request = head.body(Body::from(question.body.clone())).map_err(|e| lost(to, &e))?;
+    let answered = async {
+        let response = sender.send_request(request).await.map_err(|e| lost(to, &e))?;
+        read(to, response, question.is_streamed).await
+    };
+    timeout_at(deadline, answered).await.map_err(|_| ClientError::Timeout(to.clone(), within))?
 }
 
 /// Gets a large body, and calls `take` with each piece of it. Returns `Some` if the node answers with an error.
@@ -129,36 +224,28 @@ pub(crate) async fn download(
     target: &str,
     mut take: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<Option<Answer>, ClientError> {
-    let taken = async |response: Response<Incoming>| {
-        if !response.status().is_success() {
-            return within(to, TIMEOUT, collect(to, response)).await.map(Some);
-        }
-        let mut body = response.into_body();
-        while let Some(frame) = within(to, TIMEOUT, async { Ok(body.frame().await) }).await? {
-            let frame = frame.map_err(|error| lost(to, &error))?;
-            frame.data_ref().map_or(Ok(()), |bytes| take(bytes)).map_err(ClientError::Taken)?;
-        }
-        Ok(None)
-    };
-    exchange(to, Method::GET, target, None, SNAPSHOT_TIMEOUT, taken).await
+    let mut answer = ask(to, &Question::get(target).streamed(), SNAPSHOT_TIMEOUT).await?;
+    while let Some(piece) = answer.piece(TIMEOUT).await? {
+        take(&piece).map_err(ClientError::Taken)?;
+    }
+    Ok((!answer.is_success()).then_some(answer))
+}
+
+fn tenths(time: &Duration) -> f64 {
+    (time.as_secs_f64() * 10.0).round() / 10.0
 }
 
 fn lost(to: &Address, error: &dyn std::fmt::Display) -> ClientError {
     ClientError::Lost(to.clone(), error.to_string())
 }
 
-async fn within<T>(
-    to: &Address,
-    time: Duration,
-    work: impl Future<Output = Result<T, ClientError>>,
-) -> Result<T, ClientError> {
-    timeout(time, work).await.unwrap_or_else(|_| Err(ClientError::Timeout(to.clone(), time)))
-}
-
-async fn collect(to: &Address, response: Response<Incoming>) -> Result<Answer, ClientError> {
-    let status = response.status().as_u16();
-    let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await.map_err(|e| lost(to, &e))?;
-    Ok(Answer { status, body: body.to_bytes() })
+async fn read(from: &Address, response: Response<Incoming>, is_streamed: bool) -> Result<Answer, ClientError> {
+    let (head, body) = response.into_parts();
+    let (body, stream) = match is_streamed && head.status.is_success() {
+        true => (Bytes::new(), Some((from.clone(), body))),
+        false => (Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|e| lost(from, &e))?.to_bytes(), None),
+    };
+    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body, stream })
 }
 
 /// Connects. The second result is the connection, which has to be polled to send and receive.
@@ -172,36 +259,5 @@ pub(crate) async fn connect(
         stream.set_nodelay(true).map_err(|error| ClientError::Connect(to.clone(), error))?;
         http1::handshake(TokioIo::new(stream)).await.map_err(|e| lost(to, &e))
     };
-    within(to, TIMEOUT, opened).await
-}
-
-/// Sends a request, waits at most `begins_within` for the head of the answer, and lets `take` read the rest.
-async fn exchange<T>(
-    to: &Address,
-    method: Method,
-    target: &str,
-    body: Option<Vec<u8>>,
-    begins_within: Duration,
-    take: impl AsyncFnOnce(Response<Incoming>) -> Result<T, ClientError>,
-) -> Result<T, ClientError> {
-    let (mut sender, connection) = connect(to).await?;
-    let request = Request::builder()
-        .method(method)
-        .uri(target)
-        .header(header::HOST, to.to_string())
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(body.map_or_else(Body::empty, Body::from))
-        .map_err(|e| lost(to, &e))?;
-    let answered = async {
-        let response = async { sender.send_request(request).await.map_err(|e| lost(to, &e)) };
-        let response = within(to, begins_within, response).await?;
-        take(response).await
-    };
-    // The connection sends and receives while it is polled. It may end before the answer is complete in `answered`.
-    let mut answered = std::pin::pin!(answered);
-    tokio::select! {
-        biased;
-        answer = &mut answered => answer,
-        _ = connection => answered.await,
-    }
+    timeout(TIMEOUT, opened).await.map_err(|_| ClientError::Timeout(to.clone(), TIMEOUT))?
 }

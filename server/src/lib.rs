@@ -20,6 +20,7 @@
 
 mod address;
 mod cli;
+#[allow(dead_code, reason = "commands that use all of it follow")]
 mod client;
 mod config;
 mod grpc;
@@ -27,22 +28,26 @@ mod http;
 mod list;
 mod metrics;
 mod percent;
+mod program;
 mod rest;
 mod serve;
 mod service;
 mod signals;
 mod task;
 pub mod telemetry;
+mod terminal;
 
 pub use address::{Address, AddressError};
 pub use cli::{Command, warn_of_unknown_variables};
 pub use client::Endpoints;
 pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
 pub use grpc::{admit_reserved, etcd};
+pub use program::main;
 pub use rest::{app, dialect, problem};
 pub use serve::{ServeError, serve};
 pub use signals::{interrupted, interrupted_again};
-pub use task::admin::{AdminError, ready};
+pub use task::admin::ready;
 pub use task::backup::{BackupError, back_up, restore_from};
 pub use task::bench::{Bench, BenchError};
+pub use task::frame::AdminError;
 pub use task::request::Request;

@@ -17,8 +17,8 @@ use self::node::NodeArgs;
 use self::parser::{parse, two_dashes};
 use crate::client::Endpoints;
 use crate::config::{ConfigError, ServerConfig};
-use crate::task::admin;
 use crate::task::bench::Bench;
+use crate::task::frame::ApiFlag;
 use crate::task::request::{Operation, Request};
 
 /// What the program can do besides running a node.
@@ -42,12 +42,12 @@ enum Task {
         #[arg(long)]
         stale: bool,
         #[command(flatten)]
-        api: admin::ApiFlag,
+        api: ApiFlag,
     },
     /// Check whether a node is ready: prints one line, and exits with 0 if it is. For health checks in images without a shell
     Ready {
         #[command(flatten)]
-        api: admin::ApiFlag,
+        api: ApiFlag,
     },
     /// Put load on a running cluster, and print how fast it answers
     Bench(Bench),
@@ -135,7 +135,7 @@ impl Command {
         let cli: Cli = parse(Cli::command(), args.iter().cloned().map(two_dashes), task)?;
         match cli.task {
             Some(Task::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
-            Some(Task::Operation(operation)) => Ok(Self::Admin(Request(operation))),
+            Some(Task::Operation(operation)) => Ok(Self::Admin(Request { operation, program: Cli::command })),
             Some(Task::Backup { file, stale, api }) => Ok(Self::Backup { file, api: api.into(), stale }),
             Some(Task::Ready { api }) => Ok(Self::Ready { api: api.into() }),
             Some(Task::Bench(bench)) => Ok(Self::Bench(bench)),

@@ -1,31 +1,15 @@
 //! `quorate member …` and `quorate leader …`: requests of an operator to a running cluster, through any of its nodes.
 
 use axum::http::Method;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::frame::{self, AdminError, ApiFlag};
 use crate::address::Address;
 use crate::client::{self, ClientError, Endpoints};
 use crate::list::{List, items};
 use crate::percent;
-
-/// Which node is asked.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct ApiFlag {
-    /// Address of the REST API of any node; of several, separated by commas, the first that answers is used
-    /// [default: the port of QUORATE_API_ADDR on this host, or http://127.0.0.1:8080]
-    #[arg(long, env = "QUORATE_API", value_name = "ADDR,…")]
-    api: Vec<List<Address>>,
-}
-
-impl From<ApiFlag> for Endpoints {
-    fn from(ApiFlag { api }: ApiFlag) -> Self {
-        // In the environment of a node, for instance in its container, the default is that node.
-        let own = || std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse().ok());
-        Self::new(items(api)).unwrap_or_else(|| own().unwrap_or(Address::loopback(8080)).into())
-    }
-}
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MemberTask {
@@ -90,21 +74,16 @@ pub(super) struct Call {
     done: Option<String>,
 }
 
-/// Why a request of an operator failed: one line.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct AdminError(pub(super) String);
-
 /// Asks a node whether it is ready. Returns what to print.
 ///
 /// # Errors
 /// The node is not ready, or does not answer.
 pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
     let answer = client::send(&api.reach().await, Method::GET, "/readyz", None).await;
-    let answer = answer.map_err(|error| AdminError(format!("{error}; set --api to the API of the node")))?;
+    let answer = answer.map_err(|error| AdminError::new(format!("{error}; set --api to the API of the node")))?;
     match answer.is_success() {
         true => Ok("ready\n".to_owned()),
-        false => Err(AdminError(format!("not ready: {}", answer.complaint()))),
+        false => Err(AdminError::new(format!("not ready: {}", answer.complaint()))),
     }
 }
 
@@ -159,9 +138,9 @@ impl Call {
         let api = self.api.reach().await;
         let answer = client::send(&api, self.method, &self.target, self.body).await.map_err(|error| match error {
             ClientError::Lost(..) | ClientError::Timeout(..) if changes => {
-                AdminError(format!("{error}; {PERHAPS_DONE}"))
+                AdminError::new(format!("{error}; {PERHAPS_DONE}"))
             }
-            _ => AdminError(format!("{error}; set --api to the API of a running node")),
+            _ => AdminError::new(format!("{error}; set --api to the API of a running node")),
         })?;
         if !answer.is_success() {
             let advice = match answer.status {
@@ -169,10 +148,10 @@ impl Call {
                 _ if answer.lacks_quorum() => format!("; {PERHAPS_LOST}"),
                 _ => String::new(),
             };
-            return Err(AdminError(format!("{} ({}){advice}", answer.complaint(), answer.status)));
+            return Err(AdminError::new(format!("{} ({}){advice}", answer.complaint(), answer.status)));
         }
         let strange = |error: serde_json::Error| {
-            AdminError(format!("this version of quorate does not understand the answer of {api}: {error}"))
+            AdminError::new(format!("this version of quorate does not understand the answer of {api}: {error}"))
         };
         match self.done {
             Some(done) => {
@@ -243,22 +222,15 @@ const PERHAPS_LOST: &str = "if a majority of the nodes is down, start them again
 
 /// One line for each member, in columns, and then the problems of members.
 fn table(nodes: &NodesAnswer) -> String {
-    let head = ["ID", "NAME", "STATUS", "PEERS", "API"].map(str::to_owned);
     let row = |member: &Member| {
         let address = |addresses: &[String]| if addresses.is_empty() { "-".to_owned() } else { addresses.join(",") };
         let Member { id, name, status, peer_addrs, api_addrs, .. } = member;
         [id.clone(), name.clone(), status.clone(), address(peer_addrs), address(api_addrs)]
     };
-    let rows: Vec<_> = std::iter::once(head).chain(nodes.nodes.iter().map(row)).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; 5] = std::array::from_fn(width);
-    let line = |row: &[String; 5]| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
-    };
+    let rows: Vec<_> = nodes.nodes.iter().map(row).collect();
     let missing = nodes.missing.iter().map(|peer| format!("{} is not a member: {}", peer.name, peer.why));
     let troubles = nodes.nodes.iter().filter_map(Member::trouble).chain(missing).map(|trouble| trouble + "\n");
-    rows.iter().map(line).chain(troubles).collect()
+    std::iter::once(frame::table(&["ID", "NAME", "STATUS", "PEERS", "API"], &rows)).chain(troubles).collect()
 }
 
 #[cfg(test)]

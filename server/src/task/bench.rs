@@ -200,7 +200,7 @@ impl BenchClient {
             Ok(Err(error)) => Err(format!("{}: {error}", self.to)),
             Ok(Ok((status, _))) if status.is_success() => Ok(()),
             Ok(Ok((status, body))) => {
-                let answer = client::Answer { status: status.as_u16(), body };
+                let answer = client::Answer::new(status.as_u16(), body);
                 Err(format!("{}: {} ({status})", self.to, answer.complaint()))
             }
         }

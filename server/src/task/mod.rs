@@ -4,6 +4,9 @@ pub(crate) mod admin;
 pub(crate) mod backup;
 pub(crate) mod bench;
 mod etcd_files;
+#[allow(dead_code, unused_imports, reason = "commands that use all of it follow")]
+pub(crate) mod frame;
 mod import;
+mod manual;
 mod new_file;
 pub(crate) mod request;

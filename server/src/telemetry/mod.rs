@@ -11,7 +11,7 @@ mod outputs;
 mod zap;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
@@ -21,11 +21,16 @@ use tracing_subscriber::{Layer, fmt};
 pub use self::lines::Lines;
 use self::outputs::Outputs;
 use crate::config::{ConfigError, LogFormat, LogLevel, LogOutput, ServerConfig};
+use crate::terminal;
 
 /// Sends every event of the process, and the messages of panics, to stderr. Returns the queue, which is to be flushed before
 /// the process ends. Only the first call of a process has an effect on events.
 pub fn init(level: LogLevel, format: LogFormat) -> Lines {
-    start(level, Style { format, has_colours: std::io::stderr().is_terminal(), is_etcd: false }, std::io::stderr())
+    start(
+        level,
+        Style { format, has_colours: terminal::has_colours(&std::io::stderr()), is_etcd: false },
+        std::io::stderr(),
+    )
 }
 
 /// As [`init`], with the level, the format and the outputs of `config`.
@@ -33,7 +38,7 @@ pub fn init(level: LogLevel, format: LogFormat) -> Lines {
 /// # Errors
 /// A log file cannot be opened.
 pub fn init_for(config: &ServerConfig) -> Result<Lines, ConfigError> {
-    let has_colours = config.log_outputs.iter().eq([&LogOutput::Stderr]) && std::io::stderr().is_terminal();
+    let has_colours = config.log_outputs.iter().eq([&LogOutput::Stderr]) && terminal::has_colours(&std::io::stderr());
     let style = Style { format: config.log_format, has_colours, is_etcd: config.etcd.is_some() };
     Ok(start(config.log_level, style, Outputs::open(&config.log_outputs)?))
 }

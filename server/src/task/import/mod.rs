@@ -28,10 +28,11 @@ use quorate_kv::{Import, Kv, TTL_S_MIN};
 
 use self::error::{BY_A_COPY, ImportError};
 use self::pages::Pages;
-use self::report::{Progress, Report, tell};
+use self::report::{Progress, Report};
 use self::sorter::Sorter;
 use self::source::Source;
 use super::etcd_files;
+use super::frame::tell;
 use super::new_file::NewFile;
 use crate::address::{Address, AddressError};
 

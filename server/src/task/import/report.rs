@@ -1,10 +1,11 @@
 //! What an import tells the operator.
 
-use std::io::{self, Write};
 use std::time::Duration;
 
 use quorate_kv::api::KeyValue;
 use tokio::time::Instant;
+
+use crate::task::frame::tell;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// The longest request of etcd's API, unless a flag has raised it.
@@ -75,11 +76,6 @@ impl Progress {
             tell(&format!("read {done} of {all} {}", self.things));
         }
     }
-}
-
-/// Prints to the standard error. An import goes on if nobody reads that.
-pub(super) fn tell(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
 }
 
 fn counted(count: u64, thing: &str) -> String {

@@ -1,0 +1,39 @@
+//! The program `quorate`: runs what its command line asks for, and makes an exit code of the result.
+
+mod node;
+mod task;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use quorate::exit_code;
+
+use self::task::{fail, print, printing};
+use crate::cli::Command;
+use crate::config::ConfigError;
+use crate::task::admin::ready;
+use crate::task::backup::{BackupError, back_up, restore_from};
+use crate::task::frame::{AdminError, Console, code};
+
+/// All of the program `quorate` but its allocator: reads the command line of this process, and runs a node or a command.
+pub fn main() -> ExitCode {
+    let with_code = |error: BackupError| AdminError::new(&error).with_code(error.exit_code());
+    match Command::parse(std::env::args_os()) {
+        Ok(Command::Serve(config)) => node::serve(&config),
+        Ok(Command::Inspect { dir, records }) => inspect(&dir, records),
+        Ok(Command::Admin(request)) => task::run(request.on_signal(), request.run_on(&mut Console::stdout())),
+        Ok(Command::Backup { file, api, stale }) => printing(back_up(&api, &file, stale), with_code),
+        Ok(Command::Ready { api }) => printing(ready(&api), AdminError::new),
+        Ok(Command::Bench(bench)) => printing(bench.run(), AdminError::new),
+        Ok(Command::Restore { file, config }) => printing(restore_from(&file, &config), with_code),
+        Err(ConfigError::Information(text)) => print(&text, code::OK),
+        Err(error) => fail(&error, code::USAGE),
+    }
+}
+
+fn inspect(dir: &Path, records: bool) -> ExitCode {
+    match quorate::inspect(dir, records) {
+        Ok(found) => print(&found.text, found.damage.map_or(code::OK, |_| exit_code::DAMAGED)),
+        Err(error) => fail(&format_args!("{}: {error}", dir.display()), code::FAILED),
+    }
+}

@@ -1,0 +1,46 @@
+//! How a command ends.
+
+/// The exit code of a command that has said all that there is to say, or why it failed.
+pub(crate) type Ended = Result<u8, AdminError>;
+
+/// Exit codes of commands. 3 to 6 are those of a node, 10 to 12 are the verdicts of `quorate status`.
+pub(crate) mod code {
+    pub(crate) const OK: u8 = 0;
+    pub(crate) const FAILED: u8 = quorate::exit_code::FAILED;
+    pub(crate) const USAGE: u8 = 2;
+    /// There is no such key, lease or member.
+    pub(crate) const NOT_FOUND: u8 = 20;
+    /// A condition does not hold. Nothing was changed.
+    pub(crate) const CONFLICT: u8 = 21;
+    /// No node could serve the request. Nothing was changed.
+    pub(crate) const UNAVAILABLE: u8 = 22;
+    /// The write may have been applied, or may still be.
+    pub(crate) const UNKNOWN: u8 = 23;
+    /// The history no longer has the revision.
+    pub(crate) const COMPACTED: u8 = 24;
+}
+
+/// Why a request of an operator failed: one line, and an exit code.
+#[derive(Debug, thiserror::Error)]
+#[error("{line}")]
+pub struct AdminError {
+    line: String,
+    code: u8,
+}
+
+impl AdminError {
+    /// A failure that has no exit code of its own.
+    pub(crate) fn new(line: impl ToString) -> Self {
+        Self { line: line.to_string(), code: code::FAILED }
+    }
+
+    #[must_use]
+    pub(crate) fn with_code(self, code: u8) -> Self {
+        Self { code, ..self }
+    }
+
+    /// The exit code for the process.
+    pub fn exit_code(&self) -> u8 {
+        self.code
+    }
+}

@@ -1,0 +1,14 @@
+//! What all commands share: their flags, the way to the cluster, their output, and how they fail.
+
+mod cluster;
+mod console;
+mod failure;
+mod flags;
+mod table;
+
+pub(crate) use self::cluster::Cluster;
+pub(crate) use self::console::{Colour, Console, tell};
+pub use self::failure::AdminError;
+pub(crate) use self::failure::{Ended, code};
+pub(crate) use self::flags::{ApiFlag, Ask, Format};
+pub(crate) use self::table::table;

@@ -1,0 +1,14 @@
+//! What the terminal can show, if there is one.
+
+use std::env;
+use std::io::IsTerminal;
+
+/// Whether the stream is a terminal that understands escape sequences.
+pub(crate) fn is_capable(stream: &impl IsTerminal) -> bool {
+    stream.is_terminal() && env::var_os("TERM").is_none_or(|term| term != "dumb")
+}
+
+/// Whether colours may be written to the stream. `NO_COLOR` counts if it is not empty (<https://no-color.org>).
+pub(crate) fn has_colours(stream: &impl IsTerminal) -> bool {
+    is_capable(stream) && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+}
