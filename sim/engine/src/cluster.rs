@@ -500,7 +500,7 @@ impl Cluster {
                 let view = node.store().view();
                 if let (Some(applied), Ok(hash)) = (view.applied(), view.state_hash()) {
                     witness.confirmed(number, node.raft().metrics().borrow_watched().current_term, applied.index);
-                    witness.state(number, applied.index, hash);
+                    witness.state(number, applied.index, &view, hash);
                 }
                 let mut reader = node.log().clone().get_log_reader().await;
                 if let Ok(entries) = reader.try_get_log_entries(..).await {

@@ -1,5 +1,6 @@
 //! Observes what the nodes of a run do, and passes it to the oracles as it happens.
 
+mod differences;
 mod medium;
 mod memory;
 mod observed;
@@ -17,9 +18,10 @@ use quorate_check::raft::{
     AppliedStays, At, CommittedImmutable, CommittedOnQuorum, DurableVote, Effect, ElectionSafety, LeaderCompleteness,
     LogEntry, LogMatching, MatchStays, Monotonic, Progress, SingleVote, StateMachineEquality,
 };
-use quorate_core::LogId;
 use quorate_core::log::recovery::Tail;
+use quorate_core::{LogId, StateRef};
 
+pub(crate) use differences::REPLICAS_DIFFER;
 pub(crate) use memory::{ProcessId, Reach};
 pub use observed::Observed;
 pub(crate) use observed::Release;
@@ -29,6 +31,7 @@ use crate::platform::{Drive, FileClass, SimRuntime, global_now};
 use crate::property::{NO_INTRUDERS, ONE_IDENTITY, STEADY, WIPED_STAYS_OUT};
 use crate::subject::{self, Committed, Words};
 use crate::trace::{Event, Trace, fold_bytes};
+use differences::{Differences, Pairs, Sight};
 use medium::Medium;
 use memory::Memories;
 
@@ -49,6 +52,7 @@ struct Oracles {
     equality: StateMachineEquality,
     /// The same oracle for each applied command; it compares other hashes.
     equality_applying: StateMachineEquality,
+    differences: Differences,
     stays: AppliedStays,
     /// The commands that some replica applied, by index, as the first replica reported them.
     commands: BTreeMap<u64, Committed>,
@@ -131,6 +135,8 @@ pub struct AppliedEntry {
     pub changes_hash: u64,
     /// A hash of the state after the command, if one was taken.
     pub state_hash: Option<u64>,
+    /// In a run that is recorded: the pairs of which these hashes were taken.
+    pairs: Vec<(Sight, Pairs)>,
 }
 
 impl Oracles {
@@ -142,7 +148,7 @@ impl Oracles {
         under_load: bool,
         applied: AppliedEntry,
     ) -> Result<(), Violation> {
-        let AppliedEntry { at: id, version, time, command, response, changes_hash, state_hash } = applied;
+        let AppliedEntry { at: id, version, time, command, response, changes_hash, state_hash, pairs } = applied;
         let index = id.index;
         let replica = self.nodes.entry(node).or_default();
         if version > std::mem::replace(&mut replica.version, version) {
@@ -159,6 +165,7 @@ impl Oracles {
         let response_hash = hash(&[&response]);
         let command_hash = command.as_ref().map_or(0, |command| hash(&[command]));
         self.immutable.observe(at, LogEntry { index, term: id.term, payload_hash: command_hash })?;
+        pairs.into_iter().for_each(|(sight, pairs)| self.differences.observe(sight, index, node, pairs));
         self.equality.observe_effect(at, index, Effect { response_hash, changes_hash })?;
         if let Some(hash) = state_hash {
             self.equality_applying.observe(at, index, hash)?;
@@ -210,6 +217,10 @@ impl Witness {
     fn note(&self, observe: impl FnOnce(&mut Oracles) -> Result<(), Violation>) {
         let mut oracles = self.lock();
         let Err(violation) = observe(&mut oracles) else { return };
+        if let Some(subject) = &oracles.differences.take_news() {
+            let (at, kind) = (global_now(), REPLICAS_DIFFER);
+            self.trace.detail(Event { at, node: 0, kind, subject, numbers: [0, 0], payload: &[] });
+        }
         if oracles.violation.is_none() {
             let (at, subject, payload) = (global_now(), violation.property, violation.explanation.as_bytes());
             self.trace.event(Event { at, node: 0, kind: "violation found", subject, numbers: [0, 0], payload });
@@ -464,8 +475,13 @@ impl Witness {
         });
     }
 
-    /// A node's state at its last applied entry.
-    pub fn state(&self, node: u32, applied: u64, state_hash: u64) {
+    /// A node's state at its last applied entry, and its hash.
+    pub fn state(&self, node: u32, applied: u64, state: &dyn StateRef, state_hash: u64) {
+        if self.trace.is_recording() {
+            let mut pairs = Pairs::new();
+            observed::state_hash(state, Some(&mut pairs));
+            self.lock().differences.observe(Sight::State, applied, node, pairs);
+        }
         self.note(|o| o.equality.observe(self.at(node), applied, state_hash));
     }
 

@@ -12,7 +12,8 @@ use quorate_sim::SplitMix;
 use quorate_sim::harness::{Ask, Trial, TrialSubject, check, find};
 use quorate_sim::plan::Plan;
 use quorate_sim::property::NO_PANIC;
-use quorate_sim::run::run;
+use quorate_sim::run::{record, run};
+use quorate_sim::timeline::text_and_page;
 
 const ACCOUNTS: u64 = 5;
 const TOTAL: u64 = 100 * ACCOUNTS;
@@ -179,6 +180,17 @@ fn a_bank_that_is_not_deterministic_is_found_and_replays() {
         let (one, other) = (once(), once());
         assert_eq!((one.hash, &one.violation), (other.hash, &other.violation), "{bug:?}");
     }
+}
+
+#[test]
+fn the_accounts_in_which_replicas_differ_are_named() {
+    let (subject, plan) = (TrialSubject::new(BankClients(Bug::HashOrder)), Plan::draw(found(Bug::HashOrder, 20).1));
+    let (report, recorded) = record(&subject, &plan);
+    assert_eq!(report.hash, run(&subject, &plan, 0).hash, "a recording is the same run");
+    let (text, page) = text_and_page::<TrialSubject<BankClients>>(&report, recorded, None, &[]);
+    let named = text.lines().find_map(|line| line.strip_prefix("  - Key “")).unwrap_or_else(|| panic!("{text}"));
+    assert!(named.contains(" wrote “") && page.contains("Key “"), "{text}");
+    println!("{text}");
 }
 
 /// A panic ends a run at once; everything before it is the same in each run.

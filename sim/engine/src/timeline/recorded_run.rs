@@ -8,6 +8,7 @@ use super::wire::FrameNames;
 use crate::run::ReportOf;
 use crate::subject::Subject;
 use crate::trace::Recorded;
+use crate::witness::REPLICAS_DIFFER;
 
 /// A run that was recorded.
 #[derive(Debug)]
@@ -34,6 +35,7 @@ impl RecordedRun {
             0 => events.last().map_or(0, |event| event.at),
             end => end,
         };
+        let differences = events.iter().find(|event| event.kind == REPLICAS_DIFFER).map(|event| event.subject.clone());
         // After this time everything is only switched off.
         events.retain(|event| event.at < end);
         let (names, lanes) = (names(&events), lanes(&events, report.plan.machines(), end));
@@ -47,7 +49,10 @@ impl RecordedRun {
         let operations = operations(&events, &revisions);
         let verdict = report.violation.as_ref().map(|violation| {
             let run = Run { operations: &operations, lanes: &lanes, applied: &applied(&events), names: &names };
-            verdict(violation, report.violated_ns.unwrap_or(end), &run)
+            let mut verdict = verdict(violation, report.violated_ns.unwrap_or(end), &run);
+            let lines = differences.iter().flat_map(|text| text.lines());
+            verdict.story.extend(lines.map(|line| (line.to_owned(), vec![], None)));
+            verdict
         });
         Self { events, end, lanes, closed, messages, operations, verdict }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Context, StateMachine, StateMut, StateRef};
 
+use super::differences::{Pairs, Sight};
 use super::{AppliedEntry, Witness, hash};
 use crate::allowed_damage::AllowedDamage;
 use crate::trace::{fold, fold_bytes};
@@ -74,10 +75,13 @@ impl Observed {
         state: &mut dyn StateMut,
         change: impl FnOnce(&mut dyn StateMut) -> Bytes,
     ) -> Bytes {
-        let mut changes = Changes { state, hashes: Vec::new() };
+        let keeps_pairs = self.witness.trace.is_recording();
+        let mut changes = Changes { state, hashes: Vec::new(), pairs: keeps_pairs.then(Pairs::new) };
         let response = change(&mut changes);
         let due = context.log_id.index.is_multiple_of(HASHED_EVERY) && self.allowed_damage.has_whole_store(self.node);
-        let state_hash = due.then(|| state_hash(&changes));
+        let mut whole = (due && keeps_pairs).then(Pairs::new);
+        let state_hash = due.then(|| state_hash(&changes, whole.as_mut()));
+        let changed = changes.pairs.take().map(|pairs| (Sight::Changes, pairs));
         let seen = [context.version.into(), context.time.as_nanos() as u64];
         let applied = AppliedEntry {
             at: context.log_id,
@@ -87,6 +91,7 @@ impl Observed {
             response: response.clone(),
             changes_hash: seen.into_iter().fold(changes.hash(), fold),
             state_hash,
+            pairs: changed.into_iter().chain(whole.map(|pairs| (Sight::State, pairs))).collect(),
         };
         self.witness.applied(self.node, applied);
         response
@@ -123,10 +128,14 @@ impl StateMachine for Observed {
     }
 }
 
-fn state_hash(state: &dyn StateRef) -> u64 {
+/// Also adds all that it reads to `pairs`.
+pub(super) fn state_hash(state: &dyn StateRef, mut pairs: Option<&mut Pairs>) -> u64 {
     let mut all = 0;
     state.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
         all = fold_bytes(fold_bytes(all, key), value);
+        if let Some(pairs) = &mut pairs {
+            pairs.insert(key.clone(), Some(value.clone()));
+        }
         true
     });
     all
@@ -137,6 +146,8 @@ struct Changes<'a> {
     state: &'a mut dyn StateMut,
     /// For each key that was changed: a hash of the key, and one of its last value.
     hashes: Vec<(u64, u64)>,
+    /// The keys and values themselves, if the run is recorded.
+    pairs: Option<Pairs>,
 }
 
 impl Changes<'_> {
@@ -168,11 +179,17 @@ impl StateRef for Changes<'_> {
 impl StateMut for Changes<'_> {
     fn put(&mut self, key: Bytes, value: Bytes) {
         self.note(&key, hash(&[b"put", &value]));
+        if let Some(pairs) = &mut self.pairs {
+            pairs.insert(key.clone(), Some(value.clone()));
+        }
         self.state.put(key, value);
     }
 
     fn delete(&mut self, key: &[u8]) {
         self.note(key, hash(&[b"deleted"]));
+        if let Some(pairs) = &mut self.pairs {
+            pairs.insert(Bytes::copy_from_slice(key), None);
+        }
         self.state.delete(key);
     }
 
