@@ -10,8 +10,9 @@ use quorate_core::{Context, StateMut};
 
 use crate::api::{TxnRequest, TxnResponse};
 use crate::beginning::{self, Beginning, Due};
+use crate::command::proto::{Missed, PutDone};
 use crate::rows::Counter;
-use crate::{LastBackup, Malformed, Refusal, Retention, Roll, Settings, expiry, rows, survey, txn};
+use crate::{Condition, LastBackup, Malformed, Put, Refusal, Retention, Roll, Settings, expiry, rows, survey, txn};
 
 /// A write to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +57,8 @@ pub enum Action {
     Configure(Settings),
     /// Replaces the roll by its next edition.
     Enrol(Roll),
+    /// Sets one key to any bytes, or with a lease.
+    Put(Put),
     /// Notes a backup. It lets no history begin, and no alarm refuses it.
     NoteBackup(LastBackup),
 }
@@ -79,6 +82,18 @@ pub enum Done {
     Txn(TxnResponse),
     /// The times to live of the leases that were granted or renewed, in their order, in seconds; 0 if there is no such lease.
     Ttls(Vec<i64>),
+    /// The key of a [`Put`] has its new value.
+    Put {
+        /// The revision at which it was created.
+        create_revision: u64,
+        /// Writes since then, this one included.
+        version: u64,
+    },
+    /// The condition of a [`Put`] did not hold, and nothing was changed.
+    Missed {
+        /// The revision that last changed the key; `None` if it is not there.
+        mod_revision: Option<u64>,
+    },
 }
 
 pub(crate) const UNKNOWN_PARTS: Malformed = Malformed("an action with parts that this version does not know");
@@ -93,7 +108,7 @@ impl Action {
 
     /// The first version of the machine that knows it.
     pub fn version(&self) -> u32 {
-        if matches!(self, Self::Configure(_) | Self::Enrol(_) | Self::NoteBackup(_)) {
+        if matches!(self, Self::Configure(_) | Self::Enrol(_) | Self::Put(_) | Self::NoteBackup(_)) {
             crate::GUARDED
         } else {
             crate::HISTORY
@@ -114,6 +129,13 @@ impl Action {
                 proto::Kind::Configure(proto::Configure { quota_bytes, txn_ops_max })
             }
             Self::Enrol(roll) => proto::Kind::Enrol(roll),
+            Self::Put(Put { key, value, condition, lease, ttl_s }) => proto::Kind::Put(proto::Put {
+                key,
+                value,
+                condition: Condition::encoded(condition.as_ref()),
+                lease,
+                ttl_s,
+            }),
             Self::NoteBackup(backup) => proto::Kind::NoteBackup(backup),
         };
         proto::Action { kind: Some(action) }.encode_to_vec().into()
@@ -138,6 +160,9 @@ impl Action {
             proto::Kind::Revoke(revoke) => Self::Revoke { id: revoke.id },
             proto::Kind::Configure(limits) => Self::Configure(Settings::new(limits.quota_bytes, limits.txn_ops_max)),
             proto::Kind::Enrol(roll) => Self::Enrol(roll),
+            proto::Kind::Put(proto::Put { key, value, condition, lease, ttl_s }) => {
+                Self::Put(Put { key, value, condition: Condition::decoded(condition)?, lease, ttl_s })
+            }
             proto::Kind::NoteBackup(backup) => Self::NoteBackup(backup),
         })
     }
@@ -202,6 +227,13 @@ impl Action {
                 survey::configure(state, beginning, settings);
                 Ok(Done::Done)
             }
+            Self::Put(put) => {
+                beginning.guard.admits(current, true)?;
+                Ok(match put.apply(context.time, current, state)? {
+                    Ok((create_revision, version)) => Done::Put { create_revision, version },
+                    Err(mod_revision) => Done::Missed { mod_revision },
+                })
+            }
             Self::Enrol(roll) => {
                 roll.write(state, &mut beginning.guard)?;
                 beginning.write(state);
@@ -222,6 +254,8 @@ impl Answer {
             Ok(Done::Done) => proto::Outcome::Done(proto::Empty {}),
             Ok(Done::Txn(txn)) => proto::Outcome::Txn(txn.clone()),
             Ok(Done::Ttls(ttls_s)) => proto::Outcome::Ttls(proto::Ttls { ttls_s: ttls_s.clone() }),
+            &Ok(Done::Put { create_revision, version }) => proto::Outcome::Put(PutDone { create_revision, version }),
+            &Ok(Done::Missed { mod_revision }) => proto::Outcome::Missed(Missed { mod_revision }),
             Err(refusal) => proto::Outcome::Refused(refusal.code()),
         };
         proto::Answer { revision: self.revision, outcome: Some(outcome) }.encode_to_vec().into()
@@ -238,6 +272,8 @@ impl Answer {
             proto::Outcome::Done(_) => Ok(Done::Done),
             proto::Outcome::Txn(txn) => Ok(Done::Txn(txn)),
             proto::Outcome::Ttls(ttls) => Ok(Done::Ttls(ttls.ttls_s)),
+            proto::Outcome::Put(PutDone { create_revision, version }) => Ok(Done::Put { create_revision, version }),
+            proto::Outcome::Missed(Missed { mod_revision }) => Ok(Done::Missed { mod_revision }),
             proto::Outcome::Refused(code) => Err(Refusal::from_code(code).ok_or(unknown)?),
         };
         Ok(Self { revision: answer.revision, outcome })
@@ -245,13 +281,16 @@ impl Answer {
 }
 
 /// The messages. A tag that was ever released must never be used for anything else. Tags 1 to 3 of an action, and 1 to 5 of an answer, are those of
-/// commands and their responses.
+/// commands and their responses. Tag 15 of an action, and 16 to 19 of an answer, are those of [`Once`](crate::Once).
 mod proto {
+    use bytes::Bytes;
+
     use crate::api::{TxnRequest, TxnResponse};
+    use crate::command::proto::{Condition, Missed, PutDone};
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct Action {
-        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
         pub(super) kind: Option<Kind>,
     }
 
@@ -275,6 +314,8 @@ mod proto {
         Configure(Configure),
         #[prost(message, tag = "12")]
         Enrol(crate::Roll),
+        #[prost(message, tag = "14")]
+        Put(Put),
         #[prost(message, tag = "13")]
         NoteBackup(crate::LastBackup),
     }
@@ -285,6 +326,20 @@ mod proto {
         pub(super) quota_bytes: u64,
         #[prost(uint32, tag = "2")]
         pub(super) txn_ops_max: u32,
+    }
+
+    #[derive(Clone, PartialEq, prost::Message)]
+    pub(super) struct Put {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub(super) key: Bytes,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub(super) value: Bytes,
+        #[prost(message, optional, tag = "3")]
+        pub(super) condition: Option<Condition>,
+        #[prost(int64, tag = "4")]
+        pub(super) lease: i64,
+        #[prost(int64, tag = "5")]
+        pub(super) ttl_s: i64,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
@@ -334,7 +389,7 @@ mod proto {
     pub(super) struct Answer {
         #[prost(uint64, tag = "1")]
         pub(super) revision: u64,
-        #[prost(oneof = "Outcome", tags = "6, 7, 8, 9")]
+        #[prost(oneof = "Outcome", tags = "6, 7, 8, 9, 14, 15")]
         pub(super) outcome: Option<Outcome>,
     }
 
@@ -348,6 +403,10 @@ mod proto {
         Ttls(Ttls),
         #[prost(uint32, tag = "9")]
         Refused(u32),
+        #[prost(message, tag = "14")]
+        Put(PutDone),
+        #[prost(message, tag = "15")]
+        Missed(Missed),
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

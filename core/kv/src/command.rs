@@ -97,8 +97,7 @@ impl Command {
             }
             Self::Delete { key, .. } => proto::Kind::Delete(proto::Delete { key: key.clone() }),
         };
-        let condition = self.condition().map(|condition| proto::Condition { kind: Some(condition.into()) });
-        proto::Command { kind: Some(kind), condition }.encode_to_vec().into()
+        proto::Command { kind: Some(kind), condition: Condition::encoded(self.condition()) }.encode_to_vec().into()
     }
 
     /// The command in `bytes`. The document is a slice of `bytes` and is not checked again: it was a [`Document`] when
@@ -111,10 +110,7 @@ impl Command {
         if message.encoded_len() != bytes.len() {
             return Err(Malformed("a command with parts that this version does not know"));
         }
-        let condition = match message.condition {
-            Some(condition) => Some(condition.kind.ok_or(Malformed("an empty condition"))?.into()),
-            None => None,
-        };
+        let condition = Condition::decoded(message.condition)?;
         match message.kind {
             Some(proto::Kind::Put(put)) => {
                 Ok(Self::Put { key: put.key, document: Document::trusted(put.value), condition })
@@ -122,6 +118,16 @@ impl Command {
             Some(proto::Kind::Delete(delete)) => Ok(Self::Delete { key: delete.key, condition }),
             None => Err(Malformed("an empty command")),
         }
+    }
+}
+
+impl Condition {
+    pub(crate) fn encoded(condition: Option<&Self>) -> Option<proto::Condition> {
+        condition.map(|condition| proto::Condition { kind: Some(condition.into()) })
+    }
+
+    pub(crate) fn decoded(condition: Option<proto::Condition>) -> Result<Option<Self>, Malformed> {
+        condition.map(|condition| condition.kind.map(Self::from).ok_or(Malformed("an empty condition"))).transpose()
     }
 }
 
@@ -186,7 +192,7 @@ impl Response {
 }
 
 /// The messages. A tag that was ever released must never be used for anything else.
-mod proto {
+pub(crate) mod proto {
     use bytes::Bytes;
 
     #[derive(Clone, PartialEq, prost::Message)]
@@ -206,7 +212,7 @@ mod proto {
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
-    pub(super) struct Condition {
+    pub(crate) struct Condition {
         #[prost(oneof = "ConditionKind", tags = "1, 2, 3, 4")]
         pub(super) kind: Option<ConditionKind>,
     }
@@ -267,11 +273,11 @@ mod proto {
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
-    pub(super) struct PutDone {
+    pub(crate) struct PutDone {
         #[prost(uint64, tag = "1")]
-        pub(super) create_revision: u64,
+        pub(crate) create_revision: u64,
         #[prost(uint64, tag = "2")]
-        pub(super) version: u64,
+        pub(crate) version: u64,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
@@ -281,9 +287,9 @@ mod proto {
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
-    pub(super) struct Missed {
+    pub(crate) struct Missed {
         #[prost(uint64, optional, tag = "1")]
-        pub(super) mod_revision: Option<u64>,
+        pub(crate) mod_revision: Option<u64>,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

@@ -37,6 +37,9 @@ impl Document {
                 None => Ok(Self(bytes.slice_ref(raw.get().as_bytes()))),
             },
             Err(error) => {
+                if let Some(reason) = byte_order_mark(bytes) {
+                    return Err(NotJson { reason, line: 1, column: 1 });
+                }
                 let (line, column) = (error.line(), error.column());
                 let text = error.to_string();
                 let place = format!(" at line {line} column {column}");
@@ -44,6 +47,13 @@ impl Document {
                 Err(NotJson { reason, line, column })
             }
         }
+    }
+
+    /// These bytes as JSON, if they are exactly a document, and one that common parsers take: they refuse half of a surrogate pair, and a number that is too
+    /// large for a float of 64 bits.
+    pub fn portable(bytes: &[u8]) -> Option<&RawValue> {
+        let raw = serde_json::from_slice::<&RawValue>(bytes).ok()?;
+        (raw.get().len() == bytes.len() && too_deep(bytes).is_none() && is_portable(raw.get())).then_some(raw)
     }
 
     /// A document that [`Document::parse`] checked before it was encoded.
@@ -59,6 +69,53 @@ impl Document {
     /// Its bytes.
     pub fn into_bytes(self) -> Bytes {
         self.0
+    }
+}
+
+/// What is wrong with a text that begins with one. Editors and shells on Windows write it, and nobody sees it.
+fn byte_order_mark(bytes: &[u8]) -> Option<String> {
+    let encoding = match bytes {
+        [0xef, 0xbb, 0xbf, ..] => "UTF-8",
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => "UTF-32",
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "UTF-16",
+        _ => return None,
+    };
+    Some(format!("JSON is UTF-8 without a byte order mark (BOM), and this text has that of {encoding}"))
+}
+
+/// See [`Document::portable`]. `json` is valid.
+fn is_portable(mut json: &str) -> bool {
+    // The sign does not make a number too large.
+    while let Some(at) = json.bytes().position(|byte| byte == b'"' || byte.is_ascii_digit()) {
+        let rest = match json[at..].strip_prefix('"') {
+            Some(string) => after_string(string),
+            None => after_number(&json[at..]),
+        };
+        let Some(rest) = rest else { return false };
+        json = rest;
+    }
+    true
+}
+
+/// What follows a number; `None` if it is too large.
+fn after_number(json: &str) -> Option<&str> {
+    let len = json.bytes().position(|byte| !matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
+    let (number, rest) = json.split_at(len.unwrap_or(json.len()));
+    let is_small = number.len() < f64::MAX_10_EXP as usize && !number.contains(['e', 'E']);
+    (is_small || number.parse().is_ok_and(f64::is_finite)).then_some(rest)
+}
+
+/// What follows a string whose first quote is passed; `None` if it has half of a surrogate pair.
+fn after_string(mut json: &str) -> Option<&str> {
+    let unit = |escape: &str| u16::from_str_radix(escape.strip_prefix("\\u")?.get(..4)?, 16).ok();
+    loop {
+        json = &json[json.bytes().position(|byte| matches!(byte, b'"' | b'\\'))?..];
+        json = match unit(json) {
+            None if json.starts_with('"') => return json.get(1..),
+            Some(0xd800..=0xdbff) if matches!(unit(json.get(6..)?), Some(0xdc00..=0xdfff)) => json.get(12..)?,
+            Some(0xd800..=0xdfff) => return None,
+            _ => json.get(2..)?,
+        };
     }
 }
 
@@ -141,6 +198,29 @@ mod tests {
         let error = parse("{\n  \"a\": x}").expect_err("x is no value");
         assert_eq!((error.line, error.column), (2, 8));
         assert_eq!(error.to_string(), "expected value at line 2 column 8");
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_named() {
+        for (text, encoding) in [(&b"\xef\xbb\xbf1"[..], "UTF-8"), (b"\xff\xfe1\0", "UTF-16")] {
+            let reason = parse(text).expect_err("it has one").reason;
+            assert!(reason.contains("byte order mark") && reason.ends_with(encoding), "{reason}");
+        }
+    }
+
+    proptest::proptest! {
+        /// `serde_json` is such a parser, when it makes values.
+        #[test]
+        fn portable_is_what_a_strict_parser_takes(
+            string in r#"(\\ud83d|\\uDE00|\\u0041|\\\\|\\"|ud800|1e400|é){0,4}"#,
+            number in r"-?(0|17|1[0]{306,310})(\.5)?([eE][+-]?(0|2|400))?",
+        ) {
+            for text in [format!("\"{string}\""), format!("{{\"{string}\": [true, {number}]}}"), number] {
+                let is_taken = serde_json::from_str::<serde_json::Value>(&text).is_ok();
+                assert_eq!(Document::portable(text.as_bytes()).map(RawValue::get), is_taken.then_some(&*text));
+                assert!(Document::portable(format!("{text}\n").as_bytes()).is_none());
+            }
+        }
     }
 
     #[test]

@@ -108,24 +108,33 @@ pub(crate) fn tombstone(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<
     Tombstone::decode(state.get(&row(TOMBSTONE, key))?)
 }
 
-fn change(state: &(impl StateRef + ?Sized), at: Place) -> Option<Change> {
-    Change::decode(state.get(&change_row(at))?)
+/// What the last change of a key has left.
+pub(crate) fn latest(state: &(impl StateRef + ?Sized), key: &[u8]) -> Before {
+    let deleted = || tombstone(state, key).map_or(Before::Nothing, Before::Deleted);
+    current(state, key).map_or_else(deleted, Before::Record)
+}
+
+/// What a change replaced. Every change after a revision that can be read has its row.
+pub(crate) fn replaced_at(state: &(impl StateRef + ?Sized), at: Place) -> Before {
+    state.get(&change_row(at)).and_then(Change::decode).map_or(Before::Nothing, |change| change.before)
+}
+
+/// What the last change of a key up to a revision has left, from what it has now. The store must be readable at that revision.
+pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: Before) -> Before {
+    let mut known = now;
+    loop {
+        let (at, trail) = match &known {
+            Before::Record(record) if record.at.revision > revision => (record.at, record.trail),
+            Before::Deleted(tombstone) if tombstone.at.revision > revision => (tombstone.at, tombstone.trail),
+            _ => return known,
+        };
+        known = replaced_at(state, trail.back_to(revision).unwrap_or(at));
+    }
 }
 
 /// The record that a key had at a revision at which the store can be read, from what it has now.
 pub(crate) fn back_to(state: &(impl StateRef + ?Sized), revision: u64, now: Before) -> Option<Record> {
-    let mut known = now;
-    loop {
-        let (at, trail) = match known {
-            Before::Nothing => return None,
-            Before::Record(record) if record.at.revision <= revision => return Some(record),
-            Before::Deleted(tombstone) if tombstone.at.revision <= revision => return None,
-            Before::Record(record) => (record.at, record.trail),
-            Before::Deleted(tombstone) => (tombstone.at, tombstone.trail),
-        };
-        // Every change after a revision that can be read has its row.
-        known = change(state, trail.back_to(revision).unwrap_or(at))?.before;
-    }
+    if let Before::Record(record) = last_change(state, revision, now) { Some(record) } else { None }
 }
 
 /// Removes up to `rows_max` rows that nothing needs any more.

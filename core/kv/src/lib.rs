@@ -47,6 +47,8 @@
 //! compactions. With the first of them the store begins to keep its history, so that it can be read at earlier [revisions](range) and
 //! [watched](events). `history.rs`, `retention.rs` and `lease.rs` have their rows. The history goes back as far as [`Retention`] says, or to where somebody
 //! has compacted it.
+//!
+//! A command or an action that is wrapped in a [`Once`] is applied only once, however often it is proposed.
 
 mod action;
 pub mod api;
@@ -64,6 +66,10 @@ mod import;
 #[doc(hidden)]
 pub mod json;
 mod lease;
+mod listing;
+mod once;
+mod past;
+mod put;
 mod range;
 mod read;
 mod record;
@@ -91,6 +97,10 @@ pub use events::{Events, compacted, events, events_in};
 pub use guard::Settings;
 pub use import::{Import, NotImported};
 pub use lease::{Lease, TTL_S_MAX, TTL_S_MIN, attached, lease, leases};
+pub use listing::{Listed, Listing};
+pub use once::{Kept, Once, Reply};
+pub use past::{Stored, Versions, stored, versions};
+pub use put::Put;
 pub use range::range;
 pub use read::{KeyValue, Page, Scan, get, list};
 pub use refusal::Refusal;
@@ -138,7 +148,7 @@ pub struct Kv;
 /// From this version on the store can have a history, with transactions and leases. It begins with the first [`Action`], so a store that only gets
 /// [`Command`]s costs what it did before.
 const HISTORY: u32 = 1;
-/// From this version on it can have [`Settings`] and a [`Roll`], and it takes revisions below 2 as etcd does.
+/// From this version on it can have [`Settings`], a [`Roll`] and the receipts of [`Once`], and it takes revisions below 2 as etcd does.
 const GUARDED: u32 = 2;
 /// So many old rows of the history each change removes, and each call at a deadline.
 const OLD_ROWS_EACH: usize = 4;
@@ -146,30 +156,15 @@ const OLD_ROWS_AT_ONCE: usize = 1_000;
 
 impl StateMachine for Kv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-        let Some(current) = Counter::read(state) else {
-            // To continue from a guess would give out revisions twice.
-            return Response::invalid(0, "the stored revision is damaged").encode();
-        };
-        let knows_history = context.version >= HISTORY;
-        let beginning = knows_history.then(|| limit_history(state, context.time, current, OLD_ROWS_EACH)).flatten();
-        if knows_history && Action::begins(command) {
-            return match Action::decode(command) {
-                Ok(action) if action.version() > context.version => {
-                    Response::invalid(current.revision, action::UNKNOWN_PARTS.0).encode()
-                }
-                Ok(action) => action.apply(context, current, beginning, state).encode(),
-                Err(malformed) => Response::invalid(current.revision, malformed.0).encode(),
-            };
+        if context.version < Once::VERSION || !Once::begins(command) {
+            return write(context, command, state);
         }
-        let guard = beginning.map(|beginning| beginning.guard).unwrap_or_default();
-        let response = match Command::decode(command) {
-            Ok(command) => match guard.admits(current, matches!(command, Command::Put { .. })) {
-                Ok(()) => run(command, current, beginning.is_some(), state),
-                Err(refusal) => Response::invalid(current.revision, &refusal.to_string()),
-            },
-            Err(malformed) => Response::invalid(current.revision, malformed.0),
-        };
-        response.encode()
+        match Once::from_command(command) {
+            Ok(once) => {
+                once.apply(context.time, state, |command, state| write(context, command, state)).into_response()
+            }
+            Err(malformed) => Response::invalid(revision(state), malformed.0).encode(),
+        }
     }
 
     fn version(&self) -> u32 {
@@ -189,6 +184,34 @@ impl StateMachine for Kv {
             expiry::expire(state, context.time);
         }
     }
+}
+
+/// Applies a command or an action.
+fn write(context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+    let Some(current) = Counter::read(state) else {
+        // To continue from a guess would give out revisions twice.
+        return Response::invalid(0, "the stored revision is damaged").encode();
+    };
+    let knows_history = context.version >= HISTORY;
+    let beginning = knows_history.then(|| limit_history(state, context.time, current, OLD_ROWS_EACH)).flatten();
+    if knows_history && Action::begins(command) {
+        return match Action::decode(command) {
+            Ok(action) if action.version() > context.version => {
+                Response::invalid(current.revision, action::UNKNOWN_PARTS.0).encode()
+            }
+            Ok(action) => action.apply(context, current, beginning, state).encode(),
+            Err(malformed) => Response::invalid(current.revision, malformed.0).encode(),
+        };
+    }
+    let guard = beginning.map(|beginning| beginning.guard).unwrap_or_default();
+    let response = match Command::decode(command) {
+        Ok(command) => match guard.admits(current, matches!(command, Command::Put { .. })) {
+            Ok(()) => run(command, current, beginning.is_some(), state),
+            Err(refusal) => Response::invalid(current.revision, &refusal.to_string()),
+        },
+        Err(malformed) => Response::invalid(current.revision, malformed.0),
+    };
+    response.encode()
 }
 
 fn run(command: Command, current: Counter, keeps_history: bool, state: &mut dyn StateMut) -> Response {

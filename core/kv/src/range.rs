@@ -41,6 +41,17 @@ pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, rev
     if revision < compacted(state, current) { Err(Refusal::Compacted) } else { Ok(()) }
 }
 
+/// The same for a revision that is `None` for now. Returns it if it is an earlier one.
+pub(crate) fn check_past(state: &(impl StateRef + ?Sized), revision: Option<u64>) -> Result<Option<u64>, Refusal> {
+    let Some(revision) = revision else { return Ok(None) };
+    let current = rows::revision(state);
+    match () {
+        () if revision > current => Err(Refusal::FutureRevision),
+        () if revision < compacted(state, current) => Err(Refusal::Compacted),
+        () => Ok((revision < current).then_some(revision)),
+    }
+}
+
 /// Calls `each` for the rows of a kind, with their keys.
 fn each_row(state: &(impl StateRef + ?Sized), span: &Span, kind: u8, each: &mut dyn FnMut(Bytes, Bytes)) {
     span.scan(state, kind, &mut |row, value| {

@@ -81,8 +81,8 @@ pub fn list(state: &(impl StateRef + ?Sized), scan: Scan<'_>) -> Page {
 }
 
 /// The least byte string that is greater than everything that begins with `prefix`, a state key.
-fn after_prefix(prefix: &[u8]) -> Vec<u8> {
-    let len = prefix.iter().rposition(|byte| *byte != 0xff).expect("a state key begins with 'k', which is not 0xff");
+pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
+    let len = prefix.iter().rposition(|byte| *byte != 0xff).expect("the first byte of a key's row is not 0xff");
     let mut end = prefix[..=len].to_vec();
     end[len] += 1;
     end

@@ -1,0 +1,169 @@
+//! Writes that a client may send again: the first copy is applied, and the others get its answer.
+//!
+//! The client names its write by a key. The store keeps a receipt under that key, in the same `apply` as the write: so no crash and no other node
+//! can see one without the other. `receipts.rs` has the rows, and says how long they stay.
+
+mod receipts;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use quorate_core::StateMut;
+
+use self::receipts::{BOUNDS, Bounds, Receipt, Receipts};
+use crate::api::TxnResponse;
+use crate::{Action, Answer, Done, Malformed, Outcome, Refusal, Response};
+
+/// The first byte of its encoding: field 15, which no command or action has.
+const TAG: u8 = 15 << 3 | 2;
+
+/// A write with the name that its client gave it. Unlike an [`Action`], it does not let the history begin.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Once {
+    /// The name. It is stored twice, so it should be short: a hash, for example.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+    /// The same for all copies of a request, and another one for another request.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub fingerprint: Bytes,
+    /// What the proposer chose at random and the answer does not tell, such as the id of a new lease. A repeat gets that of the first copy.
+    #[prost(int64, tag = "3")]
+    pub choice: i64,
+    /// An encoded [`Command`](crate::Command) or [`Action`].
+    #[prost(bytes = "bytes", tag = "4")]
+    pub write: Bytes,
+}
+
+/// The machine's answer to a [`Once`].
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum Reply {
+    /// The write was carried out now, and this is its answer.
+    #[prost(bytes = "bytes", tag = "16")]
+    First(Bytes),
+    /// It was carried out before. Nothing was changed now.
+    #[prost(message, tag = "17")]
+    Repeated(Kept),
+    /// The key is that of another request. Nothing was changed.
+    #[prost(message, tag = "18")]
+    Reused(()),
+    /// There is no room for a receipt, and none is old enough to go. Nothing was changed.
+    #[prost(message, tag = "19")]
+    Full(()),
+}
+
+/// What the store remembers of the first copy.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Kept {
+    /// Its [choice](Once::choice).
+    #[prost(int64, tag = "1")]
+    pub choice: i64,
+    /// Its answer.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub answer: Bytes,
+    /// Whether the answer was too large. Then it has only the revision, and whether a transaction has succeeded.
+    #[prost(bool, tag = "3")]
+    pub is_cut: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct OnceMessage {
+    #[prost(message, optional, tag = "15")]
+    once: Option<Once>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ReplyMessage {
+    #[prost(oneof = "Reply", tags = "16, 17, 18, 19")]
+    reply: Option<Reply>,
+}
+
+impl Once {
+    /// The first version of the machine that knows it.
+    pub const VERSION: u32 = crate::GUARDED;
+
+    /// Whether these bytes are one, if they are anything.
+    pub(crate) fn begins(bytes: &Bytes) -> bool {
+        bytes.first() == Some(&TAG)
+    }
+
+    /// The bytes to propose.
+    pub fn into_command(self) -> Bytes {
+        OnceMessage { once: Some(self) }.encode_to_vec().into()
+    }
+
+    /// The reverse. As with a command, a part that this version does not know makes it malformed.
+    ///
+    /// # Errors
+    /// See [`Malformed`].
+    pub fn from_command(bytes: &Bytes) -> Result<Self, Malformed> {
+        let message = OnceMessage::decode(bytes.clone()).ok().filter(|message| message.encoded_len() == bytes.len());
+        message.and_then(|message| message.once).ok_or(Malformed("not a named write that this version knows"))
+    }
+
+    /// Has `carry_out` apply the write, unless it has a receipt.
+    pub(crate) fn apply(
+        self,
+        now: Duration,
+        state: &mut dyn StateMut,
+        carry_out: impl FnOnce(&Bytes, &mut dyn StateMut) -> Bytes,
+    ) -> Reply {
+        self.apply_within(&BOUNDS, now, state, carry_out)
+    }
+
+    fn apply_within(
+        self,
+        bounds: &Bounds,
+        now: Duration,
+        state: &mut dyn StateMut,
+        carry_out: impl FnOnce(&Bytes, &mut dyn StateMut) -> Bytes,
+    ) -> Reply {
+        match receipts::find(bounds, state, now, &self.key) {
+            Some(Receipt { fingerprint, kept, .. }) if fingerprint == self.fingerprint => return Reply::Repeated(kept),
+            Some(_) => return Reply::Reused(()),
+            None => {}
+        }
+        let mut receipts = Receipts::swept(bounds, state, now);
+        let Some(answer_bytes_max) = receipts.room(bounds) else { return Reply::Full(()) };
+        let answer = carry_out(&self.write, state);
+        if let Some(kept) = self.kept(&answer, answer_bytes_max) {
+            receipts.add(state, now, &self.key, self.fingerprint, kept);
+        }
+        Reply::First(answer)
+    }
+
+    /// `None` for a refusal that an operator can end, by a quota, an alarm or an upgrade: the same request must be possible afterwards.
+    fn kept(&self, answer: &Bytes, bytes_max: usize) -> Option<Kept> {
+        let whole = Kept { choice: self.choice, answer: answer.clone(), is_cut: false };
+        if !Action::begins(&self.write) {
+            return (!matches!(Response::decode(answer).ok()?.outcome, Outcome::Invalid { .. })).then_some(whole);
+        }
+        let Answer { revision, outcome } = Answer::decode(answer).ok()?;
+        let short = match outcome {
+            Err(Refusal::NoSpace | Refusal::Corrupt) => return None,
+            _ if answer.len() <= bytes_max => return Some(whole),
+            Ok(Done::Txn(TxnResponse { succeeded, .. })) => Done::Txn(TxnResponse { succeeded, ..Default::default() }),
+            _ => Done::Done,
+        };
+        Some(Kept { answer: Answer { revision, outcome: Ok(short) }.encode(), is_cut: true, ..whole })
+    }
+}
+
+impl Reply {
+    /// The reply as bytes.
+    pub fn into_response(self) -> Bytes {
+        ReplyMessage { reply: Some(self) }.encode_to_vec().into()
+    }
+
+    /// The reverse.
+    ///
+    /// # Errors
+    /// See [`Malformed`].
+    pub fn from_response(bytes: &Bytes) -> Result<Self, Malformed> {
+        let reply = ReplyMessage::decode(bytes.clone()).ok().and_then(|message| message.reply);
+        reply.ok_or(Malformed("not a reply to a named write"))
+    }
+}

@@ -1,0 +1,144 @@
+//! The receipts of named writes. They are bounded in age, number and bytes.
+//!
+//! ```text
+//! 'i' key          number u64 | time u64 | length of the fingerprint u32 | fingerprint | what is kept, in protobuf
+//! 'j' number       time u64 | weight u64 | key; the number is big-endian, so the oldest is the first
+//! 'm' "receipts"   the first number u64 | the next number u64 | the weight of all u64
+//! ```
+//!
+//! Only a named write removes old ones. So other writes cost nothing more, and an idle cluster writes nothing.
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use prost::Message as _;
+
+use quorate_core::StateMut;
+
+use super::Kept;
+use crate::rows::{nanos, row};
+
+const RECEIPT: u8 = b'i';
+const ORDER: u8 = b'j';
+const RECEIPTS: &[u8] = b"mreceipts";
+
+/// So many receipts one write removes at most. They weigh more than the largest that it can add.
+const REMOVED_MAX: usize = 1_000;
+/// An answer of this size is always kept whole. That of a single key or lease is shorter.
+const SHORT_ANSWER_BYTES: usize = 256;
+
+/// They are part of what `apply` does: a change needs a new version of the machine.
+pub(super) const BOUNDS: Bounds = Bounds {
+    age_min: Duration::from_secs(60),
+    age_max: Duration::from_secs(24 * 3_600),
+    count_max: 500_000,
+    bytes_max: 64 << 20,
+    answer_bytes_max: 64 << 10,
+};
+
+/// Above half of the count or of the bytes, receipts go that have `age_min`. Above three quarters of the bytes, only short answers are kept. At
+/// either limit, named writes are refused: to drop a young receipt would apply its write twice.
+pub(super) struct Bounds {
+    pub(super) age_min: Duration,
+    pub(super) age_max: Duration,
+    pub(super) count_max: u64,
+    pub(super) bytes_max: u64,
+    pub(super) answer_bytes_max: usize,
+}
+
+/// What is under a key.
+pub(super) struct Receipt {
+    number: u64,
+    time: Duration,
+    pub(super) fingerprint: Bytes,
+    pub(super) kept: Kept,
+}
+
+/// The receipt of a key, unless it is too old.
+pub(super) fn find(bounds: &Bounds, state: &dyn StateMut, now: Duration, key: &[u8]) -> Option<Receipt> {
+    receipt(state, key).filter(|receipt| now.saturating_sub(receipt.time) < bounds.age_max)
+}
+
+fn receipt(state: &dyn StateMut, key: &[u8]) -> Option<Receipt> {
+    let mut bytes = state.get(&row(RECEIPT, key))?;
+    let (number, time) = (bytes.try_get_u64_le().ok()?, Duration::from_nanos(bytes.try_get_u64_le().ok()?));
+    let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
+    Some(Receipt { number, time, fingerprint: bytes.split_to(len), kept: Kept::decode(bytes).ok()? })
+}
+
+/// How many there are.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Receipts {
+    first: u64,
+    next: u64,
+    bytes: u64,
+}
+
+impl Receipts {
+    /// Removes those that have to go.
+    pub(super) fn swept(bounds: &Bounds, state: &mut dyn StateMut, now: Duration) -> Self {
+        let before = Self::read(state).unwrap_or_default();
+        let mut receipts = before;
+        for _ in 0..REMOVED_MAX {
+            let Some((time, weight, key)) = receipts.oldest(state) else { break };
+            let is_crowded = receipts.count() >= bounds.count_max / 2 || receipts.bytes >= bounds.bytes_max / 2;
+            if now.saturating_sub(time) < if is_crowded { bounds.age_min } else { bounds.age_max } {
+                break;
+            }
+            // The key may have been used again since its receipt became too old.
+            if receipt(state, &key).is_some_and(|receipt| receipt.number == receipts.first) {
+                state.delete(&row(RECEIPT, &key));
+            }
+            state.delete(&row(ORDER, &receipts.first.to_be_bytes()));
+            (receipts.first, receipts.bytes) = (receipts.first + 1, receipts.bytes.saturating_sub(weight));
+        }
+        if receipts != before {
+            receipts.write(state);
+        }
+        receipts
+    }
+
+    /// The longest answer that one more can have; `None` if there is no room for one.
+    pub(super) fn room(&self, bounds: &Bounds) -> Option<usize> {
+        let is_tight = self.bytes >= bounds.bytes_max / 4 * 3;
+        let has_room = self.count() < bounds.count_max && self.bytes < bounds.bytes_max;
+        has_room.then_some(if is_tight { SHORT_ANSWER_BYTES } else { bounds.answer_bytes_max })
+    }
+
+    pub(super) fn add(&mut self, state: &mut dyn StateMut, now: Duration, key: &[u8], fingerprint: Bytes, kept: Kept) {
+        let mut receipt = Vec::new();
+        receipt.put_u64_le(self.next);
+        receipt.put_u64_le(nanos(now));
+        receipt.put_u32_le(fingerprint.len() as u32);
+        receipt.put_slice(&fingerprint);
+        receipt.put_slice(&kept.encode_to_vec());
+        // The bytes of both rows.
+        let weight = (receipt.len() + 2 * key.len() + 26) as u64;
+        let order = [&nanos(now).to_le_bytes()[..], &weight.to_le_bytes(), key].concat();
+        state.put(row(RECEIPT, key).into(), receipt.into());
+        state.put(row(ORDER, &self.next.to_be_bytes()).into(), order.into());
+        (self.next, self.bytes) = (self.next + 1, self.bytes + weight);
+        self.write(state);
+    }
+
+    fn count(&self) -> u64 {
+        self.next.saturating_sub(self.first)
+    }
+
+    /// Its time, weight and key.
+    fn oldest(&self, state: &dyn StateMut) -> Option<(Duration, u64, Bytes)> {
+        let mut bytes = state.get(&row(ORDER, &self.first.to_be_bytes()))?;
+        Some((Duration::from_nanos(bytes.try_get_u64_le().ok()?), bytes.try_get_u64_le().ok()?, bytes))
+    }
+
+    fn read(state: &dyn StateMut) -> Option<Self> {
+        let mut bytes = state.get(RECEIPTS)?;
+        let mut next = || bytes.try_get_u64_le().ok();
+        Some(Self { first: next()?, next: next()?, bytes: next()? })
+    }
+
+    fn write(self, state: &mut dyn StateMut) {
+        let bytes = [self.first, self.next, self.bytes].map(u64::to_le_bytes).concat();
+        state.put(Bytes::from_static(RECEIPTS), bytes.into());
+    }
+}

@@ -1,0 +1,117 @@
+use std::collections::BTreeMap;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use quorate_core::{Context, LogId, StateMachine};
+
+use super::*;
+use crate::api::{PutRequest, RangeRequest, Request, TxnRequest};
+use crate::{Command, Condition, Document, Kv, Settings};
+
+type State = BTreeMap<Bytes, Bytes>;
+
+const SMALL: Bounds = Bounds {
+    age_min: Duration::from_secs(10),
+    age_max: Duration::from_secs(40),
+    count_max: 8,
+    bytes_max: 2_000,
+    answer_bytes_max: 500,
+};
+
+fn context(now: Duration) -> Context {
+    Context::new(LogId::new(1, 1)).as_version(Once::VERSION).at(now)
+}
+
+fn put(condition: Option<Condition>) -> Bytes {
+    let document = Document::parse(&"1".into()).expect("JSON");
+    Command::Put { key: "a".into(), document, condition }.encode()
+}
+
+/// Puts a value of this length, and reads it.
+fn echo(len: usize) -> Bytes {
+    let put = Request::Put(PutRequest { key: "a".into(), value: vec![0; len].into(), ..PutRequest::default() });
+    let get = Request::Range(RangeRequest { key: "a".into(), ..RangeRequest::default() });
+    Action::Txn(TxnRequest { success: vec![put.into(), get.into()], ..TxnRequest::default() }).encode()
+}
+
+fn send(state: &mut State, key: &'static str, choice: i64, write: Bytes) -> Reply {
+    let once = Once { key: key.into(), fingerprint: write.clone(), choice, write };
+    Reply::from_response(&Kv.apply(&context(Duration::ZERO), &once.into_command(), state)).expect("a reply")
+}
+
+#[test]
+fn a_repeat_gets_the_first_answer_even_if_that_was_a_missed_condition() {
+    let mut state = State::new();
+    let Reply::First(missed) = send(&mut state, "x", 7, put(Some(Condition::Present))) else { panic!("the first") };
+    assert!(matches!(send(&mut state, "y", 0, put(None)), Reply::First(_)));
+    let before = state.clone();
+    let kept = Kept { choice: 7, answer: missed, is_cut: false };
+    assert_eq!(send(&mut state, "x", 8, put(Some(Condition::Present))), Reply::Repeated(kept));
+    assert_eq!(send(&mut state, "x", 7, put(None)), Reply::Reused(()));
+    assert_eq!(state, before);
+    assert!(!crate::keeps_history(&state));
+}
+
+#[test]
+fn a_write_that_the_quota_has_refused_can_be_sent_again() {
+    let mut state = State::new();
+    let act = |state: &mut State, write: Bytes| Kv.apply(&context(Duration::ZERO), &write, state);
+    act(&mut state, put(None));
+    for (quota_bytes, revision) in [(1, 1), (0, 3)] {
+        act(&mut state, Action::Configure(Settings::new(quota_bytes, 128)).encode());
+        assert!(matches!(send(&mut state, "x", 0, put(None)), Reply::First(_)));
+        assert!(matches!(send(&mut state, "y", 0, echo(1)), Reply::First(_)));
+        assert_eq!(crate::revision(&state), revision);
+    }
+}
+
+#[test]
+fn an_earlier_version_and_a_nested_one_change_nothing() {
+    let once = |write| Once { key: "x".into(), write, ..Once::default() }.into_command();
+    let mut state = State::new();
+    Kv.apply(&context(Duration::ZERO).as_version(Once::VERSION - 1), &once(put(None)), &mut state);
+    Kv.apply(&context(Duration::ZERO), &once(once(put(None))), &mut state);
+    assert_eq!(state, State::new());
+}
+
+proptest! {
+    /// The model remembers every first copy permanently.
+    #[test]
+    fn receipts_keep_their_promises_within_their_bounds(
+        steps in vec((0..14u8, prop::sample::select(&[1, 2, 300, 600][..]), prop_oneof![6 => 0..2u64, 1 => 0..30u64]), 1..120),
+    ) {
+        let (mut state, mut now) = (State::new(), Duration::ZERO);
+        let mut model = BTreeMap::<u8, (Duration, usize, Bytes)>::new();
+        let mut times = Vec::new();
+        for (key, len, pause_s) in steps {
+            now += Duration::from_secs(pause_s);
+            let once = Once { key: vec![key].into(), fingerprint: len.to_string().into(), choice: 0, write: echo(len) };
+            let before = crate::revision(&state);
+            let reply = once.apply_within(&SMALL, now, &mut state, |write, state| Kv.apply(&context(now), write, state));
+            prop_assert_eq!(crate::revision(&state) > before, matches!(reply, Reply::First(_)));
+            let first = model.get(&key).cloned().filter(|(time, ..)| now - *time < SMALL.age_max);
+            let is_young = first.as_ref().is_some_and(|(time, ..)| now - *time < SMALL.age_min);
+            match (reply, first) {
+                (Reply::First(answer), _) if !is_young => {
+                    model.insert(key, (now, len, answer));
+                    times.push(now);
+                }
+                (Reply::Full(()), _) if !is_young => {
+                    prop_assert!(times.iter().filter(|time| now - **time < SMALL.age_min).count() >= 8, "there is room");
+                }
+                (Reply::Reused(()), Some((_, first_len, _))) => prop_assert_ne!(len, first_len),
+                (Reply::Repeated(kept), Some((_, first_len, answer))) => {
+                    prop_assert_eq!(len, first_len);
+                    prop_assert!(if kept.is_cut { len >= 300 } else { kept.answer == answer && len < 600 });
+                    let [kept, first] = [&kept.answer, &answer].map(|bytes| Answer::decode(bytes).expect("an answer"));
+                    prop_assert_eq!(kept.revision, first.revision);
+                    prop_assert!(matches!(kept.outcome, Ok(Done::Txn(txn)) if txn.succeeded));
+                }
+                other => prop_assert!(false, "{other:?}"),
+            }
+            let rows = || state.iter().filter(|(row, _)| matches!(row[0], b'i' | b'j'));
+            prop_assert!(rows().count() as u64 <= 2 * SMALL.count_max);
+            prop_assert!(rows().map(|(row, value)| (row.len() + value.len()) as u64).sum::<u64>() <= SMALL.bytes_max + 100);
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! One key as it is stored: now, at an earlier revision, and all of its changes.
+
+use bytes::Bytes;
+
+use quorate_core::StateRef;
+
+use crate::api::KeyValue;
+use crate::beginning::compacted;
+use crate::history::{self, Before};
+use crate::range::check_past;
+use crate::{Refusal, rows};
+
+/// A key with its value, to the byte.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// The key.
+    pub kv: KeyValue,
+    /// Whether the value was written as a [`Document`](crate::Document). Other values may be JSON, too.
+    pub is_document: bool,
+}
+
+/// A key at a revision; `None` is now.
+///
+/// # Errors
+/// The store cannot be read at that revision.
+pub fn stored(state: &(impl StateRef + ?Sized), key: &Bytes, revision: Option<u64>) -> Result<Option<Stored>, Refusal> {
+    let record = match check_past(state, revision)? {
+        None => history::current(state, key),
+        Some(revision) => history::back_to(state, revision, history::latest(state, key)),
+    };
+    Ok(record.map(|record| Stored { is_document: record.is_json, kv: record.shown(key.clone()) }))
+}
+
+/// Changes of one key, the newest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Versions {
+    /// A deletion has only the key and its `mod_revision`: its `version` is 0. The last one may be older than the history: it is what the
+    /// key was at its beginning.
+    pub changes: Vec<KeyValue>,
+    /// Whether there are earlier ones.
+    pub more: bool,
+}
+
+/// The changes of a key up to a revision (`None` is now): up to `items_max`, and until they have more than `bytes_max` bytes.
+///
+/// # Errors
+/// The store cannot be read at that revision.
+pub fn versions(
+    state: &(impl StateRef + ?Sized),
+    key: &Bytes,
+    upto: Option<u64>,
+    (items_max, bytes_max): (usize, usize),
+) -> Result<Versions, Refusal> {
+    let begins = compacted(state, rows::revision(state));
+    let upto = check_past(state, upto)?.unwrap_or(u64::MAX);
+    let mut known = history::last_change(state, upto, history::latest(state, key));
+    let (mut found, mut bytes) = (Versions::default(), 0);
+    loop {
+        let (at, kv) = match known {
+            Before::Record(record) => (record.at, record.shown(key.clone())),
+            Before::Deleted(tombstone) if tombstone.at.revision >= begins => {
+                let mod_revision = tombstone.at.revision.cast_signed();
+                (tombstone.at, KeyValue { key: key.clone(), mod_revision, ..KeyValue::default() })
+            }
+            Before::Deleted(_) | Before::Nothing => return Ok(found),
+        };
+        if found.changes.len() >= items_max || bytes > bytes_max {
+            return Ok(Versions { more: true, ..found });
+        }
+        bytes += key.len() + kv.value.len();
+        found.changes.push(kv);
+        known = if at.revision > begins { history::replaced_at(state, at) } else { Before::Nothing };
+    }
+}
