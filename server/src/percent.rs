@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 pub(crate) struct BadEscape(usize);
 
 /// The bytes that `text` stands for. Everything but `%` stands for itself: `/` is the same byte as `%2F`, and `+` is a
-/// plus, in queries too.
+/// plus.
 pub(crate) fn decode(text: &str) -> Result<Vec<u8>, BadEscape> {
     let bytes = text.as_bytes();
     let mut decoded = Vec::with_capacity(bytes.len());
@@ -59,21 +59,28 @@ const HEXADECIMAL: u8 = b'~';
 
 /// The position from which a listing continues. It has only characters that percent-encoding does not change (or that decoding
 /// restores), so that a client may encode it or not. It is the key if that has only such bytes, else `~` and hexadecimal digits.
-pub(crate) fn cursor(key: &[u8]) -> String {
+/// In a listing that is pinned, a dot and the revision follow the digits.
+pub(crate) fn cursor(key: &[u8], revision: Option<u64>) -> String {
     let mut text = encode(key);
-    if text.contains('%') || text.as_bytes().first() == Some(&HEXADECIMAL) {
+    if revision.is_some() || text.contains('%') || text.as_bytes().first() == Some(&HEXADECIMAL) {
         text = char::from(HEXADECIMAL).to_string();
         key.iter().for_each(|byte| write!(text, "{byte:02X}").expect("a String takes everything"));
     }
+    text.extend(revision.map(|revision| format!(".{revision}")));
     text
 }
 
-/// The key that `after` stands for: it is either a result of [`cursor`], or any key that does not begin with `~`.
-pub(crate) fn from_cursor(after: &[u8]) -> Option<Vec<u8>> {
-    let Some((&HEXADECIMAL, digits)) = after.split_first() else { return Some(after.to_vec()) };
+/// The key and the revision that `after` stands for: it is either a result of [`cursor`], or any key that does not begin with `~`.
+pub(crate) fn from_cursor(after: &[u8]) -> Option<(Vec<u8>, Option<u64>)> {
+    let Some((&HEXADECIMAL, rest)) = after.split_first() else { return Some((after.to_vec(), None)) };
+    let rest = std::str::from_utf8(rest).ok()?;
+    let (digits, revision) = match rest.split_once('.') {
+        Some((digits, revision)) => (digits, Some(revision.parse().ok()?)),
+        None => (rest, None),
+    };
     let digit = |byte: u8| char::from(byte).to_digit(16);
     let byte = |pair: &[u8]| u8::try_from(digit(pair[0])? * 16 + digit(*pair.get(1)?)?).ok();
-    digits.chunks(2).map(byte).collect()
+    Some((digits.as_bytes().chunks(2).map(byte).collect::<Option<_>>()?, revision))
 }
 
 #[cfg(test)]
@@ -85,15 +92,16 @@ mod tests {
         let all: Vec<u8> = (0..=255).collect();
         for key in [&b"a/b-c.d_e~"[..], b"a b", b"~", b"~41", b"%00", b"%2500", b"+", b"\0", "\u{e9}".as_bytes(), &all]
         {
-            let cursor = cursor(key);
+            assert_eq!(from_cursor(cursor(key, Some(7)).as_bytes()), Some((key.to_vec(), Some(7))));
+            let cursor = cursor(key, None);
             // As JavaScript's encodeURIComponent does it, which encodes slashes, too.
             let encoded = encode(cursor.as_bytes()).replace('/', "%2F");
             for sent in [cursor, encoded] {
-                assert_eq!(from_cursor(&decode(&sent).expect("valid")).as_deref(), Some(key), "{sent}");
+                assert_eq!(from_cursor(&decode(&sent).expect("valid")), Some((key.to_vec(), None)), "{sent}");
             }
         }
-        assert_eq!((cursor(b"a/b"), cursor(b"a b")), ("a/b".to_owned(), "~612062".to_owned()));
-        for broken in ["~6", "~user", "~612"] {
+        assert_eq!((cursor(b"a/b", None), cursor(b"a b", None)), ("a/b".to_owned(), "~612062".to_owned()));
+        for broken in ["~6", "~user", "~612", "~61.", "~61.x"] {
             assert_eq!(from_cursor(broken.as_bytes()), None, "{broken}");
         }
     }

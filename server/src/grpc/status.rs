@@ -10,6 +10,8 @@ impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let (code, text) = match &error {
             Error::Refused(refusal) => (code(*refusal), refusal.to_string()),
+            Error::Compacted { .. } => (code(Refusal::Compacted), error.to_string()),
+            Error::Repeat(repeat) => (Code::FailedPrecondition, repeat.to_string()),
             Error::Denied(denial) => return Self::new(code_of(*denial), denial.to_string()),
             // The Go client sends a read again after these, and a write only if it was never sent.
             Error::NotApplied(Reason::NoLeader) => return no_leader(),

@@ -3,8 +3,11 @@
 use std::error::Error as _;
 
 use axum::body::{Body, HttpBody};
+use axum::http::{HeaderMap, header};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
+use quorate_kv::Document;
+use serde::Deserialize;
 
 use super::problem::{Kind, Outcome, Problem, Unread};
 
@@ -12,6 +15,38 @@ use super::problem::{Kind, Outcome, Problem, Unread};
 /// of it is read (and before `100 Continue` is sent).
 pub(crate) async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     collect(body, bytes_max).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))
+}
+
+/// Whether the body is any bytes, and not JSON.
+pub(crate) fn is_raw(headers: &HeaderMap) -> bool {
+    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.as_bytes().split(|byte| *byte == b';').next());
+    kind.is_some_and(|kind| kind.trim_ascii().eq_ignore_ascii_case(b"application/octet-stream"))
+}
+
+/// Refuses a body that is only a part of the value, or its compressed form: it would replace the value (RFC 9110 §14.5).
+pub(crate) fn check_whole(headers: &HeaderMap) -> Result<(), Problem> {
+    let is_compressed = headers.get_all(header::CONTENT_ENCODING).iter().any(|coding| {
+        let coding = String::from_utf8_lossy(coding.as_bytes()).to_ascii_lowercase();
+        ["gzip", "deflate", "br", "zstd", "compress"].iter().any(|name| coding.contains(name))
+    });
+    let detail = match () {
+        () if headers.contains_key(header::CONTENT_RANGE) => {
+            "a value is written whole; send all of it, without Content-Range"
+        }
+        () if is_compressed => "a body cannot be compressed; send it as it is, without Content-Encoding",
+        () => return Ok(()),
+    };
+    Err(Problem::new(Kind::InvalidRequest, detail))
+}
+
+/// A body as JSON. An error shows the `example`.
+pub(crate) fn parse_json<'a, T: Deserialize<'a>>(body: &'a Bytes, example: &str) -> Result<T, Problem> {
+    serde_json::from_slice(body).map_err(|error| {
+        // That check names a byte order mark.
+        let why =
+            Document::parse(body).err().filter(|_| error.is_syntax()).map_or(error.to_string(), |why| why.to_string());
+        Problem::new(Kind::InvalidRequest, format!("{why}; the body must be {example}")).of_write()
+    })
 }
 
 /// Collects the body in one buffer, since each small piece would keep a larger buffer alive.

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::api::Api;
-use super::body::read_body;
+use super::body::{parse_json, read_body};
 use super::problem::{Kind, Outcome, Problem};
 use super::query::Query;
 use super::response::json;
@@ -144,11 +144,7 @@ pub(crate) async fn remove<P: Platform>(
     who: Result<Path<String>, PathRejection>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let force = Query::parse(&uri, &["force"]).and_then(|query| match query.get("force") {
-        None | Some(b"false") => Ok(false),
-        Some(b"true") => Ok(true),
-        Some(_) => Err(Problem::new(Kind::InvalidQuery, "force must be true or false (the default)")),
-    });
+    let force = Query::parse(&uri, &["force"]).and_then(|query| query.flag("force"));
     let force = force.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
     changed(api.node.remove_member(&name(who)?, force).await)
 }
@@ -178,6 +174,5 @@ fn name(who: Result<Path<String>, PathRejection>) -> Result<String, Problem> {
 
 /// The JSON body of a request that changes the cluster.
 pub(super) async fn parse<T: DeserializeOwned>(body: Body, bytes_max: usize, example: &str) -> Result<T, Problem> {
-    let body = read_body(body, bytes_max).await?;
-    serde_json::from_slice(&body).map_err(|error| invalid(format!("{error}; the body must be {example}")))
+    parse_json(&read_body(body, bytes_max).await?, example)
 }

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::api::Api;
 use super::cluster::parse;
-use super::problem::{Kind, Outcome, Problem};
+use super::problem::Problem;
 use super::response::json;
-use crate::service::{Error, History};
+use crate::service::History;
 
 /// The answer of both methods.
 #[derive(Serialize)]
@@ -38,27 +38,14 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>) -> Result<Respon
 pub(crate) async fn put<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<Response, Problem> {
     let example = r#"{"keep_seconds": 3600, "keep_bytes": 1073741824}; 0 is without a limit"#;
     let change: Change = parse(body, api.limits.value_bytes_max, example).await?;
-    let now = api.store.history().await?.retention;
+    let failed = |error| Problem::from(error).of_write();
+    let now = api.store.history().await.map_err(failed)?.retention;
     let retention = Retention {
         seconds: change.keep_seconds.unwrap_or(now.seconds),
         bytes: change.keep_bytes.unwrap_or(now.bytes),
     };
-    api.store.retain(retention).await?;
-    Ok(shown(api.store.history().await?))
-}
-
-impl From<Error> for Problem {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::NotApplied(reason) => quorate::WriteError::NotApplied(reason).into(),
-            Error::Unknown(reason) => quorate::WriteError::Unknown(reason).into(),
-            Error::Refused(refusal) => Self::new(Kind::InvalidRequest, refusal.to_string()),
-            Error::Denied(denial) => Self::new(Kind::InvalidRequest, denial.to_string()),
-            Error::NotReady(why) => Self::new(Kind::NotReady, why).with_outcome(Outcome::NotApplied),
-            Error::Unsupported(why) => Self::new(Kind::InvalidRequest, why),
-            Error::Broken(why) => Self::new(Kind::Internal, why),
-        }
-    }
+    api.store.retain(retention).await.map_err(failed)?;
+    get(State(api)).await.map_err(Problem::after_write)
 }
 
 fn shown(History { revision, begins, retention }: History) -> Response {

@@ -1,34 +1,38 @@
-//! The key-value routes.
+//! The routes of one key, and the deletion of many.
 //!
-//! A key is any 1 to [`kv::KEY_BYTES_MAX`] bytes. In a path or a query it is percent-encoded: `/` and `%2F` are the same
+//! A key is any 1 to [`kv::KEY_BYTES_MAX`] bytes. In a path it is percent-encoded: `/` and `%2F` are the same
 //! byte, `+` is a plus, and `%2f` is `%2F`. Many clients remove `.` and `..` segments from a path before they
-//! send it. A value is one JSON document, stored and returned byte for byte whatever the request's `Content-Type`; only
-//! whitespace around it is cut off.
+//! send it. A value is one JSON document, stored and returned byte for byte; only whitespace around it is cut off. With the
+//! `Content-Type` `application/octet-stream` it is any bytes.
 //!
 //! Every successful read has the headers `quorate-consistency` (what the read was) and `quorate-revision` (the store's
 //! revision that it saw). So has the answer "there is no such key". The value of a key also has `quorate-create-revision`,
-//! `quorate-mod-revision`, `quorate-version` and an `ETag`, which writes can use as a condition ([`precondition`]). Each page of
-//! a listing is a separate read: the revisions of two pages show whether anything changed in between. The keys of a listing are
-//! percent-encoded and can be put into a path as they are. `next` can be sent as `after` as it is, and also if a client encodes
-//! it (see [`percent::cursor`]).
+//! `quorate-mod-revision`, `quorate-version`, perhaps `quorate-lease`, and an `ETag`, which writes can use as a condition ([`precondition`]).
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderName, HeaderValue, StatusCode, Uri, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_core::ClusterId;
-use quorate_kv::{self as kv, Command, Condition, Document, KeyValue, Page, Scan};
+use quorate_kv::api::{DeleteRangeRequest, KeyValue};
+use quorate_kv::{self as kv, Command, Condition, Document, Put, Refusal, Stored};
 use serde::Serialize;
+use serde_json::json;
 
 use super::api::Api;
-use super::body::read_body;
-use super::problem::{Kind, Outcome, Problem};
+use super::body::{check_whole, is_raw, read_body};
+use super::problem::{Kind, Problem};
 use super::query::Query;
+use super::read::{seen, set_header};
 use super::response::{document, json};
-use super::store::{checked_key, unexpected, write};
-use super::{etag, precondition, store};
+use super::store::unexpected;
+use super::write::Write;
+use super::{etag, item, precondition, store};
 use crate::percent;
+use crate::service::{Error, Once};
 
 /// Answer to a `PUT`.
 #[derive(Serialize)]
@@ -38,6 +42,8 @@ struct PutDone {
     create_revision: u64,
     /// 1 if the write created the key.
     version: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
 }
 
 /// Answer to a `DELETE`.
@@ -53,133 +59,145 @@ struct DeleteDone {
 pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
     let (uri, headers) = (request.uri(), request.headers());
     let key = path_key(uri)?;
-    let consistency = Query::parse(uri, &["consistency"])?.consistency()?;
+    let query = Query::parse(uri, &["consistency", "revision"])?;
+    let (consistency, at) = (query.consistency()?, query.revision("revision")?);
     let cluster = store::cluster(&api.node, consistency).await?;
     let if_match = precondition::if_match(headers, cluster)?;
     let if_none_match = precondition::if_none_match(headers, cluster)?;
     drop(request);
-    let view = api.node.read(consistency).await?;
-    let (revision, found) = store::query(&view, |state| (kv::revision(state), kv::get(state, &key)))?;
-    let Some(found) = found else {
-        let detail = format!("there is no key {} at revision {revision}", percent::encode(&key));
-        let mut response = Problem::new(Kind::KeyNotFound, detail).into_response();
-        set_read_headers(&mut response, consistency, revision);
-        return Ok(response);
+    let (revision, found) = match at {
+        None => {
+            let view = api.node.read(consistency).await?;
+            let (revision, found) = store::query(&view, |state| (kv::revision(state), kv::stored(state, &key, None)))?;
+            (revision, found?)
+        }
+        Some(revision) => {
+            let key = key.clone();
+            (revision, Box::pin(api.store.read_history(consistency, move |state| kv::stored(state, &key, at))).await?.1)
+        }
     };
-    let fails = |condition: Option<Condition>| condition.is_some_and(|c| !c.holds(Some(found.mod_revision)));
-    let mut response = if fails(if_match) {
-        Problem::precondition_failed(revision, Some(found.mod_revision), cluster).into_response()
+    let Some(Stored { kv: KeyValue { value, create_revision, mod_revision, version, lease, .. }, is_document }) = found
+    else {
+        let detail = format!("there is no key {} at revision {revision}", percent::encode(&key));
+        return Ok(seen(Problem::new(Kind::KeyNotFound, detail).into_response(), consistency, revision));
+    };
+    let mod_revision = mod_revision.unsigned_abs();
+    let fails = |condition: Option<Condition>| condition.is_some_and(|c| !c.holds(Some(mod_revision)));
+    let response = if fails(if_match) {
+        Problem::precondition_failed(revision, Some(mod_revision), cluster).into_response()
     } else if fails(if_none_match) {
         StatusCode::NOT_MODIFIED.into_response()
+    } else if is_document || Document::parse(&value).is_ok() {
+        document(value)
     } else {
-        document(found.value)
+        // A value must not become a page that a browser runs.
+        ([(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], value)
+            .into_response()
     };
-    set_read_headers(&mut response, consistency, revision);
-    response.headers_mut().insert(header::ETAG, etag::of(found.mod_revision, cluster));
-    set_number(&mut response, "quorate-create-revision", found.create_revision);
-    set_number(&mut response, "quorate-mod-revision", found.mod_revision);
-    set_number(&mut response, "quorate-version", found.version);
-    Ok(response)
-}
-
-pub(crate) async fn list<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
-    let query = Query::parse(&uri, &["prefix", "limit", "after", "consistency"])?;
-    let consistency = query.consistency()?;
-    let after = query.get("after").map(|after| {
-        let detail = "an after that begins with ~ must be the next of a page: ~ and pairs of hexadecimal digits";
-        percent::from_cursor(after).ok_or_else(|| Problem::new(Kind::InvalidQuery, detail))
-    });
-    let after = after.transpose()?;
-    let scan = Scan {
-        prefix: query.get("prefix").unwrap_or_default(),
-        after: after.as_deref(),
-        items_max: query.number("limit", 1..=api.limits.page_items_max)?.unwrap_or(api.limits.page_items_default),
-        bytes_max: api.limits.page_bytes_max,
-    };
-    let view = api.node.read(consistency).await?;
-    let (revision, page) = store::query(&view, |state| (kv::revision(state), kv::list(state, scan)))?;
-    let mut response = document(render(revision, &page));
-    set_read_headers(&mut response, consistency, revision);
+    let mut response = seen(response, consistency, revision);
+    response.headers_mut().insert(header::ETAG, etag::of(mod_revision, cluster));
+    set_header(&mut response, "quorate-create-revision", create_revision);
+    set_header(&mut response, "quorate-mod-revision", mod_revision);
+    set_header(&mut response, "quorate-version", version);
+    if lease != 0 {
+        let lease = HeaderValue::try_from(item::lease_text(lease)).expect("digits are a header's value");
+        set_header(&mut response, "quorate-lease", lease);
+    }
     Ok(response)
 }
 
 pub(crate) async fn put<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let command = put_command(request, &api).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
-    let kv::Response { revision, outcome } = write(&api.store, &command).await?;
-    match outcome {
-        kv::Outcome::Put { create_revision, version } => {
-            let mut response = json(&PutDone { revision, create_revision, version });
-            response.headers_mut().insert(header::ETAG, etag::of(revision, api.node.cluster_id()));
-            Ok(response)
-        }
-        kv::Outcome::Missed { mod_revision } => Err(missed(revision, mod_revision, api.node.cluster_id())),
-        other => Err(unexpected(other)),
+    let (head, body) = request.into_parts();
+    let put = put_of(&head, &api).await.map_err(Problem::of_write)?;
+    let is_raw = is_raw(&head.headers);
+    let write = Write::new(head, read_body(body, api.limits.value_bytes_max).await?)?;
+    write.answer(put_value(&api, Put { value: write.body.clone(), ..put }, is_raw, &write.once).await)
+}
+
+/// What the head of a `PUT` says: all but the value.
+async fn put_of<P: Platform>(head: &Parts, api: &Api<P>) -> Result<Put, Problem> {
+    let query = Query::parse(&head.uri, &["ttl", "lease"])?;
+    let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
+    if ttl_s != 0 && lease != 0 {
+        return Err(Problem::new(Kind::InvalidQuery, "ttl makes a new lease, and lease names one; send one of them"));
     }
+    let key = path_key(&head.uri)?;
+    check_whole(&head.headers)?;
+    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
+    Ok(Put { key, value: Bytes::new(), condition: precondition::of_write(&head.headers, cluster)?, lease, ttl_s })
+}
+
+async fn put_value<P: Platform>(api: &Api<P>, put: Put, is_raw: bool, once: &Once) -> Result<Response, Problem> {
+    let document = match Document::parse(&put.value) {
+        parsed if is_raw => parsed.ok().filter(|document| document.bytes().len() == put.value.len()),
+        parsed => Some(parsed.map_err(|error| Problem::not_json(&error))?),
+    };
+    let (kv::Response { revision, outcome }, lease) = match document {
+        // A command needs no history, and every member knows it.
+        Some(document) if put.lease == 0 && put.ttl_s == 0 => {
+            (api.store.command(&Command::Put { key: put.key, document, condition: put.condition }, once).await?, 0)
+        }
+        _ => {
+            let (lease, value) = (put.lease, document.map_or(put.value, Document::into_bytes));
+            Box::pin(api.store.put_if(Put { value, ..put }, once)).await.map_err(|error| match error {
+                Error::Refused(Refusal::LeaseNotFound) => Problem::lease_not_found(lease),
+                error => error.into(),
+            })?
+        }
+    };
+    let kv::Outcome::Put { create_revision, version } = outcome else {
+        return Err(not_done(revision, outcome, api.node.cluster_id()));
+    };
+    let lease = (lease != 0).then(|| item::lease_text(lease));
+    let mut response = json(&PutDone { revision, create_revision, version, lease });
+    response.headers_mut().insert(header::ETAG, etag::of(revision, api.node.cluster_id()));
+    Ok(response)
 }
 
 pub(crate) async fn delete<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let command = delete_command(request, &api).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
-    let kv::Response { revision, outcome } = write(&api.store, &command).await?;
-    match outcome {
+    let (head, _) = request.into_parts();
+    let command = delete_of(&head, &api).await.map_err(Problem::of_write)?;
+    let write = Write::new(head, Bytes::new())?;
+    let done = api.store.command(&command, &write.once).await.map_err(Problem::from);
+    write.answer(done.and_then(|kv::Response { revision, outcome }| match outcome {
         kv::Outcome::Delete { deleted } => Ok(json(&DeleteDone { revision, deleted })),
-        kv::Outcome::Missed { mod_revision } => Err(missed(revision, mod_revision, api.node.cluster_id())),
-        other => Err(unexpected(other)),
+        other => Err(not_done(revision, other, api.node.cluster_id())),
+    }))
+}
+
+async fn delete_of<P: Platform>(head: &Parts, api: &Api<P>) -> Result<Command, Problem> {
+    Query::parse(&head.uri, &[])?;
+    let key = path_key(&head.uri)?;
+    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
+    Ok(Command::Delete { key, condition: precondition::of_write(&head.headers, cluster)? })
+}
+
+/// `DELETE /kv?prefix=`
+pub(crate) async fn delete_all<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+    let write = Write::read(request, api.limits.value_bytes_max).await?;
+    write.answer(delete_prefix(&api, &write).await)
+}
+
+async fn delete_prefix<P: Platform>(api: &Api<P>, write: &Write) -> Result<Response, Problem> {
+    let query = Query::parse(&write.uri, &["prefix", "all"])?;
+    let prefix = query.bytes("prefix");
+    if prefix.is_empty() != query.flag("all")? {
+        let detail = "send either a prefix that is not empty, or all=true to delete every key of the store";
+        return Err(Problem::new(Kind::InvalidQuery, detail));
     }
+    let (key, range_end) = item::range_of(&prefix);
+    let done = api.store.delete_range_once(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.once).await?;
+    Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "count": done.deleted })))
 }
 
-fn missed(revision: u64, mod_revision: Option<u64>, cluster: ClusterId) -> Problem {
-    Problem::precondition_failed(revision, mod_revision, cluster).with_outcome(Outcome::NotApplied)
-}
-
-async fn delete_command<P: Platform>(request: Request, api: &Api<P>) -> Result<Command, Problem> {
-    Query::parse(request.uri(), &[])?;
-    let key = path_key(request.uri())?.into();
-    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
-    Ok(Command::Delete { key, condition: precondition::of_write(request.headers(), cluster)? })
-}
-
-async fn put_command<P: Platform>(request: Request, api: &Api<P>) -> Result<Command, Problem> {
-    Query::parse(request.uri(), &[])?;
-    let key = path_key(request.uri())?.into();
-    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
-    let condition = precondition::of_write(request.headers(), cluster)?;
-    let body = read_body(request.into_body(), api.limits.value_bytes_max).await?;
-    let document = Document::parse(&body).map_err(|error| Problem::not_json(&error))?;
-    Ok(Command::Put { key, document, condition })
+fn not_done(revision: u64, outcome: kv::Outcome, cluster: ClusterId) -> Problem {
+    match outcome {
+        kv::Outcome::Missed { mod_revision } => Problem::precondition_failed(revision, mod_revision, cluster),
+        other => unexpected(other),
+    }
 }
 
 /// The key after `/kv/` in the path, decoded.
-fn path_key(uri: &Uri) -> Result<Vec<u8>, Problem> {
-    let encoded = uri.path().strip_prefix("/kv/").unwrap_or_default();
-    let key = percent::decode(encoded).map_err(|error| Problem::new(Kind::InvalidKey, error.to_string()))?;
-    checked_key(key)
-}
-
-fn set_read_headers(response: &mut Response, consistency: Consistency, revision: u64) {
-    let name = HeaderName::from_static("quorate-consistency");
-    response.headers_mut().insert(name, HeaderValue::from_static(consistency.as_str()));
-    set_number(response, "quorate-revision", revision);
-}
-
-fn set_number(response: &mut Response, name: &'static str, number: u64) {
-    response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from(number));
-}
-
-/// The JSON is written by hand, so that the documents stay as they are, to the byte.
-fn render(revision: u64, page: &Page) -> Vec<u8> {
-    let mut json = format!("{{\"revision\":{revision},\"items\":[").into_bytes();
-    for (index, item) in page.items.iter().enumerate() {
-        let KeyValue { key, value, create_revision, mod_revision, version } = item;
-        let comma = if index == 0 { "" } else { "," };
-        // An encoded key has no character that JSON would escape.
-        json.extend_from_slice(format!("{comma}{{\"key\":\"{}\",\"value\":", percent::encode(key)).as_bytes());
-        json.extend_from_slice(value);
-        let numbers =
-            format!(",\"create_revision\":{create_revision},\"mod_revision\":{mod_revision},\"version\":{version}}}");
-        json.extend_from_slice(numbers.as_bytes());
-    }
-    let next = page.items.last().filter(|_| page.more);
-    let next = next.map_or("null".to_owned(), |item| format!("\"{}\"", percent::cursor(&item.key)));
-    json.extend_from_slice(format!("],\"next\":{next}}}").as_bytes());
-    json
+fn path_key(uri: &Uri) -> Result<Bytes, Problem> {
+    item::key(uri.path().strip_prefix("/kv/").unwrap_or_default())
 }

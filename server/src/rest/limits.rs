@@ -32,8 +32,9 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>) -> Result<Respon
 pub(crate) async fn put<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<Response, Problem> {
     let example = r#"{"quota_bytes": 2147483648, "txn_ops_max": 128}; a quota of 0 is none"#;
     let Change { quota_bytes, txn_ops_max } = parse(body, api.limits.value_bytes_max, example).await?;
-    let now = api.store.usage().await?.settings.unwrap_or_default();
+    let failed = |error| Problem::from(error).of_write();
+    let now = api.store.usage().await.map_err(failed)?.settings.unwrap_or_default();
     let txn_ops_max = txn_ops_max.map_or(now.txn_ops_max, u32::from);
-    api.store.configure(Settings::new(quota_bytes.unwrap_or(now.quota_bytes), txn_ops_max)).await?;
-    get(State(api)).await
+    api.store.configure(Settings::new(quota_bytes.unwrap_or(now.quota_bytes), txn_ops_max)).await.map_err(failed)?;
+    get(State(api)).await.map_err(Problem::after_write)
 }

@@ -15,9 +15,11 @@
 //! | `GET`, `PUT /cluster/history` | how far the history goes back |
 //! | `GET`, `PUT /cluster/limits` | the quota, and the longest transaction |
 //! | `GET /cluster/snapshot?consistency=` | a backup |
-//! | `GET /kv?prefix=&limit=&after=&consistency=` | a page of keys |
-//! | `GET /kv/{key}?consistency=` | one value |
-//! | `PUT /kv/{key}` | writes a value, if `If-Match` or `If-None-Match` holds |
+//! | `GET /history/{key}?limit=&before=&consistency=` | the changes of a key |
+//! | `GET /kv?prefix=&limit=&after=&revision=&keys_only=&delimiter=&consistency=` | a page of keys, or all |
+//! | `DELETE /kv?prefix=&all=` | removes keys |
+//! | `GET /kv/{key}?revision=&consistency=` | one value |
+//! | `PUT /kv/{key}?ttl=&lease=` | writes a value, if `If-Match` or `If-None-Match` holds |
 //! | `DELETE /kv/{key}` | removes a key, under the same conditions |
 //!
 //! Every error is a [`Problem`], and no answer may be cached. The router needs no runtime and no socket: it can be called as a
@@ -28,19 +30,25 @@ pub(crate) mod body;
 mod checks;
 mod cluster;
 pub mod dialect;
+mod error;
 mod etag;
 mod health;
 mod history;
+mod item;
 mod kv;
 mod limits;
+mod listing;
 mod metrics;
 mod precondition;
 pub mod problem;
 mod query;
+mod read;
 pub(crate) mod response;
 mod snapshot;
 mod store;
 mod ui;
+mod versions;
+mod write;
 
 use axum::Router;
 use axum::extract::Request;
@@ -110,7 +118,9 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .route("/cluster/limits", get(limits::get::<P>).put(limits::put::<P>))
         .route("/cluster/snapshot", get(snapshot::get::<P>))
         .route_layer(from_fn(precondition::refuse))
-        .route("/kv", get(kv::list::<P>))
+        .route("/history/", get(versions::get::<P>))
+        .route("/history/{*key}", get(versions::get::<P>))
+        .route("/kv", get(listing::get::<P>).delete(kv::delete_all::<P>))
         // The wildcard does not match an empty key, which deserves a better answer than "no such path".
         .route("/kv/", one_key.clone())
         .route("/kv/{*key}", one_key)

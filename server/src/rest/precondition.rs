@@ -16,8 +16,12 @@ use axum::response::{IntoResponse, Response};
 use quorate_core::ClusterId;
 use quorate_kv::Condition;
 
+use super::body::check_whole;
 use super::etag::{Tag, Tags};
-use super::problem::{Kind, Outcome, Problem};
+use super::problem::{Kind, Problem};
+
+/// A condition, too: the write must not have been applied before.
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The condition of a write, if it has one.
 pub(crate) fn of_write(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
@@ -50,14 +54,26 @@ pub(crate) fn if_none_match(headers: &HeaderMap, cluster: ClusterId) -> Result<O
     Ok(tags(headers, &header::IF_NONE_MATCH, cluster)?.map(condition))
 }
 
-/// For routes whose changes cannot have a condition: refuses requests that have one.
+/// For a write that cannot have a condition.
+pub(crate) fn none(headers: &HeaderMap) -> Result<(), Problem> {
+    match headers.keys().find(|name| is_precondition(name)) {
+        Some(name) => Err(invalid(format!("this request cannot have the condition {name}; send it without"))),
+        None => Ok(()),
+    }
+}
+
+/// For routes whose changes can have no condition, and no `Idempotency-Key`: refuses requests that have one.
 pub(crate) async fn refuse(request: Request, next: Next) -> Response {
-    let precondition = request.headers().keys().find(|name| is_precondition(name));
-    match precondition.filter(|_| !request.method().is_safe()) {
-        Some(name) => invalid(format!("this request cannot have the condition {name}; send it without"))
-            .with_outcome(Outcome::NotApplied)
-            .into_response(),
-        None => next.run(request).await,
+    let checked = match request.headers() {
+        _ if request.method().is_safe() => Ok(()),
+        headers if headers.contains_key(IDEMPOTENCY_KEY) => Err(invalid(
+            "only writes under /kv, /txn, /leases and /locks can have an Idempotency-Key; send this request without",
+        )),
+        headers => none(headers).and_then(|()| check_whole(headers)),
+    };
+    match checked {
+        Ok(()) => next.run(request).await,
+        Err(problem) => problem.of_write().into_response(),
     }
 }
 

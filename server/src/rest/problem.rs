@@ -26,6 +26,11 @@
 //! | `removed` | 503 | the node was removed from its cluster and will stop; send the request to another node | 1 |
 //! | `not-admitted` | 503 | the cluster refuses the node, which will stop; send the request to another node | 1 |
 //! | `not-live`, `not-ready` | 503 | the answer of `/livez`, `/readyz` when it is not `ok` | 1 |
+//! | `compacted` | 410 | the history does not go back to the revision; it `begins` later | |
+//! | `future-revision` | 400 | the store has not reached the revision | |
+//! | `lease-not-found` | 404 | the lease has ended, or never existed | |
+//! | `idempotency-key-reused` | 422 | the `Idempotency-Key` is that of another request | |
+//! | `answer-not-kept` | 409 | a repeat of a write that was applied at `revision`, and whose answer was too large to keep; it has no `outcome` | |
 //! | `member-not-found` | 404 | no member has this name or id | |
 //! | `conflict` | 409 | the change conflicts with the current members, or another change is under way | |
 //! | `would-lose-quorum` | 409 | after the change, the voters that can be reached would be no quorum | |
@@ -138,6 +143,35 @@ impl Kind {
     }
 }
 
+/// The `type` of a problem, with its status and title. Programs match on [`Kind`], so further types are constants here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Type {
+    name: &'static str,
+    status: StatusCode,
+    title: &'static str,
+}
+
+impl Type {
+    pub(crate) const COMPACTED: Self = Self::new("compacted", StatusCode::GONE, "the revision is no longer kept");
+    pub(crate) const FUTURE_REVISION: Self =
+        Self::new("future-revision", StatusCode::BAD_REQUEST, "there is no such revision yet");
+    pub(crate) const LEASE_NOT_FOUND: Self =
+        Self::new("lease-not-found", StatusCode::NOT_FOUND, "there is no such lease");
+    pub(crate) const KEY_REUSED: Self =
+        Self::new("idempotency-key-reused", StatusCode::UNPROCESSABLE_ENTITY, "the key is that of another request");
+    pub(crate) const ANSWER_NOT_KEPT: Self =
+        Self::new("answer-not-kept", StatusCode::CONFLICT, "the write was applied, and its answer is not kept");
+
+    const fn new(name: &'static str, status: StatusCode, title: &'static str) -> Self {
+        Self { name, status, title }
+    }
+
+    const fn of(kind: Kind) -> Self {
+        let (name, status, title) = kind.row();
+        Self { name, status, title }
+    }
+}
+
 /// Whether a failed write was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -150,13 +184,18 @@ pub enum Outcome {
 
 /// A problem: a response, and the `Err` of a handler.
 #[derive(Clone, Debug)]
-pub struct Problem {
-    kind: Kind,
+pub struct Problem(Box<Fields>);
+
+#[derive(Clone, Debug)]
+struct Fields {
+    r#type: Type,
     detail: String,
     outcome: Option<Outcome>,
     position: Option<(usize, usize)>,
     bytes_max: Option<u64>,
     revision: Option<u64>,
+    begins: Option<u64>,
+    succeeded: Option<bool>,
     /// The revision at which the key was last changed, and the cluster.
     tag: Option<(u64, ClusterId)>,
 }
@@ -178,19 +217,47 @@ struct Body<'a> {
     bytes_max: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    begins: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    succeeded: Option<bool>,
 }
 
 impl Problem {
     /// A problem; `detail` is a sentence for people.
     pub fn new(kind: Kind, detail: impl Into<String>) -> Self {
-        let (outcome, position, bytes_max, revision, tag) = Default::default();
-        Self { kind, detail: detail.into(), outcome, position, bytes_max, revision, tag }
+        Self::typed(Type::of(kind), detail)
+    }
+
+    /// The same, with a type that is no [`Kind`].
+    pub(crate) fn typed(r#type: Type, detail: impl Into<String>) -> Self {
+        let (outcome, position, bytes_max, revision, begins, succeeded, tag) = Default::default();
+        let detail = detail.into();
+        Self(Box::new(Fields { r#type, detail, outcome, position, bytes_max, revision, begins, succeeded, tag }))
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Fields)) -> Self {
+        change(&mut self.0);
+        self
+    }
+
+    /// [`Type::COMPACTED`]: the history `begins` later.
+    pub(crate) fn compacted(begins: u64) -> Self {
+        let detail =
+            format!("the history begins at revision {begins}; read at that one or later, or start again from now");
+        Self::typed(Type::COMPACTED, detail).with(|fields| fields.begins = Some(begins))
+    }
+
+    /// [`Type::ANSWER_NOT_KEPT`], with what is left of the answer.
+    pub(crate) fn answer_not_kept(detail: String, revision: u64, succeeded: Option<bool>) -> Self {
+        Self::typed(Type::ANSWER_NOT_KEPT, detail)
+            .with(|fields| (fields.revision, fields.succeeded) = (Some(revision), succeeded))
     }
 
     /// [`Kind::TooLarge`]: `what` is over `bytes_max`.
     pub(crate) fn too_large(what: &str, bytes_max: usize) -> Self {
         let detail = format!("{what} is larger than {bytes_max} bytes");
-        Self { bytes_max: u64::try_from(bytes_max).ok(), ..Self::new(Kind::TooLarge, detail) }
+        Self::new(Kind::TooLarge, detail).with(|fields| fields.bytes_max = u64::try_from(bytes_max).ok())
     }
 
     /// [`Kind::PreconditionFailed`]: the store was at `revision`, and the key last changed at `mod_revision`, if it
@@ -199,12 +266,13 @@ impl Problem {
         let key = mod_revision.map_or("does not exist".to_owned(), |at| format!("was last changed at revision {at}"));
         let detail = format!("the request's condition does not hold: at revision {revision} the key {key}");
         let tag = mod_revision.map(|at| (at, cluster));
-        Self { revision: Some(revision), tag, ..Self::new(Kind::PreconditionFailed, detail) }
+        Self::new(Kind::PreconditionFailed, detail).with(|fields| (fields.revision, fields.tag) = (Some(revision), tag))
     }
 
     /// [`Kind::InvalidJson`], with the line and column of the error.
     pub(crate) fn not_json(error: &quorate_kv::NotJson) -> Self {
-        Self { position: Some((error.line, error.column)), ..Self::new(Kind::InvalidJson, error.to_string()) }
+        Self::new(Kind::InvalidJson, error.to_string())
+            .with(|fields| fields.position = Some((error.line, error.column)))
     }
 
     /// The same problem, when a request makes `all` writes one after another, and the first `done` of them have succeeded.
@@ -213,14 +281,37 @@ impl Problem {
             return self;
         }
         let first = format!("the first {done} of {all} writes are done, in the order of the keys");
-        Self::new(Kind::OutcomeUnknown, format!("{first}; the next one failed: {}", self.detail))
+        Self::new(Kind::OutcomeUnknown, format!("{first}; the next one failed: {}", self.0.detail))
             .with_outcome(Outcome::Unknown)
     }
 
     /// The same problem, for a write with this outcome.
     #[must_use]
     pub(crate) fn with_outcome(self, outcome: Outcome) -> Self {
-        Self { outcome: Some(outcome), ..self }
+        self.with(|fields| fields.outcome = Some(outcome))
+    }
+
+    /// The same problem, for a write: it was not applied, unless the problem says something else.
+    #[must_use]
+    pub(crate) fn of_write(self) -> Self {
+        let says = self.0.outcome.is_some() || self.0.r#type == Type::ANSWER_NOT_KEPT;
+        if says { self } else { self.with_outcome(Outcome::NotApplied) }
+    }
+
+    /// The same problem, when a write has succeeded, and the read for its answer has not.
+    pub(crate) fn after_write(self) -> Self {
+        let detail = format!("the change is made, but could not be read back: {}", self.0.detail);
+        Self::new(Kind::OutcomeUnknown, detail).with_outcome(Outcome::Unknown)
+    }
+
+    /// The same detail under another type.
+    pub(crate) fn retyped(self, kind: Kind) -> Self {
+        self.with(|fields| fields.r#type = Type::of(kind))
+    }
+
+    /// The same problem, whose detail names one more valid value.
+    pub(crate) fn or(self, word: &str) -> Self {
+        self.with(|fields| fields.detail = format!("{}, or {word}", fields.detail))
     }
 
     fn of(reason: &Reason) -> Self {
@@ -228,7 +319,7 @@ impl Problem {
             Reason::TooLarge { bytes_max, .. } => Some(*bytes_max),
             _ => None,
         };
-        Self { bytes_max, ..Self::new(Kind::of(reason), reason.to_string()) }
+        Self::new(Kind::of(reason), reason.to_string()).with(|fields| fields.bytes_max = bytes_max)
     }
 }
 
@@ -286,17 +377,20 @@ impl From<MemberError> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let (name, status, title) = self.kind.row();
+        let fields = *self.0;
+        let Type { name, status, title } = fields.r#type;
         let body = Body {
             r#type: format!("urn:quorate:problem:{name}"),
             title,
             status: status.as_u16(),
-            detail: &self.detail,
-            outcome: self.outcome,
-            line: self.position.map(|(line, _)| line),
-            column: self.position.map(|(_, column)| column),
-            bytes_max: self.bytes_max,
-            revision: self.revision,
+            detail: &fields.detail,
+            outcome: fields.outcome,
+            line: fields.position.map(|(line, _)| line),
+            column: fields.position.map(|(_, column)| column),
+            bytes_max: fields.bytes_max,
+            revision: fields.revision,
+            begins: fields.begins,
+            succeeded: fields.succeeded,
         };
         let body = serde_json::to_vec(&body).expect("strings and integers are always JSON");
         // Set here too, for responses that pass through no router.
@@ -305,7 +399,7 @@ impl IntoResponse for Problem {
         if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::INSUFFICIENT_STORAGE) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        if let Some((mod_revision, cluster)) = self.tag {
+        if let Some((mod_revision, cluster)) = fields.tag {
             response.headers_mut().insert(header::ETAG, etag::of(mod_revision, cluster));
         }
         response

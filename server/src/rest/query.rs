@@ -1,14 +1,19 @@
 //! Query strings. A parameter that is unknown or repeated is an error.
 
+use std::fmt::Display;
 use std::ops::RangeInclusive;
+use std::str::FromStr;
 
 use axum::http::Uri;
+use bytes::Bytes;
 use quorate::Consistency;
+use quorate_kv::{TTL_S_MAX, TTL_S_MIN};
 
+use super::item::lease_id;
 use super::problem::{Kind, Problem};
 use crate::percent;
 
-/// The parameters of a request: percent-decoded bytes. A plus is a plus.
+/// The parameters of a request: percent-decoded bytes. A plus is a space, as forms and most libraries write it.
 pub(crate) struct Query(Vec<(&'static str, Vec<u8>)>);
 
 impl Query {
@@ -25,7 +30,8 @@ impl Query {
             if parameters.iter().any(|(seen, _)| seen == name) {
                 return Err(invalid(format!("the parameter {name} is repeated; send it once")));
             }
-            let value = percent::decode(value).map_err(|error| invalid(format!("{name}: {error}")))?;
+            let value =
+                percent::decode(&value.replace('+', " ")).map_err(|error| invalid(format!("{name}: {error}")))?;
             parameters.push((*name, value));
         }
         Ok(Self(parameters))
@@ -36,8 +42,17 @@ impl Query {
         self.0.iter().find(|(seen, _)| *seen == name).map(|(_, value)| value.as_slice())
     }
 
+    /// The same; empty if it is missing.
+    pub(crate) fn bytes(&self, name: &str) -> Bytes {
+        Bytes::copy_from_slice(self.get(name).unwrap_or_default())
+    }
+
     /// The value of a parameter that must be a decimal number in `range`, if it is present.
-    pub(crate) fn number(&self, name: &str, range: RangeInclusive<usize>) -> Result<Option<usize>, Problem> {
+    pub(crate) fn number<T: FromStr + PartialOrd + Display>(
+        &self,
+        name: &str,
+        range: RangeInclusive<T>,
+    ) -> Result<Option<T>, Problem> {
         let Some(value) = self.get(name) else { return Ok(None) };
         let digits = std::str::from_utf8(value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
         match digits.and_then(|digits| digits.parse().ok()).filter(|number| range.contains(number)) {
@@ -47,6 +62,31 @@ impl Query {
                 Err(Problem::new(Kind::InvalidQuery, detail))
             }
         }
+    }
+
+    /// The value of a parameter that is `true` or `false`.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, Problem> {
+        match self.get(name) {
+            None | Some(b"false") => Ok(false),
+            Some(b"true") => Ok(true),
+            Some(_) => Err(Problem::new(Kind::InvalidQuery, format!("{name} must be true or false (the default)"))),
+        }
+    }
+
+    /// The value of a parameter that is a revision, if it is present.
+    pub(crate) fn revision(&self, name: &str) -> Result<Option<u64>, Problem> {
+        self.number(name, 1..=i64::MAX.unsigned_abs())
+    }
+
+    /// The value of `ttl`, if it is present.
+    pub(crate) fn ttl_s(&self) -> Result<Option<i64>, Problem> {
+        self.number("ttl", TTL_S_MIN..=TTL_S_MAX)
+    }
+
+    /// The value of `lease`, if it is present.
+    pub(crate) fn lease(&self) -> Result<Option<i64>, Problem> {
+        let id = self.get("lease").map(|text| lease_id(&String::from_utf8_lossy(text)));
+        id.transpose().map_err(|problem| problem.retyped(Kind::InvalidQuery))
     }
 
     /// The value of `consistency`, for a read.

@@ -6,7 +6,7 @@ use quorate_core::ClusterId;
 use quorate_kv::{self as kv, Command, KEY_BYTES_MAX};
 
 use super::problem::{Kind, Outcome, Problem};
-use crate::service::Store;
+use crate::service::{Once, Store};
 
 /// Checks that a key is not empty and not too long.
 pub(crate) fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
@@ -30,10 +30,7 @@ pub(crate) async fn cluster<P: Platform>(node: &Node<P>, consistency: Consistenc
 
 /// Returns the answer of the state machine, once the command is committed and applied.
 pub(crate) async fn write<P: Platform>(store: &Store<P>, command: &Command) -> Result<kv::Response, Problem> {
-    store.settle().await?;
-    let written = store.node().write(command.encode()).await?;
-    kv::Response::decode(&written.response)
-        .map_err(|error| Problem::new(Kind::Internal, error.to_string()).with_outcome(Outcome::Unknown))
+    store.command(command, &Once::default()).await.map_err(|error| Problem::from(error).of_write())
 }
 
 /// The state machine refused the command, or its answer is of another kind. Unless a quota or an alarm is why, this version and the one that
@@ -41,9 +38,7 @@ pub(crate) async fn write<P: Platform>(store: &Store<P>, command: &Command) -> R
 pub(crate) fn unexpected(outcome: kv::Outcome) -> Problem {
     match outcome {
         kv::Outcome::Invalid { reason } if reason == kv::Refusal::NoSpace.to_string() => {
-            let detail = "the store has reached its quota, or has the alarm NOSPACE: delete keys and compact the history, raise \
-                          the quota with PUT /cluster/limits, or end the alarm";
-            Problem::new(Kind::DiskFull, detail).with_outcome(Outcome::NotApplied)
+            Problem::from(kv::Refusal::NoSpace).of_write()
         }
         kv::Outcome::Invalid { reason } => Problem::new(Kind::Internal, reason).with_outcome(Outcome::NotApplied),
         other => Problem::new(Kind::Internal, format!("unexpected answer {other:?}")).with_outcome(Outcome::Unknown),

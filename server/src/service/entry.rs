@@ -8,7 +8,7 @@ use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_kv::{Action, Retention, Settings};
 
-use super::{Denial, Error, FirstSettings, Roster, Store};
+use super::{Denial, Error, FirstSettings, Once, Roster, Store};
 
 /// So long a stale read waits for a write that this node has answered.
 const APPLIED_WITHIN: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ impl<P: Platform> Store<P> {
         }
         for action in self.lacks(&view)? {
             // The client's own request is not applied, whatever becomes of this one.
-            self.propose(&action).await.map_err(Error::of_preparation)?;
+            self.propose(&action, &Once::default(), 0).await.map_err(Error::of_preparation)?;
         }
         match self.learn(&self.node.read(Consistency::Linearizable).await?)? {
             true => Ok(()),

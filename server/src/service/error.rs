@@ -1,7 +1,7 @@
 //! Why an operation failed.
 
 use quorate::{MemberError, ReadError, Reason, WriteError};
-use quorate_kv::Refusal;
+use quorate_kv::{Malformed, Refusal};
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -9,6 +9,12 @@ pub(crate) enum Error {
     /// The store refused it. Nothing was changed, and nothing would be the next time.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// The history does not go back to the revision of a read.
+    #[error("{}", Refusal::Compacted)]
+    Compacted { begins: u64 },
+    /// Its name is that of an earlier write, whose answer it cannot get. Nothing was changed now.
+    #[error(transparent)]
+    Repeat(#[from] Repeat),
     /// The service refused it.
     #[error(transparent)]
     Denied(#[from] Denial),
@@ -27,6 +33,17 @@ pub(crate) enum Error {
     /// An answer makes no sense.
     #[error("{0}")]
     Broken(String),
+}
+
+/// See [`Error::Repeat`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Repeat {
+    #[error("this Idempotency-Key was used for another method, URL, condition or body; give each request a new key")]
+    OtherRequest,
+    #[error(
+        "this request was carried out at revision {revision}, but its answer was too large to keep; read the keys at that revision"
+    )]
+    AnswerNotKept { revision: u64, succeeded: Option<bool> },
 }
 
 /// Why the service refuses a request, in the words that etcd's clients compare.
@@ -76,6 +93,12 @@ impl Error {
 
     pub(super) fn other_answer() -> Self {
         Self::Broken("an answer to another question".to_owned())
+    }
+}
+
+impl From<Malformed> for Error {
+    fn from(error: Malformed) -> Self {
+        Self::Broken(error.to_string())
     }
 }
 

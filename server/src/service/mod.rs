@@ -10,7 +10,9 @@ mod alarms;
 mod duties;
 mod entry;
 mod error;
+mod keys;
 mod members;
+mod once;
 mod options;
 #[allow(dead_code, reason = "its first callers follow")]
 mod questions;
@@ -35,8 +37,9 @@ use quorate_kv::api::{
 use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Usage};
 use rand::Rng;
 
-pub(crate) use self::error::{Denial, Error};
+pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::members::{Listed, Roster};
+pub(crate) use self::once::Once;
 pub(crate) use self::options::{FirstSettings, Options};
 pub(crate) use self::queue::{Observer, Ticket};
 pub(crate) use self::sizes::Sizes;
@@ -131,33 +134,42 @@ impl<P: Platform> Store<P> {
 
     /// Has an action committed, and returns what it did.
     async fn act(&self, action: &Action) -> Result<(ResponseHeader, Done), Error> {
+        self.act_once(action, &Once::default(), 0).await.map(|(header, done, _)| (header, done))
+    }
+
+    /// The same for a write that may be a repeat. Also returns the [choice](quorate_kv::Once::choice) of its first copy.
+    async fn act_once(&self, action: &Action, once: &Once, choice: i64) -> Result<(ResponseHeader, Done, i64), Error> {
         if !self.has_entered() {
             Box::pin(self.enter()).await?;
         }
-        self.propose(action).await
+        self.propose(action, once, choice).await
     }
 
-    async fn propose(&self, action: &Action) -> Result<(ResponseHeader, Done), Error> {
-        if self.node.machine_version() < action.version() {
-            // A node that has just started may not know what its cluster has agreed on.
-            let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
-            if let Some(old) =
-                view.membership().members.values().find(|member| member.machine_version < action.version())
-            {
-                let why = "runs an older program, which does not know this request: upgrade all members";
-                return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
-            }
-        }
+    async fn propose(&self, action: &Action, once: &Once, choice: i64) -> Result<(ResponseHeader, Done, i64), Error> {
+        self.check_version(action.version().max(if once.is_named() { quorate_kv::Once::VERSION } else { 0 })).await?;
         let command = action.encode();
         if command.len() > self.options.request_bytes_max {
             let (bytes, bytes_max) = (command.len() as u64, self.options.request_bytes_max as u64);
             return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
-        let written = self.node.write(command).await?;
+        let written = self.node.write(once.wrap(command, choice)).await?;
         self.answered.fetch_max(written.log_id.index, Ordering::AcqRel);
-        let Answer { revision, outcome } =
-            Answer::decode(&written.response).map_err(|error| Error::Broken(error.to_string()))?;
-        Ok((self.header(revision), outcome?))
+        let (answer, choice) = once.unwrap_reply(written.response, choice)?;
+        let Answer { revision, outcome } = Answer::decode(&answer)?;
+        Ok((self.header(revision), outcome?, choice))
+    }
+
+    /// Whether all members have this version of the machine.
+    async fn check_version(&self, version: u32) -> Result<(), Error> {
+        if self.node.machine_version() < version {
+            // A node that has just started may not know what its cluster has agreed on.
+            let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
+            if let Some(old) = view.membership().members.values().find(|member| member.machine_version < version) {
+                let why = "runs an older program, which does not know this request: upgrade all members";
+                return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
@@ -180,28 +192,40 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
-        match self.one(Request::Put(request)).await? {
+        match self.one(Request::Put(request), &Once::default()).await? {
             (header, Response::Put(response)) => Ok(PutResponse { header: Some(header), ..response }),
             _ => Err(Error::other_answer()),
         }
     }
 
     pub(crate) async fn delete_range(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
-        match self.one(Request::DeleteRange(request)).await? {
+        self.delete_range_once(request, &Once::default()).await
+    }
+
+    pub(crate) async fn delete_range_once(
+        &self,
+        request: DeleteRangeRequest,
+        once: &Once,
+    ) -> Result<DeleteRangeResponse, Error> {
+        match self.one(Request::DeleteRange(request), once).await? {
             (header, Response::DeleteRange(response)) => Ok(DeleteRangeResponse { header: Some(header), ..response }),
             _ => Err(Error::other_answer()),
         }
     }
 
     /// A single operation is a transaction with nothing else in it.
-    async fn one(&self, request: Request) -> Result<(ResponseHeader, Response), Error> {
+    async fn one(&self, request: Request, once: &Once) -> Result<(ResponseHeader, Response), Error> {
         let txn = TxnRequest { success: vec![RequestOp::from(request)], ..TxnRequest::default() };
-        let TxnResponse { header, responses, .. } = self.txn(txn).await?;
+        let TxnResponse { header, responses, .. } = self.txn_once(txn, once).await?;
         let response = responses.into_iter().next().and_then(|op| op.response);
         Ok((header.unwrap_or_default(), response.ok_or_else(Error::other_answer)?))
     }
 
-    pub(crate) async fn txn(&self, mut request: TxnRequest) -> Result<TxnResponse, Error> {
+    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        self.txn_once(request, &Once::default()).await
+    }
+
+    pub(crate) async fn txn_once(&self, mut request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
         request.normalize();
         match request.check() {
             // The store may allow more. If it allows fewer, it says so itself.
@@ -210,7 +234,8 @@ impl<P: Platform> Store<P> {
             }
             checked => checked?,
         }
-        if request.only_reads() {
+        // Only a write can keep its answer.
+        if request.only_reads() && !once.is_named() {
             let ranges = request.success.iter().chain(&request.failure);
             let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
             let all_stale = !request.success.is_empty() && ranges.into_iter().all(is_stale);
@@ -219,8 +244,8 @@ impl<P: Platform> Store<P> {
             let (revision, response) = self.scans.query(&self.node, &view, read).await?;
             return Ok(TxnResponse { header: Some(self.header(revision)), ..response? });
         }
-        match self.act(&Action::Txn(request)).await? {
-            (header, Done::Txn(response)) => Ok(TxnResponse { header: Some(header), ..response }),
+        match self.act_once(&Action::Txn(request), once, 0).await? {
+            (header, Done::Txn(response), _) => Ok(TxnResponse { header: Some(header), ..response }),
             _ => Err(Error::other_answer()),
         }
     }
@@ -267,24 +292,45 @@ impl<P: Platform> Store<P> {
 
     /// Makes a lease with this id, or with a new one if it is 0. Returns its id and time to live.
     pub(crate) async fn grant(&self, id: i64, ttl_s: i64) -> Result<(ResponseHeader, i64, i64), Error> {
-        // Two leases get the same id once in a very long time: then the second one is refused, and nothing else happens.
-        let id = if id == 0 { (P::Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed() } else { id };
-        match self.act(&Action::Grant { id, ttl_s }).await? {
-            (header, Done::Ttls(ttls)) => Ok((header, id, ttls.first().copied().unwrap_or_default())),
+        self.grant_once(id, ttl_s, &Once::default()).await
+    }
+
+    pub(crate) async fn grant_once(
+        &self,
+        id: i64,
+        ttl_s: i64,
+        once: &Once,
+    ) -> Result<(ResponseHeader, i64, i64), Error> {
+        let id = if id == 0 { Self::new_lease_id() } else { id };
+        match self.act_once(&Action::Grant { id, ttl_s }, once, id).await? {
+            (header, Done::Ttls(ttls), id) => Ok((header, id, ttls.first().copied().unwrap_or_default())),
             _ => Err(Error::other_answer()),
         }
     }
 
+    /// Two leases get the same id once in a very long time: then the second one is refused, and nothing else happens.
+    fn new_lease_id() -> i64 {
+        (P::Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed()
+    }
+
     /// Renews leases, and returns the time to live of each; 0 if there is no such lease.
     pub(crate) async fn renew(&self, ids: Vec<i64>) -> Result<(ResponseHeader, Vec<i64>), Error> {
-        match self.act(&Action::Renew { ids }).await? {
-            (header, Done::Ttls(ttls)) => Ok((header, ttls)),
+        self.renew_once(ids, &Once::default()).await
+    }
+
+    pub(crate) async fn renew_once(&self, ids: Vec<i64>, once: &Once) -> Result<(ResponseHeader, Vec<i64>), Error> {
+        match self.act_once(&Action::Renew { ids }, once, 0).await? {
+            (header, Done::Ttls(ttls), _) => Ok((header, ttls)),
             _ => Err(Error::other_answer()),
         }
     }
 
     pub(crate) async fn revoke(&self, id: i64) -> Result<ResponseHeader, Error> {
-        Ok(self.act(&Action::Revoke { id }).await?.0)
+        self.revoke_once(id, &Once::default()).await
+    }
+
+    pub(crate) async fn revoke_once(&self, id: i64, once: &Once) -> Result<ResponseHeader, Error> {
+        Ok(self.act_once(&Action::Revoke { id }, once, 0).await?.0)
     }
 
     pub(crate) async fn remaining(&self, id: i64, with_keys: bool) -> Result<Remaining, Error> {

@@ -5,6 +5,7 @@ pub(super) const OTHER: &str = "other";
 /// The route of all requests at the address of a dialect, where any path may be a key.
 pub(super) const DIALECT: &str = "dialect";
 pub(super) const KEY: &str = "/kv/{key}";
+const HISTORY: &str = "/history/{key}";
 const MEMBER: &str = "/cluster/nodes/{name}";
 const PROMOTE: &str = "/cluster/nodes/{name}/promote";
 
@@ -12,7 +13,7 @@ pub(super) const HTTP_METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", OTHE
 
 /// Routes of HTTP: a beginning, and what may follow it.
 pub(super) const ROUTES: &[(&str, &[&str])] = &[
-    ("", &["/", KEY, MEMBER, PROMOTE, DIALECT, OTHER]),
+    ("", &["/", KEY, HISTORY, MEMBER, PROMOTE, DIALECT, OTHER]),
     ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "kv"]),
     ("/", &["ui"]),
     ("/cluster/", &["nodes", "leader", "history", "limits", "snapshot"]),
@@ -83,6 +84,9 @@ pub(super) fn grpc_type(service: &str, method: &str) -> &'static str {
 pub(super) fn pattern(path: &str) -> &str {
     if path.starts_with("/kv/") {
         return KEY;
+    }
+    if path.starts_with("/history/") {
+        return HISTORY;
     }
     if let Some(rest) = path.strip_prefix("/cluster/nodes/") {
         return if rest.ends_with("/promote") { PROMOTE } else { MEMBER };

@@ -1,0 +1,59 @@
+//! Single keys with conditions, pages of keys, and their past. Only what needs a history lets it begin.
+
+use quorate::inside::Platform;
+use quorate::{Consistency, View};
+use quorate_core::StateRef;
+use quorate_kv::{Action, Command, Done, Outcome, Put, Refusal, Response};
+
+use super::{Error, Once, Store};
+
+impl<P: Platform> Store<P> {
+    /// Has a command committed, and returns what it did.
+    pub(crate) async fn command(&self, command: &Command, once: &Once) -> Result<Response, Error> {
+        self.settle().await?;
+        if once.is_named() {
+            Box::pin(self.check_version(quorate_kv::Once::VERSION)).await?;
+        }
+        let written = self.node.write(once.wrap(command.encode(), 0)).await?;
+        Ok(Response::decode(&once.unwrap_reply(written.response, 0)?.0)?)
+    }
+
+    /// Puts any bytes, or with a lease; a new lease gets its id here. Answers as to a command, and with the lease.
+    pub(crate) async fn put_if(&self, mut put: Put, once: &Once) -> Result<(Response, i64), Error> {
+        if put.ttl_s != 0 {
+            put.lease = Self::new_lease_id();
+        }
+        let lease = put.lease;
+        let (header, done, lease) = self.act_once(&Action::Put(put), once, lease).await?;
+        let outcome = match done {
+            Done::Put { create_revision, version } => Outcome::Put { create_revision, version },
+            Done::Missed { mod_revision } => Outcome::Missed { mod_revision },
+            _ => return Err(Error::other_answer()),
+        };
+        Ok((Response { revision: header.revision.unsigned_abs(), outcome }, lease))
+    }
+
+    /// Reads a state that keeps its history, on another thread. Returns its revision, too.
+    pub(crate) async fn read_history<T: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        read: impl FnOnce(&dyn StateRef) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<(u64, T), Error> {
+        let view = self.view(consistency).await?;
+        self.scan(&view, |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
+    }
+
+    /// Reads a state on another thread. Returns its revision, too.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        view: &View,
+        read: impl FnOnce(&dyn StateRef) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<(u64, T), Error> {
+        let read = move |state: &dyn StateRef| match read(state) {
+            Ok(found) => Ok((quorate_kv::revision(state), found)),
+            Err(Refusal::Compacted) => Err(Error::Compacted { begins: quorate_kv::compacted(state) }),
+            Err(refusal) => Err(refusal.into()),
+        };
+        self.scans.query(&self.node, view, read).await?
+    }
+}

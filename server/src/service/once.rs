@@ -1,0 +1,86 @@
+//! Writes that a client may send again. See [`quorate_kv::Once`].
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate::{Bytes, Reason};
+use quorate_kv::{Answer, Done, Kept, Reply};
+use sha2::{Digest, Sha256};
+
+use super::error::{Error, Repeat};
+
+/// So much of a hash is kept.
+const HASH_BYTES: usize = 16;
+
+/// The name that a client gave its request, if it gave one. It covers one write of the store. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Once(Option<Arc<Named>>);
+
+#[derive(Debug)]
+struct Named {
+    key: Bytes,
+    fingerprint: Bytes,
+    is_replayed: AtomicBool,
+}
+
+impl Once {
+    /// Two requests with one `key` are the same if all of their `parts` are.
+    pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
+        Self::of_hashes(hash([key]), hash(parts))
+    }
+
+    /// The name of a further write of the same request.
+    #[allow(dead_code, reason = "for locks")]
+    pub(crate) fn step(&self, number: u8) -> Self {
+        let Some(named) = &self.0 else { return Self::default() };
+        Self::of_hashes(hash([&named.key[..], &[number]]), named.fingerprint.clone())
+    }
+
+    fn of_hashes(key: Bytes, fingerprint: Bytes) -> Self {
+        Self(Some(Arc::new(Named { key, fingerprint, is_replayed: AtomicBool::new(false) })))
+    }
+
+    pub(crate) fn is_named(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether the write got the answer of an earlier copy.
+    pub(crate) fn is_replayed(&self) -> bool {
+        self.0.as_ref().is_some_and(|named| named.is_replayed.load(Ordering::Relaxed))
+    }
+
+    /// What to propose for a command or an action.
+    pub(super) fn wrap(&self, write: Bytes, choice: i64) -> Bytes {
+        let Some(named) = &self.0 else { return write };
+        let (key, fingerprint) = (named.key.clone(), named.fingerprint.clone());
+        quorate_kv::Once { key, fingerprint, choice, write }.into_command()
+    }
+
+    /// The answer and the choice of the first copy, from the machine's response to this one.
+    pub(super) fn unwrap_reply(&self, response: Bytes, choice: i64) -> Result<(Bytes, i64), Error> {
+        let Some(named) = &self.0 else { return Ok((response, choice)) };
+        match Reply::from_response(&response)? {
+            Reply::First(answer) => Ok((answer, choice)),
+            Reply::Reused(()) => Err(Repeat::OtherRequest.into()),
+            Reply::Full(()) => Err(Error::NotApplied(Reason::Overloaded)),
+            Reply::Repeated(Kept { choice, answer, is_cut }) => {
+                named.is_replayed.store(true, Ordering::Relaxed);
+                if !is_cut {
+                    return Ok((answer, choice));
+                }
+                let Answer { revision, outcome } = Answer::decode(&answer)?;
+                let succeeded = if let Ok(Done::Txn(txn)) = outcome { Some(txn.succeeded) } else { None };
+                Err(Repeat::AnswerNotKept { revision, succeeded }.into())
+            }
+        }
+    }
+}
+
+fn hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Bytes {
+    let mut hash = Sha256::new();
+    for part in parts {
+        hash.update((part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    Bytes::copy_from_slice(&hash.finalize()[..HASH_BYTES])
+}
