@@ -7,6 +7,7 @@
 pub(crate) mod backlog;
 mod begin;
 mod limit;
+mod stopwatch;
 mod ticks;
 
 use std::pin::pin;
@@ -32,6 +33,7 @@ use crate::raft::consensus::{AppliedCommand, Attempt};
 use crate::transport::CallError;
 use begin::Overload;
 use limit::WriteLimit;
+pub use stopwatch::{Stopwatch, WriteTimes};
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know stamps.
 const STAMPS: u32 = 1;
@@ -78,7 +80,19 @@ impl<P: Platform> Node<P> {
     /// # Errors
     /// After [`WriteError::NotApplied`] a retry is safe; after [`WriteError::Unknown`] a retry may apply the command twice.
     pub async fn write(&self, command: Bytes) -> Result<Written, WriteError> {
-        self.inner.writes.write(command).await
+        self.inner.writes.write(command, &mut Stopwatch::default()).await
+    }
+
+    /// As [`Node::write`]. [`Node::write_times`] then says where the time went, also if the future is dropped.
+    #[doc(hidden)]
+    pub async fn write_timed(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
+        self.inner.writes.write(command, stopwatch).await
+    }
+
+    /// Reads a stopwatch. That takes locks.
+    #[doc(hidden)]
+    pub fn write_times(&self, stopwatch: &Stopwatch<P>) -> WriteTimes {
+        stopwatch.read(self.log(), self.store().applied().map(|applied| applied.index))
     }
 }
 
@@ -108,8 +122,8 @@ impl<P: Platform> Writes<P> {
     }
 
     /// See [`Node::write`].
-    pub(crate) async fn write(&self, command: Bytes) -> Result<Written, WriteError> {
-        let written = self.write_while_there_is_time(command).await;
+    pub(crate) async fn write(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
+        let written = self.write_while_there_is_time(command, stopwatch).await;
         if let Err(WriteError::NotApplied(Reason::Overloaded)) = written {
             self.tell_overload();
         }
@@ -173,13 +187,17 @@ impl<P: Platform> Writes<P> {
         }
     }
 
-    async fn write_while_there_is_time(&self, command: Bytes) -> Result<Written, WriteError> {
+    async fn write_while_there_is_time(
+        &self,
+        command: Bytes,
+        stopwatch: &mut Stopwatch<P>,
+    ) -> Result<Written, WriteError> {
         let (_place, mut retry) = self.begin_own(command.len()).await?;
         // In a cluster with a member that does not know stamps, no attempt follows an uncertain one.
         let own = (self.base.store.feature_level() >= STAMPS).then(|| self.own.begin());
         let command = Command { stamp: own.as_ref().map(OwnWrite::stamp), ..command.into() };
         loop {
-            match self.propose_somewhere(&command, &retry).await {
+            match self.propose_somewhere(&command, &retry, stopwatch).await {
                 Attempt::Done((log_id, Some(response))) => return Ok(Written { log_id, response }),
                 // No earlier attempt can have been applied. So its number is not new, or the replicas know no member with this id.
                 Attempt::Done((_, None)) => {
@@ -191,7 +209,7 @@ impl<P: Platform> Writes<P> {
                     return match (error, &own) {
                         // Boxed, since it is rare: the future of a write is moved several times, and should be small.
                         (WriteError::Unknown(reason), Some(own)) => {
-                            self.settle(own, command, retry, reason).boxed().await
+                            self.settle(own, command, retry, reason, stopwatch).boxed().await
                         }
                         (error, _) => Err(error),
                     };
@@ -209,11 +227,12 @@ impl<P: Platform> Writes<P> {
         command: Command,
         mut retry: Retry<'_, P>,
         uncertain: Reason,
+        stopwatch: &mut Stopwatch<P>,
     ) -> Result<Written, WriteError> {
         let propose = async {
             let mut reason = uncertain.clone();
             while retry.pause(reason).await.is_ok() {
-                reason = match self.propose_somewhere(&command, &retry).await {
+                reason = match self.propose_somewhere(&command, &retry, stopwatch).await {
                     Attempt::Done((log_id, Some(response))) => return Some(Written { log_id, response }),
                     // This copy came after the one that was applied. A node that has applied both has the response, unless it got a
                     // snapshot instead of the first: then nobody can tell it any more.
@@ -238,11 +257,20 @@ impl<P: Platform> Writes<P> {
     }
 
     /// One attempt: here, if this node leads, else at the leader.
-    async fn propose_somewhere(&self, command: &Command, retry: &Retry<'_, P>) -> Attempt<AppliedCommand> {
-        match self.base.leads_in() {
+    async fn propose_somewhere(
+        &self,
+        command: &Command,
+        retry: &Retry<'_, P>,
+        stopwatch: &mut Stopwatch<P>,
+    ) -> Attempt<AppliedCommand> {
+        let leads_in = self.base.leads_in();
+        stopwatch.attempt_begins(leads_in.is_some());
+        let attempt = match leads_in {
             Some(term) => self.propose(term, command.clone(), retry.left()).await,
             None => self.forward_write(command.clone(), retry.left()).await,
-        }
+        };
+        stopwatch.attempt_ends(&attempt);
+        attempt
     }
 
     async fn forward_write(&self, command: Command, left: Duration) -> Attempt<AppliedCommand> {

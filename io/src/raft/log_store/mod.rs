@@ -8,6 +8,7 @@
 
 mod alone;
 mod load;
+mod milestones;
 mod open;
 mod reader;
 mod slow_disk;
@@ -19,7 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Debug};
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use openraft::OptionalSend;
@@ -35,9 +36,10 @@ use quorate_core::process::Promises;
 use quorate_core::{LogId, Vote};
 
 use crate::jobs::{Jobs, lock};
-use crate::platform::Platform;
+use crate::platform::{Instant, Moment, Platform};
 use crate::raft::types::{self, Types, entry_from, log_id_from, log_id_to, raft, vote_from};
 use crate::timings::{Histogram, Timings};
+use milestones::Milestones;
 use worker::Hold;
 
 pub(crate) use load::Amount;
@@ -251,6 +253,7 @@ struct Shared<P: Platform> {
     /// Ticket of the last unsealed flush; 0 when sealed.
     unsealed: Mutex<WatchSenderOf<Types<P::Runtime>, u64>>,
     flushes: Histogram,
+    milestones: Mutex<Milestones<Moment<P>>>,
     wake: OnceLock<<P::Disk as Disk>::Wake>,
     /// The worker that reads entries that have left the cache, and their directory; none in memory mode.
     on_disk: Option<(Jobs<P::Disk>, PathBuf)>,
@@ -314,6 +317,7 @@ impl<P: Platform> LogStore<P> {
             durable: Mutex::new(Some(durable)),
             unsealed: Mutex::new(unsealed),
             flushes: Histogram::default(),
+            milestones: Mutex::default(),
             wake: OnceLock::new(),
             on_disk,
         };
@@ -346,6 +350,11 @@ impl<P: Platform> LogStore<P> {
     /// How long it took to write and sync each batch.
     pub(crate) fn flushes(&self) -> Timings {
         self.shared.flushes.timings()
+    }
+
+    /// When the latest entries became durable and committed.
+    pub(crate) fn milestones(&self) -> MutexGuard<'_, Milestones<Moment<P>>> {
+        lock(&self.shared.milestones)
     }
 
     /// Whether the log has this entry, or has purged it, so that appending it again takes no space.
@@ -542,6 +551,7 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
             return Ok(());
         }
         state.committed = Some(committed);
+        self.milestones().commits(committed.index, Moment::<P>::now());
         // Needs no flush of its own: it is written with the next one.
         state.push(Record::Committed(committed), None);
         let settled = self.shared.settle_in_memory(&mut state);

@@ -261,6 +261,7 @@ impl<P: Platform> LogWorker<P> {
         let before = std::mem::replace(&mut self.ended, now);
         let took = now.saturating_duration_since(self.begun);
         shared.flushes.record(took);
+        lock(&shared.milestones).flush_ends(now);
         match self.slow.took(took, now.saturating_duration_since(before)) {
             None => {}
             Some(SpeedChange::Slow(longest)) => {
@@ -335,6 +336,7 @@ impl<P: Platform> Worker for LogWorker<P> {
             return if closing { Step::Stop } else { Step::Idle };
         };
         self.begun = Moment::<P>::now();
+        lock(&shared.milestones).flush_begins(flush.placed.last().map(|(_, id, _)| id.index), self.begun);
         let result = self.segments.perform(&flush.steps);
         // The bytes are no longer needed; the segment numbers in these steps are.
         flush.steps.retain(|s| matches!(s, WriteStep::Create { .. } | WriteStep::Delete { .. }));

@@ -1,0 +1,105 @@
+//! Where the time of one write goes. The write itself notes only when it begins to wait for something else. What happened to its entry is
+//! looked up afterwards, if anybody asks.
+
+use std::time::Duration;
+
+use quorate_core::wire::{Reason, WriteError};
+
+use crate::platform::{Instant, Moment, Platform};
+use crate::raft::consensus::{AppliedCommand, Attempt};
+use crate::raft::log_store::LogStore;
+
+/// The parts of a write's time. They do not overlap.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteTimes {
+    /// Before it was let in: too many writes were under way, here or at the leader.
+    pub queue: Duration,
+    /// Without a leader, and at leaders that did not answer.
+    pub leader: Duration,
+    /// While this node wrote and synced its log.
+    pub log_sync: Duration,
+    /// The rest until it was committed, if this node leads.
+    pub quorum: Duration,
+    /// From then until it was applied.
+    pub apply: Duration,
+    /// The rest until the leader answered, if that is another node.
+    pub forwarded: Duration,
+}
+
+/// Follows one write. The default does not run, and reads no clock.
+pub struct Stopwatch<P: Platform> {
+    stage: Stage,
+    /// When the stage began.
+    since: Option<Moment<P>>,
+    /// Of the earlier stages.
+    times: WriteTimes,
+    index: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    Queue,
+    Leader,
+    Proposed,
+    Forwarded,
+}
+
+impl<P: Platform> Default for Stopwatch<P> {
+    fn default() -> Self {
+        Self { stage: Stage::Queue, since: None, times: WriteTimes::default(), index: None }
+    }
+}
+
+impl<P: Platform> Stopwatch<P> {
+    /// One that runs from this moment on.
+    pub fn since(begun: Moment<P>) -> Self {
+        Self { since: Some(begun), ..Self::default() }
+    }
+
+    pub(super) fn attempt_begins(&mut self, is_here: bool) {
+        let Some(since) = &mut self.since else { return };
+        let now = Moment::<P>::now();
+        *self.times.of(self.stage) += now.saturating_duration_since(std::mem::replace(since, now));
+        self.stage = if is_here { Stage::Proposed } else { Stage::Forwarded };
+    }
+
+    /// An attempt that failed counts for the reason why it did, and so does the pause after it.
+    pub(super) fn attempt_ends(&mut self, attempt: &Attempt<AppliedCommand>) {
+        match attempt {
+            Attempt::Done((log_id, _)) => self.index = Some(log_id.index),
+            Attempt::Again(Reason::Overloaded) => self.stage = Stage::Queue,
+            Attempt::Failed(WriteError::Unknown(Reason::Timeout)) => {}
+            Attempt::Again(_) | Attempt::Failed(_) => self.stage = Stage::Leader,
+        }
+    }
+
+    /// The times until now, also of a write that has not ended. `applied` is the last entry that the node has applied.
+    pub(super) fn read(&self, log: &LogStore<P>, applied: Option<u64>) -> WriteTimes {
+        let (mut times, now) = (self.times, Moment::<P>::now());
+        let Some(since) = self.since else { return times };
+        let mut until = now;
+        if let Stage::Proposed = self.stage {
+            // The index of a write without an answer is not known. The first entry that is not applied stands for it.
+            let index = self.index.unwrap_or(applied.map_or(0, |applied| applied + 1));
+            until = log.milestones().committed_at(index).map_or(now, |at| at.max(since).min(now));
+            times.apply = now.saturating_duration_since(until);
+        }
+        if let Stage::Proposed | Stage::Forwarded = self.stage {
+            times.log_sync = log.milestones().flushing(self.index, since, until);
+        }
+        let rest = until.saturating_duration_since(since).saturating_sub(times.log_sync);
+        *times.of(self.stage) += rest;
+        times
+    }
+}
+
+impl WriteTimes {
+    fn of(&mut self, stage: Stage) -> &mut Duration {
+        match stage {
+            Stage::Queue => &mut self.queue,
+            Stage::Leader => &mut self.leader,
+            Stage::Proposed => &mut self.quorum,
+            Stage::Forwarded => &mut self.forwarded,
+        }
+    }
+}

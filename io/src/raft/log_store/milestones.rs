@@ -1,0 +1,97 @@
+//! When the latest entries became durable and committed. It says afterwards what a slow write has waited for, and costs a write nothing:
+//! there is one record for each batch.
+
+use std::collections::VecDeque;
+use std::ops::Sub;
+use std::time::Duration;
+
+/// So many flushes are remembered, and as many commits.
+const KEPT: usize = 1024;
+
+/// See the [module](self). `I` is a moment.
+pub(crate) struct Milestones<I> {
+    flushes: VecDeque<Flush<I>>,
+    /// The last committed index, from each of these moments on.
+    commits: VecDeque<(u64, I)>,
+}
+
+struct Flush<I> {
+    /// The last entry that it writes, if any.
+    last_index: Option<u64>,
+    begun: I,
+    /// `None` while it is under way.
+    ended: Option<I>,
+}
+
+impl<I> Default for Milestones<I> {
+    fn default() -> Self {
+        Self { flushes: VecDeque::new(), commits: VecDeque::new() }
+    }
+}
+
+impl<I: Copy + Ord + Sub<Output = Duration>> Milestones<I> {
+    pub(super) fn flush_begins(&mut self, last_index: Option<u64>, now: I) {
+        keep(&mut self.flushes, Flush { last_index, begun: now, ended: None });
+    }
+
+    pub(super) fn flush_ends(&mut self, now: I) {
+        if let Some(flush) = self.flushes.back_mut() {
+            flush.ended = Some(now);
+        }
+    }
+
+    pub(super) fn commits(&mut self, index: u64, now: I) {
+        keep(&mut self.commits, (index, now));
+    }
+
+    /// When this node learned that an entry is committed.
+    pub(crate) fn committed_at(&self, index: u64) -> Option<I> {
+        self.commits.get(self.commits.partition_point(|(last, _)| *last < index)).map(|(_, at)| *at)
+    }
+
+    /// For how long between two moments an entry waited for this node's disk: for its own flush, and for the one before. Zero if it was not
+    /// durable by then, since others have committed it. Without an index, it is taken to be the last entry, durable or not.
+    pub(crate) fn flushing(&self, index: Option<u64>, from: I, until: I) -> Duration {
+        let own = match index {
+            None => self.flushes.len().checked_sub(1),
+            // After a truncation, an earlier flush has the same index.
+            Some(_) => self.flushes.iter().position(|flush| {
+                flush.begun >= from && flush.last_index >= index && flush.ended.is_some_and(|ended| ended <= until)
+            }),
+        };
+        let within = |flush: &Flush<I>| {
+            let (begun, ended) = (flush.begun.max(from), flush.ended.unwrap_or(until).min(until));
+            ended.max(begun) - begun
+        };
+        own.map_or(Duration::ZERO, |own| self.flushes.range(own.saturating_sub(1)..=own).map(within).sum())
+    }
+}
+
+fn keep<T>(list: &mut VecDeque<T>, new: T) {
+    if list.len() == KEPT {
+        list.pop_front();
+    }
+    list.push_back(new);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_waits_for_its_own_flush_and_the_one_before() {
+        let (mut all, ms) = (Milestones::default(), Duration::from_millis);
+        for (index, begun, ended) in [(1, 0, 10), (2, 10, 100), (5, 100, 300)] {
+            all.flush_begins(Some(index), ms(begun));
+            all.flush_ends(ms(ended));
+            all.commits(index, ms(ended + 5));
+        }
+        all.flush_begins(Some(6), ms(400));
+        assert_eq!([3, 5, 6].map(|index| all.committed_at(index)), [Some(ms(305)), Some(ms(305)), None]);
+        assert_eq!(all.flushing(Some(3), ms(60), ms(305)), ms(240));
+        assert_eq!(all.flushing(Some(3), ms(60), ms(200)), ms(0), "the others were faster");
+        assert_eq!(all.flushing(None, ms(390), ms(900)), ms(500), "the disk hangs");
+        (7..5000).for_each(|index| all.commits(index, ms(index)));
+        assert_eq!(all.commits.len(), KEPT);
+    }
+}
