@@ -29,6 +29,7 @@ mod list;
 mod metrics;
 mod percent;
 mod program;
+mod recorder;
 mod rest;
 mod serve;
 mod service;

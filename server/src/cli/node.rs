@@ -4,6 +4,7 @@
 //! environment variable instead (`--data-dir` is `QUORATE_DATA_DIR`). If both are set, the flag is used.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use quorate::{InitialState, Storage};
@@ -140,6 +141,11 @@ pub(crate) struct CommonArgs {
     /// Format of a log line
     #[arg(long, env = "QUORATE_LOG_FORMAT", value_name = "FORMAT", ignore_case = true, default_value = "json")]
     log_format: LogFormat,
+
+    /// A request that takes this long is logged with where its time went, and `quorate slow` shows it; in milliseconds, 0 for never
+    #[arg(long, env = "QUORATE_SLOW_REQUEST_MS", value_name = "MS", default_value_t = 300,
+          value_parser = clap::value_parser!(u64).range(0..=600_000))]
+    slow_request_ms: u64,
 }
 
 /// What differs between dialects. The code that creates it checks the names and addresses as [`ServerConfig`] promises.
@@ -199,6 +205,7 @@ impl CommonArgs {
             log_level: self.log_level,
             log_format: self.log_format,
             log_outputs: [LogOutput::Stderr].into(),
+            slow_after: Duration::from_millis(self.slow_request_ms),
             front: place.front,
             etcd: None,
             options: Options::default(),

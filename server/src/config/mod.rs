@@ -5,6 +5,7 @@ mod etcd;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use quorate::{InitialState, NodeConfig, Storage};
@@ -95,6 +96,8 @@ pub struct ServerConfig {
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
     pub(crate) log_outputs: BTreeSet<LogOutput>,
+    /// From this time on a request is slow; zero if none is.
+    pub(crate) slow_after: Duration,
     pub(crate) front: Option<DialectListener>,
     pub(crate) etcd: Option<EtcdConfig>,
     pub(crate) options: Options,

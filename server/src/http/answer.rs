@@ -20,6 +20,7 @@ use super::call::{Call, Interface};
 use super::connection::{Connection, Instruction, Phase};
 use super::hosts::Hosts;
 use super::metered::{Claimed, Metered};
+use crate::recorder::body_arrived;
 use crate::rest::problem::Unread;
 
 /// Returns the answer of the router, or an error if a browser may not send the request, or if too much memory is in use.
@@ -152,6 +153,7 @@ impl HttpBody for Arriving {
         if frame.is_none() || self.body.is_end_stream() {
             self.is_complete = true;
             self.connection.arrived();
+            body_arrived();
         }
         Poll::Ready(frame.map(|frame| frame.map_err(BoxError::from)))
     }

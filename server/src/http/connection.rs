@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::account::Account;
+use crate::recorder::Visitor;
 
 /// Memory that a request and its answer may use without the budget: about as much as the buffers of each connection.
 const BYTES_FREE: usize = 16 << 10;
@@ -324,12 +325,20 @@ impl Connection {
 pub(super) struct Stream {
     socket: TcpStream,
     connection: Arc<Connection>,
+    visitor: Arc<Visitor>,
     is_probed: bool,
 }
 
 impl Stream {
-    pub(super) fn new(socket: TcpStream, connection: Arc<Connection>) -> Self {
-        Self { socket, connection, is_probed: false }
+    pub(super) fn new(socket: TcpStream, connection: Arc<Connection>, visitor: Arc<Visitor>) -> Self {
+        Self { socket, connection, visitor, is_probed: false }
+    }
+
+    fn sent(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = polled {
+            self.visitor.moved(bytes);
+        }
+        self.connection.sent(polled)
     }
 
     /// Whether the client has closed its side; if not, the task is woken when it does. hyper does not read while it answers.
@@ -364,7 +373,9 @@ impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.socket).poll_read(cx, buf);
-        self.connection.received(buf.filled().len() - before);
+        let bytes = buf.filled().len() - before;
+        self.connection.received(bytes);
+        self.visitor.moved(bytes);
         polled
     }
 }
@@ -372,7 +383,7 @@ impl AsyncRead for Stream {
 impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.socket).poll_write(cx, buf);
-        self.connection.sent(polled)
+        self.sent(polled)
     }
 
     fn poll_write_vectored(
@@ -381,7 +392,7 @@ impl AsyncWrite for Stream {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
-        self.connection.sent(polled)
+        self.sent(polled)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -39,6 +39,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use axum::Router;
+use hyper::Request;
+use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -52,6 +54,7 @@ use self::account::{Account, Held};
 pub(crate) use self::call::Call;
 use self::connection::{Connection, Instruction, Stream};
 pub(crate) use self::hosts::Hosts;
+use crate::recorder::Recorder;
 
 /// Most clients at a time, even if the process may open more files.
 const CONNECTIONS_MAX: u64 = 10_000;
@@ -88,11 +91,12 @@ pub(crate) struct Clients {
     connections: Mutex<BTreeMap<(u64, u64), Arc<Connection>>>,
     numbers: AtomicU64,
     hosts: Hosts,
+    recorder: Arc<Recorder>,
 }
 
 impl Clients {
     /// Asks for as many open files as [`CONNECTIONS_MAX`] clients need, and makes room for as many clients as it gets.
-    pub(crate) fn new(hosts: Hosts) -> Arc<Self> {
+    pub(crate) fn new(hosts: Hosts, recorder: Arc<Recorder>) -> Arc<Self> {
         let wanted = CONNECTIONS_MAX + FILES_KEPT;
         let limit = getrlimit(Resource::Nofile);
         let attainable = limit.maximum.unwrap_or(wanted).min(wanted);
@@ -101,10 +105,10 @@ impl Clients {
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(attainable), maximum: limit.maximum });
         }
         let files = getrlimit(Resource::Nofile).current.unwrap_or(wanted);
-        Self::with_places(places_of(files) as usize, hosts)
+        Self::with_places(places_of(files) as usize, hosts, recorder)
     }
 
-    fn with_places(places: usize, hosts: Hosts) -> Arc<Self> {
+    fn with_places(places: usize, hosts: Hosts, recorder: Arc<Recorder>) -> Arc<Self> {
         Arc::new(Self {
             places: Arc::new(Semaphore::new(places)),
             bytes: Arc::new(AtomicUsize::new(BYTES_MAX)),
@@ -112,6 +116,7 @@ impl Clients {
             connections: Mutex::default(),
             numbers: AtomicU64::default(),
             hosts,
+            recorder,
         })
     }
 
@@ -120,6 +125,7 @@ impl Clients {
         loop {
             sleep(LOOKS_EVERY).await;
             self.connections().values().for_each(|connection| connection.look());
+            self.recorder.look();
         }
     }
 
@@ -261,13 +267,18 @@ fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<TcpStre
 
 async fn serve_one(stream: TcpStream, seat: ConnectionSlot, routes: impl Fn() -> Router) {
     let connection = &seat.connection;
+    // A client that has gone has no address, and its requests may still be there.
+    let visit = seat.clients.recorder.visit(stream.peer_addr().unwrap_or(([0, 0, 0, 0], 0).into()));
     match http2::is_spoken(&stream, connection).await {
         None => return,
-        Some(true) => return Box::pin(http2::serve(stream, &seat, routes)).await,
+        Some(true) => return Box::pin(http2::serve(stream, &seat, &visit, routes)).await,
         Some(false) => {}
     }
-    let service = service_fn(|request| answer::answer(connection, &seat.clients.hosts, routes(), request));
-    let io = TokioIo::new(Stream::new(stream, connection.clone()));
+    let service = service_fn(|request: Request<Incoming>| {
+        let trace = visit.request(&request, !request.body().is_end_stream(), Call::of(&request).lasts);
+        trace.follow(answer::answer(connection, &seat.clients.hosts, routes(), request))
+    });
+    let io = TokioIo::new(Stream::new(stream, connection.clone(), visit.visitor()));
     let mut http = http1::Builder::new();
     // A client that has shut down its sending side may still wait for the answer, above all to a write.
     http.max_buf_size(BUFFER_BYTES_MAX).half_close(true);

@@ -67,7 +67,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, request: Request
     drop(request);
     let (revision, found) = match at {
         None => {
-            let view = api.node.read(consistency).await?;
+            let view = api.store.read_timed(consistency).await?;
             let (revision, found) = store::query(&view, |state| (kv::revision(state), kv::stored(state, &key, None)))?;
             (revision, found?)
         }

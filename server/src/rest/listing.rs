@@ -71,7 +71,7 @@ async fn unpinned<P: Platform>(
     listing: &Listing,
     consistency: Consistency,
 ) -> Result<(u64, Listed), Problem> {
-    let view = api.node.read(consistency).await?;
+    let view = api.store.read_timed(consistency).await?;
     let (revision, page) = store::query(&view, |state| (kv::revision(state), listing.page(state)))?;
     Ok((revision, page?))
 }

@@ -15,6 +15,10 @@
 //! | `GET`, `PUT /cluster/history` | how far the history goes back |
 //! | `GET`, `PUT /cluster/limits` | the quota, and the longest transaction |
 //! | `GET /cluster/snapshot?consistency=` | a backup |
+//! | `GET /cluster/slow`, `/cluster/clients` | the latest slow requests, and the loudest clients, of all members |
+//! | `GET /cluster/usage?prefix=&consistency=` | which prefixes are large, and which grow |
+//! | `GET /cluster/writers?key=&revisions=&consistency=` | who has made a change |
+//! | `GET`, `PUT /cluster/log-level` | the level of this node's log |
 //! | `GET /history/{key}?limit=&before=&consistency=` | the changes of a key |
 //! | `GET /kv?prefix=&limit=&after=&revision=&keys_only=&delimiter=&consistency=` | a page of keys, or all |
 //! | `DELETE /kv?prefix=&all=` | removes keys |
@@ -34,6 +38,7 @@ mod error;
 mod etag;
 mod health;
 mod history;
+mod insight;
 mod item;
 mod kv;
 mod limits;
@@ -96,6 +101,7 @@ pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &Metrics<P>) ->
 
 /// The REST API and etcd's over a store that other routers may use, too.
 pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
+    store.answer_insight();
     let api = Api::new(store, limits);
     let etcd = crate::grpc::routes(api.store.clone());
     let one_key = get(kv::get::<P>).put(kv::put::<P>).delete(kv::delete::<P>);
@@ -117,6 +123,11 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .route("/cluster/history", get(history::get::<P>).put(history::put::<P>))
         .route("/cluster/limits", get(limits::get::<P>).put(limits::put::<P>))
         .route("/cluster/snapshot", get(snapshot::get::<P>))
+        .route("/cluster/slow", get(insight::slow::<P>))
+        .route("/cluster/clients", get(insight::clients::<P>))
+        .route("/cluster/usage", get(insight::usage::<P>))
+        .route("/cluster/writers", get(insight::writers::<P>))
+        .route("/cluster/log-level", get(insight::log_level::<P>).put(insight::set_log_level::<P>))
         .route_layer(from_fn(precondition::refuse))
         .route("/history/", get(versions::get::<P>))
         .route("/history/{*key}", get(versions::get::<P>))

@@ -27,6 +27,7 @@ use crate::address::Address;
 use crate::config::{ServerConfig, Settings};
 use crate::http::{Clients, Hosts};
 use crate::metrics::{CountingKv, Metrics, Paths};
+use crate::recorder::Recorder;
 use crate::rest::{dialect, router, with_metrics};
 use crate::service::Store;
 use crate::signals::Signals;
@@ -101,7 +102,9 @@ pub fn serve(config: &ServerConfig) -> Pin<Box<dyn Future<Output = Result<(), Se
 }
 
 async fn run(config: &ServerConfig) -> Result<(), ServeError> {
-    let clients = Clients::new(Hosts { own: config.own_hosts(), allowed: config.allowed_hosts.clone() });
+    let recorder = Recorder::new(&config.name, config.slow_after);
+    let clients =
+        Clients::new(Hosts { own: config.own_hosts(), allowed: config.allowed_hosts.clone() }, recorder.clone());
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().watch());
     let settings = config.settings();
@@ -134,7 +137,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
             return failed.map_or(Ok(()), Err);
         }
     };
-    open(&mut servers, config, &node, machine);
+    open(&mut servers, config, &node, machine, recorder);
 
     let ended = tokio::select! {
         biased;
@@ -161,9 +164,11 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 }
 
 /// Lets clients in to a node that has started.
-fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<CountingKv>) {
+fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<CountingKv>, recorder: Arc<Recorder>) {
     let (store, limits) = (Store::with(node.clone(), config.options), Limits::default());
+    store.set_witness(recorder);
     servers.run(store.clone().do_duties());
+    servers.run(store.clone().sample_revisions());
     let metrics = Metrics::new(store.clone(), Some(machine));
     let api = with_metrics(router(store.clone(), limits), &metrics);
     servers.open(|offer| match offer {

@@ -17,7 +17,7 @@ impl<P: Platform> Store<P> {
     /// The state, once its history is that of this cluster. So it has a revision: 0 means "now" to clients.
     pub(crate) async fn view(&self, consistency: Consistency) -> Result<View, Error> {
         let answered = self.answered.load(Ordering::Acquire);
-        let mut view = self.node.read(consistency).await?;
+        let mut view = self.read_timed(consistency).await?;
         if view.applied().is_some_and(|applied| applied.index < answered) {
             drop(view);
             Box::pin(self.wait_for_own_write(answered)).await;

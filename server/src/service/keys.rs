@@ -5,7 +5,7 @@ use quorate::{Consistency, View};
 use quorate_core::StateRef;
 use quorate_kv::{Action, Command, Done, Outcome, Put, Refusal, Response};
 
-use super::{Error, Once, Store};
+use super::{Error, Once, Part, Store};
 
 impl<P: Platform> Store<P> {
     /// Has a command committed, and returns what it did.
@@ -14,8 +14,10 @@ impl<P: Platform> Store<P> {
         if once.is_named() {
             Box::pin(self.check_version(quorate_kv::Once::VERSION)).await?;
         }
-        let written = self.node.write(once.wrap(command.encode(), 0)).await?;
-        Ok(Response::decode(&once.unwrap_reply(written.response, 0)?.0)?)
+        let written = self.write_timed(once.wrap(command.encode(), 0)).await?;
+        let response = Response::decode(&once.unwrap_reply(written.response, 0)?.0)?;
+        self.tell_response(command.key(), &response);
+        Ok(response)
     }
 
     /// Puts any bytes, or with a lease; a new lease gets its id here. Answers as to a command, and with the lease.
@@ -54,6 +56,7 @@ impl<P: Platform> Store<P> {
             Err(Refusal::Compacted) => Err(Error::Compacted { begins: quorate_kv::compacted(state) }),
             Err(refusal) => Err(refusal.into()),
         };
+        let _timer = self.timer(Part::Scan);
         self.scans.query(&self.node, view, read).await?
     }
 }

@@ -10,11 +10,11 @@ mod alarms;
 mod duties;
 mod entry;
 mod error;
+mod insight;
 mod keys;
 mod members;
 mod once;
 mod options;
-#[allow(dead_code, reason = "its first callers follow")]
 mod questions;
 mod queue;
 mod scans;
@@ -38,6 +38,9 @@ use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Usag
 use rand::Rng;
 
 pub(crate) use self::error::{Denial, Error, Repeat};
+pub(crate) use self::insight::{
+    CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, WRITERS_KEPT, Witness, Writer,
+};
 pub(crate) use self::members::{Listed, Roster};
 pub(crate) use self::once::Once;
 pub(crate) use self::options::{FirstSettings, Options};
@@ -45,6 +48,7 @@ pub(crate) use self::queue::{Observer, Ticket};
 pub(crate) use self::sizes::Sizes;
 pub(crate) use self::watch::{Call, Progress, Watch, Watched, Watcher, Watching};
 
+use self::insight::Insight;
 use self::scans::Scans;
 use self::watch::Hub;
 
@@ -60,6 +64,7 @@ pub(crate) struct Shared<P: Platform> {
     options: Options,
     hub: Hub,
     scans: Scans,
+    insight: Insight<P>,
     /// This node's; 0 until its state is known to be that of this cluster.
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last look.
@@ -100,8 +105,8 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let (hub, scans, public_id, is_limited, settled, answered) = Default::default();
-        Self(Arc::new(Shared { node, options, hub, scans, public_id, is_limited, settled, answered }))
+        let (hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
+        Self(Arc::new(Shared { node, options, hub, scans, insight, public_id, is_limited, settled, answered }))
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -152,10 +157,11 @@ impl<P: Platform> Store<P> {
             let (bytes, bytes_max) = (command.len() as u64, self.options.request_bytes_max as u64);
             return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
-        let written = self.node.write(once.wrap(command, choice)).await?;
+        let written = self.write_timed(once.wrap(command, choice)).await?;
         self.answered.fetch_max(written.log_id.index, Ordering::AcqRel);
         let (answer, choice) = once.unwrap_reply(written.response, choice)?;
         let Answer { revision, outcome } = Answer::decode(&answer)?;
+        self.tell_done(action, revision, outcome.as_ref().ok());
         Ok((self.header(revision), outcome?, choice))
     }
 
@@ -175,6 +181,7 @@ impl<P: Platform> Store<P> {
     pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
         request.normalize();
         request.check()?;
+        self.tell_key(&request.key);
         let answer = |state: &dyn StateRef, request: &RangeRequest| {
             (
                 quorate_kv::revision(state),
@@ -186,6 +193,7 @@ impl<P: Platform> Store<P> {
         let (revision, response) = if request.range_end.is_empty() {
             view.query(|state| answer(state, &request))?
         } else {
+            let _timer = self.timer(Part::Scan);
             self.scans.query(&self.node, &view, move |state| answer(state, &request)).await?
         };
         Ok(RangeResponse { header: Some(self.header(revision)), ..response? })
@@ -234,6 +242,7 @@ impl<P: Platform> Store<P> {
             }
             checked => checked?,
         }
+        self.tell_key_of(&request);
         // Only a write can keep its answer.
         if request.only_reads() && !once.is_named() {
             let ranges = request.success.iter().chain(&request.failure);
@@ -241,6 +250,7 @@ impl<P: Platform> Store<P> {
             let all_stale = !request.success.is_empty() && ranges.into_iter().all(is_stale);
             let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
             let read = move |state: &dyn StateRef| (quorate_kv::revision(state), quorate_kv::read_txn(state, &request));
+            let _timer = self.timer(Part::Scan);
             let (revision, response) = self.scans.query(&self.node, &view, read).await?;
             return Ok(TxnResponse { header: Some(self.header(revision)), ..response? });
         }

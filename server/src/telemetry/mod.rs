@@ -6,6 +6,7 @@
 //!
 //! The process never waits for the reader of its log: see [`Lines`].
 
+mod level;
 mod lines;
 mod outputs;
 mod zap;
@@ -13,11 +14,11 @@ mod zap;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::Write;
 
-use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{Layer, fmt};
+use tracing_subscriber::{Layer, fmt, reload};
 
+pub(crate) use self::level::{level, set_level};
 pub use self::lines::Lines;
 use self::outputs::Outputs;
 use crate::config::{ConfigError, LogFormat, LogLevel, LogOutput, ServerConfig};
@@ -60,8 +61,10 @@ fn start(level: LogLevel, style: Style, out: impl Write + Send + 'static) -> Lin
         LogFormat::Json => lines.with_ansi(false).json().flatten_event(true).with_current_span(false).boxed(),
         LogFormat::Text => lines.with_ansi(style.has_colours).boxed(),
     };
+    let (filter, handle) = reload::Layer::new(level::targets(level));
     // An embedding program that has set a subscriber of its own keeps it.
-    if tracing_subscriber::registry().with(lines.with_filter(targets(level))).try_init().is_ok() {
+    if tracing_subscriber::registry().with(lines.with_filter(filter)).try_init().is_ok() {
+        level::keep(level, handle);
         // The default hook writes to stderr itself, and would wait for a slow reader.
         std::panic::set_hook(Box::new(|panic| {
             let backtrace = Backtrace::capture();
@@ -72,42 +75,4 @@ fn start(level: LogLevel, style: Style, out: impl Write + Send + 'static) -> Lin
         }));
     }
     queue
-}
-
-fn targets(level: LogLevel) -> Targets {
-    let (ours, openraft) = match level {
-        LogLevel::Error => (LevelFilter::ERROR, LevelFilter::ERROR),
-        LogLevel::Warn => (LevelFilter::WARN, LevelFilter::ERROR),
-        LogLevel::Info => (LevelFilter::INFO, LevelFilter::ERROR),
-        LogLevel::Debug => (LevelFilter::DEBUG, LevelFilter::DEBUG),
-        LogLevel::Trace => (LevelFilter::TRACE, LevelFilter::TRACE),
-    };
-    // This target logs every refused change of members as an error, above all "the leader is busy". The caller gets the error, too.
-    let calls = if openraft == LevelFilter::ERROR { LevelFilter::OFF } else { openraft };
-    Targets::new()
-        .with_default(ours)
-        .with_target("openraft", openraft)
-        .with_target("openraft::raft::api::management", calls)
-}
-
-#[cfg(test)]
-mod tests {
-    use tracing::Level;
-
-    use super::*;
-
-    #[test]
-    fn openraft_is_quiet_below_debug() {
-        let shows = |level, target, event| targets(level).would_enable(target, &event);
-        assert!(shows(LogLevel::Info, "quorate_server::serve", Level::INFO));
-        assert!(!shows(LogLevel::Info, "quorate_server::serve", Level::DEBUG));
-        assert!(!shows(LogLevel::Info, "openraft::core::raft_core", Level::INFO));
-        assert!(!shows(LogLevel::Info, "openraft::core::raft_core", Level::WARN));
-        assert!(shows(LogLevel::Info, "openraft::core::raft_core", Level::ERROR));
-        assert!(!shows(LogLevel::Error, "openraft::core", Level::WARN));
-        assert!(!shows(LogLevel::Info, "openraft::raft::api::management", Level::ERROR));
-        assert!(shows(LogLevel::Debug, "openraft::raft::api::management", Level::ERROR));
-        assert!(shows(LogLevel::Debug, "openraft::core", Level::DEBUG));
-        assert!(shows(LogLevel::Trace, "openraft::core", Level::TRACE));
-    }
 }

@@ -21,6 +21,7 @@ use super::stream::{Piece, Stream};
 use crate::http::account::{SMALL_BYTES, Use};
 use crate::http::call::Interface;
 use crate::http::metered::{Claimed, Metered};
+use crate::recorder::{Trace, body_arrived};
 use crate::rest::problem::Unread;
 
 /// A client that takes less than [`PROGRESS_BYTES`] of an answer in this time has stalled. The stream is reset if memory is short, or
@@ -36,6 +37,7 @@ const LOOKS_EVERY: Duration = Duration::from_millis(50);
 pub(super) async fn exchange(
     stream: Arc<Stream>,
     mut router: Router,
+    trace: Trace,
     request: Request<RecvStream>,
     mut respond: SendResponse<Piece>,
 ) {
@@ -48,7 +50,7 @@ pub(super) async fn exchange(
     let mut response = tokio::select! {
         biased;
         _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
-        Ok(response) = router.call(request) => response,
+        Ok(response) = trace.follow(router.call(request)) => response,
         () = interrupted(&stream) => call.refusal(Unread::Stopping),
     };
     drop(claimed);
@@ -182,7 +184,11 @@ impl HttpBody for Received {
     type Error = BoxError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Some(piece) = ready!(self.body.poll_data(cx)?) else { return Poll::Ready(None) };
+        let piece = ready!(self.body.poll_data(cx)?);
+        if piece.is_none() || self.body.is_end_stream() {
+            body_arrived();
+        }
+        let Some(piece) = piece else { return Poll::Ready(None) };
         self.body.flow_control().release_capacity(piece.len())?;
         self.missing = self.missing.map(|missing| missing.saturating_sub(piece.len() as u64));
         Poll::Ready(Some(Ok(Frame::data(piece))))

@@ -30,6 +30,7 @@ use super::call::{Call, Interface};
 use super::connection::{Connection, Instruction};
 use super::hosts::Hosts;
 use super::{BUFFER_BYTES_MAX, ConnectionSlot, DRAIN};
+use crate::recorder::Visit;
 use crate::rest::problem::Unread;
 
 /// What clients are told. Memory sets a lower limit, at which a client gets an error; at this one it would wait without a word.
@@ -72,8 +73,8 @@ pub(super) async fn is_spoken(stream: &TcpStream, connection: &Connection) -> Op
 }
 
 /// Serves the requests of a connection until its client closes it, or the server stops.
-pub(super) async fn serve(socket: TcpStream, seat: &ConnectionSlot, routes: impl Fn() -> Router) {
-    let (connection, wire) = (&seat.connection, Wire::new(socket));
+pub(super) async fn serve(socket: TcpStream, seat: &ConnectionSlot, visit: &Visit, routes: impl Fn() -> Router) {
+    let (connection, wire) = (&seat.connection, Wire::new(socket, visit.visitor()));
     let streams = Streams::new(connection.account().clone());
     let Some(mut http) = greet(&wire, connection).await else { return };
     connection.request(false);
@@ -88,7 +89,7 @@ pub(super) async fn serve(socket: TcpStream, seat: &ConnectionSlot, routes: impl
         wire.begin_turn();
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
             let Some(Ok((request, respond))) = accepted else { return Poll::Ready(()) };
-            admit(&streams, &seat.clients.hosts, routes(), request, respond);
+            admit(&streams, &seat.clients.hosts, visit, routes(), request, respond);
         }
         // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
         has_yielded = !has_yielded && streams.count() > 1 && wire.has_gathered();
@@ -134,6 +135,7 @@ async fn greet<'a>(wire: &'a Wire, connection: &Connection) -> Option<h2::server
 fn admit(
     streams: &Arc<Streams>,
     hosts: &Hosts,
+    visit: &Visit,
     router: Router,
     request: Request<RecvStream>,
     mut respond: SendResponse<Piece>,
@@ -142,6 +144,7 @@ fn admit(
         return;
     }
     let call = Call::of(&request);
+    let trace = visit.request(&request, !request.body().is_end_stream(), call.lasts);
     let Some(stream) = streams.open(call, &request) else {
         // Neither has a body, which would have to wait for the client.
         return match call.interface {
@@ -150,7 +153,7 @@ fn admit(
         };
     };
     match hosts.check(&request) {
-        Ok(()) => tokio::spawn(exchange::exchange(stream, router, request, respond)),
+        Ok(()) => tokio::spawn(exchange::exchange(stream, router, trace, request, respond)),
         Err(problem) => tokio::spawn(exchange::send(stream, call.problem(problem), respond)),
     };
 }

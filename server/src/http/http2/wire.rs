@@ -4,13 +4,14 @@
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::authority::Mender;
+use crate::recorder::Visitor;
 
 /// After so many bytes, nothing more is read in a turn.
 const READ_BYTES_MAX: usize = 32 << 10;
@@ -24,6 +25,7 @@ pub(super) struct Wire(Mutex<State>);
 #[derive(Debug)]
 struct State {
     socket: TcpStream,
+    visitor: Arc<Visitor>,
     /// `None` once the client is known not to need it.
     mender: Option<Mender>,
     gathered: Vec<u8>,
@@ -33,8 +35,15 @@ struct State {
 }
 
 impl Wire {
-    pub(super) fn new(socket: TcpStream) -> Self {
-        Self(Mutex::new(State { socket, mender: Some(Mender::new()), gathered: Vec::new(), read: 0, heard: false }))
+    pub(super) fn new(socket: TcpStream, visitor: Arc<Visitor>) -> Self {
+        Self(Mutex::new(State {
+            socket,
+            visitor,
+            mender: Some(Mender::new()),
+            gathered: Vec::new(),
+            read: 0,
+            heard: false,
+        }))
     }
 
     pub(super) fn begin_turn(&self) {
@@ -88,7 +97,7 @@ impl State {
         while self.gathered.len() >= bytes {
             match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.gathered))? {
                 0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-                written => drop(self.gathered.drain(..written)),
+                written => self.visitor.moved(self.gathered.drain(..written).len()),
             }
         }
         Poll::Ready(Ok(()))
@@ -107,6 +116,7 @@ impl AsyncRead for &Wire {
         let before = buf.filled().len();
         ready!(state.poll_receive(cx, buf))?;
         state.read += buf.filled().len() - before;
+        state.visitor.moved(buf.filled().len() - before);
         state.heard = true;
         Poll::Ready(Ok(()))
     }

@@ -62,7 +62,7 @@ async fn serving(places: usize) -> Server {
 async fn serving_with(places: usize, router: Router) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let at = listener.local_addr().expect("its address");
-    let clients = Clients::with_places(places, Hosts::default());
+    let clients = Clients::with_places(places, Hosts::default(), crate::recorder::Recorder::new("n1", Duration::ZERO));
     let (stop, stopping) = oneshot::channel();
     let serving = clients.clone().serve(listener, move || router.clone(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();

@@ -17,6 +17,7 @@ pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "kv"]),
     ("/", &["ui"]),
     ("/cluster/", &["nodes", "leader", "history", "limits", "snapshot"]),
+    ("/cluster/", &["slow", "clients", "usage", "writers", "log-level"]),
     ("/v3/", &["watch"]),
     ("/v3/kv/", &["range", "put", "deleterange", "txn", "compaction"]),
     ("/v3/kv/lease/", &["revoke", "timetolive", "leases"]),

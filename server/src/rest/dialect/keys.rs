@@ -63,7 +63,7 @@ async fn nothing_removed() -> Problem {
 
 async fn value<P: Platform>(State(keys): State<Keys<P>>, uri: Uri) -> Result<Response, Problem> {
     let key = path_key(&uri)?;
-    let found = read(&keys.api.node, key.as_bytes()).await?;
+    let found = read(&keys.api.store, key.as_bytes()).await?;
     let absent = match keys.values {
         Values::Strings => &b"\"\""[..],
         Values::Any => b"null",

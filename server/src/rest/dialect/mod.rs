@@ -57,8 +57,8 @@ fn untyped(body: Bytes) -> Response {
 }
 
 /// The document at `key`, from a linearizable read.
-async fn read<P: Platform>(node: &Node<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {
-    let view = node.read(Consistency::Linearizable).await?;
+async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {
+    let view = from.read_timed(Consistency::Linearizable).await?;
     Ok(store::query(&view, |state| kv::get(state, key))?.map(|found| found.value))
 }
 

@@ -37,7 +37,7 @@ async fn handle<P: Platform>(
     let key = target.strip_prefix('/').unwrap_or(target);
     match method {
         Method::PUT => put(&api, key, body).await,
-        Method::GET => match read(&api.node, &checked_key(key.into())?).await? {
+        Method::GET => match read(&api.store, &checked_key(key.into())?).await? {
             Some(document) => Ok(untyped(raw(&document))),
             None => Ok(failed(StatusCode::NOT_FOUND, "Failed to GET")),
         },

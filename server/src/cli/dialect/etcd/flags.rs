@@ -60,7 +60,7 @@ const FLAGS: &[(Fate, &str)] = &[
          heartbeat-interval=100 election-timeout=1000 strict-reconfig-check=true max-learners=1
          quota-backend-bytes=0 max-txn-ops=128 max-request-bytes=1572864 watch-progress-notify-interval=10m
          auto-compaction-mode=periodic auto-compaction-retention=0 enable-grpc-gateway=true host-whitelist=*
-         log-level=info log-format=json log-outputs=default debug=false",
+         log-level=info log-format=json log-outputs=default debug=false warning-unary-request-duration=300ms",
     ),
     (Fate::Ignored("the log is in the data directory"), "wal-dir"),
     (Fate::Ignored("every write is synced"), "unsafe-no-fsync=false"),
@@ -85,9 +85,10 @@ const FLAGS: &[(Fate, &str)] = &[
          raft-read-timeout raft-write-timeout socket-reuse-port=false socket-reuse-address=false",
     ),
     (Fate::Ignored("pages of other origins cannot read answers"), "cors"),
+    (Fate::Ignored("Quorate times whole requests; set --warning-unary-request-duration"), "warning-apply-duration"),
     (
         Fate::Ignored("Quorate has its own log lines and metrics, and no profiles or traces"),
-        "logger log-package-levels warning-apply-duration warning-unary-request-duration metrics enable-pprof=false
+        "logger log-package-levels metrics enable-pprof=false
          enable-distributed-tracing=false distributed-tracing-address distributed-tracing-service-name
          distributed-tracing-instance-id distributed-tracing-sampling-rate",
     ),

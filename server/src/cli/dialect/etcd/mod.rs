@@ -102,6 +102,13 @@ fn set_log(given: &Given, config: &mut ServerConfig) -> Result<(), ConfigError> 
         Some("console" | "text") => LogFormat::Text,
         Some(_) => return Err(given.bad("log-format", "write json or console")),
     };
+    // In etcd, 0 is the default.
+    if given.get("warning-unary-request-duration").is_some()
+        && let after = given.parsed("warning-unary-request-duration", go::duration)?
+        && !after.is_zero()
+    {
+        config.slow_after = after;
+    }
     let outputs = given.list("log-outputs").map(|output| match output {
         // systemd connects stderr to the journal.
         "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,

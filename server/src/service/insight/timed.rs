@@ -1,0 +1,129 @@
+//! Writes and reads that tell the [witness](Witness) how long they took, also if their client gives up. Without a witness no clock is read.
+
+use std::time::Duration;
+
+use openraft_rt::{AsyncRuntime, Instant};
+use quorate::inside::{Platform, Stopwatch};
+use quorate::{Bytes, Consistency, Node, ReadError, View, WriteError, Written};
+use quorate_kv::api::{Request, Response, TxnRequest, TxnResponse};
+use quorate_kv::{self as kv, Action, Done, Outcome};
+
+use super::witness::{Change, Part, Witness};
+use crate::service::Store;
+
+/// A write is taken apart if it alone has this fraction of a slow request's time. That takes a lock.
+const TAKEN_APART_FROM: u32 = 4;
+
+pub(super) type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
+
+impl<P: Platform> Store<P> {
+    /// As [`Node::write`].
+    pub(crate) async fn write_timed(&self, command: Bytes) -> Result<Written, WriteError> {
+        let timer = self.timer(Part::Writes);
+        let stopwatch = timer.running.map_or_else(Stopwatch::default, |(_, begun)| Stopwatch::since(begun));
+        let mut write = TimedWrite { node: &self.node, stopwatch, timer };
+        self.node.write_timed(command, &mut write.stopwatch).await
+    }
+
+    /// As [`Node::read`].
+    pub(crate) async fn read_timed(&self, consistency: Consistency) -> Result<View, ReadError> {
+        let _timer = (consistency == Consistency::Linearizable).then(|| self.timer(Part::ReadIndex));
+        self.node.read(consistency).await
+    }
+
+    /// The time until the result is dropped counts for this part.
+    pub(crate) fn timer(&self, part: Part) -> Timer<'_, P> {
+        Timer { part, running: self.witness().map(|witness| (witness, Moment::<P>::now())) }
+    }
+
+    /// Says which key the request is about. Only the first one counts.
+    pub(crate) fn tell_key(&self, key: &[u8]) {
+        if let Some(witness) = self.witness() {
+            witness.about(key);
+        }
+    }
+
+    /// Says which key a transaction is about.
+    pub(crate) fn tell_key_of(&self, txn: &TxnRequest) {
+        match txn.success.iter().chain(&txn.failure).find_map(|op| op.request.as_ref()) {
+            Some(Request::Range(range)) => self.tell_key(&range.key),
+            Some(Request::Put(put)) => self.tell_key(&put.key),
+            Some(Request::DeleteRange(delete)) => self.tell_key(&delete.key),
+            Some(Request::Txn(inner)) => self.tell_key_of(inner),
+            None => {}
+        }
+    }
+
+    /// Says what a command about a key has done.
+    pub(crate) fn tell_response(&self, key: &[u8], response: &kv::Response) {
+        let Some(witness) = self.witness() else { return };
+        let changes = matches!(response.outcome, Outcome::Put { .. } | Outcome::Delete { deleted: true });
+        witness.wrote(changes.then_some(Change::Made { revision: response.revision, key }));
+    }
+
+    /// Says what an action has done. The store was at `revision` after it.
+    pub(crate) fn tell_done(&self, action: &Action, revision: u64, done: Option<&Done>) {
+        let Some(witness) = self.witness() else { return };
+        witness.wrote(match (action, done) {
+            (Action::Txn(request), Some(Done::Txn(response))) => {
+                first_changed(request, response).map(|key| Change::Made { revision, key })
+            }
+            (Action::Put(put), Some(Done::Put { .. })) => Some(Change::Made { revision, key: &put.key }),
+            (Action::Revoke { id }, Some(_)) => Some(Change::Revoked { revision, lease: *id }),
+            _ => None,
+        });
+    }
+}
+
+/// `None` if the transaction has changed nothing: then its revision is that of another write.
+fn first_changed<'a>(request: &'a TxnRequest, response: &TxnResponse) -> Option<&'a [u8]> {
+    let ops = if response.succeeded { &request.success } else { &request.failure };
+    ops.iter().zip(&response.responses).find_map(|(op, done)| match (op.request.as_ref()?, done.response.as_ref()?) {
+        (Request::Put(put), _) => Some(&put.key[..]),
+        (Request::DeleteRange(delete), Response::DeleteRange(done)) if done.deleted > 0 => Some(&delete.key[..]),
+        (Request::Txn(inner), Response::Txn(done)) => first_changed(inner, done),
+        _ => None,
+    })
+}
+
+/// See [`Store::timer`].
+pub(crate) struct Timer<'a, P: Platform> {
+    part: Part,
+    running: Option<(&'a dyn Witness, Moment<P>)>,
+}
+
+impl<'a, P: Platform> Timer<'a, P> {
+    fn stop(&mut self) -> Option<(&'a dyn Witness, Duration)> {
+        self.running.take().map(|(witness, begun)| (witness, begun.elapsed()))
+    }
+}
+
+impl<P: Platform> Drop for Timer<'_, P> {
+    fn drop(&mut self) {
+        if let Some((witness, time)) = self.stop() {
+            witness.spent(self.part, time);
+        }
+    }
+}
+
+struct TimedWrite<'a, P: Platform> {
+    node: &'a Node<P>,
+    stopwatch: Stopwatch<P>,
+    timer: Timer<'a, P>,
+}
+
+impl<P: Platform> Drop for TimedWrite<'_, P> {
+    fn drop(&mut self) {
+        let Some((witness, time)) = self.timer.stop() else { return };
+        if witness.slow_after().is_zero() || time < witness.slow_after() / TAKEN_APART_FROM {
+            return witness.spent(Part::Writes, time);
+        }
+        let times = self.node.write_times(&self.stopwatch);
+        witness.spent(Part::Queue, times.queue);
+        witness.spent(Part::Leader, times.leader);
+        witness.spent(Part::LogSync, times.log_sync);
+        witness.spent(Part::Quorum, times.quorum);
+        witness.spent(Part::Apply, times.apply);
+        witness.spent(Part::Forwarded, times.forwarded);
+    }
+}

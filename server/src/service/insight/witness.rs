@@ -1,0 +1,113 @@
+//! What the store tells of its work, and to whom. The store knows neither clients nor the time of day: the process that serves it does.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// So many of the latest revisions have their writer remembered, and up to so many keys the writer of their last change.
+pub(crate) const WRITERS_KEPT: usize = 1 << 15;
+/// Clients are compared by what they did in this time.
+pub(crate) const CLIENTS_WINDOW: Duration = Duration::from_secs(60);
+
+/// Knows for which request the store is working. The first three methods are called in the task of that request, and must be cheap.
+pub(crate) trait Witness: Send + Sync {
+    /// The request is about this key, or the keys from it on.
+    fn about(&self, key: &[u8]);
+    /// It has waited for something.
+    fn spent(&self, part: Part, time: Duration);
+    /// A write of it was applied.
+    fn wrote(&self, change: Option<Change<'_>>);
+
+    /// From this time on a request is slow; zero if none is.
+    fn slow_after(&self) -> Duration;
+    fn slow_requests(&self) -> Vec<SlowRequest>;
+    fn clients(&self) -> Vec<Client>;
+    fn writers(&self, revisions: &[u64]) -> Vec<Writer>;
+}
+
+/// What a request waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Body,
+    Queue,
+    Leader,
+    LogSync,
+    Quorum,
+    Apply,
+    Forwarded,
+    /// Writes that were too short to be taken apart.
+    Writes,
+    ReadIndex,
+    Scan,
+    /// What is left of the whole time.
+    Other,
+}
+
+/// What a write has done to the keys.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Change<'a> {
+    /// It has made this revision. Of several keys, this is the first.
+    Made { revision: u64, key: &'a [u8] },
+    /// It has revoked a lease, and so made this revision if the lease had keys.
+    Revoked { revision: u64, lease: i64 },
+}
+
+/// A request that took long.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct SlowRequest {
+    /// When it ended.
+    pub(crate) time: String,
+    pub(crate) node: String,
+    pub(crate) request: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key: Option<String>,
+    pub(crate) client: String,
+    pub(crate) agent: String,
+    /// Whether it ended without an answer.
+    pub(crate) abandoned: bool,
+    pub(crate) total_ms: f64,
+    /// The longest first.
+    pub(crate) parts: Vec<Spent>,
+    pub(crate) why: String,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct Spent {
+    pub(crate) name: String,
+    pub(crate) ms: f64,
+}
+
+/// What one program on one host asks of one node.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct Client {
+    pub(crate) address: String,
+    pub(crate) agent: String,
+    pub(crate) node: String,
+    pub(crate) connections: u64,
+    pub(crate) requests_per_second: f64,
+    pub(crate) writes_per_second: f64,
+    pub(crate) bytes_per_second: f64,
+}
+
+/// Who has made a revision.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct Writer {
+    pub(crate) revision: u64,
+    pub(crate) time: String,
+    pub(crate) node: String,
+    pub(crate) client: String,
+    pub(crate) agent: String,
+    /// The lease that the client revoked, if that was its request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revoked: Option<String>,
+}
+
+impl Client {
+    /// Puts the loudest first.
+    pub(crate) fn sort(clients: &mut [Self]) {
+        clients.sort_by(|a, b| {
+            let by_requests = b.requests_per_second.total_cmp(&a.requests_per_second);
+            by_requests.then(b.bytes_per_second.total_cmp(&a.bytes_per_second))
+        });
+    }
+}

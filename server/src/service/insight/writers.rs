@@ -1,0 +1,123 @@
+//! Who has made a revision, or why nobody knows.
+
+use quorate::inside::Platform;
+use quorate::{Consistency, ReadError, View};
+use quorate_kv::LastChange;
+use serde::{Deserialize, Serialize};
+
+use super::witness::{WRITERS_KEPT, Writer};
+use crate::service::Store;
+
+const WRITERS: &str = "writers";
+
+/// The answer for some revisions. Each of them is in `writers` or in `unknown`.
+#[derive(Default, Serialize)]
+pub(crate) struct Writers {
+    writers: Vec<Writer>,
+    unknown: Vec<Unknown>,
+    missing: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Unknown {
+    revision: u64,
+    why: String,
+}
+
+/// What one member knows.
+#[derive(Deserialize, Serialize)]
+struct Memory {
+    /// Its process may have missed the revisions up to this one. `None` if it remembers no writers.
+    begins_after: Option<u64>,
+    writers: Vec<Writer>,
+}
+
+/// What all members know.
+#[derive(Default)]
+struct Memories {
+    answered: Vec<(String, Memory)>,
+    missing: Vec<String>,
+}
+
+impl<P: Platform> Store<P> {
+    pub(super) fn answer_writers(&self) {
+        self.answer(WRITERS, |store: Self, revisions: Vec<u64>| async move {
+            let begins_after = store.witness().map(|_| store.insight.samples.first().unwrap_or(u64::MAX));
+            let writers = store.witness().map(|witness| witness.writers(&revisions)).unwrap_or_default();
+            Memory { begins_after, writers }
+        });
+    }
+
+    /// `None` if the key is not there, and the history does not have its deletion.
+    pub(crate) async fn last_change(&self, key: &[u8], read: Consistency) -> Result<Option<LastChange>, ReadError> {
+        self.node.read(read).await?.query(|state| quorate_kv::last_change(state, key))
+    }
+
+    pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<Writers, ReadError> {
+        let (current, leases) = leases_deleted(self.node.read(read).await?, revisions)?;
+        let mut memories = Memories::default();
+        for heard in self.ask_all::<Memory>(WRITERS, revisions).await {
+            match heard.answer {
+                Ok(memory) => memories.answered.push((heard.name, memory)),
+                Err(_) => memories.missing.push(heard.name),
+            }
+        }
+        let mut found = Writers::default();
+        for (&revision, lease) in revisions.iter().zip(&leases) {
+            match memories.writer(revision, lease.as_deref()) {
+                Some(writer) => found.writers.push(writer.clone()),
+                None => {
+                    found.unknown.push(Unknown { revision, why: memories.why(revision, current, lease.as_deref()) })
+                }
+            }
+        }
+        Ok(Writers { missing: memories.missing, ..found })
+    }
+}
+
+/// The current revision, and for each of these the lease whose end may have made it.
+fn leases_deleted(view: View, revisions: &[u64]) -> Result<(u64, Vec<Option<String>>), ReadError> {
+    view.query(|state| {
+        let lease = |revision: &u64| quorate_kv::lease_deleted_at(state, *revision).map(|id| format!("{id:016x}"));
+        (quorate_kv::revision(state), revisions.iter().map(lease).collect())
+    })
+}
+
+impl Memories {
+    /// A revocation counts only if the revision has deleted a key of that lease. A repeated request is answered with the revision of the
+    /// first one, so the earliest counts.
+    fn writer(&self, revision: u64, lease: Option<&str>) -> Option<&Writer> {
+        let all = self.answered.iter().flat_map(|(_, memory)| &memory.writers);
+        all.filter(|writer| {
+            writer.revision == revision && (writer.revoked.is_none() || writer.revoked.as_deref() == lease)
+        })
+        .min_by_key(|writer| (writer.revoked.is_some(), &writer.time))
+    }
+
+    fn why(&self, revision: u64, current: u64, lease: Option<&str>) -> String {
+        if revision > current {
+            return format!("the store has no such revision: it is at {current}");
+        }
+        let names = |is: &dyn Fn(Option<u64>) -> bool| -> Vec<String> {
+            self.answered.iter().filter(|(_, memory)| is(memory.begins_after)).map(|(name, _)| name.clone()).collect()
+        };
+        let gaps = [
+            (self.missing.clone(), "does not answer"),
+            (names(&|begins| begins.is_some_and(|after| revision <= after)), "has started since"),
+            (names(&|begins| begins.is_none()), "does not remember writers"),
+        ];
+        let gaps = gaps.into_iter().filter(|(names, _)| !names.is_empty());
+        let mut reasons: Vec<_> =
+            gaps.map(|(names, why)| format!("it came through a node that {why} ({})", names.join(", "))).collect();
+        if current - revision >= WRITERS_KEPT as u64 {
+            reasons.push(format!("it is too old: nodes remember the last {WRITERS_KEPT} revisions"));
+        }
+        if let Some(lease) = lease {
+            reasons.insert(0, format!("the lease {lease} has expired"));
+        }
+        if reasons.is_empty() {
+            return "its client got no answer, or it came through a node that is no longer a member".to_owned();
+        }
+        reasons.join(", or ")
+    }
+}
