@@ -3,6 +3,7 @@
 mod bodies;
 mod dialects;
 mod gateway;
+mod insight;
 mod members;
 mod preconditions;
 mod ui;
