@@ -56,7 +56,7 @@ fn any_node_says_who_wrote_and_who_is_loud() {
     // Neither changes anything, and both are answered with the revision of the last write.
     send(a, "DELETE", "/kv/none", "");
     send(a, "POST", "/v3/kv/deleterange", r#"{"key": "bm9uZQ=="}"#);
-    assert!(http2::Client::connect(c.api_port, 1 << 16).call("/etcdserverpb.KV/Put", &field(1, b"grpc")) > 0);
+    assert!(http2::Client::connect(c.api_port, 1 << 16).call("KV/Put", &field(1, b"grpc")) > 0);
     // The keys "gone" and "ends".
     for (lease, ttl, key) in [(1, 600, "Z29uZQ=="), (2, 2, "ZW5kcw==")] {
         send(a, "POST", "/v3/lease/grant", &json!({ "ID": lease, "TTL": ttl }).to_string());
@@ -96,8 +96,8 @@ fn a_slow_request_says_what_it_waited_for() {
     cluster.put(leader, "a", "1");
     let port = cluster.nodes[leader].api_port;
     let mut grpc = http2::Client::connect(port, 1 << 16);
-    assert!(grpc.call("/etcdserverpb.KV/Put", &field(1, b"a")) > 0);
-    let watch = grpc.ask("/etcdserverpb.Watch/Watch", &field(1, &field(1, b"a")));
+    assert!(grpc.call("KV/Put", &field(1, b"a")) > 0);
+    let watch = grpc.ask("Watch/Watch", &field(1, &field(1, b"a")));
 
     let (mut socket, put) =
         (http::connect(http::at(port), DEADLINE).expect("it listens"), http::request("PUT", "/kv/late", Some(b"12")));
@@ -108,7 +108,7 @@ fn a_slow_request_says_what_it_waited_for() {
     slow(&cluster.nodes[second], "PUT /kv/late", "body");
 
     [second, third].into_iter().for_each(|index| cluster.nodes[index].process().signal(Signal::STOP));
-    let put = grpc.ask("/etcdserverpb.KV/Put", &field(1, b"left"));
+    let put = grpc.ask("KV/Put", &field(1, b"left"));
     grpc.finish(put);
     socket.write_all(&http::request("GET", "/kv/a", None)).expect("it reads");
     pause(STALL);

@@ -1,7 +1,5 @@
 //! What grows, and what a router without a process knows of its clients.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use quorate::Consistency;
 use serde_json::{Value, json};
 
@@ -15,7 +13,7 @@ fn row(prefix: &str, keys: i64, bytes: i64, history_bytes: i64, growth_bytes: i6
 }
 
 async fn begin_history(server: &Server) {
-    server.post("/v3/kv/range", json!({ "key": STANDARD.encode("a") }).to_string()).await.ok();
+    server.get("/kv?revision=now").await.ok();
 }
 
 #[tokio::test]
