@@ -37,6 +37,7 @@ mod signals;
 mod task;
 pub mod telemetry;
 mod terminal;
+mod units;
 
 pub use address::{Address, AddressError};
 pub use cli::{Command, warn_of_unknown_variables};

@@ -160,3 +160,28 @@ fn a_cluster_is_upgraded_and_back_while_clients_write() {
     cluster.start(0);
     cluster.nodes[0].wait_ready();
 }
+
+#[test]
+#[ignore = "needs the binary of an earlier program: .ci/run upgrade builds it"]
+fn an_earlier_program_takes_no_harm_from_being_asked_for_its_status() {
+    let mut earlier = Command::new(std::env::var_os("E2E_PREVIOUS").expect("E2E_PREVIOUS names the earlier binary"));
+    let mut cluster = Cluster::new("upgrade-status", 3);
+    earlier.args(["--log-level", "debug"]);
+    cluster.add_flags(&mut earlier, 2);
+    cluster.nodes[2].start(earlier);
+    (0..2).for_each(|index| cluster.start(index));
+    cluster.wait_leader();
+    let is_shown = || match e2e::ask(&cluster.nodes[0], "status") {
+        (0, screen, _) if screen.contains("older program runs on n3") && screen.contains("Go on with n3") => Ok(()),
+        other => Err(format!("{other:?}")),
+    };
+    eventually("the status names the older program", DEADLINE, is_shown);
+    let log = || std::fs::read_to_string(&cluster.nodes[2].log).expect("it logged");
+    let before = log().len();
+    (0..5).for_each(|_| eventually("it goes on naming it", DEADLINE, is_shown));
+    let since = log().split_off(before);
+    assert!(!since.contains("invalid") && !since.contains("connection closed"), "{since}");
+    // The backup is not noted, since the earlier program would not know the note.
+    e2e::done(&cluster.nodes[0], &format!("backup {}", cluster.directory().path().join("backup").display()));
+    eventually("a backup changes nothing", DEADLINE, is_shown);
+}

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_core::{ClusterId, MemberStatus, NodeId, Observation, classify};
+use quorate_core::{ClusterId, MemberStatus, Membership, NodeId, Observation, classify};
 
 use super::{MissingPeer, Node, StopError};
 use crate::platform::{AsyncRuntime, Platform};
@@ -153,6 +153,12 @@ impl<P: Platform> Node<P> {
                 .filter(|id| membership.members.contains_key(id))
                 .collect(),
         }
+    }
+
+    /// The newest membership in this node's log. That of a [view](crate::View::membership) may be older.
+    #[doc(hidden)]
+    pub fn membership(&self) -> Membership {
+        self.inner.base.consensus.members().membership()
     }
 
     /// Follows who leads. The first [`LeadershipWatch::changed`] returns at once if a leader is known.

@@ -19,14 +19,14 @@ pub(super) fn send<P: Platform>(
 ) -> impl Stream<Item = Result<SnapshotResponse, Status>> + Send {
     let answers = async move {
         let header = Some(store.header_of(&store.best_view().await?)?);
-        let parts = store.node().backup(Consistency::Stale).await.map_err(Error::from)?;
+        let (parts, note) = store.backup(Consistency::Stale).await.map_err(Error::from)?;
         let mut blobs = Blobs { parts: Some(parts), ready: Bytes::new(), sent_bytes: 0, hash: Some(Sha256::new()) };
         let answers = std::iter::from_fn(move || {
             let blob = blobs.next().map_err(|error| Status::internal(format!("etcdserver: {error}"))).transpose()?;
             let (remaining_bytes, version) = (blobs.remaining_at_least() as u64, STORAGE_VERSION.to_owned());
             Some(blob.map(|blob| SnapshotResponse { header, remaining_bytes, blob, version }))
         });
-        Ok::<_, Status>(stream::iter(answers))
+        Ok::<_, Status>(note.after(answers))
     };
     stream::once(answers).try_flatten()
 }

@@ -10,6 +10,7 @@
 //! somebody asks. A scrape needs no leader and writes nothing. `docs/src/operations/monitoring.md` lists the names.
 
 mod census;
+mod health;
 mod machine;
 mod node;
 mod page;
@@ -85,6 +86,7 @@ impl<P: Platform> Collector for Sources<P> {
         let page = &mut Page::new(encoder);
         node::write(page, self.store.node())?;
         store::write(page, &self.store)?;
+        health::write(page, &self.store)?;
         self.census.write(page)?;
         if let Some(machine) = &self.machine {
             machine.write(page, self.requests.reads())?;

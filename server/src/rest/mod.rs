@@ -7,6 +7,7 @@
 //! | `GET /healthz`, `GET /livez` | `ok` while the node is alive |
 //! | `GET /readyz` | `ok` while the node can serve |
 //! | `GET /metrics` | numbers for Prometheus |
+//! | `GET /cluster/health` | the verdict on the cluster |
 //! | `GET /cluster/nodes` | the members and their status |
 //! | `POST /cluster/nodes` | adds a member |
 //! | `DELETE /cluster/nodes/{name}?force=` | removes a member |
@@ -50,6 +51,7 @@ mod query;
 mod read;
 pub(crate) mod response;
 mod snapshot;
+mod status;
 mod store;
 mod ui;
 mod versions;
@@ -102,6 +104,7 @@ pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &Metrics<P>) ->
 /// The REST API and etcd's over a store that other routers may use, too.
 pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
     store.answer_insight();
+    store.report_health();
     let api = Api::new(store, limits);
     let etcd = crate::grpc::routes(api.store.clone());
     let one_key = get(kv::get::<P>).put(kv::put::<P>).delete(kv::delete::<P>);
@@ -116,6 +119,7 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .route("/livez/{check}", get(checks::live::<P>))
         .route("/readyz", get(checks::ready::<P>))
         .route("/readyz/{check}", get(checks::ready::<P>))
+        .route("/cluster/health", get(status::get::<P>))
         .route("/cluster/nodes", get(cluster::nodes::<P>).post(cluster::add::<P>))
         .route("/cluster/nodes/{name}", delete(cluster::remove::<P>))
         .route("/cluster/nodes/{name}/promote", post(cluster::promote::<P>))

@@ -4,7 +4,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::stream;
 use quorate::Consistency;
 use quorate::inside::Platform;
 
@@ -20,11 +19,8 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Res
     if consistency == Consistency::Stale {
         query(&api.node.read(consistency).await?, |_| ())?;
     }
-    let parts = api.node.backup(consistency).await?;
-    let bytes = stream::unfold(parts, |mut parts| async move {
-        let bytes = parts.next_bytes().transpose()?;
-        Some((bytes, parts))
-    });
+    let (mut parts, note) = api.store.backup(consistency).await?;
+    let bytes = note.after(std::iter::from_fn(move || parts.next_bytes().transpose()));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"quorate.backup\""),

@@ -1,6 +1,7 @@
 //! The process of a node: listeners, the node, and an orderly stop.
 
 mod foreign;
+mod host;
 mod listener;
 mod offer;
 mod opening;
@@ -19,6 +20,7 @@ use quorate_kv::Limits;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use self::host::ThisHost;
 use self::listener::Listener;
 use self::offer::Offer;
 use self::opening::announce;
@@ -167,6 +169,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<CountingKv>, recorder: Arc<Recorder>) {
     let (store, limits) = (Store::with(node.clone(), config.options), Limits::default());
     store.set_witness(recorder);
+    store.run_on(ThisHost(config.storage.clone()));
     servers.run(store.clone().do_duties());
     servers.run(store.clone().sample_revisions());
     let metrics = Metrics::new(store.clone(), Some(machine));

@@ -7,9 +7,12 @@
 //! ```
 
 mod alarms;
+mod backup;
 mod duties;
 mod entry;
 mod error;
+mod health;
+mod host;
 mod insight;
 mod keys;
 mod members;
@@ -22,8 +25,8 @@ mod sizes;
 mod watch;
 
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
@@ -38,6 +41,8 @@ use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Usag
 use rand::Rng;
 
 pub(crate) use self::error::{Denial, Error, Repeat};
+pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
+pub(crate) use self::host::{Host, Space};
 pub(crate) use self::insight::{
     CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, WRITERS_KEPT, Witness, Writer,
 };
@@ -62,6 +67,7 @@ pub(crate) struct Store<P: Platform>(Arc<Shared<P>>);
 pub(crate) struct Shared<P: Platform> {
     node: Node<P>,
     options: Options,
+    host: OnceLock<Box<dyn Host>>,
     hub: Hub,
     scans: Scans,
     insight: Insight<P>,
@@ -105,8 +111,8 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let (hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
-        Self(Arc::new(Shared { node, options, hub, scans, insight, public_id, is_limited, settled, answered }))
+        let (host, hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
+        Self(Arc::new(Shared { node, options, host, hub, scans, insight, public_id, is_limited, settled, answered }))
     }
 
     pub(crate) fn options(&self) -> &Options {

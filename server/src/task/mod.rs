@@ -10,3 +10,4 @@ mod import;
 mod manual;
 mod new_file;
 pub(crate) mod request;
+mod status;

@@ -9,6 +9,7 @@ use super::admin::{Call, LeaderTask, MemberTask};
 use super::frame::{AdminError, Console, Ended, code};
 use super::import::ImportTask;
 use super::manual::{Completions, Definition, ManPages};
+use super::status::Status;
 
 /// A request of an operator, as the command line gave it.
 #[derive(Clone, Debug)]
@@ -19,6 +20,8 @@ pub struct Request {
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Operation {
+    /// Say how the cluster is, what may be stopped, and what to do next
+    Status(Status),
     /// List, add, remove or promote members of a running cluster
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
     Member(MemberTask),
@@ -59,6 +62,7 @@ impl Request {
 
     pub(crate) async fn run_on(self, console: &mut Console) -> Ended {
         let text = match self.operation {
+            Operation::Status(task) => return task.run(console).await,
             Operation::Member(task) => Call::from(task).run().await?,
             Operation::Leader(task) => Call::from(task).run().await?,
             Operation::Import(task) => task.run().await.map_err(AdminError::new)?,

@@ -6,6 +6,7 @@ mod gateway;
 mod insight;
 mod members;
 mod preconditions;
+mod status;
 mod ui;
 
 use axum::Router;

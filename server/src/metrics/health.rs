@@ -1,0 +1,22 @@
+//! The verdict, the disk and the last backup. No other member is asked.
+
+use std::fmt;
+
+use quorate::inside::Platform;
+use quorate_kv::LastBackup;
+
+use super::page::Page;
+use crate::service::Store;
+
+pub(super) fn write<P: Platform>(page: &mut Page<'_>, store: &Store<P>) -> fmt::Result {
+    let space = store.host().and_then(|host| host.space());
+    let help = "The verdict from what this node knows: 0 healthy, 1 degraded, 2 at risk, 3 down.";
+    page.gauge(&["quorate_health"], help, store.verdict_here(space) as u64)?;
+    if let Some(space) = space {
+        page.gauge(&["quorate_disk_free_bytes"], "Free space for the data directory.", space.free_bytes)?;
+        page.gauge(&["quorate_disk_total_bytes"], "The size of its file system.", space.total_bytes)?;
+    }
+    let time_s = LastBackup::read(&store.node().store().view()).map_or(0, |backup| backup.time_s);
+    let help = "When the last complete backup began, since 1970; 0 if none is known.";
+    page.gauge(&["quorate_last_backup_timestamp_seconds"], help, time_s)
+}

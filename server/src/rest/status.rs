@@ -1,0 +1,16 @@
+//! `GET /cluster/health`: the verdict on the cluster. It is 200 whatever the verdict is: probes use `/readyz`.
+
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::Response;
+use quorate::inside::Platform;
+
+use super::api::Api;
+use super::problem::Problem;
+use super::query::Query;
+use super::response::json;
+
+pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
+    Query::parse(&uri, &[])?;
+    Ok(json(&api.store.health().await))
+}

@@ -1,0 +1,63 @@
+//! Backups, and the note that tells every node of the last one.
+
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt, stream};
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, ReadError, SnapshotParts};
+use quorate_kv::{Action, LastBackup};
+
+use super::{Once, Store};
+
+/// So long the end of a backup waits for its note, so that the next command of the client sees it.
+const NOTED_WITHIN: Duration = Duration::from_secs(1);
+
+/// What is noted once a backup has been sent.
+pub(crate) struct BackupNote<P: Platform> {
+    store: Store<P>,
+    /// `None` if the date is not known.
+    backup: Option<LastBackup>,
+}
+
+impl<P: Platform> Store<P> {
+    /// See [`Node::backup`](quorate::Node::backup).
+    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupNote<P>), ReadError> {
+        let mut backup = None;
+        if let Some(host) = self.host() {
+            let revision = self.node.read(consistency).await?.query(|state| quorate_kv::revision(state))?;
+            backup = Some(LastBackup { time_s: host.now_s(), revision, node: self.node.name().to_owned() });
+        }
+        Ok((self.node.backup(consistency).await?, BackupNote { store: self.clone(), backup }))
+    }
+}
+
+impl<P: Platform> BackupNote<P> {
+    /// The same parts, up to the first error. If all of them are taken and none is an error, the backup is noted.
+    pub(crate) fn after<T, E>(self, parts: impl Iterator<Item = Result<T, E>>) -> impl Stream<Item = Result<T, E>> {
+        let parts = stream::unfold(Some((self, parts)), |sending| async move {
+            let (note, mut parts) = sending?;
+            let Some(part) = parts.next() else {
+                // They pin pages of the store.
+                drop(parts);
+                note.write().await;
+                return None;
+            };
+            let rest = part.is_ok().then_some((note, parts));
+            Some((part, rest))
+        });
+        parts.fuse()
+    }
+
+    /// It is only tried: a backup must also work without a quorum, on a full disk, and beside older programs.
+    async fn write(self) {
+        let Self { store, backup: Some(backup) } = self else { return };
+        // In a task, since a client that has all bytes may hang up.
+        let noting = P::Runtime::spawn(async move {
+            if let Err(error) = store.propose(&Action::NoteBackup(backup), &Once::default(), 0).await {
+                tracing::info!("a backup was sent completely, but `quorate status` may not show it: {error}");
+            }
+        });
+        let _ = P::Runtime::timeout(NOTED_WITHIN, noting).await;
+    }
+}

@@ -1,0 +1,150 @@
+//! All that a verdict depends on, and what follows from it by counting.
+
+use quorate::{MissingPeer, NodeId, NodeStatus};
+use quorate_core::Membership;
+use quorate_kv::{Alarm, LastBackup};
+
+use crate::service::host::Space;
+
+/// The version of a member that knows no questions.
+pub(super) const OLDER_PROGRAM: &str = "older program";
+/// A disk with more free space is not nearly full, unless the data is larger.
+const PLENTY_BYTES: u64 = 2 << 30;
+
+/// The cluster, as one node has found it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Facts {
+    /// The name of that node.
+    pub(super) node: String,
+    /// Why it is no member, if it is none.
+    pub(super) outside: Option<String>,
+    /// Whether a quorum has just confirmed a leader.
+    pub(super) is_led: bool,
+    pub(super) membership: Membership,
+    /// In the order of their names.
+    pub(super) members: Vec<MemberFacts>,
+    /// Nodes that its flags name, and that are no members.
+    pub(super) missing: Vec<MissingPeer>,
+    pub(super) term: u64,
+    pub(super) revision: u64,
+    pub(super) used_bytes: Option<u64>,
+    /// 0: none.
+    pub(super) quota_bytes: u64,
+    /// Those that were raised by hand.
+    pub(super) alarms: Vec<Alarm>,
+    pub(super) last_backup: Option<LastBackup>,
+    pub(super) now_s: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct MemberFacts {
+    pub(super) id: NodeId,
+    pub(super) name: String,
+    pub(super) role: NodeStatus,
+    pub(super) api_addr: Option<String>,
+    pub(super) version: Option<String>,
+    pub(super) lag_entries: Option<u64>,
+    pub(super) space: Option<Space>,
+    pub(super) is_full: bool,
+    pub(super) is_too_slow: bool,
+    /// Whether it has not applied in time what was committed when it was asked.
+    pub(super) is_behind: bool,
+    /// Whether its state is not that of the others.
+    pub(super) differs: bool,
+    /// Why it does not answer.
+    pub(super) unreachable: Option<String>,
+    /// The members that do not answer its pings.
+    pub(super) misses: Vec<NodeId>,
+    /// Why it serves no clients.
+    pub(super) unready: Option<String>,
+}
+
+impl MemberFacts {
+    pub(super) fn answers(&self) -> bool {
+        self.unreachable.is_none()
+    }
+
+    /// Whether it has all that was written, and takes more at once. Only such a member can replace another one.
+    pub(super) fn is_fit(&self) -> bool {
+        self.answers()
+            && self.unready.is_none()
+            && !(self.is_full || self.is_too_slow || self.is_behind || self.differs)
+    }
+
+    /// Less than a tenth is free. On a large disk with little data that is still plenty.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        let least = |space: Space| (space.total_bytes / 10).min(PLENTY_BYTES.max(space.data_bytes));
+        self.space.is_some_and(|space| space.free_bytes < least(space))
+    }
+}
+
+impl Facts {
+    /// Only while a quorum follows it.
+    pub(super) fn leader(&self) -> Option<&MemberFacts> {
+        self.members.iter().find(|member| self.is_led && member.role == NodeStatus::Leader)
+    }
+
+    pub(super) fn votes(&self, member: &MemberFacts) -> bool {
+        self.membership.is_voter(member.id)
+    }
+
+    pub(super) fn is_in_memory(&self, member: &MemberFacts) -> bool {
+        self.membership.members.get(&member.id).is_some_and(|record| record.in_memory)
+    }
+
+    /// The voters for which `counts` holds.
+    pub(super) fn voters(&self, counts: impl Fn(&MemberFacts) -> bool) -> Vec<&MemberFacts> {
+        self.members.iter().filter(|member| self.votes(member) && counts(member)).collect()
+    }
+
+    /// Whether they are a quorum.
+    pub(super) fn has_quorum(&self, counts: impl Fn(&MemberFacts) -> bool) -> bool {
+        self.membership.has_quorum(|id| self.members.iter().any(|member| member.id == id && counts(member)))
+    }
+
+    /// The members that are up, and that this one does not reach.
+    pub(super) fn missed_by(&self, member: &MemberFacts) -> Vec<&MemberFacts> {
+        self.members.iter().filter(|other| other.answers() && member.misses.contains(&other.id)).collect()
+    }
+
+    /// Whether one of the other voters could lead: it and the fit ones that it has contact with are a quorum.
+    pub(super) fn goes_on_without(&self, gone: &MemberFacts) -> bool {
+        let is_left = |member: &MemberFacts| member.id != gone.id && member.is_fit();
+        let are_linked = |a: &MemberFacts, b: &MemberFacts| !a.misses.contains(&b.id) && !b.misses.contains(&a.id);
+        self.voters(is_left).into_iter().any(|next| self.has_quorum(|other| is_left(other) && are_linked(next, other)))
+    }
+
+    /// How many more voters may fail, whichever they are.
+    pub(super) fn tolerates(&self) -> usize {
+        let fit = self.voters(MemberFacts::is_fit);
+        let spare = self.membership.configs.iter().map(|config| {
+            fit.iter().filter(|member| config.contains(&member.id)).count().saturating_sub(config.len() / 2 + 1)
+        });
+        let spare = spare.min().filter(|_| self.is_led).unwrap_or(0);
+        // With broken links, only what was tried out is promised.
+        match self.members.iter().any(|member| !self.missed_by(member).is_empty()) {
+            true => spare.min(fit.iter().all(|member| self.goes_on_without(member)).into()),
+            false => spare,
+        }
+    }
+
+    /// The members whose programs know less than that of another member.
+    pub(super) fn older(&self) -> Vec<&MemberFacts> {
+        let known = |member: &MemberFacts| {
+            let record = self.membership.members.get(&member.id);
+            record.map(|record| (record.machine_version, record.feature_level))
+        };
+        let most = self.members.iter().map(known).max().flatten();
+        let is_older = |member: &&MemberFacts| known(member) < most || member.version.as_deref() == Some(OLDER_PROGRAM);
+        self.members.iter().filter(is_older).collect()
+    }
+}
+
+/// "n1, n2 and n3".
+pub(super) fn names(members: &[&MemberFacts]) -> String {
+    let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
+    match names.split_last() {
+        Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}

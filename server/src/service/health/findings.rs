@@ -1,0 +1,205 @@
+//! What is wrong, how bad that is, and what to do about it.
+
+use std::cmp::Reverse;
+
+use quorate_kv::Alarm;
+
+use super::facts::{Facts, MemberFacts, names};
+use super::shown::Finding;
+use super::shown::Verdict::{self, AtRisk, Degraded, Down, Healthy};
+use crate::units::bytes;
+
+/// From so many percent of the quota on.
+const QUOTA_VERDICTS: [(u64, Verdict); 3] = [(100, Down), (95, AtRisk), (80, Degraded)];
+const ADD_A_NODE: &str = "on another machine with `quorate --name NAME --peer-url URL --join PEER_ADDR`";
+
+/// The worst first; of equally bad ones, the cause before its effects.
+pub(super) fn of(facts: &Facts) -> Vec<Finding> {
+    if let Some(why) = &facts.outside {
+        let step =
+            "Start the other nodes of its cluster. If they run, add it with `quorate member add NAME PEER_ADDR`.";
+        return vec![finding(Down, format!("{} is no member of a cluster: {why}.", facts.node), step)];
+    }
+    let mut all: Vec<_> = quorum(facts).into_iter().collect();
+    all.extend(facts.members.iter().filter_map(|member| trouble(facts, member)));
+    all.extend(facts.members.iter().filter_map(|member| broken_links(facts, member)));
+    all.extend(facts.members.iter().filter_map(|member| little_space(facts, member)));
+    all.extend(facts.alarms.iter().map(|raised| alarm(*raised)));
+    all.extend(quota(facts));
+    all.extend(layout(facts));
+    all.extend(hints(facts));
+    all.sort_by_key(|finding| Reverse(finding.verdict));
+    all
+}
+
+/// The reason for the verdict "healthy".
+pub(super) fn all_is_well(facts: &Facts) -> String {
+    match (facts.members.len(), facts.tolerates()) {
+        (1, _) => "The only node works.".to_owned(),
+        (all, 0) => format!("All {all} members work."),
+        (all, 1) => format!("All {all} members work, and any one of them may fail."),
+        (all, spare) => format!("All {all} members work, and any {spare} of them may fail."),
+    }
+}
+
+fn finding(verdict: Verdict, reason: impl Into<String>, next_step: impl Into<String>) -> Finding {
+    Finding { verdict, reason: reason.into(), next_step: next_step.into() }
+}
+
+/// Why nothing can be committed.
+fn quorum(facts: &Facts) -> Option<Finding> {
+    let (answering, silent) = (facts.voters(MemberFacts::answers), facts.voters(|member| !member.answers()));
+    let full = facts.voters(|member| member.answers() && member.is_full);
+    if !facts.is_led && !facts.has_quorum(MemberFacts::answers) {
+        let (node, silent, answering, all) =
+            (&facts.node, names(&silent), answering.len(), answering.len() + silent.len());
+        let reason = format!("There is no quorum: {node} reaches {answering} of {all} voters, and not {silent}.");
+        let step = format!(
+            "Start {silent} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. If their disks \
+             are lost permanently, see \"Disaster recovery\" in the manual."
+        );
+        Some(finding(Down, reason, step))
+    } else if !facts.is_led {
+        let step = "Run `quorate status` again: an election takes seconds. If it lasts, check the network between all voters, and their logs.";
+        Some(finding(Down, "A quorum of voters answers, but it follows no leader.", step))
+    } else if !full.is_empty() && !facts.has_quorum(|member| member.answers() && !member.is_full) {
+        let reason = format!("Writes are refused, and reads go on: there is no space on the disk of {}.", names(&full));
+        Some(finding(Down, reason, FREE_SPACE))
+    } else {
+        None
+    }
+}
+
+const FREE_SPACE: &str = "Free space there, or make the volume larger, and check with `quorate status`. Delete nothing in the data directory.";
+
+/// Why a member is not [fit](MemberFacts::is_fit).
+fn trouble(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
+    let name = &member.name;
+    let wait =
+        format!("Run `quorate status` again. If it lasts, read the log of {name}, and check its disk and its network.");
+    let (reason, step) = if let Some(why) = &member.unreachable {
+        let step =
+            format!("Start {name} again. If it is lost, run `quorate member remove {name}`, and add a new node.");
+        (format!("{name} does not answer ({why})."), step)
+    } else if member.differs {
+        let step = format!(
+            "Run `quorate backup FILE` at {name} and at another node, and report this bug. Then run `quorate member remove {name}`, and add a new node."
+        );
+        return Some(finding(AtRisk, format!("The state of {name} differs from that of other members."), step));
+    } else if member.is_full {
+        (format!("The disk of {name} is full."), FREE_SPACE.to_owned())
+    } else if !facts.is_led {
+        // No member is ready then.
+        return None;
+    } else if member.is_too_slow {
+        let step = format!("Give {name} a faster disk or network, or write less: `quorate clients` shows who writes.");
+        (format!("{name} cannot keep up with what is written."), step)
+    } else if let Some(why) = &member.unready {
+        (format!("{name} is not ready: {why}."), wait)
+    } else if member.is_behind {
+        match member.lag_entries.filter(|entries| *entries > 0) {
+            Some(entries) => (format!("{name} is behind by {entries} entries."), wait),
+            None => (format!("{name} is slow: a read there did not end in time."), wait),
+        }
+    } else {
+        return None;
+    };
+    // Without a quorum, `quorate member remove` does not work, and the first finding says what does.
+    if !facts.is_led && !member.answers() {
+        return Some(finding(Degraded, reason, format!("Start {name} again, and check with `quorate status`.")));
+    }
+    Some(match facts.is_led && facts.votes(member) && facts.tolerates() == 0 {
+        true => finding(AtRisk, format!("{reason} One more failure can stop all writes."), step),
+        false => finding(Degraded, reason, step),
+    })
+}
+
+fn broken_links(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
+    let missed = Some(facts.missed_by(member)).filter(|missed| !missed.is_empty())?;
+    let is_needed = facts.voters(|_| true).len() > 2 && facts.tolerates() == 0;
+    let step = "If it lasts, check the network between them. `quorate member list` at that member says why.";
+    let reason = format!("{} does not reach {}.", member.name, names(&missed));
+    Some(finding(if is_needed { AtRisk } else { Degraded }, reason, step))
+}
+
+fn little_space(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
+    let space = member.space.filter(|_| member.is_nearly_full() && !member.is_full)?;
+    let is_needed = facts.votes(member) && !facts.has_quorum(|voter| voter.is_fit() && !voter.is_nearly_full());
+    let (free, total) = (bytes(space.free_bytes), bytes(space.total_bytes));
+    let reason = format!("The disk of {} is nearly full: {free} of {total} are free.", member.name);
+    let step = "Free space there, or make the volume larger. `quorate usage` shows what grows in the store.";
+    Some(finding(if is_needed { AtRisk } else { Degraded }, reason, step))
+}
+
+fn alarm(alarm: Alarm) -> Finding {
+    let refused = if alarm.kind == Alarm::CORRUPT { "reads and writes" } else { "puts" };
+    let reason =
+        format!("Somebody has raised the alarm {} for member {:x}: {refused} are refused.", alarm.name(), alarm.member);
+    finding(Down, reason, "When its cause is gone, run `etcdctl alarm disarm`.")
+}
+
+fn quota(facts: &Facts) -> Option<Finding> {
+    let (used, quota) = (facts.used_bytes?, facts.quota_bytes);
+    let percent = (u128::from(used) * 100).checked_div(quota.into())?;
+    let (_, verdict) = QUOTA_VERDICTS.into_iter().find(|(from, _)| percent >= u128::from(*from))?;
+    let effect = if verdict == Down { "puts are refused" } else { "at 100 %, puts are refused" };
+    let step = "See what is large with `quorate usage`. Delete keys and shorten the history (PUT /cluster/history), or raise the quota (PUT /cluster/limits).";
+    Some(finding(verdict, format!("The store uses {percent} % of its quota of {}: {effect}.", bytes(quota)), step))
+}
+
+/// What the members cannot survive even if all of them work.
+fn layout(facts: &Facts) -> Option<Finding> {
+    if facts.membership.is_joint() {
+        let step = "Run `quorate status` again: the change ends by itself when a quorum of the old voters and one of the new voters answer.";
+        return Some(finding(Degraded, "A change of the voters is under way.", step));
+    }
+    let learner = facts.members.iter().find(|member| !facts.votes(member));
+    let promote = learner.map(|learner| format!("Run `quorate member promote {}`, or start", learner.name));
+    let start = promote.as_deref().unwrap_or("Start");
+    match facts.voters(|_| true).as_slice() {
+        [only] => {
+            let reason = match learner {
+                None => "There is no second copy of the data.".to_owned(),
+                Some(_) => format!("Only {} votes: the newest writes have no second copy.", only.name),
+            };
+            Some(finding(Healthy, reason, format!("For three voters: {start} a node {ADD_A_NODE}, twice.")))
+        }
+        [_, _] => {
+            let reason = "There are two voters: if one of them fails, all writes stop.";
+            Some(finding(AtRisk, reason, format!("{start} a third node {ADD_A_NODE}.")))
+        }
+        _ => None,
+    }
+}
+
+/// What may be as the operator wants it.
+fn hints(facts: &Facts) -> Vec<Finding> {
+    let mut hints = Vec::new();
+    if facts.has_quorum(|member| facts.is_in_memory(member)) {
+        let in_memory = names(&facts.voters(|member| facts.is_in_memory(member)));
+        let reason = format!("Writes may be only in the memory of {in_memory}: a stop loses them.");
+        hints.push(finding(
+            Healthy,
+            reason,
+            "To keep them, run `quorate backup FILE`, and restore it on nodes without --store memory.",
+        ));
+    }
+    let older = facts.older();
+    if !older.is_empty() {
+        let reason =
+            format!("An older program runs on {}: some requests need the newer one on all members.", names(&older));
+        hints.push(finding(Healthy, reason, "Upgrade one node at a time, and run `quorate status` before each."));
+    }
+    for peer in &facts.missing {
+        let reason = format!("The flags of {} name {}, which is no member ({}).", facts.node, peer.name, peer.why);
+        hints.push(finding(
+            Healthy,
+            reason,
+            "Start it, or correct --initial-cluster or --join. `quorate member list` shows the members.",
+        ));
+    }
+    if facts.last_backup.is_none() && facts.is_led {
+        hints.push(finding(Healthy, "No backup is known.", "Run `quorate backup FILE` regularly."));
+    }
+    hints
+}

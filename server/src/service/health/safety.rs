@@ -1,0 +1,92 @@
+//! What an operator may do now. In doubt the answer is no.
+
+use quorate::NodeStatus;
+
+use super::facts::{Facts, MemberFacts, names};
+use super::shown::Safety;
+
+fn safe(text: impl Into<String>) -> Safety {
+    Safety { safe: true, text: text.into() }
+}
+
+fn not_safe(text: impl Into<String>) -> Safety {
+    Safety { safe: false, text: text.into() }
+}
+
+/// Whether the cluster goes on without this member.
+pub(super) fn if_stopped(facts: &Facts, member: &MemberFacts) -> Safety {
+    let goes_on = |other: &MemberFacts| other.id != member.id && other.is_fit();
+    let others = facts.voters(|other| other.id != member.id);
+    if !facts.votes(member) {
+        safe("It does not vote, so writes do not need it.")
+    } else if others.is_empty() && facts.is_in_memory(member) {
+        not_safe("It is the only voter, and has the data in memory: the data is lost.")
+    } else if others.is_empty() {
+        not_safe("It is the only voter: nothing is written until it is back. The data stays.")
+    } else if !facts.is_led {
+        not_safe("There is no leader, and an election may need it.")
+    } else if !facts.goes_on_without(member) {
+        not_safe("The other voters that work and reach each other are no quorum: writes stop until it is back.")
+    } else if !member.answers() {
+        safe(format!("It is away already. {} are a quorum.", names(&facts.voters(goes_on))))
+    } else {
+        let first = if member.role == NodeStatus::Leader { "Another node takes the lead. " } else { "" };
+        safe(format!("{first}The cluster goes on with {}.", names(&facts.voters(goes_on))))
+    }
+}
+
+/// Whether every acknowledged write survives the loss of this member's disk.
+pub(super) fn if_lost(facts: &Facts, member: &MemberFacts) -> Safety {
+    let is_left = |other: &MemberFacts| other.id != member.id && other.answers() && !other.differs;
+    // A write is on a majority of the voters: so it is on another one than this, and every quorum has one that has it.
+    let is_needed =
+        |other: &MemberFacts| is_left(other) && (facts.has_quorum(is_left) || facts.is_led && other.is_fit());
+    let copies = facts.voters(is_needed);
+    let memory = if copies.iter().all(|copy| facts.is_in_memory(copy)) { ", but only in memory" } else { "" };
+    if !facts.votes(member) {
+        safe("It does not vote: the voters have every write.")
+    } else if facts.members.len() == 1 && facts.last_backup.is_some() {
+        not_safe("There is no second copy: the writes since the last backup are lost.")
+    } else if facts.members.len() == 1 {
+        not_safe("There is no second copy, and no backup is known: the data is lost.")
+    } else if facts.voters(|_| true).len() == 1 {
+        not_safe("It is the only voter: a learner may lack the newest writes.")
+    } else if copies.is_empty() {
+        not_safe("No other voter that answers is known to have all writes.")
+    } else if facts.has_quorum(is_left) {
+        safe(format!("Every write stays on {}{memory}.", names(&copies)))
+    } else {
+        safe(format!(
+            "Every write stays on {}{memory}. That is no quorum: it may need --force-new-cluster.",
+            names(&copies)
+        ))
+    }
+}
+
+/// Whether all members can be restarted, one after another, while clients go on.
+pub(super) fn upgrade(facts: &Facts) -> Safety {
+    let unfit: Vec<_> = facts.members.iter().filter(|member| !member.is_fit()).collect();
+    let needed = facts.voters(|member| !if_stopped(facts, member).safe);
+    let older = facts.older();
+    if !facts.is_led || facts.outside.is_some() {
+        not_safe("There is no leader.")
+    } else if !unfit.is_empty() {
+        not_safe(format!("Wait until all members work, {} too.", names(&unfit)))
+    } else if facts.membership.is_joint() {
+        not_safe("Wait until the change of the voters has ended.")
+    } else if needed.iter().any(|member| facts.is_in_memory(member)) {
+        not_safe(format!(
+            "A restart of {} loses data that is in memory. Make a backup, and restore it.",
+            names(&needed)
+        ))
+    } else if !needed.is_empty() {
+        not_safe(format!(
+            "Writes stop during a restart of {}. If you accept that, make a backup and go on.",
+            names(&needed)
+        ))
+    } else if !older.is_empty() {
+        safe(format!("Go on with {}, one node at a time.", names(&older)))
+    } else {
+        safe("Make a backup, then restart one node at a time, the leader last.")
+    }
+}

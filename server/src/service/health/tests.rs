@@ -1,0 +1,175 @@
+//! The verdict for every kind of cluster, as a table.
+
+use std::collections::BTreeSet;
+
+use quorate::{Member, MissingPeer, NodeId, NodeStatus};
+use quorate_kv::{Alarm, LastBackup};
+
+use super::Verdict::{AtRisk, Degraded, Down, Healthy};
+use super::facts::{Facts, MemberFacts, OLDER_PROGRAM};
+use super::{Health, Verdict, judge};
+use crate::service::Space;
+
+const GIB: u64 = 1 << 30;
+
+/// A word for each member, n1 first, which leads: `v` votes, `l` learns, `o` and `n` vote only in the old or the new one of a joint configuration.
+/// Then: `x` does not answer, `u` is not ready, `b` is behind, `s` is too slow, `d` differs, `f` is nearly full, `F` is full, `m` is in memory, `a` and
+/// `A` run older programs. A digit is a member that it does not reach.
+fn cluster(words: &str) -> Facts {
+    let mut facts = Facts { node: "n1".to_owned(), is_led: true, ..Facts::default() };
+    let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
+    for (word, number) in words.split(' ').zip(1..) {
+        let (id, has) = (NodeId(number), |letter| word[1..].contains(letter));
+        old.extend(word.starts_with(['v', 'o']).then_some(id));
+        new.extend(word.starts_with(['v', 'n']).then_some(id));
+        let record = Member { in_memory: has('m'), machine_version: u32::from(!has('a')), ..Member::default() };
+        facts.membership.members.insert(id, record);
+        facts.members.push(MemberFacts {
+            id,
+            name: format!("n{number}"),
+            role: if number == 1 { NodeStatus::Leader } else { NodeStatus::Follower },
+            api_addr: None,
+            version: Some(if has('A') { OLDER_PROGRAM } else { "1" }.to_owned()),
+            lag_entries: Some(if has('b') { 500 } else { 0 }),
+            space: Some(Space {
+                free_bytes: if has('f') { GIB } else { 50 * GIB },
+                total_bytes: 100 * GIB,
+                data_bytes: GIB,
+            }),
+            is_full: has('F'),
+            is_too_slow: has('s'),
+            is_behind: has('b'),
+            differs: has('d'),
+            unreachable: has('x').then(|| "refused".to_owned()),
+            misses: word.chars().filter_map(|other| other.to_digit(10)).map(|id| NodeId(id.into())).collect(),
+            unready: has('u').then(|| "it is stopping".to_owned()),
+        });
+    }
+    facts.membership.configs = if old == new { vec![old] } else { vec![old, new] };
+    facts.is_led = facts.has_quorum(MemberFacts::answers);
+    facts
+}
+
+/// `+` for each member of which this is safe.
+fn marks(health: &Health, is_safe: impl Fn(&super::ShownMember) -> bool) -> String {
+    health.members.iter().map(|member| if is_safe(member) { '+' } else { '-' }).collect()
+}
+
+#[track_caller]
+fn expect(facts: &Facts, verdict: Verdict, part: &str) -> Health {
+    let health = judge(facts);
+    let says = match verdict {
+        Healthy => {
+            health.findings.iter().map(|finding| finding.reason.as_str()).chain([health.reason.as_str()]).collect()
+        }
+        _ => health.reason.clone(),
+    };
+    assert!(health.verdict == verdict && says.contains(part), "{part}: {health:#?}");
+    assert_eq!(health.next_step.is_none(), verdict == Healthy);
+    for finding in &health.findings {
+        let commands: Vec<_> = finding.next_step.split('`').skip(1).step_by(2).collect();
+        assert!(!commands.is_empty(), "{finding:?} names no command");
+        for command in commands.into_iter().filter(|command| command.starts_with("quorate")) {
+            let line = command.replace("PEER_ADDR", "a:1").replace("URL", "a:2").replace("ADDR", "a:3");
+            assert!(crate::Command::parse(line.split(' ')).is_ok(), "{command} is no command");
+        }
+    }
+    health
+}
+
+#[test]
+fn members_decide_the_verdict_and_what_may_be_done() {
+    let table = [
+        // members, verdict, tolerates, may be stopped, may be lost, upgrade, the reason has
+        ("v", Healthy, 0, "-", "-", false, "no second copy"),
+        ("vm", Healthy, 0, "-", "-", false, "only in the memory of n1"),
+        ("vf", AtRisk, 0, "-", "-", false, "nearly full: 1.0 GiB of 100.0 GiB"),
+        ("vF", Down, 0, "-", "-", false, "no space on the disk of n1"),
+        ("v l", Healthy, 0, "-+", "-+", false, "Only n1 votes"),
+        ("v lx", Degraded, 0, "-+", "-+", false, "n2 does not answer"),
+        ("v v", AtRisk, 0, "--", "++", false, "two voters"),
+        ("v vx", Down, 0, "--", "--", false, "reaches 1 of 2 voters"),
+        ("v v l", AtRisk, 0, "--+", "+++", false, "two voters"),
+        ("v v v", Healthy, 1, "+++", "+++", true, "any one of them may fail"),
+        ("v v vx", AtRisk, 0, "--+", "+++", false, "n3 does not answer (refused). One more"),
+        ("v vx vx", Down, 0, "---", "---", false, "and not n2 and n3"),
+        ("v v vb", AtRisk, 0, "--+", "+++", false, "behind by 500"),
+        ("v vb vx", AtRisk, 0, "---", "-++", false, "n2 is behind"),
+        ("v v vs", AtRisk, 0, "--+", "+++", false, "cannot keep up"),
+        ("v v vu", AtRisk, 0, "--+", "+++", false, "not ready: it is stopping"),
+        ("v v vd", AtRisk, 0, "--+", "+++", false, "state of n3 differs"),
+        ("v v vF", AtRisk, 0, "--+", "+++", false, "disk of n3 is full"),
+        ("v vF vF", Down, 0, "---", "+++", false, "disk of n2 and n3"),
+        ("v vF vx", Down, 0, "---", "-++", false, "disk of n2."),
+        ("v v vf", Degraded, 1, "+++", "+++", true, "n3 is nearly full"),
+        ("v vf vf", AtRisk, 1, "+++", "+++", true, "n2 is nearly full"),
+        ("v v3 v", AtRisk, 0, "-++", "+++", false, "n2 does not reach n3"),
+        ("v3 v3 vx", AtRisk, 0, "--+", "+++", false, "n3 does not answer"),
+        ("v v3 v2 v v", Degraded, 1, "+++++", "+++++", true, "n2 does not reach n3"),
+        ("v v v lx", Degraded, 1, "++++", "++++", false, "n4 does not answer"),
+        ("v v v lb", Degraded, 1, "++++", "++++", false, "n4 is behind"),
+        ("v va vA", Healthy, 1, "+++", "+++", true, "older program runs on n2 and n3"),
+        ("vm vm vm", Healthy, 1, "+++", "+++", true, "only in the memory of n1, n2 and n3"),
+        ("v v v v", Healthy, 1, "++++", "++++", true, "any one of them"),
+        ("v v vx vx", Down, 0, "----", "----", false, "2 of 4"),
+        ("v v v v v", Healthy, 2, "+++++", "+++++", true, "any 2 of them"),
+        ("v v v v vx", Degraded, 1, "+++++", "+++++", false, "n5 does not answer"),
+        ("v v v v vd", AtRisk, 1, "+++++", "+++++", false, "differs"),
+        ("v v v vx vx", AtRisk, 0, "---++", "+++++", false, "n4 does not answer"),
+        ("v v vx vx vx", Down, 0, "-----", "-----", false, "2 of 5"),
+        ("v v o n", Degraded, 1, "++++", "++++", false, "change of the voters"),
+        ("v v ox n", AtRisk, 0, "--++", "++++", false, "n3 does not answer"),
+        ("v o o nx nx", Down, 0, "-----", "-----", false, "3 of 5"),
+    ];
+    for (members, verdict, tolerates, stopped, lost, upgrade, part) in table {
+        let health = expect(&cluster(members), verdict, part);
+        let (may_stop, may_lose) = (marks(&health, |it| it.if_stopped.safe), marks(&health, |it| it.if_lost.safe));
+        let found = (health.tolerates, may_stop.as_str(), may_lose.as_str(), health.upgrade.safe);
+        assert_eq!(found, (tolerates, stopped, lost, upgrade), "{members}: {health:#?}");
+    }
+}
+
+#[test]
+fn the_store_and_the_leader_decide_too() {
+    let three = || cluster("v v v");
+    let used = |used_bytes, quota_bytes| Facts { used_bytes, quota_bytes, ..three() };
+    let alarm = |kind| Facts { alarms: vec![Alarm { member: 0xa1, kind }], ..three() };
+    let missing = MissingPeer { name: "n4".to_owned(), peer_addrs: Vec::new(), why: "refused".to_owned() };
+    for (facts, verdict, part) in [
+        (used(None, 100), Healthy, ""),
+        (used(Some(u64::MAX), 0), Healthy, ""),
+        (used(Some(79), 100), Healthy, ""),
+        (used(Some(80), 100), Degraded, "80 %"),
+        (used(Some(99), 100), AtRisk, "99 %"),
+        (used(Some(u64::MAX), u64::MAX), Down, "100 %"),
+        (alarm(Alarm::NO_SPACE), Down, "NOSPACE for member a1"),
+        (alarm(Alarm::CORRUPT), Down, "reads and writes"),
+        (Facts { is_led: false, ..three() }, Down, "follows no leader"),
+        // n1 is cut off from most others, and n2 is not.
+        (Facts { is_led: true, ..cluster("vb v vx vx vx") }, AtRisk, "n1 is behind"),
+        (Facts { outside: Some("it waits".to_owned()), ..Facts::default() }, Down, "no member of a cluster: it waits"),
+        (Facts { missing: vec![missing], ..three() }, Healthy, "name n4, which is no member"),
+        (three(), Healthy, "No backup"),
+    ] {
+        expect(&facts, verdict, part);
+    }
+}
+
+#[test]
+fn a_backup_has_an_age_that_is_never_negative() {
+    for (now_s, age) in [(Some(1_800_000_090), Some(90)), (Some(5), Some(0)), (None, None)] {
+        let last_backup = Some(LastBackup { time_s: 1_800_000_000, revision: 7, node: "n2".to_owned() });
+        let health = judge(&Facts { last_backup, now_s, ..cluster("v v v") });
+        let shown = health.last_backup.expect("there is one");
+        assert_eq!((shown.time.as_str(), shown.age_seconds), ("2027-01-15T08:00:00Z", age));
+        assert!(health.findings.is_empty());
+    }
+}
+
+#[test]
+fn a_large_disk_with_little_data_is_not_nearly_full() {
+    for (free, total, data, is) in [(5, 1000, 1, false), (1, 1000, 0, true), (50, 1000, 60, true), (1, 8, 7, false)] {
+        let space = Some(Space { free_bytes: free * GIB, total_bytes: total * GIB, data_bytes: data * GIB });
+        assert_eq!(MemberFacts { space, ..cluster("v").members.remove(0) }.is_nearly_full(), is, "{space:?}");
+    }
+}

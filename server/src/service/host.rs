@@ -1,0 +1,35 @@
+//! What only a real process can tell: the date, and the space on its disk. A store without a host says nothing of either.
+
+use quorate::inside::Platform;
+use serde::{Deserialize, Serialize};
+
+use super::Store;
+
+/// The machine on which a node runs.
+pub(crate) trait Host: Send + Sync {
+    /// Seconds since 1970.
+    fn now_s(&self) -> u64;
+
+    /// `None` without a data directory, or if the system does not tell. It waits for the disk.
+    fn space(&self) -> Option<Space>;
+}
+
+/// The file system of a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Space {
+    pub(crate) free_bytes: u64,
+    pub(crate) total_bytes: u64,
+    /// What the directory takes, with its reserve.
+    pub(crate) data_bytes: u64,
+}
+
+impl<P: Platform> Store<P> {
+    /// A store keeps its first host.
+    pub(crate) fn run_on(&self, host: impl Host + 'static) {
+        self.host.get_or_init(|| Box::new(host));
+    }
+
+    pub(crate) fn host(&self) -> Option<&dyn Host> {
+        self.host.get().map(Box::as_ref)
+    }
+}

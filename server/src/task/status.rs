@@ -1,0 +1,196 @@
+//! `quorate status`: the verdict on a cluster, on one screen.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, timeout_at};
+
+use super::frame::{AdminError, Ask, Colour, Console, Ended, Format, code, table};
+use crate::address::Address;
+use crate::client::{self, Endpoints, Question};
+use crate::service::{Health, Safety, ShownBackup, ShownMember, Verdict};
+use crate::units::{age, bytes};
+
+/// After a node has said "down", the others have so long to say something better: that node may be cut off.
+const SECOND_OPINION_WITHIN: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Exit codes: 0 healthy, 10 degraded, 11 at risk, 12 down or no node answers.
+
+Examples:
+  quorate status
+  quorate status n2 --api 10.0.0.1:8080,10.0.0.2:8080
+  quorate status -o json")]
+pub(crate) struct Status {
+    /// Say what happens if this member stops or is lost: a name or an id [default: the node that answers]
+    member: Option<String>,
+    #[command(flatten)]
+    ask: Ask,
+}
+
+impl Status {
+    pub(super) async fn run(self, console: &mut Console) -> Ended {
+        let (health, json) = best_answer(&self.ask.api.clone().into(), self.ask.timeout).await?;
+        let wanted = self.member.as_ref().unwrap_or(&health.node);
+        let member = health.members.iter().find(|member| member.name == *wanted || member.id == *wanted);
+        if member.is_none() && self.member.is_some() && !health.members.is_empty() {
+            let names: Vec<_> = health.members.iter().map(|member| member.name.as_str()).collect();
+            let line = format!("there is no member {wanted:?}; the members are {}", names.join(", "));
+            return Err(AdminError::new(line).with_code(code::NOT_FOUND));
+        }
+        match self.ask.output {
+            Format::Json => console.json(json)?,
+            Format::Raw => console.line(word(health.verdict).replace(' ', "-"))?,
+            Format::Text => console.write(screen(&health, member, console))?,
+        }
+        Ok(exit_code(health.verdict))
+    }
+}
+
+fn exit_code(verdict: Verdict) -> u8 {
+    match verdict {
+        Verdict::Healthy => code::OK,
+        Verdict::Degraded => 10,
+        Verdict::AtRisk => 11,
+        Verdict::Down => 12,
+    }
+}
+
+/// Asks all nodes at once, so that one that hangs delays nothing.
+async fn best_answer(api: &Endpoints, within: Duration) -> Result<(Health, Bytes), AdminError> {
+    let mut asked: FuturesUnordered<_> = api.addresses().iter().map(|node| ask_one(node, within)).collect();
+    let mut failures = Vec::new();
+    let down = loop {
+        match asked.next().await {
+            Some(Ok(answer)) if answer.0.verdict == Verdict::Down => break answer,
+            Some(Ok(answer)) => return Ok(answer),
+            Some(Err(failure)) => failures.push(failure),
+            None => {
+                let code = failures.iter().map(AdminError::exit_code).min().unwrap_or(code::FAILED);
+                let lines: Vec<_> = failures.iter().map(AdminError::to_string).collect();
+                let line = format!("{}; start the nodes, or set --api to one that runs", lines.join("; "));
+                return Err(AdminError::new(line).with_code(code));
+            }
+        }
+    };
+    let deadline = Instant::now() + SECOND_OPINION_WITHIN;
+    while let Ok(Some(answer)) = timeout_at(deadline, asked.next()).await {
+        if let Some(better) = answer.ok().filter(|(health, _)| health.verdict != Verdict::Down) {
+            return Ok(better);
+        }
+    }
+    Ok(down)
+}
+
+async fn ask_one(node: &Address, within: Duration) -> Result<(Health, Bytes), AdminError> {
+    let down = |line: String| AdminError::new(line).with_code(exit_code(Verdict::Down));
+    let answer = client::ask(node, &Question::get("/cluster/health"), within).await;
+    let answer = answer.map_err(|error| down(error.to_string()))?;
+    match answer.status {
+        200 => match serde_json::from_slice(&answer.body) {
+            Ok(health) => Ok((health, answer.body)),
+            Err(error) => {
+                Err(AdminError::new(format!("{node} sent no verdict that this program understands: {error}")))
+            }
+        },
+        404 => Err(AdminError::new(format!("{node} has no verdict: it runs an older program, or is no node"))),
+        500.. => Err(down(format!("{node}: {}", answer.complaint()))),
+        _ => Err(AdminError::new(format!("{node}: {}", answer.complaint()))),
+    }
+}
+
+fn word(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Healthy => "healthy",
+        Verdict::Degraded => "degraded",
+        Verdict::AtRisk => "at risk",
+        Verdict::Down => "down",
+    }
+}
+
+fn painted(verdict: Verdict, console: &Console) -> String {
+    let colour = match verdict {
+        Verdict::Healthy => Colour::Green,
+        Verdict::Degraded => Colour::Yellow,
+        Verdict::AtRisk | Verdict::Down => Colour::Red,
+    };
+    console.paint(colour, word(verdict))
+}
+
+/// The verdict, the members, the answers to an operator's questions, and the findings that the verdict has not told.
+fn screen(health: &Health, member: Option<&ShownMember>, console: &Console) -> String {
+    let next = health.next_step.as_ref().map_or_else(String::new, |step| format!("Next: {step}\n"));
+    let mut parts = vec![format!("{}: {}\n{next}", painted(health.verdict, console), health.reason)];
+    if !health.members.is_empty() {
+        let head = ["NAME", "ROLE", "LAG", "DATA", "DISK FREE", "VERSION", "TO STOP", "TO LOSE", "API"];
+        parts.push(table(&head, &health.members.iter().map(|member| row(member, console)).collect::<Vec<_>>()));
+        parts.push(table(&[], &answers(health, member, console)));
+    }
+    let others = health.findings.iter().filter(|finding| finding.reason != health.reason).flat_map(|finding| {
+        let is_hint = finding.verdict == Verdict::Healthy;
+        let label = if is_hint { "hint".to_owned() } else { painted(finding.verdict, console) };
+        [[label, finding.reason.clone()], [String::new(), console.paint(Colour::Dim, &finding.next_step)]]
+    });
+    parts.push(table(&[], &others.collect::<Vec<_>>()));
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+fn is_safe(safety: &Safety, console: &Console) -> String {
+    if safety.safe { console.paint(Colour::Green, "safe") } else { console.paint(Colour::Red, "not safe") }
+}
+
+fn row(member: &ShownMember, console: &Console) -> [String; 9] {
+    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
+    let free = member.disk.as_ref().map(|disk| match disk.full {
+        true => console.paint(Colour::Red, "full"),
+        false => format!("{} of {}", bytes(disk.space.free_bytes), bytes(disk.space.total_bytes)),
+    });
+    let data = member.disk.as_ref().map(|disk| bytes(disk.space.data_bytes));
+    [
+        member.name.clone(),
+        if member.role == "unreachable" { console.paint(Colour::Red, &member.role) } else { member.role.clone() },
+        or_dash(member.lag_entries.map(|entries| entries.to_string())),
+        or_dash(data.or_else(|| member.in_memory.then(|| "in memory".to_owned()))),
+        or_dash(free),
+        or_dash(member.version.clone()),
+        is_safe(&member.if_stopped, console),
+        is_safe(&member.if_lost, console),
+        or_dash(member.api_url.clone()),
+    ]
+}
+
+fn answers(health: &Health, member: Option<&ShownMember>, console: &Console) -> Vec<[String; 2]> {
+    let line = |name: &str, text: String| [console.paint(Colour::Bold, name), text];
+    let told = |safety: &Safety| format!("{}: {}", is_safe(safety, console), safety.text);
+    let Health { node, term, revision, tolerates, quota, .. } = health;
+    let leader = health.leader.as_deref().unwrap_or("none");
+    let mut lines = vec![
+        line("Leader", format!("{leader}, in term {term}; {node} answers, at revision {revision}")),
+        line(
+            "Tolerates",
+            format!("the failure of {tolerates} of {} voters", health.members.iter().filter(|it| it.voter).count()),
+        ),
+    ];
+    if let Some(ShownMember { name, if_stopped, if_lost, .. }) = member {
+        lines.push(line(&format!("To stop {name}"), told(if_stopped)));
+        lines.push(line(&format!("To lose {name}"), told(if_lost)));
+    }
+    let used = quota.used_bytes.map_or_else(String::new, |used| format!("; {} are used", bytes(used)));
+    let limit = if quota.quota_bytes == 0 { "none".to_owned() } else { bytes(quota.quota_bytes) };
+    lines.extend([
+        line("To upgrade", told(&health.upgrade)),
+        line("Last backup", health.last_backup.as_ref().map_or_else(|| "none is known".to_owned(), backup)),
+        line("Quota", limit + &used),
+        line("Certificates", if health.certificates.is_empty() { "none" } else { "see -o json" }.to_owned()),
+    ]);
+    lines
+}
+
+fn backup(ShownBackup { time, age_seconds, revision, node }: &ShownBackup) -> String {
+    let ago = age_seconds.map_or_else(String::new, |seconds| format!("{} ago: ", age(seconds)));
+    format!("{ago}{time}, at revision {revision}, from {node}")
+}

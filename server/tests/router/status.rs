@@ -1,0 +1,69 @@
+//! `GET /cluster/health`, and whether what it says comes true.
+
+use std::time::Duration;
+
+use quorate::{Node, NodeConfig};
+use quorate_kv::Kv;
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use crate::{LIMITS, Server};
+
+const DEADLINE: Duration = Duration::from_secs(30);
+const STEP: Duration = Duration::from_millis(50);
+
+async fn health_when(server: &Server, holds: impl Fn(&Value) -> bool) -> Value {
+    let mut health = Value::Null;
+    let looking = async {
+        while !holds(&health) {
+            sleep(STEP).await;
+            health = server.get("/cluster/health").await.json();
+        }
+    };
+    timeout(DEADLINE, looking).await.unwrap_or_else(|_| panic!("it stays {health:#}"));
+    health
+}
+
+/// Stops the leader of five nodes, again and again.
+#[tokio::test]
+async fn writes_go_on_exactly_if_the_node_was_called_safe_to_stop() {
+    let mut servers = Vec::new();
+    for config in NodeConfig::local_cluster(5).expect("there are ports") {
+        let node = Node::start(config, Kv).await.expect("it starts");
+        servers.push(Server { app: quorate_server::app(node.clone(), LIMITS), node });
+    }
+    for (verdict, tolerates) in [("healthy", 2), ("degraded", 1), ("at-risk", 0)] {
+        let is_settled = |health: &Value| {
+            let members = health["members"].as_array().into_iter().flatten();
+            let work = members.filter(|it| it["lag_entries"] == 0 && it["role"] != "unreachable").count();
+            health["verdict"] == verdict
+                && health["tolerates"] == tolerates
+                && work == servers.len()
+                && health["leader"].is_string()
+        };
+        let health = health_when(&servers[0], is_settled).await;
+        let leader = health["members"].as_array().and_then(|all| all.iter().find(|it| it["role"] == "leader"));
+        let leader = leader.expect("one of the members leads");
+        let at = servers.iter().position(|server| leader["name"] == server.node.name()).expect("it runs");
+        servers.remove(at).node.stop().await.expect("it stops");
+
+        let written = async {
+            while servers[0].put("/kv/a", "1").await.status != 200 {
+                sleep(STEP).await;
+            }
+        };
+        let is_safe = leader["if_stopped"]["safe"] == true;
+        let goes_on = timeout(if is_safe { DEADLINE } else { Duration::from_secs(2) }, written).await.is_ok();
+        assert_eq!((is_safe, goes_on), (tolerates > 0, tolerates > 0), "{health:#}");
+    }
+    let health = health_when(&servers[0], |health| health["verdict"] == "down").await;
+    assert!(health["leader"].is_null() && health["reason"].to_string().contains("2 of 5 voters"), "{health:#}");
+}
+
+#[tokio::test]
+async fn a_node_without_a_cluster_has_a_verdict_too() {
+    let server = Server::start_with(&["--initial-cluster-state", "existing"]).await;
+    let health = server.get("/cluster/health").await.json();
+    assert!(health["verdict"] == "down" && health["reason"].to_string().contains("no member"), "{health:#}");
+    server.get("/cluster/health?verbose").await.problem(400, "invalid-query");
+}

@@ -1,0 +1,115 @@
+//! `quorate status`, `/cluster/health` and the metrics of the verdict, with real processes.
+
+use std::time::Duration;
+
+use e2e::{Cluster, DEADLINE, Node, Signal, ask, eventually, http};
+use serde_json::Value;
+
+/// Waits until `quorate WORDS` ends with this code and prints all of these parts.
+fn says(node: &Node, words: &str, code: i32, parts: &[&str]) -> String {
+    eventually(&format!("{words} at {} says {parts:?}", node.name), DEADLINE, || {
+        let (ended, stdout, stderr) = ask(node, words);
+        let text = stdout + &stderr;
+        match ended == code && parts.iter().all(|part| text.contains(part)) {
+            true => Ok(text),
+            false => Err(format!("exit code {ended}:\n{text}")),
+        }
+    })
+}
+
+fn health(node: &Node, code: i32) -> Value {
+    serde_json::from_str(&says(node, "status -o json", code, &["verdict"])).expect("it is JSON")
+}
+
+fn metric(node: &Node, name: &str) -> u64 {
+    let page = http::get(node.api_port, "/metrics").expect("a page");
+    let value = page.text().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no {name} in {}", page.text()))
+}
+
+fn wait_for_metric(node: &Node, name: &str, value: u64) {
+    eventually(name, DEADLINE, || {
+        Some(metric(node, name)).filter(|it| *it != value).map_or(Ok(()), |it| Err(it.to_string()))
+    });
+}
+
+#[test]
+fn three_nodes_hang_and_die_one_after_another() {
+    let mut cluster = Cluster::started("status-three", 3);
+    cluster.put(0, "a", "1");
+    for node in &cluster.nodes {
+        says(node, "status", 0, &["healthy: All 3 members work", "To upgrade    safe", "1 of 3 voters"]);
+        wait_for_metric(node, "quorate_health", 0);
+    }
+    says(&cluster.nodes[0], "status n9", 20, &["the members are n1, n2, n3"]);
+
+    let leader = cluster.wait_leader();
+    let (hung, last) = ((leader + 1) % 3, (leader + 2) % 3);
+    let name = cluster.nodes[hung].name.clone();
+    cluster.nodes[hung].process().signal(Signal::STOP);
+    for _ in 0..5 {
+        cluster.put(leader, "a", "2");
+    }
+    // The node that hangs is the first on the list.
+    let both = format!("status --api 127.0.0.1:{}", cluster.nodes[hung].api_port);
+    says(&cluster.nodes[last], &both, 11, &[&format!("at risk: {name} does not answer"), "To upgrade    not safe"]);
+    let shown = health(&cluster.nodes[last], 11)["members"][hung].clone();
+    assert!(shown["role"] == "unreachable" && shown["lag_entries"].as_u64().is_none_or(|lag| lag >= 5), "{shown}");
+    cluster.nodes[hung].process().signal(Signal::CONT);
+
+    let well = health(&cluster.nodes[last], 0);
+    assert_eq!(well["members"][leader]["if_stopped"]["safe"], true, "{well:#}");
+    cluster.nodes[leader].kill();
+    cluster.put(last, "a", "3");
+    says(
+        &cluster.nodes[last],
+        &format!("status {name}"),
+        11,
+        &[&format!("To stop {name}    not safe"), "One more failure"],
+    );
+    wait_for_metric(&cluster.nodes[last], "quorate_health", 2);
+
+    cluster.nodes[hung].kill();
+    says(&cluster.nodes[last], "status", 12, &["down: There is no quorum", "reaches 1 of 3 voters", "Next: Start"]);
+    wait_for_metric(&cluster.nodes[last], "quorate_health", 3);
+    cluster.nodes[last].kill();
+    says(&cluster.nodes[last], "status", 12, &["start the nodes"]);
+}
+
+#[test]
+fn every_node_knows_the_last_backup_also_after_a_restart() {
+    let mut cluster = Cluster::started("status-backup", 3);
+    cluster.put(0, "a", "1");
+    assert_eq!(metric(&cluster.nodes[0], "quorate_last_backup_timestamp_seconds"), 0);
+    let file = cluster.directory().path().join("backup");
+    says(&cluster.nodes[1], &format!("backup {}", file.display()), 0, &[]);
+    (0..3).for_each(|index| cluster.nodes[index].kill());
+    (0..3).for_each(|index| cluster.start(index));
+    for node in &cluster.nodes {
+        says(node, "status", 0, &[" ago: 2", "at revision 1, from n2"]);
+        assert!(metric(node, "quorate_last_backup_timestamp_seconds") > 1_700_000_000);
+    }
+    let history = http::get(cluster.nodes[0].api_port, "/cluster/history").expect("an answer").json();
+    assert!(history["revision"] == 1 && history["begins"].is_null(), "{history}");
+}
+
+#[test]
+fn a_single_node_is_healthy_until_its_quota_is_reached() {
+    let cluster = Cluster::started("status-single", 1);
+    let node = &cluster.nodes[0];
+    says(node, "status", 0, &["healthy: The only node works", "no second copy", "To stop n1    not safe"]);
+    assert_eq!(says(node, "status -o raw", 0, &[]), "healthy\n");
+    let disk = health(node, 0)["members"][0]["disk"].clone();
+    assert_eq!(disk["total_bytes"], metric(node, "quorate_disk_total_bytes"));
+    assert!(disk["data_bytes"].as_u64() > Some(0) && metric(node, "quorate_disk_free_bytes") > 0, "{disk}");
+
+    let mut client = http::Client::new(node.api_port, Duration::from_secs(10));
+    let mut send =
+        |method, target, body: &str| client.send(method, target, Some(body.as_bytes())).expect("an answer").status;
+    assert_eq!(send("POST", "/v3/maintenance/snapshot", "{}"), 200);
+    says(node, "status", 0, &["from n1", "the writes since the last backup are lost"]);
+    assert_eq!(send("PUT", "/kv/a", "1"), 200);
+    assert_eq!(send("PUT", "/cluster/limits", r#"{"quota_bytes": 10}"#), 200);
+    says(node, "status", 12, &["of its quota of 10 B: puts are refused"]);
+    assert_eq!(send("PUT", "/kv/a", "2"), 507);
+}
