@@ -327,11 +327,13 @@ pub(super) struct Stream {
     connection: Arc<Connection>,
     visitor: Arc<Visitor>,
     is_probed: bool,
+    /// Whether hyper has written an answer of its own, which was not sent.
+    withholds: bool,
 }
 
 impl Stream {
     pub(super) fn new(socket: TcpStream, connection: Arc<Connection>, visitor: Arc<Visitor>) -> Self {
-        Self { socket, connection, visitor, is_probed: false }
+        Self { socket, connection, visitor, is_probed: false, withholds: false }
     }
 
     fn sent(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -339,6 +341,23 @@ impl Stream {
             self.visitor.moved(bytes);
         }
         self.connection.sent(polled)
+    }
+
+    /// Whether an answer was withheld. If so, the caller sends another one, while the client may still be sending.
+    pub(super) fn end_withholding(&mut self) -> bool {
+        if self.withholds {
+            self.connection.leave_unread();
+            self.connection.enter(Phase::Streaming);
+        }
+        std::mem::take(&mut self.withholds)
+    }
+
+    /// Whether these bytes are hyper's answer to a head that it cannot parse. Every error of the router has a body.
+    fn withhold(&mut self, bytes: &[u8]) -> bool {
+        self.withholds = matches!(self.connection.phase(), Phase::Idle | Phase::Receiving)
+            && matches!(bytes, [b'H', b'T', b'T', b'P', b'/', _, _, _, b' ', b'4', .., b'\r', b'\n', b'\r', b'\n'])
+            && String::from_utf8_lossy(bytes).contains("\r\ncontent-length: 0\r\n");
+        self.withholds
     }
 
     /// Whether the client has closed its side; if not, the task is woken when it does. hyper does not read while it answers.
@@ -391,6 +410,11 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let [only] = bufs
+            && self.withhold(only)
+        {
+            return Poll::Ready(Ok(only.len()));
+        }
         let polled = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
         self.sent(polled)
     }
@@ -410,6 +434,9 @@ impl AsyncWrite for Stream {
 
     /// Shuts down the sending side. If the client is still sending, reads until it has finished, so that it gets its answer.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.withholds {
+            return Poll::Ready(Ok(()));
+        }
         if self.connection.phase() != Phase::Lingering {
             ready!(Pin::new(&mut self.socket).poll_shutdown(cx))?;
             if !self.connection.lingers() {

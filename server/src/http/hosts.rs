@@ -8,6 +8,7 @@
 
 use axum::http::{HeaderMap, HeaderName, Method, Request, header};
 
+use super::malformed::check_host;
 use crate::rest::problem::{Kind, Problem};
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -22,8 +23,9 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Returns an error for a request that another site may have made a browser send.
+    /// Returns an error for a request that another site may have made a browser send, or whose host is not clear.
     pub(crate) fn check<B>(&self, request: &Request<B>) -> Result<(), Problem> {
+        check_host(request)?;
         let headers = request.headers();
         // The answers to probes have no secrets, and some monitors that send them also call themselves Mozilla.
         let is_probe = matches!(request.uri().path(), "/livez" | "/readyz" | "/healthz");

@@ -24,6 +24,7 @@ mod connection;
 mod framing;
 mod hosts;
 mod http2;
+mod malformed;
 mod metered;
 #[cfg(test)]
 mod tests;
@@ -32,7 +33,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
@@ -54,6 +55,7 @@ use self::account::{Account, Held};
 pub(crate) use self::call::Call;
 use self::connection::{Connection, Instruction, Stream};
 pub(crate) use self::hosts::Hosts;
+use self::malformed::BUFFER_BYTES_MAX;
 use crate::recorder::Recorder;
 
 /// Most clients at a time, even if the process may open more files.
@@ -62,8 +64,6 @@ const CONNECTIONS_MAX: u64 = 10_000;
 const FILES_KEPT: u64 = 512;
 /// Most bytes that all bodies and answers under way may use together.
 const BYTES_MAX: usize = 64 << 20;
-/// Longest head of a request, and most bytes of a body that are read at once.
-const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// How long to wait for a connection that was asked to close, before another one is asked, too.
 const LEAVES_WITHIN: Duration = Duration::from_millis(100);
 /// Time between two checks of all connections. [`Connection`] counts these checks as seconds.
@@ -282,22 +282,33 @@ async fn serve_one(stream: TcpStream, seat: ConnectionSlot, routes: impl Fn() ->
     let mut http = http1::Builder::new();
     // A client that has shut down its sending side may still wait for the answer, above all to a write.
     http.max_buf_size(BUFFER_BYTES_MAX).half_close(true);
-    let mut serving = pin!(http.serve_connection(io, service));
+    let mut serving = http.serve_connection(io, service);
     let mut finishing = false;
     let served = poll_fn(|cx| {
-        connection.register(cx.waker());
-        if connection.instruction() == Instruction::Cut {
-            return Poll::Ready(());
-        }
-        // This comes first: a request that has arrived is answered. Errors of the connection are ignored: only its client needs to
-        // know them.
-        let served = serving.as_mut().poll(cx).map(drop);
+        // This comes first: a request that has arrived is answered.
+        let served = Pin::new(&mut serving).poll(cx);
         if served.is_ready() || finishing || !connection.is_over() {
             return served;
         }
         finishing = true;
-        serving.as_mut().graceful_shutdown();
-        serving.as_mut().poll(cx).map(drop)
+        Pin::new(&mut serving).graceful_shutdown();
+        Pin::new(&mut serving).poll(cx)
     });
-    served.await;
+    // Errors of the connection are not logged: only its client needs to know them.
+    if let Some(Err(error)) = unless_cut(connection, served).await {
+        let http1::Parts { mut io, read_buf, .. } = serving.into_parts();
+        unless_cut(connection, Box::pin(malformed::answer(io.inner_mut(), &error, &read_buf))).await;
+    }
+}
+
+/// The result of `work`; `None` if the connection is cut before. Each new instruction polls it.
+async fn unless_cut<T>(connection: &Connection, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
+    let polled = poll_fn(|cx| {
+        connection.register(cx.waker());
+        if connection.instruction() == Instruction::Cut {
+            return Poll::Ready(None);
+        }
+        Pin::new(&mut work).poll(cx).map(Some)
+    });
+    polled.await
 }

@@ -16,6 +16,7 @@
 //! | `forbidden` | 403 | a browser sends it for a page of another origin, or to an unknown host name; `detail` says how to allow it | |
 //! | `precondition-failed` | 412 | the condition does not hold at `revision`; `ETag` is that of the key, if it exists | |
 //! | `too-large` | 413 | the key or the value is over its limit, `bytes_max` | |
+//! | `uri-too-long`, `headers-too-large` | 414, 431 | the head of the request is over its limit | |
 //! | `no-leader` | 503 | no leader is known | 1 |
 //! | `leader-changed` | 503 | the leader changed during the request | 1 |
 //! | `unreachable` | 503 | the leader, or a quorum, cannot be reached | 1 |
@@ -161,6 +162,10 @@ impl Type {
         Self::new("idempotency-key-reused", StatusCode::UNPROCESSABLE_ENTITY, "the key is that of another request");
     pub(crate) const ANSWER_NOT_KEPT: Self =
         Self::new("answer-not-kept", StatusCode::CONFLICT, "the write was applied, and its answer is not kept");
+    pub(crate) const URI_TOO_LONG: Self =
+        Self::new("uri-too-long", StatusCode::URI_TOO_LONG, "the path and the query are too long");
+    pub(crate) const HEADERS_TOO_LARGE: Self =
+        Self::new("headers-too-large", StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the headers are too large");
 
     const fn new(name: &'static str, status: StatusCode, title: &'static str) -> Self {
         Self { name, status, title }

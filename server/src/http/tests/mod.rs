@@ -1,4 +1,5 @@
 mod gateway;
+mod malformed;
 mod streams;
 
 use std::net::SocketAddr;

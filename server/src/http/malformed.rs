@@ -1,0 +1,91 @@
+//! Requests that are not valid HTTP/1.1.
+//!
+//! hyper answers a head that it cannot parse by itself, without a body, and has no hook for that. So the [`Stream`] withholds that
+//! answer. When hyper has ended with its error, a problem that names the cause is sent in its place.
+
+use std::io;
+use std::time::SystemTime;
+
+use axum::http::{Method, Request, Version, header};
+use axum::response::IntoResponse;
+use http_body_util::BodyExt;
+use tokio::io::AsyncWriteExt;
+
+use super::connection::Stream;
+use crate::rest::problem::{Kind, Outcome, Problem, Type};
+
+/// Longest head of a request, and most bytes of a body that are read at once.
+pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;
+
+/// A word in hyper's error, which has no kinds to match, and what to tell the client. The first row that fits counts.
+const CAUSES: [(&str, &str); 6] = [
+    ("method", "the request does not begin with a method such as GET; this port speaks HTTP without TLS"),
+    (
+        "URI",
+        "the path or the query has a character that a URL cannot have; percent-encode it, as in %3C for < and %20 for a space",
+    ),
+    (
+        "version",
+        "the first line of the request does not end with HTTP/1.1 or HTTP/1.0; if the path has a space, write %20 for it",
+    ),
+    ("content-length", "Content-Length is not one number; send it once, with the number of bytes in the body"),
+    (
+        "transfer-encoding",
+        "Transfer-Encoding must end with chunked, and needs HTTP/1.1; or send Content-Length in its place",
+    ),
+    ("header", "a header is malformed; write each on one line as Name: value, with no space before the colon"),
+];
+
+/// Refuses a request that does not name exactly one host (RFC 9112 §3.2): a proxy and the node could take it for different requests.
+pub(super) fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
+    let mut hosts = request.headers().get_all(header::HOST).into_iter();
+    let detail = match (hosts.next(), hosts.next()) {
+        (None, _) if request.version() != Version::HTTP_11 || is_probe(request) => return Ok(()),
+        (None, _) => "the request has no Host header, which HTTP/1.1 demands; add one, such as Host: localhost",
+        (Some(host), None) if !host.as_bytes().iter().any(|byte| b", \t".contains(byte)) => return Ok(()),
+        (Some(_), _) => "the request names more than one Host; send this header once, with one host in it",
+    };
+    Err(Problem::new(Kind::InvalidRequest, detail))
+}
+
+/// Probes of load balancers are often written by hand, and a node must not count as dead for that.
+fn is_probe<B>(request: &Request<B>) -> bool {
+    let first = request.uri().path().split('/').nth(1);
+    matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
+        && matches!(first, Some("" | "livez" | "readyz" | "healthz" | "health"))
+}
+
+/// Answers in the place of hyper, which has ended with `error`, and has left `unread` in its buffer. Then closes the connection.
+pub(super) async fn answer(stream: &mut Stream, error: &hyper::Error, unread: &[u8]) -> io::Result<()> {
+    if !stream.end_withholding() {
+        return Ok(());
+    }
+    // The method is not known any more.
+    let (head, body) = problem(error, unread).with_outcome(Outcome::NotApplied).into_response().into_parts();
+    let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+    let (status, date, length) = (head.status, httpdate::fmt_http_date(SystemTime::now()), body.len());
+    let mut bytes = format!("HTTP/1.1 {status}\r\nconnection: close\r\ndate: {date}\r\n").into_bytes();
+    for (name, value) in &head.headers {
+        bytes.extend([name.as_ref(), &b": "[..], value.as_bytes(), b"\r\n"].concat());
+    }
+    bytes.extend([format!("content-length: {length}\r\n\r\n").as_bytes(), &body].concat());
+    stream.write_all(&bytes).await?;
+    stream.shutdown().await
+}
+
+fn problem(error: &hyper::Error, unread: &[u8]) -> Problem {
+    let (text, kib) = (error.to_string(), BUFFER_BYTES_MAX >> 10);
+    if !error.is_parse_too_large() {
+        let cause = CAUSES.iter().find(|(word, _)| text.contains(word));
+        return Problem::new(Kind::InvalidRequest, cause.map_or(text.as_str(), |(_, detail)| detail));
+    }
+    if text.contains("URI") || (unread.len() >= BUFFER_BYTES_MAX && !unread[..BUFFER_BYTES_MAX].contains(&b'\n')) {
+        let detail =
+            format!("the path and the query are longer than {kib} KiB; use a shorter key, and send data in the body");
+        return Problem::typed(Type::URI_TOO_LONG, detail);
+    }
+    let detail = format!(
+        "the request has more than 100 headers, or more than {kib} KiB before its body; send fewer or shorter ones"
+    );
+    Problem::typed(Type::HEADERS_TOO_LARGE, detail)
+}
