@@ -113,7 +113,7 @@ pub use rows::{is_row_of_key, revision};
 pub use shares::{Share, Shares, shares};
 pub use span::Span;
 pub use survey::{Usage, check_readable, hash, usage};
-pub use txn::read_txn;
+pub use txn::{read_short_txn, read_txn};
 
 use beginning::Beginning;
 use change::{Changing, New};

@@ -55,6 +55,22 @@ pub(crate) fn apply(
 /// # Errors
 /// It makes no sense, does not fit to the state, or would change something.
 pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    read(state, txn, None)
+}
+
+/// As [`read_txn`], with the limit that a transaction has which writes: 16 MiB of keys and values.
+///
+/// # Errors
+/// As [`read_txn`], and [`Refusal::TooLarge`].
+pub fn read_short_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    read(state, txn, Some(READ_BYTES_MAX))
+}
+
+fn read(
+    state: &(impl StateRef + ?Sized),
+    txn: &TxnRequest,
+    mut bytes_left: Option<usize>,
+) -> Result<TxnResponse, Refusal> {
     let guard = Beginning::read(state).map(|beginning| beginning.guard).unwrap_or_default();
     txn.check_within(guard.txn_ops_max())?;
     guard.admits(Counter::default(), false)?;
@@ -63,6 +79,11 @@ pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Tx
     for step in &way.steps {
         let Step::Do(Request::Range(request)) = step else { return Err(Refusal::KeyNotFound) };
         check_negative(state, request.revision)?;
+        if let Some(left) = &mut bytes_left {
+            let one = request.span().one().and_then(|key| history::current(state, key));
+            let bytes = one.map_or_else(|| bytes_for(state, request, *left), |record| record.value.len());
+            *left = left.checked_sub(bytes).ok_or(Refusal::TooLarge)?;
+        }
         responses.push(Response::Range(range(state, request)?).into());
     }
     Ok(TxnResponse { header: ResponseHeader::at(revision(state)), succeeded: way.succeeded, responses })
