@@ -186,7 +186,7 @@ struct Leaving {
 impl Leaving {
     fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, Error> {
         let bytes = frame.data_ref().map_or(0, Bytes::len);
-        if bytes <= SMALL_BYTES || self.call.interface == Interface::Rest {
+        if bytes <= SMALL_BYTES || (self.call.interface == Interface::Rest && !self.call.lasts) {
             return Ok(frame);
         }
         match self.connection.account().overdraw(bytes) {

@@ -9,6 +9,7 @@ use tonic::Status;
 
 use crate::grpc::gateway;
 use crate::rest::problem::{Outcome, Problem, Unread};
+use crate::rest::watch::Format;
 
 const UNSENT: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
                       read again later, or at another node";
@@ -32,13 +33,16 @@ pub(crate) struct Call {
     pub(super) is_duplex: bool,
     /// Whether its method says that it changes nothing.
     pub(super) reads: bool,
+    /// For a watch of the REST API: how its answer is written.
+    pub(super) watch: Option<Format>,
 }
 
 impl Call {
     pub(crate) fn of<B>(request: &Request<B>) -> Self {
         if request.method() != Method::POST {
             let reads = matches!(*request.method(), Method::GET | Method::HEAD);
-            return Self { interface: Interface::Rest, lasts: false, is_duplex: false, reads };
+            let watch = (reads && request.uri().path() == "/watch").then(|| Format::of(request.headers()));
+            return Self { interface: Interface::Rest, lasts: watch.is_some(), is_duplex: false, reads, watch };
         }
         let (path, headers) = (request.uri().path(), request.headers());
         let method = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
@@ -56,9 +60,9 @@ impl Call {
             "election/campaign" | "/v3electionpb.Election/Campaign" => (true, false),
             "election/observe" | "/v3electionpb.Election/Observe" => (true, false),
             "/grpc.health.v1.Health/Watch" => (true, false),
-            _ => (false, false),
+            _ => (path.starts_with("/locks/"), false),
         };
-        Self { interface, lasts, is_duplex, reads: false }
+        Self { interface, lasts, is_duplex, reads: false, watch: None }
     }
 
     /// The answer after which a client of etcd tries again, or at another node; `None` for other clients.
@@ -89,7 +93,7 @@ impl Call {
     pub(super) fn last_frame(self, why: Unread) -> Option<Frame<Bytes>> {
         let status = Status::unavailable(if matches!(why, Unread::Overloaded) { UNSENT } else { message(why) });
         match self.interface {
-            Interface::Rest => None,
+            Interface::Rest => self.watch.map(|format| Frame::data(format.failure(&why.into()).into())),
             Interface::Grpc => {
                 let mut trailers = header::HeaderMap::new();
                 status.add_header(&mut trailers).ok()?;

@@ -55,7 +55,7 @@ impl From<Refusal> for Problem {
             }
             Refusal::TooLarge => Self::new(
                 Kind::TooLarge,
-                "the transaction writes, and also reads too much; give its reads a limit, or read in another request",
+                "the transaction reads more than 16 MiB; give its reads a limit, or read in another request",
             ),
             Refusal::TooManyOps => invalid(
                 "the transaction has too many conditions or operations; split it, or raise txn_ops_max with PUT /cluster/limits",

@@ -43,7 +43,6 @@ impl<'a> Item<'a> {
 }
 
 /// Turns the line breaks of JSON into spaces. They can only be between its tokens, so it means the same.
-#[allow(dead_code, reason = "for watches")]
 pub(crate) fn one_line(json: &mut [u8]) {
     json.iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
 }
@@ -69,7 +68,6 @@ pub(crate) fn range_of(prefix: &Bytes) -> (Bytes, Bytes) {
 }
 
 /// The bytes of the fields `value` and `value_base64`; `None` if there is neither.
-#[allow(dead_code, reason = "for transactions")]
 pub(crate) fn value(json: Option<&RawValue>, base64: Option<&str>) -> Result<Option<Bytes>, Problem> {
     let invalid = |detail: String| Problem::new(Kind::InvalidRequest, detail);
     match (json, base64) {
@@ -87,7 +85,6 @@ pub(crate) fn value(json: Option<&RawValue>, base64: Option<&str>) -> Result<Opt
 }
 
 /// For `deserialize_with`, beside `default`: a field that is `null` is there.
-#[allow(dead_code, reason = "for transactions")]
 pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
     T::deserialize(from).map(Some)
 }

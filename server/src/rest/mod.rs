@@ -26,6 +26,10 @@
 //! | `GET /kv/{key}?revision=&consistency=` | one value |
 //! | `PUT /kv/{key}?ttl=&lease=` | writes a value, if `If-Match` or `If-None-Match` holds |
 //! | `DELETE /kv/{key}` | removes a key, under the same conditions |
+//! | `POST /txn` | a transaction |
+//! | `GET /watch?key=&prefix=&from_revision=&prev=` | changes, as they happen |
+//! | `GET`, `POST /leases`; `GET`, `DELETE /leases/{id}`; `POST /leases/{id}/renew` | leases |
+//! | `GET`, `POST /locks/{name}`; `DELETE /locks/{name}?token=` | locks |
 //!
 //! Every error is a [`Problem`], and no answer may be cached. The router needs no runtime and no socket: it can be called as a
 //! `tower::Service`.
@@ -42,8 +46,10 @@ mod history;
 mod insight;
 mod item;
 mod kv;
+mod leases;
 mod limits;
 mod listing;
+mod locks;
 mod metrics;
 mod precondition;
 pub mod problem;
@@ -53,8 +59,10 @@ pub(crate) mod response;
 mod snapshot;
 mod status;
 mod store;
+mod txn;
 mod ui;
 mod versions;
+pub(crate) mod watch;
 mod write;
 
 use axum::Router;
@@ -108,6 +116,7 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
     let api = Api::new(store, limits);
     let etcd = crate::grpc::routes(api.store.clone());
     let one_key = get(kv::get::<P>).put(kv::put::<P>).delete(kv::delete::<P>);
+    let one_lock = get(locks::get::<P>).post(locks::acquire::<P>).delete(locks::release::<P>);
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
@@ -133,6 +142,13 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .route("/cluster/writers", get(insight::writers::<P>))
         .route("/cluster/log-level", get(insight::log_level::<P>).put(insight::set_log_level::<P>))
         .route_layer(from_fn(precondition::refuse))
+        .route("/txn", post(txn::post::<P>))
+        .route("/watch", get(watch::get::<P>))
+        .route("/leases", get(leases::list::<P>).post(leases::grant::<P>))
+        .route("/leases/{id}", get(leases::get::<P>).delete(leases::revoke::<P>))
+        .route("/leases/{id}/renew", post(leases::renew::<P>))
+        .route("/locks/", one_lock.clone())
+        .route("/locks/{*name}", one_lock)
         .route("/history/", get(versions::get::<P>))
         .route("/history/{*key}", get(versions::get::<P>))
         .route("/kv", get(listing::get::<P>).delete(kv::delete_all::<P>))

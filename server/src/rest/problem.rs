@@ -30,6 +30,7 @@
 //! | `compacted` | 410 | the history does not go back to the revision; it `begins` later | |
 //! | `future-revision` | 400 | the store has not reached the revision | |
 //! | `lease-not-found` | 404 | the lease has ended, or never existed | |
+//! | `locked` | 409 | another client holds the lock, and the time to wait for it is over | |
 //! | `idempotency-key-reused` | 422 | the `Idempotency-Key` is that of another request | |
 //! | `answer-not-kept` | 409 | a repeat of a write that was applied at `revision`, and whose answer was too large to keep; it has no `outcome` | |
 //! | `member-not-found` | 404 | no member has this name or id | |
@@ -158,6 +159,7 @@ impl Type {
         Self::new("future-revision", StatusCode::BAD_REQUEST, "there is no such revision yet");
     pub(crate) const LEASE_NOT_FOUND: Self =
         Self::new("lease-not-found", StatusCode::NOT_FOUND, "there is no such lease");
+    pub(crate) const LOCKED: Self = Self::new("locked", StatusCode::CONFLICT, "another client holds the lock");
     pub(crate) const KEY_REUSED: Self =
         Self::new("idempotency-key-reused", StatusCode::UNPROCESSABLE_ENTITY, "the key is that of another request");
     pub(crate) const ANSWER_NOT_KEPT: Self =
@@ -207,7 +209,7 @@ struct Fields {
 
 /// The fields of the body, in their order.
 #[derive(Serialize)]
-struct Body<'a> {
+pub(super) struct Body<'a> {
     r#type: String,
     title: &'a str,
     status: u16,
@@ -309,6 +311,11 @@ impl Problem {
         Self::new(Kind::OutcomeUnknown, detail).with_outcome(Outcome::Unknown)
     }
 
+    /// The same problem, in this part of the request.
+    pub(crate) fn at(self, part: &str) -> Self {
+        self.with(|fields| fields.detail = format!("{part}: {}", fields.detail))
+    }
+
     /// The same detail under another type.
     pub(crate) fn retyped(self, kind: Kind) -> Self {
         self.with(|fields| fields.r#type = Type::of(kind))
@@ -380,11 +387,12 @@ impl From<MemberError> for Problem {
     }
 }
 
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let fields = *self.0;
+impl Problem {
+    /// What its response has as a body.
+    pub(super) fn body(&self) -> Body<'_> {
+        let fields = &*self.0;
         let Type { name, status, title } = fields.r#type;
-        let body = Body {
+        Body {
             r#type: format!("urn:quorate:problem:{name}"),
             title,
             status: status.as_u16(),
@@ -396,8 +404,14 @@ impl IntoResponse for Problem {
             revision: fields.revision,
             begins: fields.begins,
             succeeded: fields.succeeded,
-        };
-        let body = serde_json::to_vec(&body).expect("strings and integers are always JSON");
+        }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let (fields, status) = (&self.0, self.0.r#type.status);
+        let body = serde_json::to_vec(&self.body()).expect("strings and integers are always JSON");
         // Set here too, for responses that pass through no router.
         let headers = [(header::CONTENT_TYPE, "application/problem+json"), (header::CACHE_CONTROL, "no-store")];
         let mut response = (status, headers, body).into_response();

@@ -46,7 +46,6 @@ impl Write {
     }
 
     /// The body as JSON. An error shows the `example`.
-    #[allow(dead_code, reason = "for transactions")]
     pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self, example: &str) -> Result<T, Problem> {
         parse_json(&self.body, example)
     }
@@ -57,10 +56,14 @@ impl Write {
         if !self.once.is_replayed() {
             return result;
         }
-        let mut response = result.into_response();
-        response.headers_mut().insert("idempotency-replayed", HeaderValue::from_static("true"));
-        Ok(response)
+        Ok(replayed(result.into_response()))
     }
+}
+
+/// Says that an answer is that of an earlier request.
+pub(super) fn replayed(mut response: Response) -> Response {
+    response.headers_mut().insert("idempotency-replayed", HeaderValue::from_static("true"));
+    response
 }
 
 /// The IETF's draft puts the key in quotes, and most clients do not: both mean the same.

@@ -15,12 +15,15 @@ mod health;
 mod host;
 mod insight;
 mod keys;
+mod leases;
+mod lock;
 mod members;
 mod once;
 mod options;
 mod questions;
 mod queue;
 mod scans;
+mod short_txn;
 mod sizes;
 mod watch;
 
@@ -46,12 +49,14 @@ pub(crate) use self::host::{Host, Space};
 pub(crate) use self::insight::{
     CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, WRITERS_KEPT, Witness, Writer,
 };
+pub(crate) use self::leases::Living;
+pub(crate) use self::lock::{Bid, Tenure, Waited};
 pub(crate) use self::members::{Listed, Roster};
 pub(crate) use self::once::Once;
 pub(crate) use self::options::{FirstSettings, Options};
-pub(crate) use self::queue::{Observer, Ticket};
+pub(crate) use self::queue::{LOCK_TTL_S, Observer, Ticket};
 pub(crate) use self::sizes::Sizes;
-pub(crate) use self::watch::{Call, Progress, Watch, Watched, Watcher, Watching};
+pub(crate) use self::watch::{Call, Feed, Position, Progress, Watch, Watched, Watcher, Watching};
 
 use self::insight::Insight;
 use self::scans::Scans;

@@ -26,18 +26,13 @@ struct Named {
 impl Once {
     /// Two requests with one `key` are the same if all of their `parts` are.
     pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
-        Self::of_hashes(hash([key]), hash(parts))
+        Self(Some(Arc::new(Named { key: hash([key]), fingerprint: hash(parts), is_replayed: AtomicBool::new(false) })))
     }
 
-    /// The name of a further write of the same request.
-    #[allow(dead_code, reason = "for locks")]
-    pub(crate) fn step(&self, number: u8) -> Self {
-        let Some(named) = &self.0 else { return Self::default() };
-        Self::of_hashes(hash([&named.key[..], &[number]]), named.fingerprint.clone())
-    }
-
-    fn of_hashes(key: Bytes, fingerprint: Bytes) -> Self {
-        Self(Some(Arc::new(Named { key, fingerprint, is_replayed: AtomicBool::new(false) })))
+    /// A number that is the same for all repeats of the request, and differs from that of any other.
+    pub(super) fn identity(&self) -> Option<u64> {
+        let named = self.0.as_ref()?;
+        hash([&named.key[..], &named.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
     }
 
     pub(crate) fn is_named(&self) -> bool {

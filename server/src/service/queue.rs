@@ -15,7 +15,7 @@ use quorate_kv::{Refusal, Span};
 use super::{Call, Denial, Error, Store, Watch, Watched, Watcher};
 
 /// The time to live of the lease that a client gets who brings none.
-const TTL_S: i64 = 60;
+pub(crate) const LOCK_TTL_S: i64 = 60;
 
 /// A place in a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,10 +35,8 @@ impl<P: Platform> Store<P> {
         lease: i64,
         value: Bytes,
     ) -> Result<Option<(ResponseHeader, Ticket)>, Error> {
-        let lease = if lease == 0 { self.grant(0, TTL_S).await?.1 } else { lease };
-        let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
-        let key = Bytes::from([&name, suffix.as_bytes()].concat());
-        let mut ticket = Ticket { name, key, revision: 0, lease };
+        let lease = if lease == 0 { self.grant(0, LOCK_TTL_S).await?.1 } else { lease };
+        let mut ticket = Ticket::new(name, lease);
         let (get, first) = (ticket.get(), Request::Range(first_of(&ticket.name)));
         let create = vec![ticket.put(value.clone()), get.clone(), first.clone()];
         let (header, [own, first]) = found(self.txn(txn(ticket.is_there(), create, vec![get, first])).await?);
@@ -69,12 +67,17 @@ impl<P: Platform> Store<P> {
             }
             let (header, [before]) = found(look);
             let Some(before) = before else { return Ok(Some(header)) };
-            let mut watch = Watch::new(self.clone());
-            for (id, key) in (0..).zip([&before.key, &ticket.key]) {
-                watch.add(id, Watcher { wants_puts: false, ..after(header, Span::new(key, &Bytes::new())) }).await?;
-            }
-            next_events(&mut watch).await?;
+            self.wait_for_deletion(header, [&before.key, &ticket.key]).await?;
         }
+    }
+
+    /// Waits until one of these keys may have been deleted after the revision in the header.
+    pub(super) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<(), Error> {
+        let mut watch = Watch::new(self.clone());
+        for (id, key) in (0..).zip(keys) {
+            watch.add(id, Watcher { wants_puts: false, ..after(header, Span::Key(key.clone())) }).await?;
+        }
+        next_events(&mut watch).await.map(drop)
     }
 
     /// Gives the key of a ticket another value.
@@ -95,7 +98,14 @@ impl<P: Platform> Store<P> {
 }
 
 impl Ticket {
-    fn is_there(&self) -> Compare {
+    /// The place of a lease, before it is taken.
+    pub(super) fn new(name: Bytes, lease: i64) -> Self {
+        let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
+        let key = Bytes::from([&name, suffix.as_bytes()].concat());
+        Self { name, key, revision: 0, lease }
+    }
+
+    pub(super) fn is_there(&self) -> Compare {
         let (target, operand) = (CompareTarget::Create.into(), Some(Operand::CreateRevision(self.revision)));
         Compare { key: self.key.clone(), target, operand, ..Compare::default() }
     }
@@ -106,15 +116,15 @@ impl Ticket {
         Compare { key, range_end, result: CompareResult::Greater.into(), operand, ..self.is_there() }
     }
 
-    fn get(&self) -> Request {
+    pub(super) fn get(&self) -> Request {
         Request::Range(RangeRequest { key: self.key.clone(), ..RangeRequest::default() })
     }
 
-    fn put(&self, value: Bytes) -> Request {
+    pub(super) fn put(&self, value: Bytes) -> Request {
         Request::Put(PutRequest { key: self.key.clone(), value, lease: self.lease, ..PutRequest::default() })
     }
 
-    fn delete(&self) -> Request {
+    pub(super) fn delete(&self) -> Request {
         Request::DeleteRange(DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() })
     }
 }
@@ -213,13 +223,13 @@ fn first_of(name: &[u8]) -> RangeRequest {
     RangeRequest { key, range_end, limit: 1, sort_target: SortTarget::Create.into(), ..RangeRequest::default() }
 }
 
-fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
+pub(super) fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
     let ops = |requests: Vec<Request>| requests.into_iter().map(Into::into).collect();
     TxnRequest { compare: vec![compare], success: ops(success), failure: ops(failure) }
 }
 
 /// What each range of a transaction found.
-fn found<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
+pub(super) fn found<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
     let mut ranges = done.responses.into_iter().filter_map(|op| match op.response {
         Some(Response::Range(mut range)) => Some(range.kvs.pop()),
         _ => None,

@@ -1,6 +1,7 @@
 //! The router, called without a socket.
 
 mod bodies;
+mod coordination;
 mod dialects;
 mod gateway;
 mod insight;

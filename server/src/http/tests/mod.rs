@@ -1,5 +1,6 @@
 mod gateway;
 mod malformed;
+mod rest;
 mod streams;
 
 use std::net::SocketAddr;

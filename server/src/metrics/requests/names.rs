@@ -6,6 +6,9 @@ pub(super) const OTHER: &str = "other";
 pub(super) const DIALECT: &str = "dialect";
 pub(super) const KEY: &str = "/kv/{key}";
 const HISTORY: &str = "/history/{key}";
+const LEASE: &str = "/leases/{id}";
+const RENEW: &str = "/leases/{id}/renew";
+const LOCK: &str = "/locks/{name}";
 const MEMBER: &str = "/cluster/nodes/{name}";
 const PROMOTE: &str = "/cluster/nodes/{name}/promote";
 
@@ -16,6 +19,7 @@ pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("", &["/", KEY, HISTORY, MEMBER, PROMOTE, DIALECT, OTHER]),
     ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "kv"]),
     ("/", &["ui"]),
+    ("", &["/txn", "/watch", "/leases", LEASE, RENEW, LOCK]),
     ("/cluster/", &["slow", "clients", "usage", "writers", "log-level"]),
     ("/cluster/", &["health", "nodes", "leader", "history", "limits", "snapshot"]),
     ("/v3/", &["watch"]),
@@ -88,6 +92,12 @@ pub(super) fn pattern(path: &str) -> &str {
     }
     if path.starts_with("/history/") {
         return HISTORY;
+    }
+    if path.starts_with("/locks/") {
+        return LOCK;
+    }
+    if let Some(rest) = path.strip_prefix("/leases/") {
+        return if rest.ends_with("/renew") { RENEW } else { LEASE };
     }
     if let Some(rest) = path.strip_prefix("/cluster/nodes/") {
         return if rest.ends_with("/promote") { PROMOTE } else { MEMBER };

@@ -4,6 +4,7 @@
 //! is behind that reads the state of its node, as fast as its client takes what it finds. So a slow client costs nothing, and loses nothing as
 //! long as the history goes back to where it is.
 
+mod feed;
 mod hub;
 mod index;
 
@@ -15,6 +16,7 @@ use quorate_core::StateRef;
 use quorate_kv::api::{Event, EventType, ResponseHeader};
 use quorate_kv::{Refusal, Span};
 
+pub(crate) use self::feed::{Feed, Position};
 pub(crate) use self::hub::{Call, Hub, Watching};
 
 use self::hub::{Marked, READ_BYTES_MAX, event_size};

@@ -1,0 +1,48 @@
+//! Watches and locks of the REST API over HTTP/1.1.
+
+use super::*;
+
+const WATCH: &str = "GET /watch?key=a HTTP/1.1\r\nHost: a\r\nAccept: text/event-stream\r\n\r\n";
+const LOCK: &str = "POST /locks/a/b HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}";
+
+/// Its watch sends pieces of so many bytes; if that is 0, nothing.
+async fn serving_rest(bytes: usize) -> Server {
+    let pieces = move || stream::repeat(bytes).take_while(|bytes| std::future::ready(*bytes > 0));
+    let body = move || pieces().map(|bytes| Ok::<_, io::Error>(vec![b'x'; bytes])).chain(stream::pending());
+    let waits = post(async |_: Bytes| std::future::pending::<()>().await);
+    let watch = get(move || async move { Body::from_stream(body()) });
+    serving_with(20, Router::new().route("/watch", watch).route("/locks/{*name}", waits)).await
+}
+
+async fn send(server: &Server, request: &str) -> TcpStream {
+    let mut client = server.connect().await;
+    client.write_all(request.as_bytes()).await.expect("it is connected");
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn they_last_until_the_client_goes_or_the_node_stops() {
+    let server = serving_rest(0).await;
+    let leaving = [send(&server, WATCH).await, send(&server, LOCK).await];
+    let (mut watch, mut lock) = (send(&server, WATCH).await, send(&server, LOCK).await);
+    sleep(Duration::from_secs(3_600)).await;
+    assert_eq!(server.clients.connections().len(), 4);
+    drop(leaving);
+    within(3, "two have gone", || server.clients.connections().len() == 2).await;
+    server.stop.send(()).expect("it serves");
+    timeout(Duration::from_secs(1), server.serving).await.expect("it stops at once").expect("it does not panic");
+    let (watch, lock) = (read_all(&mut watch).await, read_all(&mut lock).await);
+    assert!(watch.contains(r#"data: {"type":"error","problem":{"type":"urn:quorate:problem:stopping""#), "{watch:?}");
+    assert!(watch.ends_with("}\n\n\r\n0\r\n\r\n"), "{watch:?}");
+    assert!(lock.starts_with("HTTP/1.1 503") && lock.contains("problem:stopping"), "{lock:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_that_nobody_reads_count_and_are_cut_off() {
+    let server = serving_rest(1 << 20).await;
+    let _reads_nothing = send(&server, WATCH).await;
+    sleep(Duration::from_secs(20)).await;
+    assert!(server.clients.held.bytes(Use::Answers) > 0);
+    within(90, "it is cut off", || server.clients.connections().is_empty()).await;
+    assert_eq!(server.clients.held.bytes(Use::Answers), 0);
+}

@@ -1,0 +1,106 @@
+//! Leases: keys that are deleted together when nobody renews them any more.
+
+use axum::extract::{Request, State};
+use axum::http::Uri;
+use axum::response::Response;
+use quorate::inside::Platform;
+use quorate_kv::{Refusal, TTL_S_MAX, TTL_S_MIN};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::api::Api;
+use super::item::{lease_id, lease_text};
+use super::problem::{Kind, Problem};
+use super::query::Query;
+use super::response::json;
+use super::write::Write;
+use crate::percent;
+use crate::service::{Error, Living};
+
+/// The longest body of a request for a lease or a lock.
+pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
+
+/// Body of `POST /leases`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Grant {
+    ttl: i64,
+}
+
+pub(crate) async fn grant<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+    let write = read(request).await?;
+    let granted = async {
+        let Grant { ttl } = write.json(r#"{"ttl": 60}, in seconds"#)?;
+        let (_, id, ttl) = api.store.grant_once(0, checked_ttl(ttl)?, &write.once).await?;
+        Ok(json(&json!({ "id": lease_text(id), "ttl": ttl })))
+    };
+    write.answer(granted.await)
+}
+
+pub(crate) async fn list<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
+    let query = Query::parse(&uri, &["limit", "after"])?;
+    let limit = query.number("limit", 1..=api.limits.page_items_max)?.unwrap_or(api.limits.page_items_default);
+    let invalid = |_| Problem::new(Kind::InvalidQuery, "after must be the next of a page: the id of a lease");
+    let after = query.get("after").map(|after| lease_id(&String::from_utf8_lossy(after)).map_err(invalid));
+    let (leases, more) = api.store.leases_after(after.transpose()?.unwrap_or(0), limit).await?;
+    let next = leases.last().filter(|_| more).map(|last| lease_text(last.id));
+    let shown = |Living { id, ttl_s, remaining }| json!({ "id": lease_text(id), "ttl": ttl_s, "remaining": remaining.as_secs() });
+    Ok(json(&json!({ "leases": Vec::from_iter(leases.into_iter().map(shown)), "next": next })))
+}
+
+pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
+    Query::parse(&uri, &[])?;
+    let id = path_id(&uri)?;
+    let found = api.store.remaining(id, true).await?;
+    let (lease, remaining) = found.lease.ok_or_else(|| Problem::lease_not_found(id))?;
+    let keys = Vec::from_iter(found.keys.iter().map(|key| percent::encode(key)));
+    Ok(json(&json!({ "id": lease_text(id), "ttl": lease.ttl_s, "remaining": remaining.as_secs(), "keys": keys })))
+}
+
+pub(crate) async fn renew<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+    let write = read(request).await?;
+    let renewed = async {
+        let id = path_id(&write.uri)?;
+        if !matches!(write.body.trim_ascii(), b"" | b"{}") {
+            let detail = "a renewal has no body: a lease keeps the ttl that it was made with";
+            return Err(Problem::new(Kind::InvalidRequest, detail));
+        }
+        match api.store.renew_once(vec![id], &write.once).await?.1[..] {
+            [ttl] if ttl > 0 => Ok(json(&json!({ "id": lease_text(id), "ttl": ttl }))),
+            _ => Err(Problem::lease_not_found(id)),
+        }
+    };
+    write.answer(renewed.await)
+}
+
+pub(crate) async fn revoke<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+    let write = read(request).await?;
+    let revoked = async {
+        let id = path_id(&write.uri)?;
+        let header = api.store.revoke_once(id, &write.once).await.map_err(|error| about(id, error))?;
+        Ok(json(&json!({ "revision": header.revision })))
+    };
+    write.answer(revoked.await)
+}
+
+/// A write that has no query and a short body.
+pub(super) async fn read(request: Request) -> Result<Write, Problem> {
+    Query::parse(request.uri(), &[]).map_err(Problem::of_write)?;
+    Write::read(request, BODY_BYTES_MAX).await
+}
+
+pub(super) fn checked_ttl(ttl: i64) -> Result<i64, Problem> {
+    if (TTL_S_MIN..=TTL_S_MAX).contains(&ttl) {
+        return Ok(ttl);
+    }
+    Err(Problem::new(Kind::InvalidRequest, format!("ttl must be a number of seconds from {TTL_S_MIN} to {TTL_S_MAX}")))
+}
+
+/// The problem of a request about this lease.
+pub(super) fn about(id: i64, error: Error) -> Problem {
+    if error == Error::Refused(Refusal::LeaseNotFound) { Problem::lease_not_found(id) } else { error.into() }
+}
+
+fn path_id(uri: &Uri) -> Result<i64, Problem> {
+    lease_id(uri.path().split('/').nth(2).unwrap_or_default())
+}

@@ -1,0 +1,140 @@
+//! Locks. A name is everything after `/locks/`, percent-encoded like a key. The token of a holder is the revision that created its key.
+
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::Uri;
+use axum::response::Response;
+use bytes::Bytes;
+use quorate::inside::Platform;
+use quorate_kv::KEY_BYTES_MAX;
+use quorate_kv::api::KeyValue;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::api::Api;
+use super::item::{lease_id, lease_text};
+use super::leases::{self, BODY_BYTES_MAX};
+use super::problem::{Kind, Problem, Type};
+use super::query::Query;
+use super::response::json;
+use super::write::{Write, replayed};
+use crate::percent;
+use crate::service::{Bid, LOCK_TTL_S, Tenure, Waited};
+
+/// The key of a place has a slash, a sign and 16 digits after the name.
+const NAME_BYTES_MAX: usize = KEY_BYTES_MAX - 18;
+const HOLDER_BYTES_MAX: usize = 1024;
+/// A year.
+const WAIT_S_MAX: f64 = 31_536_000.0;
+
+/// Body of `POST`.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wish {
+    lease: Option<String>,
+    ttl: Option<i64>,
+    wait: Option<f64>,
+    holder: Option<String>,
+}
+
+pub(crate) async fn acquire<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+    let write = leases::read(request).await?;
+    wait(&api, &write).await.map_err(Problem::of_write)
+}
+
+async fn wait<P: Platform>(api: &Api<P>, write: &Write) -> Result<Response, Problem> {
+    let bid = bid(write)?;
+    let (name, tenure) = (percent::encode(&bid.name), bid.tenure);
+    let waited = api.store.lock(bid, &write.once).await.map_err(|error| match tenure {
+        Tenure::Lease(id) => leases::about(id, error),
+        Tenure::Seconds(_) => error.into(),
+    });
+    match waited? {
+        Waited::Held { ticket, ttl_s, is_repeat } => {
+            let (key, lease, token) = (percent::encode(&ticket.key), lease_text(ticket.lease), ticket.revision);
+            let response = json(&json!({ "name": name, "key": key, "lease": lease, "ttl": ttl_s, "token": token }));
+            // A repeat whose place was gone has queued again.
+            Ok(if is_repeat && write.once.is_named() { replayed(response) } else { response })
+        }
+        Waited::Locked(holder) => {
+            let who =
+                if holder.value.is_empty() { "another client".to_owned() } else { format!("{:?}", text(&holder)) };
+            let token = holder.create_revision;
+            let detail =
+                format!("{who} holds the lock {name}, with the token {token}; wait longer, or try again later");
+            Err(Problem::typed(Type::LOCKED, detail))
+        }
+        Waited::Lost => {
+            let detail = format!(
+                "the request has lost its place in the queue of the lock {name}: its lease has ended, or its key was deleted; \
+                 ask again with a lease that lives"
+            );
+            Err(Problem::typed(Type::LEASE_NOT_FOUND, detail))
+        }
+    }
+}
+
+pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
+    Query::parse(&uri, &[])?;
+    let name = path_name(&uri)?;
+    let line = api.store.line(&name, 0).await?;
+    let holder = line.holder.map(|holder| {
+        let (key, lease) = (percent::encode(&holder.key), lease_text(holder.lease));
+        json!({ "key": key, "lease": lease, "token": holder.create_revision, "holder": text(&holder) })
+    });
+    let name = percent::encode(&name);
+    Ok(json(&json!({ "name": name, "holder": holder, "waiting": line.waiting, "revision": line.revision })))
+}
+
+pub(crate) async fn release<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+    let token = token(request.uri()).map_err(Problem::of_write)?;
+    let write = Write::read(request, BODY_BYTES_MAX).await?;
+    let released = async {
+        let done = api.store.unlock(path_name(&write.uri)?, token, &write.once).await?;
+        Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "released": done.succeeded })))
+    };
+    write.answer(released.await)
+}
+
+fn bid(write: &Write) -> Result<Bid, Problem> {
+    let name = path_name(&write.uri)?;
+    let example = r#"{"ttl": 60, "wait": 10, "holder": "any text"}, or with "lease" in the place of "ttl""#;
+    let wish: Wish = if write.body.is_empty() { Wish::default() } else { write.json(example)? };
+    let invalid = |detail: String| Err(Problem::new(Kind::InvalidRequest, detail));
+    let tenure = match (wish.lease, wish.ttl) {
+        (Some(_), Some(_)) => return invalid("give lease or ttl, not both: a lease has its own ttl".to_owned()),
+        (Some(lease), None) => Tenure::Lease(lease_id(&lease)?),
+        (None, ttl) => Tenure::Seconds(leases::checked_ttl(ttl.unwrap_or(LOCK_TTL_S))?),
+    };
+    if wish.wait.is_some_and(|wait| !(0.0..=WAIT_S_MAX).contains(&wait)) {
+        return invalid(format!(
+            "wait must be a number of seconds from 0 to {WAIT_S_MAX}; without it there is no limit"
+        ));
+    }
+    let holder = wish.holder.unwrap_or_default();
+    if holder.len() > HOLDER_BYTES_MAX {
+        return Err(Problem::too_large("holder", HOLDER_BYTES_MAX));
+    }
+    Ok(Bid { name, tenure, wait: wish.wait.map(|wait| Duration::from_secs_f64(wait.abs())), holder: holder.into() })
+}
+
+fn token(uri: &Uri) -> Result<i64, Problem> {
+    let token = Query::parse(uri, &["token"])?.revision("token")?;
+    let detail = "token is missing: only the holder may release a lock. GET on this path shows its token";
+    token.map(u64::cast_signed).ok_or_else(|| Problem::new(Kind::InvalidQuery, detail))
+}
+
+fn path_name(uri: &Uri) -> Result<Bytes, Problem> {
+    let encoded = uri.path().strip_prefix("/locks/").unwrap_or_default();
+    match percent::decode(encoded).map_err(|error| Problem::new(Kind::InvalidKey, error.to_string()))? {
+        name if name.is_empty() => Err(Problem::new(Kind::InvalidKey, "the name of the lock is empty")),
+        name if name.len() > NAME_BYTES_MAX => Err(Problem::too_large("the name of the lock", NAME_BYTES_MAX)),
+        name => Ok(name.into()),
+    }
+}
+
+/// A client of etcd may have written any bytes.
+fn text(holder: &KeyValue) -> String {
+    String::from_utf8_lossy(&holder.value).into_owned()
+}

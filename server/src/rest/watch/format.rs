@@ -1,0 +1,117 @@
+//! The messages of a watch, as server-sent events or as lines of JSON.
+
+use axum::http::{HeaderMap, header};
+use quorate_kv::api::{Event, EventType};
+use serde::Serialize;
+
+use crate::percent;
+use crate::rest::item::{self, Item};
+use crate::rest::problem::{self, Problem};
+use crate::service::Position;
+
+const EVENT_STREAM: &str = "text/event-stream";
+
+/// How messages are separated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Events,
+    Lines,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+pub(super) enum Message<'a> {
+    /// Events follow that are later than `revision`. The store is at `current`.
+    Watching {
+        revision: u64,
+        current: u64,
+    },
+    Put {
+        #[serde(flatten)]
+        item: Item<'a>,
+        #[serde(flatten)]
+        context: Context<'a>,
+    },
+    Delete {
+        key: String,
+        mod_revision: i64,
+        #[serde(flatten)]
+        context: Context<'a>,
+    },
+    Progress {
+        revision: u64,
+    },
+    Error {
+        problem: problem::Body<'a>,
+    },
+}
+
+/// What both kinds of events have.
+#[derive(Serialize)]
+pub(super) struct Context<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prev: Option<Item<'a>>,
+    /// Whether it ends its revision.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    last: bool,
+}
+
+impl<'a> Message<'a> {
+    /// `position` is that after the event.
+    pub(super) fn of(event: &'a Event, position: Position) -> Option<Self> {
+        let kv = event.kv.as_ref()?;
+        let context = Context { prev: event.prev_kv.as_ref().map(Item::of), last: position.events == 0 };
+        Some(match event.r#type() {
+            EventType::Put => Self::Put { item: Item::of(kv), context },
+            EventType::Delete => Self::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision, context },
+        })
+    }
+}
+
+impl Format {
+    /// What a request accepts.
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
+        let values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+        let mut types = values.flat_map(|value| value.split(',')).filter_map(|one| one.split(';').next());
+        if types.any(|name| name.trim().eq_ignore_ascii_case(EVENT_STREAM)) { Self::Events } else { Self::Lines }
+    }
+
+    pub(super) fn content_type(self) -> &'static str {
+        match self {
+            Self::Events => EVENT_STREAM,
+            Self::Lines => "application/x-ndjson",
+        }
+    }
+
+    /// The message that ends a watch. It has no id, so a browser resumes from the one before.
+    pub(crate) fn failure(self, problem: &Problem) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.write(&mut out, &Message::Error { problem: problem.body() }, None);
+        out
+    }
+
+    /// `position` is that after the message.
+    pub(super) fn write(self, out: &mut Vec<u8>, message: &Message<'_>, position: Option<Position>) {
+        let mut line = serde_json::to_vec(message).expect("a message has no map with keys other than strings");
+        item::one_line(&mut line);
+        if self == Self::Events {
+            out.extend(position.map(|position| format!("id: {}\n", id(position))).unwrap_or_default().bytes());
+            out.extend(b"data: ");
+        }
+        out.extend(line);
+        out.extend(if self == Self::Events { &b"\n\n"[..] } else { b"\n" });
+    }
+}
+
+/// `42` after all events of that revision, and `42.3` after three of them, if there are more.
+fn id(Position { revision, events }: Position) -> String {
+    if events == 0 { revision.to_string() } else { format!("{}.{events}", revision + 1) }
+}
+
+/// The position that an [`id`] stands for.
+pub(super) fn position(id: &str) -> Option<Position> {
+    let Some((revision, events)) = id.split_once('.') else {
+        return Some(Position { revision: id.parse().ok()?, events: 0 });
+    };
+    Some(Position { revision: revision.parse::<u64>().ok()?.checked_sub(1)?, events: events.parse().ok()? })
+}

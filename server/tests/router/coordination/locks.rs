@@ -1,0 +1,179 @@
+use tokio::task::JoinHandle;
+
+use super::*;
+
+impl Server {
+    /// Sends a request in the background.
+    fn begin(&self, key: &'static str, uri: &'static str, body: Value) -> JoinHandle<Answer> {
+        let server = Self { node: self.node.clone(), app: self.app.clone() };
+        tokio::spawn(async move {
+            match key {
+                "" => server.post(uri, body.to_string()).await,
+                key => server.repeatable(key, "POST", uri, &body.to_string()).await,
+            }
+        })
+    }
+
+    /// Asks for the lock `a`, and waits until so many wait.
+    async fn queue(&self, key: &'static str, body: Value, waiting: u8) -> JoinHandle<Answer> {
+        let waiter = self.begin(key, "/locks/a", body);
+        self.until("/locks/a", "waiting", json!(waiting)).await;
+        waiter
+    }
+
+    async fn release(&self, held: &Value) -> Value {
+        let uri = format!("/locks/{}?token={}", held["name"].as_str().expect("a name"), held["token"]);
+        self.delete(&uri).await.ok().json()["released"].clone()
+    }
+
+    async fn until_leases_are(&self, count: usize) {
+        let reached = async {
+            while self.get("/leases?limit=5").await.json()["leases"].as_array().expect("a list").len() != count {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, reached).await.expect("no lease is left over");
+    }
+}
+
+async fn answered(waiter: JoinHandle<Answer>) -> Answer {
+    tokio::time::timeout(DEADLINE, waiter).await.expect("it is answered").expect("it does not panic")
+}
+
+#[tokio::test]
+async fn a_lock_goes_to_those_who_wait_in_their_order_and_fences_the_old_holder() {
+    let server = Server::start().await;
+    let first = server.posted("/locks/a", json!({ "ttl": 600, "holder": "one" })).await;
+    let lease = server.new_lease(500).await;
+    let second = server.queue("", json!({ "lease": lease }), 1).await;
+    let third = server.queue("", json!({ "wait": 600 }), 2).await;
+    let holder = json!({ "key": first["key"], "lease": first["lease"], "token": first["token"], "holder": "one" });
+    assert_eq!(server.get("/locks/a").await.ok().json()["holder"], holder);
+    assert_eq!(server.release(&json!({ "name": "a", "token": 3 })).await, false, "that is a waiter");
+
+    assert_eq!(server.release(&first).await, true);
+    let second = answered(second).await.ok().json();
+    assert_eq!((&second["lease"], &second["ttl"], &second["token"]), (&json!(lease), &json!(500), &json!(3)));
+    assert_eq!((server.release(&first).await, third.is_finished()), (json!(false), false));
+    for (held, may_write) in [(&first, false), (&second, true)] {
+        let fenced = json!({ "if": [{ "key": held["key"], "create_revision": held["token"] }] });
+        assert_eq!(server.posted("/txn", fenced).await["succeeded"], may_write);
+    }
+    server.delete(&format!("/leases/{lease}")).await.ok();
+    let third = answered(third).await.ok().json();
+    assert_eq!((&third["ttl"], &third["token"], server.release(&third).await), (&json!(60), &json!(4), json!(true)));
+    assert_eq!(server.get("/locks/a").await.ok().json()["holder"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_wait_that_ends_leaves_neither_a_place_nor_a_lease_of_its_own() {
+    let server = Server::start().await;
+    server.posted("/locks/a", json!({ "ttl": 600, "holder": "the backup", "wait": 0 })).await;
+    let lease = server.new_lease(600).await;
+    for body in [json!({ "wait": 0 }), json!({ "wait": 0.05 }), json!({ "wait": 0.05, "lease": lease })] {
+        assert_says(&server.post("/locks/a", body.to_string()).await.not_applied(409, "locked"), "the backup");
+        assert_eq!(server.get("/locks/a").await.json()["waiting"], 0);
+    }
+    for (key, body) in [("", json!({ "ttl": 600 })), ("", json!({ "lease": lease })), ("k", json!({ "ttl": 600 }))] {
+        server.queue(key, body, 1).await.abort();
+        server.until("/locks/a", "waiting", json!(0)).await;
+    }
+    server.until_leases_are(2).await;
+    let waiter = server.queue("", json!({ "lease": lease }), 1).await;
+    server.delete(&format!("/leases/{lease}")).await.ok();
+    assert_says(&answered(waiter).await.not_applied(404, "lease-not-found"), "lost its place");
+}
+
+#[tokio::test]
+async fn a_wait_may_be_longer_than_the_ttl_and_a_lock_may_not() {
+    let server = Server::start().await;
+    server.posted("/locks/a", json!({ "ttl": 5 })).await;
+    assert_eq!(server.posted("/locks/a", json!({ "ttl": 3 })).await["token"], 3);
+}
+
+#[tokio::test]
+async fn a_repeat_keeps_its_place_also_when_the_first_request_is_given_up() {
+    let server = Server::start().await;
+    let first = server.posted("/locks/a", json!({ "ttl": 600 })).await;
+    let given_up = server.queue("k", json!({ "ttl": 600 }), 1).await;
+    let later = server.queue("", json!({ "ttl": 600 }), 2).await;
+    // What the two requests share is in the store.
+    let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
+    let repeat = other.begin("k", "/locks/a", json!({ "ttl": 600 }));
+    server.until("/locks/a", "revision", json!(5)).await;
+    given_up.abort();
+    // This one is given up later, so the first has tried to leave when it is gone.
+    server.queue("witness", json!({ "ttl": 600 }), 3).await.abort();
+    server.until("/locks/a", "waiting", json!(2)).await;
+    server.until_leases_are(3).await;
+
+    server.release(&first).await;
+    let held = answered(repeat).await.ok();
+    assert_eq!((&held.json()["token"], held.header("idempotency-replayed")), (&json!(3), Some("true")));
+    let again = answered(server.begin("k", "/locks/a", json!({ "ttl": 600 }))).await.ok();
+    assert_eq!((again.text(), later.is_finished()), (held.text(), false));
+    answered(server.begin("k", "/locks/a", json!({ "ttl": 5 }))).await.not_applied(422, "idempotency-key-reused");
+    for _ in 0..2 {
+        assert_eq!(server.repeatable("r", "DELETE", "/locks/a?token=3", "").await.ok().json()["released"], true);
+    }
+    server.release(&answered(later).await.ok().json()).await;
+    let anew = answered(server.begin("k", "/locks/a", json!({ "ttl": 600 }))).await.ok();
+    assert!(anew.json()["token"].as_u64() > Some(4) && anew.header("idempotency-replayed").is_none());
+}
+
+#[tokio::test]
+async fn a_lock_does_not_wait_for_longer_names_or_for_documents() {
+    let server = Server::start().await;
+    let puts = (0..100).map(|n| json!({ "put": { "key": format!("a/0/{n}"), "value": n } }));
+    server.posted("/txn", json!({ "then": Vec::from_iter(puts) })).await;
+    server.put("/kv/a/1", "1").await.ok();
+    for name in ["a/b/c", "a/b", "a/", "a", "a%20%FF"] {
+        let path = format!("/locks/{name}");
+        let held = server.posted(&path, json!({ "wait": 0 })).await;
+        let shown = server.get(&path).await.ok().json();
+        assert_eq!(
+            (&shown["name"], &shown["holder"]["key"], &shown["waiting"]),
+            (&json!(name), &held["key"], &json!(0))
+        );
+    }
+    server.post("/locks/a%2Fb", r#"{"wait": 0}"#).await.not_applied(409, "locked");
+    assert_eq!(server.release(&json!({ "name": "a", "token": 3 })).await, false, "that is the document");
+}
+
+#[tokio::test]
+async fn it_is_the_same_lock_as_that_of_etcd() {
+    let server = Server::start().await;
+    let held = server.post("/locks/a", "").await.ok().json();
+    let etcd = Request::post("/v3/lock/lock").body(Body::from(r#"{"name": "YQ=="}"#)).expect("a request");
+    let etcd = tokio::spawn(server.app.clone().oneshot(etcd));
+    server.until("/locks/a", "waiting", json!(1)).await;
+    assert!(!etcd.is_finished());
+    server.release(&held).await;
+    assert_eq!(etcd.await.expect("it does not panic").expect("an answer").status(), 200);
+    server.post("/locks/a", r#"{"wait": 0}"#).await.not_applied(409, "locked");
+}
+
+#[tokio::test]
+async fn bad_requests_for_a_lock() {
+    let server = Server::start().await;
+    for (body, words) in [
+        (json!({ "ttl": 5, "lease": "1" }), "not both"),
+        (json!({ "ttl": 0 }), "ttl must"),
+        (json!({ "wait": -1 }), "wait must"),
+        (json!({ "wait": 1e300 }), "wait must"),
+        (json!({ "lease": "z" }), "lease"),
+        (json!({ "timeout": 1 }), "timeout"),
+    ] {
+        assert_says(&server.post("/locks/a", body.to_string()).await.not_applied(400, "invalid-request"), words);
+    }
+    server.post("/locks/a", r#"{"lease": "7"}"#).await.not_applied(404, "lease-not-found");
+    server.post("/locks/a", json!({ "holder": "x".repeat(1025) }).to_string()).await.not_applied(413, "too-large");
+    server.post(&format!("/locks/{}", "x".repeat(4079)), "").await.not_applied(413, "too-large");
+    for uri in ["/locks/", "/locks/%z"] {
+        server.post(uri, "").await.not_applied(400, "invalid-key");
+    }
+    for uri in ["/locks/a", "/locks/a?token=x", "/locks/a?token=1&force=true"] {
+        server.delete(uri).await.not_applied(400, "invalid-query");
+    }
+    server.until_leases_are(0).await;
+}

@@ -1,0 +1,44 @@
+//! Transactions, leases, watches and locks.
+
+mod leases;
+mod locks;
+mod txn;
+mod watch;
+
+use std::time::Duration;
+
+use super::*;
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+impl Server {
+    /// The answer to a `POST` that succeeds.
+    async fn posted(&self, uri: &str, body: Value) -> Value {
+        self.post(uri, body.to_string()).await.ok().json()
+    }
+
+    /// A request with an `Idempotency-Key`.
+    async fn repeatable(&self, key: &str, method: &str, uri: &str, body: &str) -> Answer {
+        let request = Request::builder().method(method).uri(uri).header("idempotency-key", key);
+        self.call(request.body(body.to_owned().into()).expect("a request")).await
+    }
+
+    async fn new_lease(&self, ttl: u32) -> String {
+        self.posted("/leases", json!({ "ttl": ttl })).await["id"].as_str().expect("an id").to_owned()
+    }
+
+    /// Reads until a field of the answer has this value.
+    async fn until(&self, uri: &str, field: &str, value: Value) {
+        let reached = async {
+            while self.get(uri).await.json()[field] != value {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, reached).await.unwrap_or_else(|_| panic!("{uri} never has {field}: {value}"));
+    }
+}
+
+#[track_caller]
+fn assert_says(problem: &Value, words: &str) {
+    assert!(problem["detail"].as_str().expect("a detail").contains(words), "no {words:?} in {problem}");
+}
