@@ -126,14 +126,15 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub fn put_with(&mut self, target: &str, (name, value): (&str, &str), body: &[u8]) -> Result<Response, Failure> {
-        let request = request("PUT", target, Some(body));
-        let first = request.iter().position(|byte| *byte == b'\n').expect("a request has a first line") + 1;
-        let header = format!("{name}: {value}\r\n");
-        self.exchange(&[&request[..first], header.as_bytes(), &request[first..]].concat())
+    pub fn put_with(&mut self, target: &str, header: (&str, &str), body: &[u8]) -> Result<Response, Failure> {
+        self.exchange(&with_header(&request("PUT", target, Some(body)), header))
     }
 
-    fn exchange(&mut self, request: &[u8]) -> Result<Response, Failure> {
+    /// Sends the bytes of a request, and waits for the answer.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub fn exchange(&mut self, request: &[u8]) -> Result<Response, Failure> {
         let deadline = Instant::now() + self.timeout;
         let mut connection = match self.connection.take().filter(is_open) {
             Some(connection) => connection,
@@ -172,6 +173,12 @@ pub fn request(method: &str, target: &str, body: Option<&[u8]>) -> Vec<u8> {
     bytes.extend(b"\r\n");
     bytes.extend(body.unwrap_or_default());
     bytes
+}
+
+/// The bytes of a request, with one more header.
+pub fn with_header(request: &[u8], (name, value): (&str, &str)) -> Vec<u8> {
+    let first = request.iter().position(|byte| *byte == b'\n').expect("a request has a first line") + 1;
+    [&request[..first], format!("{name}: {value}\r\n").as_bytes(), &request[first..]].concat()
 }
 
 /// A connection whose reads and writes give up after `timeout`.

@@ -4,6 +4,10 @@
 //! document again. If its step is missing, it repeats the write. It may do so while the first write is still under way: both
 //! have the same `If-Match`, so that only one of them succeeds.
 
+mod client;
+mod locks;
+mod repeats;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,0 +1,75 @@
+//! A client of the REST API that goes on at another node when one fails.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
+use e2e::http::{self, Response};
+use e2e::{DEADLINE, eventually};
+use serde_json::Value;
+
+use crate::PATIENCE;
+
+pub struct Client {
+    ports: Vec<u16>,
+    through: http::Client,
+    /// How many answers were those of an earlier attempt.
+    pub replayed: u64,
+}
+
+impl Client {
+    /// It begins at the first of these ports.
+    pub fn new(ports: &[u16]) -> Self {
+        Self { ports: ports.to_vec(), through: http::Client::new(ports[0], PATIENCE), replayed: 0 }
+    }
+
+    pub fn get(&mut self, target: &str) -> Response {
+        self.exchange(&http::request("GET", target, None))
+    }
+
+    /// Sends a write with an `Idempotency-Key` until it succeeds.
+    pub fn post(&mut self, target: &str, key: &str, body: &Value) -> Value {
+        let answer = self.exchange(&post(target, key, body));
+        assert_eq!(answer.status, 200, "{}", answer.text());
+        self.replayed += u64::from(answer.header("idempotency-replayed").is_some());
+        answer.json()
+    }
+
+    fn exchange(&mut self, request: &[u8]) -> Response {
+        eventually("a node answers", 2 * DEADLINE, || match self.through.exchange(request) {
+            Ok(answer) if answer.status < 500 => Ok(answer),
+            failed => {
+                self.ports.rotate_left(1);
+                self.through = http::Client::new(self.ports[0], PATIENCE);
+                Err(format!("{failed:?}"))
+            }
+        })
+    }
+}
+
+pub fn post(target: &str, key: &str, body: &Value) -> Vec<u8> {
+    http::with_header(&http::request("POST", target, Some(body.to_string().as_bytes())), ("Idempotency-Key", key))
+}
+
+/// A connection on which a request was sent.
+pub fn send(port: u16, request: &[u8]) -> Option<BufReader<TcpStream>> {
+    let mut stream = http::connect(http::at(port), DEADLINE).ok()?;
+    stream.write_all(request).ok()?;
+    Some(BufReader::new(stream))
+}
+
+/// The server-sent events of a watch, until its connection ends. An error has no id.
+pub fn events(port: u16, query: &str, last_id: &str) -> impl Iterator<Item = (Option<String>, Value)> + use<> {
+    // HTTP/1.0 has no chunks.
+    let head = format!("Host: localhost\r\nAccept: text/event-stream\r\nLast-Event-ID: {last_id}\r\n\r\n");
+    let stream = send(port, format!("GET /watch?{query} HTTP/1.0\r\n{head}").as_bytes());
+    let (mut id, mut data) = (None, None);
+    stream.into_iter().flat_map(|stream| stream.lines().map_while(Result::ok)).filter_map(move |line| {
+        match line.split_once(": ") {
+            Some(("id", value)) => id = Some(value.to_owned()),
+            Some(("data", value)) => data = Some(value.to_owned()),
+            _ if line.is_empty() => return Some((id.take(), serde_json::from_str(&data.take()?).expect("JSON"))),
+            _ => {}
+        }
+        None
+    })
+}
