@@ -2,6 +2,8 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -78,4 +80,40 @@ fn a_backup_into_a_pipe_that_nobody_reads_ends_at_a_second_signal() {
     backup.signal(Signal::TERM);
     assert_eq!(backup.wait().code(), Some(1));
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+}
+
+#[test]
+fn systemd_hears_of_the_first_start_of_the_stop_and_that_a_member_has_caught_up() {
+    let mut cluster = Cluster::new("notify", 2);
+    let name = format!("quorate-notify-{}", std::process::id());
+    let systemd = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).expect("short")).expect("it is free");
+    systemd.set_read_timeout(Some(DEADLINE)).expect("it is not zero");
+    let hear = |word: &str| loop {
+        let mut message = [0; 4096];
+        let len = systemd.recv(&mut message).expect(word);
+        let message = String::from_utf8_lossy(&message[..len]).into_owned();
+        if message.contains(word) {
+            break message;
+        }
+    };
+    let start = |cluster: &mut Cluster| {
+        let mut command = cluster.command(0);
+        command.env("NOTIFY_SOCKET", format!("@{name}"));
+        cluster.nodes[0].start(command);
+    };
+    start(&mut cluster);
+    let first = hear("READY=1");
+    assert!(first.contains("STATUS=not ready: ") && first.contains("n2"), "{first}");
+    cluster.start(1);
+    hear("STATUS=ready");
+    assert_eq!(cluster.put(0, "a", "1").revision, 1);
+
+    cluster.nodes[1].kill();
+    cluster.nodes[0].stop(Signal::TERM);
+    hear("STOPPING=1");
+    start(&mut cluster);
+    // Longer than a first start waits.
+    pause(Duration::from_secs(4));
+    cluster.start(1);
+    assert_eq!(hear("READY=1"), "READY=1\nSTATUS=ready");
 }

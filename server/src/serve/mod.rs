@@ -8,6 +8,7 @@ mod opening;
 mod ready;
 mod servers;
 mod starting;
+mod systemd;
 
 use std::io;
 use std::pin::Pin;
@@ -25,6 +26,7 @@ use self::listener::Listener;
 use self::offer::Offer;
 use self::opening::announce;
 use self::servers::Servers;
+use self::systemd::Systemd;
 use crate::address::Address;
 use crate::config::{ServerConfig, Settings};
 use crate::http::{Clients, Hosts};
@@ -149,6 +151,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
         }
         stopped = node.stopped() => stopped,
     };
+    Systemd::tell_of_stop();
     servers.stop();
     let late = ended.clone().and(Err(StopError::Storage("the disk does not answer".to_owned())));
     let stopped = timeout(STOPS_WITHIN, async {
@@ -179,7 +182,9 @@ fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<
         offer => offer.part_of(api.clone(), config),
     });
     if config.etcd.is_some() {
-        servers.run(ready::tell_when_ready(store, servers.api_addresses()));
+        servers.run(ready::tell_as_etcd(store, servers.api_addresses()));
+    } else if let Some(systemd) = Systemd::find() {
+        servers.run(ready::keep_telling(systemd, node.clone(), ready::begins_with_others(config)));
     }
     if let Some((address, request)) = config.front.as_ref().and_then(|front| front.join.clone()) {
         servers.run(dialect::ask_to_join(address, request));

@@ -1,23 +1,26 @@
-//! Tells those who wait for etcd that the node is ready: systemd, and scripts that read the log.
+//! Tells those who wait for the node that it is ready: systemd, and scripts that read etcd's log.
 
-use std::ffi::OsStr;
-use std::io;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-use quorate::Consistency;
 use quorate::inside::Platform;
+use quorate::{ClusterId, Consistency, InitialState, Node};
+use tokio::time::{Instant, sleep};
 
+use super::systemd::{Systemd, status};
 use crate::address::Address;
-use crate::config::ETCD_VERSION;
+use crate::config::{ETCD_VERSION, ServerConfig};
 use crate::service::Store;
 
 const LOOKS_EVERY: Duration = Duration::from_millis(20);
+/// The same, after the start is over.
+const LOOKS_LATER_EVERY: Duration = Duration::from_secs(1);
+/// A node without data has found the cluster of its list by then, if there is one.
+const FINDS_CLUSTER_WITHIN: Duration = Duration::from_secs(3);
 
 /// As in etcd, a node is ready when it is a member, has a leader, and has caught up. The words of the lines are etcd's.
-pub(super) async fn tell_when_ready<P: Platform>(store: Store<P>, addresses: Vec<Address>) {
+pub(super) async fn tell_as_etcd<P: Platform>(store: Store<P>, addresses: Vec<Address>) {
     while store.node().health().ready.is_err() || store.view(Consistency::Linearizable).await.is_err() {
-        tokio::time::sleep(LOOKS_EVERY).await;
+        sleep(LOOKS_EVERY).await;
     }
     tracing::info!("published local member to cluster through raft");
     tracing::info!(version = ETCD_VERSION, "enabled capabilities for version");
@@ -25,26 +28,44 @@ pub(super) async fn tell_when_ready<P: Platform>(store: Store<P>, addresses: Vec
     for address in addresses {
         tracing::info!(%address, "serving client traffic insecurely; this is strongly discouraged!");
     }
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
-    loop {
-        match notify(&socket) {
-            Ok(()) => return tracing::info!("successfully notified init daemon"),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::time::sleep(LOOKS_EVERY).await,
-            Err(error) => {
-                return tracing::error!(%error, ?socket, "cannot tell systemd that the node is ready: check NOTIFY_SOCKET");
-            }
-        }
+    if let Some(systemd) = Systemd::find()
+        && systemd.tell("READY=1").await
+    {
+        tracing::info!("successfully notified init daemon");
     }
 }
 
-/// See sd_notify(3).
-fn notify(socket: &OsStr) -> io::Result<()> {
-    let to = match socket.as_encoded_bytes() {
-        #[cfg(target_os = "linux")]
-        [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(socket)?,
-    };
-    let from = UnixDatagram::unbound()?;
-    from.set_nonblocking(true)?;
-    from.send_to_addr(b"READY=1", &to).map(drop)
+/// Whether the node, if it has no data, bootstraps a cluster together with others.
+pub(super) fn begins_with_others(config: &ServerConfig) -> bool {
+    config.initial_cluster_state == InitialState::New
+        && config.initial_cluster.iter().any(|(name, _)| *name != config.name)
+}
+
+/// Tells systemd when the start is over, and at every change what `/readyz` says.
+///
+/// The start of a member is over when it has caught up: only then may a rolling restart stop the next one. The start of a node that waits
+/// to bootstrap a cluster is over without that. No quorum counts on it, and whoever has started it may start the next node only afterwards.
+pub(super) async fn keep_telling<P: Platform>(systemd: Systemd, node: Node<P>, begins_with_others: bool) {
+    let begun = Instant::now();
+    let (mut has_started, mut has_caught_up, mut told) = (false, false, String::new());
+    loop {
+        let mut ready = node.health().ready;
+        if ready.is_ok() && !has_caught_up {
+            has_caught_up = node.read(Consistency::Linearizable).await.is_ok();
+            ready = has_caught_up.then_some(()).ok_or_else(|| "this node has not caught up yet".to_owned());
+        }
+        let waits_for_others =
+            begins_with_others && node.cluster_id() == ClusterId::NONE && begun.elapsed() >= FINDS_CLUSTER_WITHIN;
+        let starts_now = !has_started && (ready.is_ok() || waits_for_others);
+        let line = status(&ready.map_or_else(|why| format!("not ready: {why}"), |()| "ready".to_owned()));
+        if starts_now || line != told {
+            let message = if starts_now { format!("READY=1\n{line}") } else { line.clone() };
+            if !systemd.tell(&message).await {
+                return;
+            }
+            told = line;
+        }
+        has_started |= starts_now;
+        sleep(if has_started { LOOKS_LATER_EVERY } else { LOOKS_EVERY }).await;
+    }
 }
