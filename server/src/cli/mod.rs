@@ -9,6 +9,7 @@ mod node;
 mod parser;
 
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -17,6 +18,7 @@ use self::node::NodeArgs;
 use self::parser::{parse, two_dashes};
 use crate::client::Endpoints;
 use crate::config::{ConfigError, ServerConfig};
+use crate::task::backup_series::Series;
 use crate::task::bench::Bench;
 use crate::task::frame::ApiFlag;
 use crate::task::request::{Operation, Request};
@@ -41,6 +43,9 @@ enum Task {
         /// Back up what one node has, for a cluster that has lost its quorum; the newest writes may be missing
         #[arg(long)]
         stale: bool,
+        /// Take FILE as a directory: write a backup there that is named by the time, then remove all but the newest N
+        #[arg(long, value_name = "N")]
+        keep: Option<NonZeroUsize>,
         #[command(flatten)]
         api: ApiFlag,
     },
@@ -136,7 +141,11 @@ impl Command {
         match cli.task {
             Some(Task::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
             Some(Task::Operation(operation)) => Ok(Self::Admin(Request { operation, program: Cli::command })),
-            Some(Task::Backup { file, stale, api }) => Ok(Self::Backup { file, api: api.into(), stale }),
+            Some(Task::Backup { file: dir, stale, keep: Some(keep), api }) => {
+                let operation = Operation::Series(Series { dir, keep, api: api.into(), stale });
+                Ok(Self::Admin(Request { operation, program: Cli::command }))
+            }
+            Some(Task::Backup { file, stale, keep: None, api }) => Ok(Self::Backup { file, api: api.into(), stale }),
             Some(Task::Ready { api }) => Ok(Self::Ready { api: api.into() }),
             Some(Task::Bench(bench)) => Ok(Self::Bench(bench)),
             Some(Task::Restore { file, node }) => Ok(Self::Restore { file, config: Box::new(node.config()?) }),
@@ -193,6 +202,7 @@ mod tests {
             ("member add n4 n4", "port"),
             ("member remove", "<MEMBER>"),
             ("backup", "<FILE>"),
+            ("backup dir --keep 0", "--keep"),
             ("ready --api nowhere", "--api"),
             ("restore b --peer-url nowhere", "--peer-url"),
             ("bench --clients 0", "--clients"),

@@ -63,7 +63,7 @@ pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, 
     let api = &api.reach().await;
     let failed = |error| BackupError::File { path: to.to_owned(), error };
     if to == Path::new("-") {
-        let taken = take(api, stale, &mut io::stdout().lock(), failed).await?;
+        let taken = take(api, stale, &mut io::stdout(), failed).await?;
         io::stdout().flush().map_err(failed)?;
         // Standard output has the backup.
         let _ = writeln!(io::stderr(), "{taken}");

@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod backup;
+pub(crate) mod backup_series;
 pub(crate) mod bench;
 mod etcd_files;
 #[allow(dead_code, unused_imports, reason = "commands that use all of it follow")]

@@ -6,6 +6,7 @@
 use clap::Subcommand;
 
 use super::admin::{Call, LeaderTask, MemberTask};
+use super::backup_series::Series;
 use super::frame::{AdminError, Console, Ended, code};
 use super::import::ImportTask;
 use super::manual::{Completions, Definition, ManPages};
@@ -30,6 +31,9 @@ pub(crate) enum Operation {
     Leader(LeaderTask),
     /// Write the keys and leases of a running etcd to a new file, which `quorate restore` takes
     Import(ImportTask),
+    /// `quorate backup --keep`
+    #[command(skip)]
+    Series(Series),
     /// Print the script with which a shell completes commands and flags
     Completions(Completions),
     /// Write the man pages to a directory
@@ -66,6 +70,7 @@ impl Request {
             Operation::Member(task) => Call::from(task).run().await?,
             Operation::Leader(task) => Call::from(task).run().await?,
             Operation::Import(task) => task.run().await.map_err(AdminError::new)?,
+            Operation::Series(series) => series.add().await.map_err(AdminError::new)?,
             Operation::Completions(task) => return task.run((self.program)(), console),
             Operation::Man(task) => return task.run((self.program)(), console),
         };
