@@ -46,8 +46,11 @@ metadata:
 spec:
   replicas: 3
   serviceName: quorate-peers
-  # All pods start at once: the first node cannot be ready alone. Updates still replace one pod at a time, when the last is ready.
+  # No node can be ready alone, so OrderedReady would never start the second pod.
   podManagementPolicy: Parallel
+  # With Parallel, a RollingUpdate stops a pod even if another is down, and ignores the disruption budget. So after each change of
+  # this file, run deploy/kubernetes/roll.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: quorate}
   template:
@@ -103,8 +106,9 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
+          # More memory than a busy node uses: a machine that runs short evicts the pods that exceed their request first.
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
+            requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -20,6 +20,8 @@ patches:
       spec:
         # The first node cannot be ready alone.
         podManagementPolicy: Parallel
+        # A RollingUpdate would stop a pod even if another is down. After a change, run: deploy/kubernetes/roll raftstarter
+        updateStrategy: {type: OnDelete, rollingUpdate: null}
         template:
           spec:
             # No pod labels itself.

@@ -1,32 +1,43 @@
 //! Checks the manifests in `deploy/kubernetes`. `kubernetes-validate` (from PyPI) compares them with the schemas of Kubernetes,
-//! strictly, so that unknown fields are errors. The variables that they set are compared with those of the binary.
+//! strictly, so that unknown fields are errors. Their variables and commands are given to the binary. `tests/manifests/run` gives them
+//! to a real control plane.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::SystemTime;
 
-use e2e::{output, quorate};
+use e2e::{Cluster, output, quorate};
 
-fn manifest() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/kubernetes/quorate.yaml")
+fn path(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)
 }
+
+fn read(file: &str) -> String {
+    fs::read_to_string(path(file)).expect("it is there")
+}
+
+/// The text between the first `from` and the next `to`.
+fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
+    text.split_once(from).and_then(|(_, rest)| rest.split_once(to)).expect(from).0
+}
+
+const NODES: &str = "deploy/kubernetes/quorate.yaml";
+const BACKUP: &str = "deploy/kubernetes/backup.yaml";
 
 /// The versions of Kubernetes to check: the oldest that has all fields, and the newest that the tool knows.
 const VERSIONS: [&str; 2] = ["1.30.0", "1.37.0"];
 
 #[test]
 fn the_schemas_have_every_field() {
-    let validate = |file: &Path, version: &str| {
-        let mut command = Command::new("kubernetes-validate");
-        command.args(["--strict", "--kubernetes-version", version]).arg(file).output()
-    };
     for version in VERSIONS {
-        match validate(&manifest(), version) {
+        let mut validate = Command::new("kubernetes-validate");
+        match validate.args(["--strict", "--kubernetes-version", version]).args([NODES, BACKUP].map(path)).output() {
             Ok(output) => {
                 let text =
                     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
                 assert!(output.status.success(), "{text}");
-                assert_eq!(text.matches(" passed for resource ").count(), 4, "{text}");
+                assert_eq!(text.matches(" passed for resource ").count(), 6, "{text}");
             }
             Err(error) => {
                 println!("SKIPPED: there is no kubernetes-validate here (pip install kubernetes-validate): {error}")
@@ -37,7 +48,7 @@ fn the_schemas_have_every_field() {
 
 #[test]
 fn its_variables_are_flags_of_ours() {
-    let manifest = fs::read_to_string(manifest()).expect("it is there");
+    let manifest = read(NODES);
     let mut command = quorate();
     command.arg("--help");
     let help = String::from_utf8(output(command).stdout).expect("UTF-8");
@@ -52,7 +63,7 @@ fn its_variables_are_flags_of_ours() {
 
 #[test]
 fn the_nodes_on_its_list_are_the_pods_that_there_are() {
-    let manifest = fs::read_to_string(manifest()).expect("it is there");
+    let manifest = read(NODES);
     let (_, rest) = manifest.split_once("value: \"quorate-0=").expect("the list");
     let list = format!("quorate-0={}", rest.split_once('"').expect("its end").0);
     let pods: Vec<_> = (0..3).map(|pod| format!("quorate-{pod}=quorate-{pod}.quorate-peers:2380")).collect();
@@ -60,4 +71,65 @@ fn the_nodes_on_its_list_are_the_pods_that_there_are() {
     for line in ["replicas: 3", "serviceName: quorate-peers", "publishNotReadyAddresses: true", "name: quorate-peers"] {
         assert!(manifest.contains(line), "{line}");
     }
+}
+
+#[test]
+fn no_controller_stops_a_pod_for_an_update() {
+    for file in [NODES, "deploy/raftstarter/kustomization.yaml"] {
+        assert!(read(file).contains("updateStrategy: {type: OnDelete"), "{file}");
+    }
+}
+
+#[test]
+fn a_pod_requests_more_memory_than_the_book_says_a_node_uses() {
+    let (limits, manifest) = (read("docs/src/reference/limits.md"), read(NODES));
+    let used = between(&limits, "| memory | ", " MiB").rsplit(' ').next().expect("a range");
+    let requested = between(between(&manifest, "requests: {cpu", "}"), "memory: ", "Mi");
+    let mib = |text: &str| text.parse::<u32>().expect(text);
+    assert!(mib(requested) > mib(used), "{requested} MiB are requested, and {used} are used");
+}
+
+#[test]
+fn the_job_keeps_the_newest_backups_and_removes_none_if_it_fails() {
+    let mut cluster = Cluster::started("cron-job", 1);
+    cluster.put(0, "a", "1");
+    let (dir, api) = (cluster.directory().path().join("backups"), format!("127.0.0.1:{}", cluster.nodes[0].api_port));
+    let job = || {
+        let mut command = quorate();
+        for word in between(&read(BACKUP), "args: [", "]").split(", ") {
+            match word.trim_matches('"') {
+                "/backups" => command.arg(&dir),
+                "quorate:8080" => command.arg(&api),
+                word => command.arg(word),
+            };
+        }
+        let output = output(command);
+        (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    };
+    let names = || {
+        let entries = fs::read_dir(&dir).expect("it was made").map(|entry| entry.expect("it is there").file_name());
+        let mut names: Vec<_> = entries.map(|name| name.into_string().expect("UTF-8")).collect();
+        names.sort();
+        names
+    };
+    let (code, said) = job();
+    assert!(code == Some(1) && said.contains("must be a directory"), "{said}");
+
+    fs::create_dir(&dir).expect("the test's directory is writable");
+    let create = |name: &str| File::create(dir.join(name)).expect("the test's directory is writable");
+    let old: Vec<_> = (10..25).map(|day| format!("quorate-2001-01-{day}T031700Z.backup")).collect();
+    let others = ["monday.backup".to_owned(), "quorate-2000-01-02T031700Z.backup.2.part".to_owned()];
+    others.iter().chain(&old).for_each(|name| drop(create(name)));
+    create("quorate-2000-01-01T031700Z.backup.1.part").set_modified(SystemTime::UNIX_EPOCH).expect("it is ours");
+    let (code, said) = job();
+    assert!(code == Some(0) && said.contains("1 key") && said.matches("removed ").count() == 2, "{said}");
+    let mut kept = names();
+    assert!(kept.pop().is_some_and(|new| said.contains(&new)), "{said}");
+    assert_eq!(kept, [&others[..], &old[2..]].concat());
+
+    create(&old[0]);
+    let before = names();
+    cluster.nodes[0].kill();
+    assert_eq!(job().0, Some(1));
+    assert_eq!(names(), before);
 }
