@@ -1,5 +1,5 @@
 # Short names for the commands of CONTRIBUTING.md.
-.PHONY: help install run build image test test-unit test-e2e lint fmt clean
+.PHONY: help install run build static image deb test test-unit test-e2e lint fmt clean
 
 help: ## List the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 12
@@ -9,17 +9,36 @@ run: ## Run a single node: data in ./data, API at http://127.0.0.1:8080 (Ctrl-C 
 	cargo run --release
 build: ## Build target/release/quorate
 	cargo build --release
-# A static binary for the C library of this host, without the whole-program optimisation of a release (the profile `image`).
-# RUSTFLAGS replaces the flags that the simulator needs, so this build has its own target directory.
+
+# The packages go to $(PACKAGES). They are built without the flags that only the simulator needs, and so in their own target directory.
+# PROFILE chooses another profile of cargo. TRIPLE chooses another target for the static binary.
+PACKAGES ?= target/packages
 TARGET_DIR ?= target/static
 IMAGE ?= quorate
-TRIPLE = $(shell rustc -vV | sed -n 's/^host: //p')
-image: ## Build the container image from a static binary: needs Docker
-	RUSTFLAGS=-Ctarget-feature=+crt-static cargo build --locked --profile image --target $(TRIPLE) --target-dir $(TARGET_DIR)
-	rm -rf $(TARGET_DIR)/image && mkdir -p $(TARGET_DIR)/image/data $(TARGET_DIR)/image/bin
-	ln -s /quorate $(TARGET_DIR)/image/bin/etcd
-	strip -o $(TARGET_DIR)/image/quorate $(TARGET_DIR)/$(TRIPLE)/image/quorate
-	DOCKER_BUILDKIT=0 docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile $(TARGET_DIR)/image
+SERVER = --locked --package quorate-server --bin quorate --profile $(PROFILE) --target-dir $(TARGET_DIR)
+FOLDER = $(patsubst dev,debug,$(PROFILE))
+static: PROFILE = image
+static: ## Build target/packages/quorate, a static binary
+	RUSTFLAGS= cargo rustc $(SERVER) $(if $(TRIPLE),--target $(TRIPLE)) -- -Ctarget-feature=+crt-static
+	mkdir -p $(PACKAGES)
+	strip -o $(PACKAGES)/quorate $(TARGET_DIR)/$(TRIPLE)/$(FOLDER)/quorate
+image: static ## Build the container image from the static binary: needs Docker
+	rm -rf $(TARGET_DIR)/context && mkdir -p $(TARGET_DIR)/context/data $(TARGET_DIR)/context/bin
+	ln -s /quorate $(TARGET_DIR)/context/bin/etcd
+	cp $(PACKAGES)/quorate $(TARGET_DIR)/context/
+	DOCKER_BUILDKIT=0 docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile $(TARGET_DIR)/context
+# Not static: only the host's own C library can use all the ways in which the host looks up names. BINARY packs one that is built already.
+STAGE = $(abspath $(TARGET_DIR))/deb
+deb: PROFILE = release
+deb: ## Build a Debian package in target/packages: needs cargo-deb and dpkg-dev
+	@cargo deb --version >/dev/null 2>&1 || { echo 'cargo-deb is missing; run: cargo install cargo-deb --locked' >&2; exit 1; }
+	$(if $(BINARY),,RUSTFLAGS= cargo build $(SERVER))
+	rm -rf $(STAGE) && mkdir -p $(STAGE)/release/man $(PACKAGES)
+	strip -o $(STAGE)/release/quorate $(or $(BINARY),$(TARGET_DIR)/$(FOLDER)/quorate)
+	cd $(STAGE)/release && ./quorate man man >/dev/null && gzip -9n man/*.1
+	cd $(STAGE)/release && for shell in bash zsh fish; do ./quorate completions $$shell >completions.$$shell || exit; done
+	CARGO_TARGET_DIR=$(STAGE) cargo deb --locked --package quorate-server --no-build --no-strip --output $(PACKAGES)/ $(DEB_FLAGS)
+
 test: ## Every test, the simulator's seeds included
 	cargo test --workspace --locked
 test-unit: ## The fast tests: units and routers, no processes and no simulator

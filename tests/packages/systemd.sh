@@ -1,0 +1,91 @@
+# shellcheck shell=bash
+# The step systemd of `run`: three hosts, which are containers with Debian and systemd, install the package and run a cluster.
+
+# The release of this machine, since the package needs its C library.
+make_root() {
+    local suite
+    suite="$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)"
+    debootstrap --variant=minbase --include=systemd,dbus "$suite" root
+    tar -cf root.tar -C root --exclude ./var/cache/apt --exclude ./var/lib/apt/lists --exclude ./usr/share/locale .
+    rm -rf root
+}
+
+# systemd needs the right to mount, for its own control groups and for the sandbox of the unit. The network has no way out.
+start_host() { # <name>
+    containers+=("$project-$1")
+    docker run --detach --name "$project-$1" --hostname "$1" --network "$project" --network-alias "$1" --env container=docker \
+        --cap-add SYS_ADMIN --security-opt apparmor=unconfined --cgroupns private --tmpfs /run --tmpfs /run/lock \
+        --volume "$packages:/packages:ro" "$project-host" \
+        sh -c 'mount -t cgroup2 none /sys/fs/cgroup || mount -o remount,rw /sys/fs/cgroup; exec /lib/systemd/systemd'
+}
+
+on() { # <host> <commands>
+    timeout 120 docker exec "$project-$1" bash -ec "$2"
+}
+
+is() { # <host> <property of the unit> <pattern>
+    on "$1" "systemctl show quorate --value --property $2 | grep -Ex '$3' || ! systemctl status quorate"
+}
+
+first_start() {
+    local host
+    for host in n1 n2 n3; do
+        must "$host boots" start_host "$host"
+        eventually 60 on "$host" 'systemctl is-active multi-user.target' || fail "systemd runs on $host"
+        must "$host installs the package" on "$host" 'dpkg -i /packages/quorate_*.deb'
+        must "that starts nothing" is "$host" ActiveState inactive
+        on "$host" "sed -i -E -e '/STATE=/! s/^#QUORATE/QUORATE/; s/NAME=n1/NAME=$host/; s/10\.0\.0\./n/g' /etc/quorate.env"
+        on "$host" 'printf "QUORATE_ELECTION_TIMEOUT_M%s\n" IN_MS=1000 AX_MS=2000 >>/etc/quorate.env'
+    done
+    must "systemd has no remark on the unit" on n1 'said=$(systemd-analyze verify --man=no quorate.service 2>&1); echo "$said"; [ -z "$said" ]'
+    must "its exposure is at most 1.5 of 10" on n1 'systemd-analyze security --threshold 15 quorate.service'
+    must "the first start of n1 returns without the others" on n1 'systemctl enable --now quorate'
+    must "its status says why it is not ready" is n1 StatusText 'not ready: .*n2.*'
+    for host in n2 n3; do must "$host starts" on "$host" 'systemctl enable --now quorate'; done
+    for host in n1 n2 n3; do must "$host gets ready" eventually 60 is "$host" StatusText ready; done
+    must "a key is written" on n1 'quorate put a 1'
+    must "the node runs as its user, in the sandbox" on n1 'cd /proc/$(systemctl show quorate --value --property MainPID)
+        [ "$(stat -c %U .)" = quorate ]; grep -P "^Seccomp:\t2" status; grep " / / ro," mountinfo'
+    must "it can read its disk and its process" on n1 'exec 3<>/dev/tcp/127.0.0.1/8080; printf "GET /metrics HTTP/1.0\r\n\r\n" >&3
+        [ "$(grep -cE "^(quorate_disk_total_bytes|process_start_time_seconds) [1-9]" <&3)" = 2 ]'
+}
+
+restarts() {
+    local host
+    for host in n1 n2 n3; do must "$host is ready when its restart returns" on "$host" 'systemctl restart quorate; quorate ready'; done
+    on n1 'systemctl kill --signal KILL quorate'
+    must "a node that is killed is started again" eventually 60 is n1 NRestarts 1
+    for host in n1 n2 n3; do must "$host stops in an orderly way" on "$host" 'systemctl stop quorate; ! systemctl is-failed quorate'; done
+    must "a member without a quorum does not count as started" on n1 '! timeout 6 systemctl start quorate'
+    must "it goes on starting" is n1 ActiveState activating
+    for host in n2 n3; do must "$host starts" on "$host" 'systemctl start quorate'; done
+    must "so n1 has started, too" eventually 60 is n1 ActiveState active
+    on n3 'echo QUORATE_STORE=wrong >>/etc/quorate.env'
+    must "a wrong setting fails the start" on n3 '! systemctl restart quorate'
+    must "it is not tried again" is n3 ActiveState failed
+    must "n3 starts when that is repaired" on n3 'sed -i /=wrong/d /etc/quorate.env; systemctl start quorate'
+}
+
+life_of_the_package() {
+    local pid
+    pid="$(on n1 'systemctl show quorate --value --property MainPID')"
+    must "an upgrade keeps the settings" on n1 'dpkg -i /packages/quorate_*.deb; grep -x QUORATE_NAME=n1 /etc/quorate.env'
+    must "it leaves the node running" is n1 MainPID "$pid"
+    must "a removal keeps settings and data" on n1 'cp /etc/quorate.env /root; dpkg -r quorate; ls /var/lib/quorate/data/identity'
+    must "it stops the node" is n1 MainPID 0
+    must "a purge keeps only the data" on n1 'dpkg -P quorate; ls /var/lib/quorate/data/identity; [ -z "$(find /etc -name "quorate*")" ]'
+    must "the node comes back with its data" on n1 'dpkg -i /packages/quorate_*.deb; cp /root/quorate.env /etc; systemctl start quorate
+        [ "$(quorate get a)" = 1 ]'
+    must "the settings of the package make a single node" on n3 'dpkg -P quorate; rm -r /var/lib/quorate; dpkg -i /packages/quorate_*.deb
+        systemctl start quorate; quorate put a 2'
+}
+
+step_systemd() {
+    has_docker "the package under systemd" || return 0
+    install_once host "Debian with systemd, which needs root and debootstrap" make_root
+    must "there is an image of a host" docker import "$cache/host/root.tar" "$project-host"
+    docker network create --internal "$project" >/dev/null
+    first_start
+    restarts
+    life_of_the_package
+}
