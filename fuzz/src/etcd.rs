@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{EventType, KeyValue, RangeRequest, Request, TxnRequest};
-use quorate_kv::{self as kv, Action, Answer, Done, Kv, Retention};
+use quorate_kv::{self as kv, Action, Answer, Done, Kv, Once, Put, Reply, Retention};
 
 use super::input::Input;
 
@@ -54,7 +54,7 @@ impl Store {
         let mut numbers = Input(bytes);
         let (first, second) = (numbers.u64(), numbers.u64());
         let id = first.cast_signed();
-        match kind % 10 {
+        match kind % 12 {
             0 => self.txn(alone(Request::Range(Message::decode(bytes)?))),
             1 => self.txn(alone(Request::Put(Message::decode(bytes)?))),
             2 => self.txn(alone(Request::DeleteRange(Message::decode(bytes)?))),
@@ -64,6 +64,11 @@ impl Store {
             6 => drop(self.act(&Action::Renew { ids: vec![id, second.cast_signed()] })),
             7 => drop(self.act(&Action::Revoke { id })),
             8 => drop(self.act(&Action::Retain(Retention { seconds: first, bytes: second }))),
+            10 => {
+                let (key, value) = (Bytes::copy_from_slice(numbers.bytes(2)), Bytes::copy_from_slice(bytes));
+                self.act(&Action::Put(Put { key, value, condition: None, lease: id, ttl_s: second.cast_signed() }));
+            }
+            11 => self.twice(Message::decode(bytes)?),
             _ => self.wait(Duration::from_secs(first % 10_000)),
         }
         Ok(())
@@ -77,6 +82,17 @@ impl Store {
         assert!((revision..=revision + u64::from(answer.outcome.is_ok())).contains(&answer.revision));
         self.check_since(revision, keys);
         answer
+    }
+
+    /// Any bytes as a named write, on a copy of the state. If they have got a receipt, their repeat changes nothing.
+    fn twice(&self, once: Once) {
+        let (mut state, command) = (self.state.clone(), once.into_command());
+        let first = Reply::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply");
+        let before = state.clone();
+        match Reply::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply") {
+            Reply::Repeated(kept) => assert!(state == before && (kept.is_cut || first == Reply::First(kept.answer))),
+            again => assert!(matches!(again, Reply::First(_)) && kv::revision(&state) == kv::revision(&self.state)),
+        }
     }
 
     fn wait(&mut self, time: Duration) {

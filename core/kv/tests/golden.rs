@@ -12,7 +12,8 @@ use files::golden;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use quorate_kv::{
-    Action, Alarm, Answer, Command, Condition, Document, Kv, LastBackup, Outcome, Response, Roll, Seat, Settings,
+    Action, Alarm, Answer, Command, Condition, Document, Kv, LastBackup, Once, Outcome, Put, Reply, Response, Roll,
+    Seat, Settings,
 };
 
 /// All pairs, each with the lengths of its key and its value.
@@ -121,4 +122,27 @@ fn key_value_machine_with_a_backup() {
         Kv.apply(&context(2), &Action::NoteBackup(next).encode(), &mut state);
         assert_eq!(LastBackup::read(&state), Some(noted));
     }
+}
+
+/// Named writes, with every kind of reply that a small state can give.
+#[test]
+fn key_value_machine_with_receipts() {
+    let put = Put { key: "a".into(), value: "\0".into(), condition: Some(Condition::Absent), lease: 7, ttl_s: 60 };
+    let write = golden("kv-action-put-v2", &Action::Put(put.clone()).encode());
+    assert_eq!(Action::decode(&write), Ok(Action::Put(put)));
+    let first = Once { key: "name".into(), fingerprint: "one".into(), choice: 7, write };
+    assert_eq!(Once::from_command(&golden("kv-once-v2", &first.clone().into_command())).as_ref(), Ok(&first));
+    let copies = [
+        ("first", first.clone()),
+        ("repeated", Once { choice: 8, ..first.clone() }),
+        ("reused", Once { fingerprint: "two".into(), ..first.clone() }),
+        ("missed", Once { key: "other".into(), ..first }),
+    ];
+    let mut state = BTreeMap::new();
+    let context = Context::new(LogId::new(1, 1)).as_version(2).at(std::time::Duration::from_secs(1));
+    for (name, once) in copies {
+        let reply = Kv.apply(&context, &once.into_command(), &mut state);
+        Reply::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("whole");
+    }
+    golden("kv-state-with-receipts-v2", &dump(&state));
 }

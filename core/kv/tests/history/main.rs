@@ -2,6 +2,7 @@
 
 mod guard;
 mod model;
+mod pages;
 mod retention;
 
 use std::collections::BTreeMap;
@@ -16,8 +17,8 @@ use quorate_kv::api::{
     Compare, DeleteRangeRequest, Event, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quorate_kv::{
-    Action, Answer, Command, Document, Kv, Refusal, SKIPPED_BY_NEW_CLUSTER, Span, attached, events, events_in, lease,
-    range, revision,
+    Action, Answer, Command, Condition, Document, Kv, Put, Refusal, SKIPPED_BY_NEW_CLUSTER, Span, attached, events,
+    events_in, lease, range, revision,
 };
 
 type State = BTreeMap<Bytes, Bytes>;
@@ -103,9 +104,16 @@ fn txns() -> impl Strategy<Value = TxnRequest> {
     txn(prop_oneof![5 => op, 1 => inner].boxed())
 }
 
+fn single_puts() -> impl Strategy<Value = Action> {
+    let condition = prop::option::of(prop::sample::select(vec![Condition::Present, Condition::Absent]));
+    (keys(), values(), condition, 0i64..4, 0i64..2)
+        .prop_map(|(key, value, condition, lease, ttl_s)| Action::Put(Put { key, value, condition, lease, ttl_s }))
+}
+
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let act = prop_oneof![
         1 => Just(Action::Begin { cluster: 7 }),
+        4 => single_puts(),
         12 => txns().prop_map(Action::Txn),
         2 => (0i64..30).prop_map(|revision| Action::Compact { revision }),
         3 => (0i64..4, -1i64..4).prop_map(|(id, ttl_s)| Action::Grant { id, ttl_s }),
@@ -163,7 +171,7 @@ impl Both {
             Step::Act(action) => {
                 let bytes = action.encode();
                 prop_assert_eq!(Action::decode(&bytes), Ok(action.clone()));
-                let answer = Kv.apply(&context, &bytes, &mut self.state);
+                let answer = Kv.apply(&context.as_version(version.max(action.version())), &bytes, &mut self.state);
                 prop_assert_eq!(Answer::decode(&answer), Ok(self.model.apply(action, self.time)), "{:?}", action);
             }
             Step::Read(request) => {
@@ -196,6 +204,7 @@ impl Both {
         for revision in 0..=revision + 1 {
             prop_assert_eq!(range(&self.state, &all(revision)), self.model.range(None, &all(revision)));
         }
+        pages::compare(&self.state, &self.model)?;
         for id in 0..5 {
             let known = leases.get(&id);
             prop_assert_eq!(lease(&self.state, id).map(|lease| (lease.ttl_s, lease.expires)), known.copied());

@@ -10,7 +10,7 @@ use quorate_kv::api::{
     PutResponse, RangeRequest, RangeResponse, Request, RequestOp, Response, ResponseHeader, SortOrder, SortTarget,
     TxnRequest, TxnResponse,
 };
-use quorate_kv::{Action, Answer, Done, Refusal, Span, TTL_S_MIN};
+use quorate_kv::{Action, Answer, Done, Put, Refusal, Span, TTL_S_MIN};
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
@@ -132,8 +132,25 @@ impl Model {
                 self.end(*id);
                 Ok(Done::Done)
             }
+            Action::Put(put) => self.put_if(put.clone(), time),
             _ => unreachable!("the test makes no other"),
         }
+    }
+
+    fn put_if(&mut self, Put { key, value, condition, lease, ttl_s }: Put, time: Duration) -> Result<Done, Refusal> {
+        let (mut keys, mut events) = (self.now(), Vec::new());
+        let mod_revision = keys.get(&key).map(|kv| kv.mod_revision.unsigned_abs());
+        if condition.is_some_and(|condition| !condition.holds(mod_revision)) {
+            return Ok(Done::Missed { mod_revision });
+        }
+        if ttl_s != 0 {
+            self.carry_out(&Action::Grant { id: lease, ttl_s }, time)?;
+        }
+        (lease == 0 || self.leases.contains_key(&lease)).then_some(()).ok_or(Refusal::LeaseNotFound)?;
+        self.put(&mut keys, &mut events, &PutRequest { key: key.clone(), value, lease, ..PutRequest::default() });
+        let (create_revision, version) = (keys[&key].create_revision.unsigned_abs(), keys[&key].version.unsigned_abs());
+        self.commit(keys, events);
+        Ok(Done::Put { create_revision, version })
     }
 
     fn end(&mut self, id: i64) {
