@@ -5,8 +5,10 @@ mod coordination;
 mod dialects;
 mod gateway;
 mod insight;
+mod keys;
 mod members;
 mod preconditions;
+mod repeats;
 mod status;
 mod ui;
 
@@ -62,6 +64,12 @@ impl Server {
 
     async fn send(&self, method: &str, uri: &str, body: impl Into<Body>) -> Answer {
         self.call(Request::builder().method(method).uri(uri).body(body.into()).expect("a request")).await
+    }
+
+    async fn send_with(&self, method: &str, uri: &str, headers: &[(&str, &str)], body: &'static str) -> Answer {
+        let request = Request::builder().method(method).uri(uri);
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        self.call(request.body(body.into()).expect("a request")).await
     }
 
     async fn call(&self, request: Request<Body>) -> Answer {

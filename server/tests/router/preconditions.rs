@@ -1,7 +1,5 @@
 //! Writes and reads with conditions.
 
-use axum::body::Body;
-use axum::http::Request;
 use quorate_server::dialect::Dialect;
 use serde_json::json;
 
@@ -9,9 +7,8 @@ use crate::{Answer, Server};
 
 impl Server {
     /// Sends a request with one more header.
-    async fn send_if(&self, method: &str, uri: &str, (name, value): (&str, &str), body: &'static str) -> Answer {
-        let request = Request::builder().method(method).uri(uri).header(name, value).body(Body::from(body));
-        self.call(request.expect("a request")).await
+    async fn send_if(&self, method: &str, uri: &str, header: (&str, &str), body: &'static str) -> Answer {
+        self.send_with(method, uri, &[header], body).await
     }
 }
 
