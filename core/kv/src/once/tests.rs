@@ -102,7 +102,7 @@ proptest! {
                 (Reply::Reused(()), Some((_, first_len, _))) => prop_assert_ne!(len, first_len),
                 (Reply::Repeated(kept), Some((_, first_len, answer))) => {
                     prop_assert_eq!(len, first_len);
-                    prop_assert!(if kept.is_cut { len >= 300 } else { kept.answer == answer && len < 600 });
+                    prop_assert!(if kept.is_cut { len >= 300 } else { kept.answer == answer && len < 600 }, "{kept:?}");
                     let [kept, first] = [&kept.answer, &answer].map(|bytes| Answer::decode(bytes).expect("an answer"));
                     prop_assert_eq!(kept.revision, first.revision);
                     prop_assert!(matches!(kept.outcome, Ok(Done::Txn(txn)) if txn.succeeded));
