@@ -39,13 +39,18 @@ pub(crate) fn check_whole(headers: &HeaderMap) -> Result<(), Problem> {
     Err(Problem::new(Kind::InvalidRequest, detail))
 }
 
-/// A body as JSON. An error shows the `example`.
+/// A body as a JSON object. An error shows the `example`.
 pub(crate) fn parse_json<'a, T: Deserialize<'a>>(body: &'a Bytes, example: &str) -> Result<T, Problem> {
+    let invalid =
+        |why: &str| Problem::new(Kind::InvalidRequest, format!("{why}; the body must be {example}")).of_write();
+    // serde would take its items for the fields, in their order.
+    if body.trim_ascii_start().starts_with(b"[") {
+        return Err(invalid("this is an array, not an object"));
+    }
     serde_json::from_slice(body).map_err(|error| {
         // That check names a byte order mark.
-        let why =
-            Document::parse(body).err().filter(|_| error.is_syntax()).map_or(error.to_string(), |why| why.to_string());
-        Problem::new(Kind::InvalidRequest, format!("{why}; the body must be {example}")).of_write()
+        let why = Document::parse(body).err().filter(|_| error.is_syntax());
+        invalid(&why.map_or(error.to_string(), |why| why.to_string()))
     })
 }
 

@@ -159,7 +159,16 @@ pub(crate) async fn promote<P: Platform>(
 pub(crate) async fn transfer<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<Response, Problem> {
     let example = r#"{"to": "n2"}, or {} for the voter that has most of the log"#;
     let Transfer { to } = parse(body, api.limits.value_bytes_max, example).await?;
-    let id = api.node.transfer_leadership(to.as_deref()).await?;
+    let id = api.node.transfer_leadership(to.as_deref()).await.map_err(|error| {
+        let is_alone = api.node.cluster().nodes.iter().filter(|node| node.voter).count() == 1;
+        match error {
+            // Trying again would not help.
+            MemberError::Unreachable(_) if is_alone && to.is_none() => {
+                MemberError::Conflict("this cluster has only one voter; add a member, or promote a learner".to_owned())
+            }
+            other => other,
+        }
+    })?;
     let leader = api.node.cluster().nodes.into_iter().find(|node| node.id == id);
     Ok(json(&Changed { id: id.to_string(), name: leader.map(|node| node.member.name) }))
 }

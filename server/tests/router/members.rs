@@ -18,7 +18,7 @@ async fn what_makes_no_sense_is_refused_before_anything_is_done() {
     ] {
         server.post("/cluster/nodes", body).await.not_applied(400, "invalid-request");
     }
-    for body in ["", "\"n1\"", r#"{"from": "n1"}"#, r#"{"to": 1}"#] {
+    for body in ["", "\"n1\"", r#"{"from": "n1"}"#, r#"{"to": 1}"#, r#"["n1"]"#] {
         server.post("/cluster/leader", body).await.not_applied(400, "invalid-request");
     }
     server.delete("/cluster/nodes/n1?force=maybe").await.not_applied(400, "invalid-query");
@@ -28,4 +28,9 @@ async fn what_makes_no_sense_is_refused_before_anything_is_done() {
     {
         server.send(method, path, "").await.problem(405, "method-not-allowed");
     }
+}
+
+#[tokio::test]
+async fn the_only_voter_says_that_no_other_could_lead() {
+    Server::start().await.post("/cluster/leader", "{}").await.not_applied(409, "conflict");
 }
