@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `GET /` | name, version, links |
 //! | `GET /ui` | the page for people; a browser that asks for `/` is sent there |
+//! | `GET /openapi.json` | all of this in OpenAPI |
 //! | `GET /healthz`, `GET /livez` | `ok` while the node is alive |
 //! | `GET /readyz` | `ok` while the node can serve |
 //! | `GET /metrics` | numbers for Prometheus |
@@ -51,6 +52,7 @@ mod limits;
 mod listing;
 mod locks;
 mod metrics;
+mod openapi;
 mod precondition;
 pub mod problem;
 mod query;
@@ -123,6 +125,7 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .route("/ui", get(ui::page))
         .route("/ui/", get(ui::file))
         .route("/ui/{file}", get(ui::file))
+        .route("/openapi.json", get(openapi::get))
         .route("/healthz", get(health::live::<P>))
         .route("/livez", get(checks::live::<P>))
         .route("/livez/{check}", get(checks::live::<P>))
@@ -159,7 +162,7 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .method_not_allowed_fallback(method_not_allowed)
         .layer(MapResponseLayer::new(uncached))
         .with_state(api)
-        .merge(etcd)
+        .merge(etcd.method_not_allowed_fallback(method_not_allowed))
 }
 
 async fn index(request: Request) -> Response {
@@ -169,7 +172,7 @@ async fn index(request: Request) -> Response {
     response::json(&json!({
         "name": "quorate",
         "version": env!("CARGO_PKG_VERSION"),
-        "links": { "nodes": "/cluster/nodes", "keys": "/kv", "live": "/livez", "ready": "/readyz", "ui": "/ui" },
+        "links": { "nodes": "/cluster/nodes", "keys": "/kv", "live": "/livez", "ready": "/readyz", "openapi": "/openapi.json", "ui": "/ui" },
     }))
 }
 

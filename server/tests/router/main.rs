@@ -7,6 +7,7 @@ mod gateway;
 mod insight;
 mod keys;
 mod members;
+mod openapi;
 mod preconditions;
 mod repeats;
 mod status;
@@ -435,6 +436,8 @@ async fn nothing_there() {
         ("PUT", "/kv", &["GET", "HEAD", "DELETE"]),
         ("DELETE", "/cluster/nodes", &["GET", "HEAD", "POST"]),
         ("POST", "/healthz", &["GET", "HEAD"]),
+        ("POST", "/version", &["GET", "HEAD"]),
+        ("GET", "/v3/kv/range", &["POST"]),
     ] {
         let answer = server.send(method, path, "").await;
         let mut allowed: Vec<_> = answer.header("allow").expect("an Allow header").split(',').map(str::trim).collect();

@@ -17,7 +17,7 @@ pub(super) const HTTP_METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", OTHE
 /// Routes of HTTP: a beginning, and what may follow it.
 pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("", &["/", KEY, HISTORY, MEMBER, PROMOTE, DIALECT, OTHER]),
-    ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "kv"]),
+    ("/", &["healthz", "livez", "readyz", "health", "version", "metrics", "openapi.json", "kv"]),
     ("/", &["ui"]),
     ("", &["/txn", "/watch", "/leases", LEASE, RENEW, LOCK]),
     ("/cluster/", &["slow", "clients", "usage", "writers", "log-level"]),

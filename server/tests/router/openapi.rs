@@ -1,0 +1,147 @@
+//! `/openapi.json` describes what the router serves, no more and no less. Its parts are in `server/src/rest/openapi`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::*;
+
+async fn document(server: &Server) -> Value {
+    server.get("/openapi.json").await.ok().json()
+}
+
+fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+/// What a reference points to; any other value as it is.
+fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
+    let Some(target) = value["$ref"].as_str() else { return value };
+    document.pointer(&target[1..]).unwrap_or_else(|| panic!("there is nothing at {target}"))
+}
+
+/// A path of this pattern, with `part` for each `{name}`.
+fn filled(pattern: &str, part: &str) -> String {
+    pattern.split('/').map(|one| if one.starts_with('{') { part } else { one }).collect::<Vec<_>>().join("/")
+}
+
+/// Not etcd's API, the files of the page, axum's fallback, or a route that only refuses an empty name.
+fn is_of_rest(path: &str) -> bool {
+    let first = path.split('/').nth(1).unwrap_or_default();
+    let is_etcd =
+        matches!(first, "v3" | "v3beta" | "health" | "version") || (first.contains('.') && path[1..].contains('/'));
+    !is_etcd && !path.starts_with("/ui/") && !first.starts_with('{') && (path == "/" || !path.ends_with('/'))
+}
+
+#[track_caller]
+fn assert_same(what: &str, served: &BTreeSet<String>, described: &BTreeSet<String>) {
+    let (missing, extra) = (Vec::from_iter(served - described), Vec::from_iter(described - served));
+    assert!(
+        missing.is_empty() && extra.is_empty(),
+        "{what}: in server/src/rest/openapi add {missing:#?} and remove {extra:#?}"
+    );
+}
+
+#[tokio::test]
+async fn routes_and_methods_are_those_of_the_router() {
+    let server = Server::start().await;
+    // A router lists its paths only here.
+    let router = format!("{:?}", server.app);
+    let mut served = BTreeSet::new();
+    for path in router.split('"').filter(|text| text.starts_with('/') && is_of_rest(text)) {
+        let answer = server.send("TRACE", &filled(path, "1"), "").await;
+        let methods = answer.header("allow").expect(path).split(',').filter(|method| *method != "HEAD");
+        served.extend(methods.map(|method| format!("{method} {}", filled(path, "{}"))));
+    }
+    let mut described = BTreeSet::new();
+    for (path, methods) in members(&document(&server).await["paths"]) {
+        described
+            .extend(members(methods).map(|(method, _)| format!("{} {}", method.to_uppercase(), filled(path, "{}"))));
+    }
+    assert_same("routes", &served, &described);
+    assert_eq!(server.get("/").await.json()["links"]["openapi"], "/openapi.json");
+}
+
+#[tokio::test]
+async fn query_parameters_are_those_that_each_route_knows() {
+    let server = Server::start().await;
+    let document = document(&server).await;
+    let (mut served, mut described) = (BTreeSet::new(), BTreeSet::new());
+    // Probes ignore what they do not know, so they do not tell.
+    for (path, methods) in
+        members(&document["paths"]).filter(|(path, _)| !path.starts_with("/livez") && !path.starts_with("/readyz"))
+    {
+        for (method, operation) in members(methods) {
+            let method = method.to_uppercase();
+            let answer = server.send(&method, &format!("{}?unknown=1", filled(path, "1")), "").await;
+            let refusal = if answer.status == 400 { answer.json()["detail"].clone() } else { Value::Null };
+            let known = refusal.as_str().and_then(|detail| detail.split_once("the parameters of this path are: "));
+            let known = known.into_iter().flat_map(|(_, names)| names.split(", ")).filter(|name| *name != "none");
+            served.extend(known.map(|name| format!("{method} {path}?{name}")));
+            let parameters =
+                operation["parameters"].as_array().into_iter().flatten().map(|one| resolved(&document, one));
+            let names = parameters.filter(|one| one["in"] == "query").filter_map(|one| one["name"].as_str());
+            described.extend(names.map(|name| format!("{method} {path}?{name}")));
+        }
+    }
+    assert_same("query parameters", &served, &described);
+}
+
+/// Each `"name", StatusCode::STATUS, "title"` in the Rust files below a folder.
+fn problems_in(folder: &Path, found: &mut BTreeSet<String>) {
+    for path in folder.read_dir().expect("a folder").map(|entry| entry.expect("it can be read").path()) {
+        if path.is_dir() {
+            problems_in(&path, found);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let source = std::fs::read_to_string(path).expect("text");
+            for pieces in Vec::from_iter(source.split('"')).windows(3) {
+                let status = pieces[1].trim_matches([',', ' ', '\n']).strip_prefix("StatusCode::");
+                let status = status.filter(|name| name.chars().all(|c| c.is_ascii_uppercase() || c == '_'));
+                found.extend(status.map(|status| format!("{}: {status}, {}", pieces[0], pieces[2])));
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn types_of_problems_are_those_in_the_code() {
+    let document = document(&Server::start().await).await;
+    let mut served = BTreeSet::new();
+    problems_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/rest"), &mut served);
+    let paths = document["paths"].to_string();
+    let row = |(name, example): (&String, &Value)| {
+        // An operation cannot have the problem that it does not exist.
+        assert!(
+            paths.contains(&format!("/examples/{name}\"")) || name == "method-not-allowed",
+            "no operation has {name}"
+        );
+        let status = serde_json::from_value(example["value"]["status"].clone()).expect("a number");
+        let status = StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason()).expect("a status");
+        format!(
+            "{name}: {}, {}",
+            status.to_uppercase().replace(' ', "_"),
+            example["value"]["title"].as_str().expect("text")
+        )
+    };
+    assert_same("problems", &served, &members(&document["components"]["examples"]).map(row).collect());
+}
+
+#[tokio::test]
+async fn references_lead_somewhere_and_operations_have_names_of_their_own() {
+    let document = document(&Server::start().await).await;
+    let (mut open, mut names, mut used) = (vec![&document], BTreeSet::new(), BTreeSet::new());
+    while let Some(value) = open.pop() {
+        resolved(&document, value);
+        used.extend(value["$ref"].as_str());
+        assert!(value["operationId"].as_str().is_none_or(|name| names.insert(name)), "{}", value["operationId"]);
+        for (name, member) in members(value) {
+            assert!(!name.contains(' '), "a text with a comma needs quotes in YAML: {name:?}");
+            open.push(member);
+        }
+        open.extend(value.as_array().into_iter().flatten());
+    }
+    for kind in ["schemas", "parameters", "headers"] {
+        for (name, _) in members(&document["components"][kind]) {
+            assert!(used.contains(format!("#/components/{kind}/{name}").as_str()), "nothing refers to {kind}/{name}");
+        }
+    }
+}
