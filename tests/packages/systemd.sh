@@ -27,6 +27,11 @@ is() { # <host> <property of the unit> <pattern>
     on "$1" "systemctl show quorate --value --property $2 | grep -Ex '$3' || ! systemctl status quorate"
 }
 
+# answers <host> <request> <body> <pattern>: the hosts have no curl.
+answers() {
+    on "$1" "exec 3<>/dev/tcp/127.0.0.1/8080; printf '$2 HTTP/1.0\r\nHost: localhost\r\nContent-Length: ${#3}\r\n\r\n$3' >&3; grep -E '$4' <&3"
+}
+
 first_start() {
     local host
     for host in n1 n2 n3; do
@@ -43,11 +48,11 @@ first_start() {
     must "its status says why it is not ready" is n1 StatusText 'not ready: .*n2.*'
     for host in n2 n3; do must "$host starts" on "$host" 'systemctl enable --now quorate'; done
     for host in n1 n2 n3; do must "$host gets ready" eventually 60 is "$host" StatusText ready; done
-    must "a key is written" on n1 'quorate put a 1'
+    must "a key is written" answers n1 'PUT /kv/a' 4711 ' 200 OK'
     must "the node runs as its user, in the sandbox" on n1 'cd /proc/$(systemctl show quorate --value --property MainPID)
         [ "$(stat -c %U .)" = quorate ]; grep -P "^Seccomp:\t2" status; grep " / / ro," mountinfo'
-    must "it can read its disk and its process" on n1 'exec 3<>/dev/tcp/127.0.0.1/8080; printf "GET /metrics HTTP/1.0\r\n\r\n" >&3
-        [ "$(grep -cE "^(quorate_disk_total_bytes|process_start_time_seconds) [1-9]" <&3)" = 2 ]'
+    must "it can measure its disk" answers n1 'GET /metrics' '' '^quorate_disk_total_bytes [1-9]'
+    must "it can measure its process" answers n1 'GET /metrics' '' '^process_start_time_seconds [1-9]'
 }
 
 restarts() {
@@ -74,10 +79,10 @@ life_of_the_package() {
     must "a removal keeps settings and data" on n1 'cp /etc/quorate.env /root; dpkg -r quorate; ls /var/lib/quorate/data/identity'
     must "it stops the node" is n1 MainPID 0
     must "a purge keeps only the data" on n1 'dpkg -P quorate; ls /var/lib/quorate/data/identity; [ -z "$(find /etc -name "quorate*")" ]'
-    must "the node comes back with its data" on n1 'dpkg -i /packages/quorate_*.deb; cp /root/quorate.env /etc; systemctl start quorate
-        [ "$(quorate get a)" = 1 ]'
+    must "the node comes back with its data" on n1 'dpkg -i /packages/quorate_*.deb; cp /root/quorate.env /etc; systemctl start quorate'
+    must "it has the key" answers n1 'GET /kv/a' '' '^4711$'
     must "the settings of the package make a single node" on n3 'dpkg -P quorate; rm -r /var/lib/quorate; dpkg -i /packages/quorate_*.deb
-        systemctl start quorate; quorate put a 2'
+        systemctl start quorate; quorate ready'
 }
 
 step_systemd() {
