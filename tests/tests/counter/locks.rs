@@ -51,6 +51,8 @@ fn a_waiter_keeps_its_place_when_its_node_ends_and_a_watch_is_told_to_move_on() 
     let [killed, stopped, last] = [0, 1, 2].map(|node| cluster.nodes[node].api_port);
     let (mut client, wish) = (Client::new(&[last]), json!({ "ttl": 600 }));
     let holder = client.post("/locks/job", "holder", &wish);
+    let writer = client.get(&format!("/cluster/writers?revisions={}", holder["token"])).json();
+    assert_eq!(writer["writers"][0]["revision"], holder["token"], "the node knows who took the lock: {writer}");
     let _first = send(killed, &post("/locks/job", "first", &wish));
     until_waiting(&mut client, 1);
     let mut second = send(stopped, &post("/locks/job", "second", &wish)).expect("it connects");

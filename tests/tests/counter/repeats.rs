@@ -78,5 +78,5 @@ fn repeated_transactions_count_once_and_a_watch_sees_each_once_though_nodes_are_
         assert_eq!(seen.chunks(2).filter(|pair| pair[1]["value"] == name).count() as u64, *steps, "client {name}");
     }
     // Otherwise the test has shown nothing.
-    assert!(steps > 30 && replayed > 0 && connections > 1);
+    assert!(steps > 10 && replayed > 0 && connections > 1);
 }

@@ -6,12 +6,14 @@
 
 mod line;
 
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use openraft_rt::{AsyncRuntime, Instant, Select3};
+use futures_util::future::BoxFuture;
+use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate::inside::Platform;
-use quorate::{Bytes, Consistency, Reason};
+use quorate::{Bytes, Consistency};
 use quorate_core::StateRef;
 use quorate_kv::Refusal;
 use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
@@ -74,10 +76,13 @@ impl<P: Platform> Store<P> {
         {
             return Ok(Waited::Locked(holder));
         }
-        // A task learns what became of a write even if the caller has gone, and can undo it.
-        let (client, answer) = oneshot::channel();
-        drop(P::Runtime::spawn(serve(self.clone(), bid, identity, client)));
-        answer.await.unwrap_or(Err(Error::Unknown(Reason::Stopping)))
+        let (client, mut answer) = oneshot::channel();
+        let mut work = Finishing::<P>(Some(Box::pin(serve(self.clone(), bid, identity, client))), PhantomData);
+        let answer = match P::Runtime::select2(&mut answer, work.run()).await {
+            Select2::First(answer) => answer,
+            Select2::Second(()) => answer.await,
+        };
+        answer.unwrap_or_else(|_| Err(Error::other_answer()))
     }
 
     /// The queue of a lock now, as the place with this token sees it.
@@ -93,6 +98,27 @@ impl<P: Platform> Store<P> {
         let (key, revision) = holder.map_or((name.clone(), -1), |holder| (holder.key, token));
         let ticket = Ticket { name, key, revision, lease: 0 };
         self.txn_once(txn(ticket.is_there(), vec![ticket.delete()], vec![]), once).await
+    }
+}
+
+/// Work that goes on in a task when its caller has gone: it has to learn what became of a write, and undo it. Until then it runs in the task of the
+/// request, where the node knows who writes.
+struct Finishing<P: Platform>(Option<BoxFuture<'static, ()>>, PhantomData<fn() -> P>);
+
+impl<P: Platform> Finishing<P> {
+    async fn run(&mut self) {
+        if let Some(work) = &mut self.0 {
+            work.await;
+        }
+        self.0 = None;
+    }
+}
+
+impl<P: Platform> Drop for Finishing<P> {
+    fn drop(&mut self) {
+        if let Some(work) = self.0.take() {
+            drop(P::Runtime::spawn(work));
+        }
     }
 }
 
