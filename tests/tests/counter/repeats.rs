@@ -1,10 +1,16 @@
 //! The counter is only a number here: `Idempotency-Key` tells a client what became of its transaction. A watch follows it.
 
+use std::sync::atomic::AtomicU64;
+
 use super::client::{Client, events};
 use super::*;
 
+/// On a busy machine the kills go on for longer, until there are enough steps.
+const ROUNDS_MAX: u32 = 8;
+const STEPS_MIN: u64 = 30;
+
 /// Returns how many increments it was told of, and how many answers were replayed.
-fn increment(name: usize, mut client: Client, over: &AtomicBool) -> (u64, u64) {
+fn increment(name: usize, mut client: Client, over: &AtomicBool, all_steps: &AtomicU64) -> (u64, u64) {
     let (mut steps, mut value, mut revision) = (0, 0, json!(0));
     for attempt in (0_u64..).take_while(|_| !over.load(Ordering::Relaxed)) {
         let swap = json!({
@@ -15,6 +21,7 @@ fn increment(name: usize, mut client: Client, over: &AtomicBool) -> (u64, u64) {
         let done = client.post("/txn", &format!("{name}-{attempt}"), &swap);
         if done["succeeded"] == true {
             (steps, value, revision) = (steps + 1, value + 1, done["revision"].clone());
+            all_steps.fetch_add(1, Ordering::Relaxed);
         } else {
             let now = &done["results"][0]["get"]["items"][0];
             (value, revision) = (now["value"].as_u64().expect("a number"), now["mod_revision"].clone());
@@ -26,7 +33,7 @@ fn increment(name: usize, mut client: Client, over: &AtomicBool) -> (u64, u64) {
 /// The events before that of the key `count/end`, and how often it has connected. It also breaks off by itself, often in the middle of a revision.
 fn follow(ports: &[u16], mut random: Random) -> (Vec<Value>, u64) {
     let (mut seen, mut last_id, mut connections) = (Vec::new(), String::new(), 0);
-    let deadline = Instant::now() + FOR + 2 * DEADLINE;
+    let deadline = Instant::now() + ROUNDS_MAX * FOR + 4 * DEADLINE;
     loop {
         assert!(Instant::now() < deadline, "the watch does not get beyond {last_id}");
         let port = ports[random.below(ports.len())];
@@ -50,15 +57,17 @@ fn repeated_transactions_count_once_and_a_watch_sees_each_once_though_nodes_are_
     let mut random = Random::new(seed);
     let mut cluster = Cluster::started("repeats", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
-    let over = AtomicBool::new(false);
+    let (over, all_steps) = (AtomicBool::new(false), AtomicU64::new(0));
     let (kills, counts, (seen, connections)) = thread::scope(|scope| {
         let start = |name| {
-            let (client, over) = (Client::new(&random.shuffled(ports.clone())), &over);
-            scope.spawn(move || increment(name, client, over))
+            let (client, over, all_steps) = (Client::new(&random.shuffled(ports.clone())), &over, &all_steps);
+            scope.spawn(move || increment(name, client, over, all_steps))
         };
         let clients: Vec<_> = (0..CLIENTS).map(start).collect();
         let watch = scope.spawn(|| follow(&ports, Random::new(!seed)));
-        let kills = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| kill_some(&mut cluster, &mut random)));
+        let rounds = (0..ROUNDS_MAX).take_while(|round| *round == 0 || all_steps.load(Ordering::Relaxed) < STEPS_MIN);
+        let kill = || rounds.map(|_| kill_some(&mut cluster, &mut random)).sum::<usize>();
+        let kills = std::panic::catch_unwind(std::panic::AssertUnwindSafe(kill));
         over.store(true, Ordering::Relaxed);
         let counts: Vec<_> = clients.into_iter().map(|client| client.join().expect("it counts")).collect();
         Client::new(&ports).post("/txn", "end", &json!({ "then": [{ "put": { "key": "count/end", "value": 0 } }] }));
@@ -78,5 +87,5 @@ fn repeated_transactions_count_once_and_a_watch_sees_each_once_though_nodes_are_
         assert_eq!(seen.chunks(2).filter(|pair| pair[1]["value"] == name).count() as u64, *steps, "client {name}");
     }
     // Otherwise the test has shown nothing.
-    assert!(steps > 10 && replayed > 0 && connections > 1);
+    assert!(steps >= STEPS_MIN && replayed > 0 && connections > 1);
 }
