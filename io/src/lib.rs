@@ -152,7 +152,7 @@ pub mod inside {
     pub use crate::inspect::{has_data, inspect_on};
     pub use crate::jobs::{Jobs, JobsStopped};
     pub use crate::node::{NoAnswer, read_bootstrap};
-    pub use crate::node::{Stopwatch, WriteTimes};
+    pub use crate::node::{SlowForwarded, Stopwatch, WriteTimes};
     pub use crate::platform::Platform;
     pub use crate::raft::config::raft_config;
     pub use crate::timings::Histogram;

@@ -5,11 +5,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use e2e::http2::{self, field};
-use e2e::{Cluster, DEADLINE, Node, Signal, can_trace, eventually, http, pause, quorate};
+use e2e::{Cluster, DEADLINE, Node, Signal, ask, can_trace, done, eventually, http, pause, quorate};
 use serde_json::{Value, json};
 
 /// Longer than a slow request takes at least.
 const STALL: Duration = Duration::from_millis(700);
+/// With these flags nodes keep their leader on a busy machine.
+const PATIENT: [&str; 2] = ["--election-timeout-min-ms=1500", "--election-timeout-max-ms=2250"];
 
 fn send(node: &Node, method: &str, target: &str, body: &str) -> Value {
     let answer = http::Client::new(node.api_port, DEADLINE).send(method, target, Some(body.as_bytes()));
@@ -26,19 +28,30 @@ fn gathered(node: &Node, route: &str, missing: usize) -> Value {
     })
 }
 
-/// Waits until a slow request is listed whose longest part is this one.
+/// Waits until a slow request is listed by this name or its key, whose longest part is this one.
 fn slow(node: &Node, request: &str, part: &str) -> Value {
     eventually(&format!("{request} was slow by {part}"), DEADLINE, || {
         let all = http::get(node.api_port, "/cluster/slow")?.json();
-        let is_it = |slow: &&Value| slow["request"] == request && slow["parts"][0]["name"] == part;
+        let is_it =
+            |slow: &&Value| (slow["request"] == request || slow["key"] == request) && slow["parts"][0]["name"] == part;
         all["requests"].as_array().and_then(|all| all.iter().find(is_it)).cloned().ok_or_else(|| all.to_string())
     })
 }
 
-/// Three nodes that keep their leader on a busy machine, and their indexes with the leader first.
+/// On a busy machine a process goes on for a while after the signal.
+fn freeze(node: &mut Node) {
+    node.process().signal(Signal::STOP);
+    let path = format!("/proc/{}/status", node.process().id());
+    eventually("it is stopped", DEADLINE, || {
+        let status = std::fs::read_to_string(&path).expect("it is a process");
+        if status.contains("(stopped)") { Ok(()) } else { Err(status) }
+    });
+}
+
+/// Three nodes, and their indexes with the leader first.
 fn three(test: &str) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::new(test, 3);
-    cluster.flags = ["--election-timeout-min-ms=1500", "--election-timeout-max-ms=2250"].map(String::from).into();
+    cluster.flags = PATIENT.map(String::from).into();
     (0..3).for_each(|index| cluster.start(index));
     let leader = cluster.wait_leader();
     (cluster, [0, 1, 2].map(|after| (leader + after) % 3))
@@ -71,14 +84,24 @@ fn any_node_says_who_wrote_and_who_is_loud() {
     let gone = gathered(b, "writers?key=gone", 0);
     assert!(gone["deleted"] == true && gone["writers"][0]["revoked"] == "0000000000000001", "{gone}");
     let clients = gathered(c, "clients", 0);
-    let loudest = &clients["clients"][0];
-    assert!(loudest["agent"] == rest["agent"] && loudest["node"] == b.name && loudest["connections"] == 1, "{clients}");
-    assert_eq!(loudest["requests_per_second"], loudest["writes_per_second"]);
-    assert!(loudest["bytes_per_second"].as_f64() > loudest["requests_per_second"].as_f64().map(|rate| 100.0 * rate));
+    let all = clients["clients"].as_array().expect("a list");
+    assert!(all.iter().rev().map(|client| client["requests_per_second"].as_f64()).is_sorted(), "{clients}");
+    // On a busy machine, waiting for the leader is louder.
+    let listed = all.iter().find(|client| client["agent"] == rest["agent"]).expect("it is listed");
+    assert!(listed["node"] == b.name && listed["connections"] == 1, "{clients}");
+    assert_eq!(listed["requests_per_second"], listed["writes_per_second"]);
+    assert!(listed["bytes_per_second"].as_f64() > listed["requests_per_second"].as_f64().map(|rate| 100.0 * rate));
     eventually("the lease has expired", DEADLINE, || {
         let ends = gathered(b, "writers?key=ends", 0);
         (ends["unknown"][0]["why"] == "the lease 0000000000000002 has expired").then_some(()).ok_or(ends.to_string())
     });
+
+    let who = done(c, "who rest");
+    assert!(who.starts_with("rest was written at revision ") && who.contains("loud%09%C2%9B"), "{who}");
+    assert!(done(c, "who ends").ends_with("by no client that is known: the lease 0000000000000002 has expired\n"));
+    assert!(done(c, "clients -o raw").contains("\tloud%09%C2%9B\n"));
+    let usage = done(c, "usage");
+    assert!(usage.starts_with("PREFIX") && usage.contains("(keys without a further /)  2 "), "{usage}");
 
     let name = b.name.clone();
     cluster.nodes[second].kill();
@@ -107,20 +130,24 @@ fn a_slow_request_says_what_it_waited_for() {
     assert_eq!(http::Response::read(&mut BufReader::new(&socket)).expect("it answers").status, 200);
     slow(&cluster.nodes[second], "PUT /kv/late", "body");
 
-    [second, third].into_iter().for_each(|index| cluster.nodes[index].process().signal(Signal::STOP));
+    [second, third].into_iter().for_each(|index| freeze(&mut cluster.nodes[index]));
     let put = grpc.ask("KV/Put", &field(1, b"left"));
     grpc.finish(put);
     socket.write_all(&http::request("GET", "/kv/a", None)).expect("it reads");
     pause(STALL);
     [put, watch].into_iter().for_each(|call| grpc.cancel(call));
-    let left = slow(&cluster.nodes[leader], "POST /etcdserverpb.KV/Put", "quorum");
-    assert!(left["key"] == "left" && left["abandoned"] == true, "{left}");
+    let left = slow(&cluster.nodes[leader], "left", "quorum");
+    assert!(left["request"] == "POST /etcdserverpb.KV/Put" && left["abandoned"] == true, "{left}");
     [second, third].into_iter().for_each(|index| cluster.nodes[index].process().signal(Signal::CONT));
     slow(&cluster.nodes[third], "GET /kv/a", "read_index");
 
-    let leader = cluster.wait_leader();
-    assert!(!gathered(&cluster.nodes[leader], "slow", 0).to_string().contains("Watch"));
-    cluster.nodes[leader].process().signal(Signal::STOP);
+    let (first, leader) = (leader, cluster.wait_leader());
+    let (_, text, _) = ask(&cluster.nodes[first], "slow --limit 100");
+    assert!(
+        text.contains("KV/Put, key left\n") && text.contains("client gave up") && !text.contains("Watch"),
+        "{text}"
+    );
+    freeze(&mut cluster.nodes[leader]);
     cluster.put((leader + 1) % 3, "elected", "1");
     let other = &cluster.nodes[(leader + 2) % 3];
     assert_eq!(slow(other, "PUT /kv/elected", "leader")["node"], cluster.nodes[(leader + 1) % 3].name);
@@ -128,35 +155,43 @@ fn a_slow_request_says_what_it_waited_for() {
 }
 
 #[test]
-fn a_slow_disk_is_named_in_the_log() {
+fn slow_disks_are_named_also_for_a_write_through_a_follower() {
     if !can_trace() {
         return;
     }
-    let mut cluster = Cluster::new("insight-disk", 1);
-    let mut command = Command::new("strace");
-    command.args(["-D", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync", "-e"]);
-    command.arg("inject=fdatasync:delay_exit=200000").arg(quorate().get_program()).arg("--slow-request-ms=100");
-    cluster.add_flags(&mut command, 0);
-    cluster.nodes[0].start(command);
-    cluster.nodes[0].wait_ready();
-    eventually("the log names the disk", DEADLINE, || {
-        cluster.put(0, "a", "1");
-        let log = cluster.nodes[0].process().log();
-        let is_it =
-            |line: &str| line.contains("slow request") && line.contains("\"log_sync=") && line.contains("PUT /kv/a");
+    let mut cluster = Cluster::new("insight-disk", 3);
+    cluster.flags = PATIENT.iter().chain(&["--slow-request-ms=100"]).map(|flag| (*flag).to_owned()).collect();
+    for index in 0..3 {
+        let mut command = Command::new("strace");
+        command.args(["-D", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync", "-e"]);
+        command.arg("inject=fdatasync:delay_exit=150000").arg(quorate().get_program());
+        cluster.add_flags(&mut command, index);
+        cluster.nodes[index].start(command);
+    }
+    let leader = cluster.wait_leader();
+    eventually("the leader's log names its disk", DEADLINE, || {
+        cluster.put(leader, "a", "1");
+        let log = cluster.nodes[leader].process().log();
+        let is_it = |line: &str| line.contains("for the disk to sync the log") && line.contains("PUT /kv/a");
         log.lines().any(is_it).then_some(()).ok_or_else(|| log.clone())
     });
-    slow(&cluster.nodes[0], "PUT /kv/a", "log_sync");
+    eventually("the leader says what a forwarded write waited for", DEADLINE, || {
+        cluster.put((leader + 1) % 3, "b", "1");
+        let newest = gathered(&cluster.nodes[(leader + 2) % 3], "slow", 0)["requests"][0].take();
+        let is_it = newest["request"] == "PUT /kv/b"
+            && newest["why"].to_string().contains("at the leader")
+            && newest["at_leader"]["parts"][0]["name"] == "log_sync";
+        is_it.then_some(()).ok_or_else(|| newest.to_string())
+    });
 }
 
 #[test]
 fn the_level_of_the_log_changes_while_the_node_runs() {
     let mut cluster = Cluster::started("insight-level", 1);
-    let debug = send(&cluster.nodes[0], "PUT", "/cluster/log-level", r#"{"level": "debug"}"#);
-    assert_eq!(debug, json!({ "node": "n1", "level": "debug", "before": "info" }));
+    assert_eq!(done(&cluster.nodes[0], "log-level debug"), "n1 logs at the level debug; it was info\n");
     cluster.put(0, "a", "1");
     send(&cluster.nodes[0], "PUT", "/cluster/log-level", r#"{"level": "WARN"}"#);
-    assert_eq!(send(&cluster.nodes[0], "GET", "/cluster/log-level", "")["level"], "warn");
+    assert_eq!(done(&cluster.nodes[0], "log-level -o raw"), "warn\n");
     cluster.nodes[0].stop(Signal::TERM);
     let log = std::fs::read_to_string(&cluster.nodes[0].log).expect("it has a log");
     let (before, after) = log.rsplit_once("the level of this log is changed").expect("it says so");

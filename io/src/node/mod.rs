@@ -62,7 +62,7 @@ pub use reads::Applied;
 pub(crate) use start::directory::HALF_RESTORED;
 pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
 pub use tracker::MissingPeer;
-pub use writes::{Stopwatch, WriteTimes};
+pub use writes::{SlowForwarded, Stopwatch, WriteTimes};
 
 use on_tokio::TokioPlatform;
 use parts::Parts;

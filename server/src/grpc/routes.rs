@@ -16,7 +16,7 @@ use tonic::Status;
 use super::method::{Answer, Calls, Encoded, Messages, Metadata, Method};
 use super::status::no_leader;
 use super::{gateway, protobuf};
-use crate::service::{Error, Store};
+use crate::service::{Error, Part, Store};
 
 /// So much longer than the longest write a request may be: as etcd has it.
 const OVERHEAD_BYTES: usize = 512 << 10;
@@ -142,6 +142,7 @@ impl<P: Platform> Gate<P> {
     async fn pass(self, metadata: Metadata) -> Result<Store<P>, Status> {
         let node = self.store.node();
         if metadata.needs_leader && !node.is_led() {
+            let _timer = self.store.timer(Part::Leader);
             let led = async {
                 while !node.is_led() {
                     P::Runtime::sleep(LOOKS_EVERY).await;

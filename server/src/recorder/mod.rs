@@ -65,6 +65,10 @@ impl Witness for Recorder {
         Trace::current(|trace| trace.spent(part, time));
     }
 
+    fn forwarded(&self, log_index: u64) {
+        Trace::current(|trace| trace.forwarded(log_index));
+    }
+
     fn wrote(&self, change: Option<Change<'_>>) {
         Trace::current(|trace| {
             trace.caller().count_write();

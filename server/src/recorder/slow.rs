@@ -1,7 +1,6 @@
 //! The latest slow requests, and their lines in the log.
 
 use std::cell::Cell;
-use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,28 +12,13 @@ use crate::service::{Part, SlowRequest, Spent};
 const KEPT: usize = 200;
 /// The log has at most one line in this time.
 const LINE_EVERY: Duration = Duration::from_secs(1);
-/// A shorter part is not shown.
-const SHOWN_FROM: Duration = Duration::from_micros(100);
-
-/// Each part in its order, with its name and what it means.
-const PARTS: [(Part, &str, &str); Part::Other as usize + 1] = [
-    (Part::Body, "body", "for its own body: the client or its network is slow"),
-    (Part::Queue, "queue", "behind other writes: more come than the cluster can take"),
-    (Part::Leader, "leader", "for a leader: there was none, or it did not answer"),
-    (Part::LogSync, "log_sync", "for this node's disk to sync the log"),
-    (Part::Quorum, "quorum", "for a quorum: other voters, their disks or the network are slow, or down"),
-    (Part::Apply, "apply", "to be applied: it is large, or behind a large write"),
-    (Part::Forwarded, "forwarded", "for the leader's answer: the network, the leader or its quorum is slow"),
-    (Part::Writes, "writes", "for writes, none of which was slow by itself"),
-    (Part::ReadIndex, "read_index", "for a quorum to confirm the leader, and for this node to catch up"),
-    (Part::Scan, "scan", "for a read of many keys: ask for fewer at a time"),
-    (Part::Other, "other", "outside of all that is measured: the node may be short of CPU"),
-];
 
 /// The time of a request, by parts.
 #[derive(Default)]
 pub(super) struct Times {
-    us: [Cell<u32>; PARTS.len()],
+    us: [Cell<u32>; Part::ALL.len()],
+    /// Of the last write that has a part [`Part::Forwarded`].
+    pub(super) log_index: Cell<Option<u64>>,
 }
 
 impl Times {
@@ -94,7 +78,7 @@ impl SlowLog {
         let mut state = self.state();
         if let Some(not_logged) = state.line_at(Instant::now()) {
             let SlowRequest { request, key, client, agent, total_ms, why, .. } = &slow;
-            let parts = Vec::from_iter(slow.parts.iter().map(|Spent { name, ms }| format!("{name}={ms}"))).join(" ");
+            let parts = Spent::text(&slow.parts);
             tracing::warn!(request, key, client, agent, total_ms, parts_ms = parts, not_logged, "slow request: {why}");
         }
         state.requests.truncate(KEPT - 1);
@@ -105,23 +89,24 @@ impl SlowLog {
         self.state().requests.iter().cloned().collect()
     }
 
-    fn explain(&self, Ended { request, key, client, agent, is_answered, total, times }: Ended<'_>) -> SlowRequest {
-        let mut parts = PARTS.map(|(part, name, meaning)| (times.of(part), name, meaning));
-        parts.sort_by_key(|(time, ..)| Reverse(*time));
-        let (longest, _, meaning) = parts[0];
-        let end = if is_answered { "" } else { "; then its client gave up" };
-        let shown = parts.iter().filter(|(time, ..)| *time >= SHOWN_FROM);
+    fn explain(&self, ended: Ended<'_>) -> SlowRequest {
+        let (parts, total_ms) =
+            (Spent::list(Part::ALL.map(|part| (part, ended.times.of(part)))), Spent::ms(ended.total));
+        let waited = |longest: &Spent| format!("it waited {:.0} of {total_ms:.0} ms {}", longest.ms, longest.meaning());
+        let end = if ended.is_answered { "" } else { "; then its client gave up" };
         SlowRequest {
             time: time_of_day(SystemTime::now()),
             node: self.node.clone(),
-            request,
-            key,
-            client: client.to_string(),
-            agent,
-            abandoned: !is_answered,
-            total_ms: ms(total),
-            parts: shown.map(|(time, name, _)| Spent { name: (*name).to_owned(), ms: ms(*time) }).collect(),
-            why: format!("it waited {} of {} ms {meaning}{end}", longest.as_millis(), total.as_millis()),
+            request: ended.request,
+            key: ended.key,
+            client: ended.client.to_string(),
+            agent: ended.agent,
+            abandoned: !ended.is_answered,
+            total_ms,
+            why: parts.first().map(waited).unwrap_or_default() + end,
+            parts,
+            log_index: ended.times.log_index.get(),
+            at_leader: None,
         }
     }
 
@@ -140,11 +125,6 @@ impl State {
         self.last_line = Some(now);
         Some(std::mem::take(&mut self.not_logged))
     }
-}
-
-/// To a tenth.
-fn ms(time: Duration) -> f64 {
-    (time.as_micros() / 100) as f64 / 10.0
 }
 
 #[cfg(test)]
@@ -171,7 +151,7 @@ mod tests {
         }
         let all = log.requests();
         assert_eq!((all.len(), &*all[0].request), (KEPT, "PUT /kv/200"));
-        assert_eq!(all[0].why, "it waited 850 of 1000 ms for this node's disk to sync the log");
+        assert_eq!(all[0].why, "it waited 850 of 1000 ms for the disk to sync the log");
         let parts = Vec::from_iter(all[0].parts.iter().map(|part| (&*part.name, part.ms)));
         assert_eq!(parts, [("log_sync", 850.0), ("quorum", 100.0), ("other", 50.0)]);
     }

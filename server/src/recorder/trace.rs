@@ -80,6 +80,10 @@ impl Trace {
         self.times.add(part, time);
     }
 
+    pub(super) fn forwarded(&self, log_index: u64) {
+        self.times.log_index.set(Some(log_index));
+    }
+
     pub(super) fn about(&self, key: &[u8]) {
         self.key.get_or_init(|| {
             let (mut first, len) = ([0; KEY_BYTES_MAX], key.len().min(KEY_BYTES_MAX));

@@ -17,8 +17,9 @@ use super::query::Query;
 use super::response;
 use super::store::checked_key;
 use crate::config::LogLevel;
+use crate::percent;
 use crate::service::CLIENTS_WINDOW;
-use crate::{percent, telemetry};
+use crate::telemetry::{self, name_of};
 
 const REVISIONS_MAX: usize = 1000;
 const LEVELS: &str = "error, warn, info, debug or trace";
@@ -92,7 +93,7 @@ fn revisions(list: &[u8]) -> Result<Vec<u64>, Problem> {
 pub(crate) async fn log_level<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
     Query::parse(&uri, &[])?;
     let level = telemetry::level().ok_or_else(not_our_log)?;
-    Ok(response::json(&json!({ "node": api.node.name(), "level": name(level) })))
+    Ok(response::json(&json!({ "node": api.node.name(), "level": name_of(level) })))
 }
 
 pub(crate) async fn set_log_level<P: Platform>(
@@ -106,11 +107,7 @@ pub(crate) async fn set_log_level<P: Platform>(
     let unknown = |_| refused(Problem::new(Kind::InvalidRequest, format!("the level must be {LEVELS}")));
     let level = LogLevel::from_str(&level, true).map_err(unknown)?;
     let before = telemetry::set_level(level).ok_or_else(not_our_log).map_err(refused)?;
-    Ok(response::json(&json!({ "node": api.node.name(), "level": name(level), "before": name(before) })))
-}
-
-fn name(level: LogLevel) -> String {
-    format!("{level:?}").to_lowercase()
+    Ok(response::json(&json!({ "node": api.node.name(), "level": name_of(level), "before": name_of(before) })))
 }
 
 fn not_our_log() -> Problem {

@@ -8,7 +8,7 @@ use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_kv::{Action, Retention, Settings};
 
-use super::{Denial, Error, FirstSettings, Once, Roster, Store};
+use super::{Denial, Error, FirstSettings, Once, Part, Roster, Store};
 
 /// So long a stale read waits for a write that this node has answered.
 const APPLIED_WITHIN: Duration = Duration::from_secs(1);
@@ -21,18 +21,19 @@ impl<P: Platform> Store<P> {
         if view.applied().is_some_and(|applied| applied.index < answered) {
             drop(view);
             Box::pin(self.wait_for_own_write(answered)).await;
-            view = self.node.read(consistency).await?;
+            view = self.read_timed(consistency).await?;
         }
         if self.has_entered() || self.learn(&view)? {
             return Ok(view);
         }
         Box::pin(self.enter()).await?;
-        Ok(self.node.read(consistency).await?)
+        Ok(self.read_timed(consistency).await?)
     }
 
     /// A follower passes on the leader's answer before it has applied the write. A member of etcd has applied it, and clients rely on that: a new
     /// watch must not tell them of their last write. A node that was cut off in between goes on without it.
     async fn wait_for_own_write(&self, index: u64) {
+        let _timer = self.timer(Part::ReadIndex);
         let mut applied = self.node.applied();
         let reached = async { while applied.changed().await.is_some_and(|last| last.index < index) {} };
         if P::Runtime::timeout(APPLIED_WITHIN, reached).await.is_err() {
@@ -56,7 +57,7 @@ impl<P: Platform> Store<P> {
         }
         let mut view = self.node.read(Consistency::Stale).await?;
         if view.applied().is_none() {
-            view = self.node.read(Consistency::Linearizable).await?;
+            view = self.read_timed(Consistency::Linearizable).await?;
         }
         // A history that begins later is one of this cluster.
         if view.query(|state| quorate_kv::keeps_history(state))? && !self.is_own(&view)? {
@@ -72,7 +73,7 @@ impl<P: Platform> Store<P> {
 
     /// Says whose store this is, if it does not know that yet: after a restore it is that of another cluster.
     pub(super) async fn enter(&self) -> Result<(), Error> {
-        let view = self.node.read(Consistency::Linearizable).await?;
+        let view = self.read_timed(Consistency::Linearizable).await?;
         if self.learn(&view)? {
             return Ok(());
         }
@@ -80,7 +81,7 @@ impl<P: Platform> Store<P> {
             // The client's own request is not applied, whatever becomes of this one.
             self.propose(&action, &Once::default(), 0).await.map_err(Error::of_preparation)?;
         }
-        match self.learn(&self.node.read(Consistency::Linearizable).await?)? {
+        match self.learn(&self.read_timed(Consistency::Linearizable).await?)? {
             true => Ok(()),
             false => {
                 Err(Error::NotApplied(quorate::Reason::NotReady("this node is no member of the cluster".to_owned())))

@@ -47,7 +47,7 @@ pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
 pub(crate) use self::host::{Host, Space};
 pub(crate) use self::insight::{
-    CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, WRITERS_KEPT, Witness, Writer,
+    CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, Unknown, WRITERS_KEPT, Witness, Writer,
 };
 pub(crate) use self::leases::Living;
 pub(crate) use self::lock::{Bid, Tenure, Waited};

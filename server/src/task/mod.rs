@@ -8,6 +8,7 @@ mod etcd_files;
 #[allow(dead_code, unused_imports, reason = "commands that use all of it follow")]
 pub(crate) mod frame;
 mod import;
+mod insight;
 mod manual;
 mod new_file;
 pub(crate) mod request;

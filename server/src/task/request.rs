@@ -9,6 +9,7 @@ use super::admin::{Call, LeaderTask, MemberTask};
 use super::backup_series::Series;
 use super::frame::{AdminError, Console, Ended, code};
 use super::import::ImportTask;
+use super::insight::InsightTask;
 use super::manual::{Completions, Definition, ManPages};
 use super::status::Status;
 
@@ -29,6 +30,8 @@ pub(crate) enum Operation {
     /// Transfer the leadership of a running cluster
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
     Leader(LeaderTask),
+    #[command(flatten)]
+    Insight(InsightTask),
     /// Write the keys and leases of a running etcd to a new file, which `quorate restore` takes
     Import(ImportTask),
     /// `quorate backup --keep`
@@ -71,6 +74,7 @@ impl Request {
             Operation::Leader(task) => Call::from(task).run().await?,
             Operation::Import(task) => task.run().await.map_err(AdminError::new)?,
             Operation::Series(series) => series.add().await.map_err(AdminError::new)?,
+            Operation::Insight(task) => return task.run(console).await,
             Operation::Completions(task) => return task.run((self.program)(), console),
             Operation::Man(task) => return task.run((self.program)(), console),
         };

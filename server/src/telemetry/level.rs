@@ -21,8 +21,13 @@ pub(crate) fn level() -> Option<LogLevel> {
 pub(crate) fn set_level(new: LogLevel) -> Option<LogLevel> {
     let mut current = lock();
     let (level, filter) = current.as_mut()?;
-    let tell =
-        |from: LogLevel| tracing::warn!(?from, to = ?new, "the level of this log is changed, until the next start");
+    let tell = |from: LogLevel| {
+        tracing::warn!(
+            from = name_of(from),
+            to = name_of(new),
+            "the level of this log is changed, until the next start"
+        )
+    };
     // At `error` the line would not be shown.
     if new == LogLevel::Error {
         tell(*level);
@@ -30,6 +35,11 @@ pub(crate) fn set_level(new: LogLevel) -> Option<LogLevel> {
     filter.reload(targets(new)).ok()?;
     tell(*level);
     Some(std::mem::replace(level, new))
+}
+
+/// As flags and the API spell it.
+pub(crate) fn name_of(level: LogLevel) -> String {
+    format!("{level:?}").to_lowercase()
 }
 
 /// This filter is that of the process.

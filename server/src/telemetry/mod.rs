@@ -18,7 +18,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, reload};
 
-pub(crate) use self::level::{level, set_level};
+pub(crate) use self::level::{level, name_of, set_level};
 pub use self::lines::Lines;
 use self::outputs::Outputs;
 use crate::config::{ConfigError, LogFormat, LogLevel, LogOutput, ServerConfig};

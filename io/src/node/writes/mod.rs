@@ -6,6 +6,7 @@
 
 pub(crate) mod backlog;
 mod begin;
+mod forwarded;
 mod limit;
 mod stopwatch;
 mod ticks;
@@ -32,6 +33,7 @@ use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
 use crate::raft::consensus::{AppliedCommand, Attempt};
 use crate::transport::CallError;
 use begin::Overload;
+pub use forwarded::SlowForwarded;
 use limit::WriteLimit;
 pub use stopwatch::{Stopwatch, WriteTimes};
 
@@ -48,6 +50,7 @@ pub(crate) struct Writes<P: Platform> {
     own: Arc<OwnWrites>,
     /// How many of these have ended with an error.
     failed: AtomicU64,
+    slow_forwarded: SlowForwarded,
     overload: Mutex<Overload<Moment<P>>>,
     /// Whether a tick is under way. There is one at a time, however slowly it is applied.
     is_ticking: AtomicBool,
@@ -92,7 +95,13 @@ impl<P: Platform> Node<P> {
     /// Reads a stopwatch. That takes locks.
     #[doc(hidden)]
     pub fn write_times(&self, stopwatch: &Stopwatch<P>) -> WriteTimes {
-        stopwatch.read(self.log(), self.store().applied().map(|applied| applied.index))
+        stopwatch.read(&self.inner.base)
+    }
+
+    /// The slow writes that were forwarded to this node.
+    #[doc(hidden)]
+    pub fn slow_forwarded(&self) -> &SlowForwarded {
+        &self.inner.writes.slow_forwarded
     }
 }
 
@@ -110,6 +119,7 @@ impl<P: Platform> Writes<P> {
             limit: WriteLimit::new(base.config.writes_in_flight_max, base.config.in_flight_bytes_max()),
             own,
             failed: AtomicU64::new(0),
+            slow_forwarded: SlowForwarded::default(),
             overload: Mutex::default(),
             is_ticking: AtomicBool::new(false),
             base: base.clone(),
@@ -154,8 +164,18 @@ impl<P: Platform> Writes<P> {
         };
         let timeout = timeout.saturating_sub(begun.elapsed());
         let Some(term) = self.base.leads_in() else { return Response::NotLeader(self.base.leader_hint()) };
-        match self.propose(term, forwarded.command, timeout).await {
-            Attempt::Done((log_id, response)) => Response::Written { log_id, response },
+        let kept_from = self.slow_forwarded.kept_from();
+        let mut stopwatch = kept_from.map_or_else(Stopwatch::default, |_| Stopwatch::since(begun));
+        stopwatch.attempt_begins(true);
+        let attempt = self.propose(term, forwarded.command, timeout).await;
+        stopwatch.attempt_ends(&attempt);
+        match attempt {
+            Attempt::Done((log_id, response)) => {
+                if kept_from.is_some_and(|from| begun.elapsed() >= from) {
+                    self.slow_forwarded.add(log_id.index, stopwatch.read(&self.base));
+                }
+                Response::Written { log_id, response }
+            }
             Attempt::Again(_) => Response::NotLeader(self.base.leader_hint()),
             Attempt::Failed(e) => Response::Failed(e),
         }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_core::wire::{Reason, WriteError};
 
+use crate::node::base::Base;
 use crate::platform::{Instant, Moment, Platform};
 use crate::raft::consensus::{AppliedCommand, Attempt};
-use crate::raft::log_store::LogStore;
 
 /// The parts of a write's time. They do not overlap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,6 +56,11 @@ impl<P: Platform> Stopwatch<P> {
         Self { since: Some(begun), ..Self::default() }
     }
 
+    /// The index of its entry, if another node has led and has answered.
+    pub fn forwarded_index(&self) -> Option<u64> {
+        self.index.filter(|_| matches!(self.stage, Stage::Forwarded))
+    }
+
     pub(super) fn attempt_begins(&mut self, is_here: bool) {
         let Some(since) = &mut self.since else { return };
         let now = Moment::<P>::now();
@@ -73,14 +78,14 @@ impl<P: Platform> Stopwatch<P> {
         }
     }
 
-    /// The times until now, also of a write that has not ended. `applied` is the last entry that the node has applied.
-    pub(super) fn read(&self, log: &LogStore<P>, applied: Option<u64>) -> WriteTimes {
+    /// The times until now, also of a write that has not ended.
+    pub(super) fn read(&self, Base { log, store, .. }: &Base<P>) -> WriteTimes {
         let (mut times, now) = (self.times, Moment::<P>::now());
         let Some(since) = self.since else { return times };
         let mut until = now;
         if let Stage::Proposed = self.stage {
             // The index of a write without an answer is not known. The first entry that is not applied stands for it.
-            let index = self.index.unwrap_or(applied.map_or(0, |applied| applied + 1));
+            let index = self.index.unwrap_or_else(|| store.applied().map_or(0, |applied| applied.index + 1));
             until = log.milestones().committed_at(index).map_or(now, |at| at.max(since).min(now));
             times.apply = now.saturating_duration_since(until);
         }

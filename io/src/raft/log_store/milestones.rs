@@ -54,10 +54,12 @@ impl<I: Copy + Ord + Sub<Output = Duration>> Milestones<I> {
     pub(crate) fn flushing(&self, index: Option<u64>, from: I, until: I) -> Duration {
         let own = match index {
             None => self.flushes.len().checked_sub(1),
-            // After a truncation, an earlier flush has the same index.
-            Some(_) => self.flushes.iter().position(|flush| {
-                flush.begun >= from && flush.last_index >= index && flush.ended.is_some_and(|ended| ended <= until)
-            }),
+            Some(_) => {
+                // After a truncation, an earlier flush has the same index.
+                let first = self.flushes.partition_point(|flush| flush.begun < from);
+                let has_it = |flush: &Flush<I>| flush.last_index >= index && flush.ended.is_some_and(|at| at <= until);
+                self.flushes.range(first..).position(has_it).map(|later| first + later)
+            }
         };
         let within = |flush: &Flush<I>| {
             let (begun, ended) = (flush.begun.max(from), flush.ended.unwrap_or(until).min(until));

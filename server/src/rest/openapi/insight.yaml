@@ -112,6 +112,12 @@ components:
         total_ms: {type: number}
         parts: {type: array, items: {properties: {name: {type: string}, ms: {type: number}}}, description: The longest first.}
         why: {type: string}
+        log_index?: {$ref: schemas/Count, description: The entry of a write that was forwarded to the leader.}
+        at_leader?:
+          description: What that write waited for at the leader.
+          properties:
+            node: {type: string}
+            parts: {type: array, items: {properties: {name: {type: string}, ms: {type: number}}}}
     Clients:
       properties:
         window_seconds: {$ref: schemas/Count}

@@ -3,24 +3,24 @@
 //! Each node keeps what it has seen of its own clients, in memory. A question goes to all members, and the answers are put together.
 
 mod growth;
+mod part;
+mod slow;
 mod timed;
 mod witness;
 mod writers;
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use quorate::inside::Platform;
-use serde::de::DeserializeOwned;
 
-pub(crate) use self::witness::{
-    CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, WRITERS_KEPT, Witness, Writer,
-};
+pub(crate) use self::part::{Part, Spent};
+pub(crate) use self::witness::{CLIENTS_WINDOW, Change, Client, SlowRequest, WRITERS_KEPT, Witness, Writer};
+pub(crate) use self::writers::Unknown;
 
 use self::growth::Samples;
+use self::witness::Gathered;
 use super::Store;
 
-const SLOW: &str = "slow";
 const CLIENTS: &str = "clients";
 
 /// What a store keeps for these questions.
@@ -35,58 +35,33 @@ impl<P: Platform> Default for Insight<P> {
     }
 }
 
-/// What the members have said.
-pub(crate) struct Gathered<T> {
-    pub(crate) items: Vec<T>,
-    /// The names of those that have not answered.
-    pub(crate) missing: Vec<String>,
-}
-
 impl<P: Platform> Store<P> {
     /// From now on the store tells this witness of its work. A store without one knows of no clients.
     pub(crate) fn set_witness(&self, witness: Arc<dyn Witness>) {
         self.insight.witness.get_or_init(|| witness);
+        if let Some(from) = self.taken_apart_from() {
+            self.node.slow_forwarded().keep_from(from);
+        }
     }
 
     /// Lets this node answer the questions of all members.
     pub(crate) fn answer_insight(&self) {
-        self.answer(SLOW, |store: Self, (): ()| async move {
-            store.witness().map(Witness::slow_requests).unwrap_or_default()
-        });
-        self.answer(
-            CLIENTS,
-            |store: Self, (): ()| async move { store.witness().map(Witness::clients).unwrap_or_default() },
-        );
+        let clients = |store: Self, (): ()| async move { store.witness().map(Witness::clients).unwrap_or_default() };
+        self.answer(CLIENTS, clients);
+        self.answer_slow();
         self.answer_writers();
-    }
-
-    /// From this time on a request to this node is slow; zero if none is.
-    pub(crate) fn slow_after(&self) -> Duration {
-        self.witness().map_or(Duration::ZERO, Witness::slow_after)
-    }
-
-    /// The newest first.
-    pub(crate) async fn slow_requests(&self) -> Gathered<SlowRequest> {
-        let mut all = self.gather::<SlowRequest>(SLOW).await;
-        all.items.sort_by(|a, b| b.time.cmp(&a.time));
-        all
     }
 
     /// The loudest first.
     pub(crate) async fn clients(&self) -> Gathered<Client> {
-        let mut all = self.gather(CLIENTS).await;
-        Client::sort(&mut all.items);
-        all
-    }
-
-    async fn gather<T: DeserializeOwned>(&self, topic: &'static str) -> Gathered<T> {
         let mut all = Gathered { items: Vec::new(), missing: Vec::new() };
-        for heard in self.ask_all::<Vec<T>>(topic, ()).await {
+        for heard in self.ask_all::<Vec<Client>>(CLIENTS, ()).await {
             match heard.answer {
-                Ok(items) => all.items.extend(items),
+                Ok(clients) => all.items.extend(clients),
                 Err(_) => all.missing.push(heard.name),
             }
         }
+        Client::sort(&mut all.items);
         all
     }
 

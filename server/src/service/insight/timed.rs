@@ -4,31 +4,34 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::{Platform, Stopwatch};
-use quorate::{Bytes, Consistency, Node, ReadError, View, WriteError, Written};
+use quorate::{Bytes, Consistency, ReadError, View, WriteError, Written};
 use quorate_kv::api::{Request, Response, TxnRequest, TxnResponse};
 use quorate_kv::{self as kv, Action, Done, Outcome};
 
-use super::witness::{Change, Part, Witness};
+use super::part::Part;
+use super::witness::{Change, Witness};
 use crate::service::Store;
-
-/// A write is taken apart if it alone has this fraction of a slow request's time. That takes a lock.
-const TAKEN_APART_FROM: u32 = 4;
 
 pub(super) type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 
 impl<P: Platform> Store<P> {
-    /// As [`Node::write`].
+    /// As [`Node::write`](quorate::Node::write).
     pub(crate) async fn write_timed(&self, command: Bytes) -> Result<Written, WriteError> {
         let timer = self.timer(Part::Writes);
         let stopwatch = timer.running.map_or_else(Stopwatch::default, |(_, begun)| Stopwatch::since(begun));
-        let mut write = TimedWrite { node: &self.node, stopwatch, timer };
+        let mut write = TimedWrite { store: self, stopwatch, timer };
         self.node.write_timed(command, &mut write.stopwatch).await
     }
 
-    /// As [`Node::read`].
+    /// As [`Node::read`](quorate::Node::read).
     pub(crate) async fn read_timed(&self, consistency: Consistency) -> Result<View, ReadError> {
         let _timer = (consistency == Consistency::Linearizable).then(|| self.timer(Part::ReadIndex));
         self.node.read(consistency).await
+    }
+
+    /// A write is taken apart if it alone takes this long, since that needs a lock.
+    pub(super) fn taken_apart_from(&self) -> Option<Duration> {
+        Some(self.witness()?.slow_after() / 4).filter(|from| !from.is_zero())
     }
 
     /// The time until the result is dropped counts for this part.
@@ -107,7 +110,7 @@ impl<P: Platform> Drop for Timer<'_, P> {
 }
 
 struct TimedWrite<'a, P: Platform> {
-    node: &'a Node<P>,
+    store: &'a Store<P>,
     stopwatch: Stopwatch<P>,
     timer: Timer<'a, P>,
 }
@@ -115,15 +118,14 @@ struct TimedWrite<'a, P: Platform> {
 impl<P: Platform> Drop for TimedWrite<'_, P> {
     fn drop(&mut self) {
         let Some((witness, time)) = self.timer.stop() else { return };
-        if witness.slow_after().is_zero() || time < witness.slow_after() / TAKEN_APART_FROM {
+        if self.store.taken_apart_from().is_none_or(|from| time < from) {
             return witness.spent(Part::Writes, time);
         }
-        let times = self.node.write_times(&self.stopwatch);
-        witness.spent(Part::Queue, times.queue);
-        witness.spent(Part::Leader, times.leader);
-        witness.spent(Part::LogSync, times.log_sync);
-        witness.spent(Part::Quorum, times.quorum);
-        witness.spent(Part::Apply, times.apply);
-        witness.spent(Part::Forwarded, times.forwarded);
+        for (part, time) in Part::of_write(self.store.node.write_times(&self.stopwatch)) {
+            witness.spent(part, time);
+        }
+        if let Some(index) = self.stopwatch.forwarded_index() {
+            witness.forwarded(index);
+        }
     }
 }

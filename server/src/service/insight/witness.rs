@@ -4,17 +4,21 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::part::{Part, Spent};
+
 /// So many of the latest revisions have their writer remembered, and up to so many keys the writer of their last change.
 pub(crate) const WRITERS_KEPT: usize = 1 << 15;
 /// Clients are compared by what they did in this time.
 pub(crate) const CLIENTS_WINDOW: Duration = Duration::from_secs(60);
 
-/// Knows for which request the store is working. The first three methods are called in the task of that request, and must be cheap.
+/// Knows for which request the store is working. The first four methods are called in the task of that request, and must be cheap.
 pub(crate) trait Witness: Send + Sync {
     /// The request is about this key, or the keys from it on.
     fn about(&self, key: &[u8]);
     /// It has waited for something.
     fn spent(&self, part: Part, time: Duration);
+    /// It has waited for the leader to commit this entry.
+    fn forwarded(&self, log_index: u64);
     /// A write of it was applied.
     fn wrote(&self, change: Option<Change<'_>>);
 
@@ -23,24 +27,6 @@ pub(crate) trait Witness: Send + Sync {
     fn slow_requests(&self) -> Vec<SlowRequest>;
     fn clients(&self) -> Vec<Client>;
     fn writers(&self, revisions: &[u64]) -> Vec<Writer>;
-}
-
-/// What a request waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
-    Body,
-    Queue,
-    Leader,
-    LogSync,
-    Quorum,
-    Apply,
-    Forwarded,
-    /// Writes that were too short to be taken apart.
-    Writes,
-    ReadIndex,
-    Scan,
-    /// What is left of the whole time.
-    Other,
 }
 
 /// What a write has done to the keys.
@@ -69,12 +55,25 @@ pub(crate) struct SlowRequest {
     /// The longest first.
     pub(crate) parts: Vec<Spent>,
     pub(crate) why: String,
+    /// Of a write that was forwarded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) log_index: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) at_leader: Option<AtLeader>,
 }
 
+/// What a forwarded write waited for at the leader.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Spent {
-    pub(crate) name: String,
-    pub(crate) ms: f64,
+pub(crate) struct AtLeader {
+    pub(crate) node: String,
+    pub(crate) parts: Vec<Spent>,
+}
+
+/// What the members have said.
+pub(crate) struct Gathered<T> {
+    pub(crate) items: Vec<T>,
+    /// The names of those that have not answered.
+    pub(crate) missing: Vec<String>,
 }
 
 /// What one program on one host asks of one node.

@@ -18,10 +18,11 @@ pub(crate) struct Writers {
     missing: Vec<String>,
 }
 
-#[derive(Serialize)]
-struct Unknown {
-    revision: u64,
-    why: String,
+/// A revision whose writer nobody knows.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Unknown {
+    pub(crate) revision: u64,
+    pub(crate) why: String,
 }
 
 /// What one member knows.

@@ -43,6 +43,13 @@ fn is_refused(parsed: Result<ServerConfig, ConfigError>, part: &str) {
 }
 
 #[test]
+fn etcds_limit_for_a_slow_request_is_ours() {
+    let after = |line| parse(line).expect(line).slow_after.as_millis();
+    assert_eq!([after(""), after("--warning-unary-request-duration=0s"), after("--slow-request-ms=0")], [300, 300, 0]);
+    assert_eq!(after("--experimental-warning-unary-request-duration=2s"), 2000);
+}
+
+#[test]
 fn the_defaults_are_etcds() {
     let config = node("");
     assert_eq!(config.storage, Storage::Dir("default.etcd".into()));

@@ -1,0 +1,65 @@
+//! `quorate slow`.
+
+use clap::Args;
+use serde::Deserialize;
+
+use super::report::{agent, fetch, tell_missing};
+use crate::service::{SlowRequest, Spent};
+use crate::task::frame::{AdminError, Ask, Colour, Console, Format};
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:\n  quorate slow\n  quorate slow --limit 100\n  quorate slow -o json")]
+pub(crate) struct Slow {
+    /// Show so many, the newest first; JSON has all
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    #[command(flatten)]
+    ask: Ask,
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    threshold_ms: u64,
+    requests: Vec<SlowRequest>,
+    missing: Vec<String>,
+}
+
+impl Slow {
+    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+        let Some(Answer { threshold_ms, requests, missing }) = fetch(&self.ask, "/cluster/slow", console).await? else {
+            return Ok(());
+        };
+        tell_missing(&missing);
+        let shown = &requests[..requests.len().min(self.limit as usize)];
+        if self.ask.output == Format::Raw {
+            return console.write(shown.iter().map(line).collect::<String>());
+        }
+        for slow in shown {
+            console.line(paragraph(slow, console))?;
+        }
+        console.line(match requests.len() {
+            0 if threshold_ms == 0 => "This node does not note slow requests: set --slow-request-ms.".to_owned(),
+            0 => format!("No request has taken {threshold_ms} ms since the nodes started."),
+            all => format!("The newest {} of {all} slow requests.", shown.len()),
+        })
+    }
+}
+
+fn paragraph(slow: &SlowRequest, console: &Console) -> String {
+    let SlowRequest { time, node, request, client, why, .. } = slow;
+    let key = slow.key.as_ref().map_or_else(String::new, |key| format!(", key {key}"));
+    let title = console.paint(Colour::Bold, &format!("{request}{key}"));
+    let at_leader =
+        slow.at_leader.as_ref().map(|leader| format!("; at {}: {}", leader.node, Spent::text(&leader.parts)));
+    let at_leader = at_leader.unwrap_or_default();
+    format!(
+        "{title}\n  {time} at {node}, from {client} ({})\n  {why}\n  ms: {}{at_leader}\n",
+        agent(&slow.agent),
+        Spent::text(&slow.parts)
+    )
+}
+
+fn line(slow: &SlowRequest) -> String {
+    let SlowRequest { time, node, request, client, total_ms, .. } = slow;
+    format!("{time}\t{node}\t{client}\t{total_ms}\t{request}\t{}\n", Spent::text(&slow.parts))
+}
