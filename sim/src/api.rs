@@ -4,7 +4,7 @@
 use quorate_sim::plan::{Plan, PlanError};
 use quorate_sim::run::Stats;
 
-use crate::{etcd, kv, services};
+use crate::{etcd, kv, retries, services};
 
 /// An interface of the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -16,11 +16,13 @@ pub enum Api {
     Etcd,
     /// etcd's other services: locks, elections, members, alarms and hashes.
     Services,
+    /// Quorate's own, with writes that are repeated under an `Idempotency-Key`.
+    Retries,
 }
 
 impl Api {
     /// All interfaces.
-    pub const ALL: [Self; 3] = [Self::Rest, Self::Etcd, Self::Services];
+    pub const ALL: [Self; 4] = [Self::Rest, Self::Etcd, Self::Services, Self::Retries];
 
     /// The name in plans.
     fn name(self) -> &'static str {
@@ -28,6 +30,7 @@ impl Api {
             Self::Rest => "",
             Self::Etcd => "etcd",
             Self::Services => "services",
+            Self::Retries => "retries",
         }
     }
 
@@ -45,7 +48,7 @@ impl Api {
         let unknown = || PlanError::Field {
             field: "workload.api".to_owned(),
             what: format!(
-                "{:?} is no interface of the server: write \"etcd\" or \"services\", or leave it out",
+                "{:?} is no interface of the server: write \"etcd\", \"services\" or \"retries\", or leave it out",
                 plan.workload.api
             ),
         };
@@ -73,7 +76,7 @@ impl Api {
     /// The interface that clients used in runs with these figures: every run counts all situations of its clients, also those that it did not meet.
     pub(crate) fn that_ran(stats: &Stats) -> Self {
         let ran = |api: &Self| api.reached().iter().any(|(what, _)| stats.reached.contains_key(what));
-        [Self::Etcd, Self::Services].into_iter().find(ran).unwrap_or_default()
+        [Self::Etcd, Self::Services, Self::Retries].into_iter().find(ran).unwrap_or_default()
     }
 
     /// How often clients must have met each situation in a thousand seeds.
@@ -82,6 +85,7 @@ impl Api {
             Self::Rest => &kv::REACHED,
             Self::Etcd => &etcd::REACHED,
             Self::Services => &services::REACHED,
+            Self::Retries => &retries::REACHED,
         }
     }
 }

@@ -5,6 +5,7 @@
 //!                    kv: clients ask production's REST router; two checkers judge what they saw
 //!                    etcd: clients of etcd's API ask production's gRPC services, and have rules of their own
 //!                    services: clients of etcd's locks, elections, members and alarms ask production's JSON gateway
+//!                    retries: clients of the REST router repeat their writes under an Idempotency-Key
 //!                    replay: the command that runs a failure again
 //!
 //!  short histories ──crash_states──► every state that a power loss can leave on a disk, recovered
@@ -29,6 +30,7 @@ pub mod kv;
 pub mod memory;
 mod percent;
 pub mod replay;
+pub mod retries;
 pub mod run;
 pub mod services;
 pub mod sweep;

@@ -7,7 +7,7 @@ use quorate_sim::{Recorded, explain, timeline};
 
 use crate::api::Api;
 use crate::replay::commands;
-use crate::{etcd, kv, services};
+use crate::{etcd, kv, retries, services};
 
 /// A run through any interface, with the history as text.
 pub type Report = quorate_sim::run::Report<String>;
@@ -17,6 +17,7 @@ pub fn run(plan: &Plan, trace_keep: usize) -> Report {
     match Api::of(plan) {
         Ok(Api::Etcd) => etcd::run(plan, trace_keep).into_text(),
         Ok(Api::Services) => services::run(plan, trace_keep).into_text(),
+        Ok(Api::Retries) => retries::run(plan, trace_keep).into_text(),
         _ => kv::run(plan, trace_keep).into_text(),
     }
 }
@@ -32,6 +33,10 @@ pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
             let (report, recorded) = services::record(plan);
             (report.into_text(), recorded)
         }
+        Ok(Api::Retries) => {
+            let (report, recorded) = retries::record(plan);
+            (report.into_text(), recorded)
+        }
         _ => {
             let (report, recorded) = kv::record(plan);
             (report.into_text(), recorded)
@@ -44,6 +49,7 @@ pub fn failure(plan: &Plan) -> Option<Failure<String>> {
     match Api::of(plan) {
         Ok(Api::Etcd) => shrink::failure(&etcd::run(plan, 0)),
         Ok(Api::Services) => shrink::failure(&services::run(plan, 0)),
+        Ok(Api::Retries) => shrink::failure(&retries::run(plan, 0)),
         _ => shrink::failure(&kv::run(plan, 0)),
     }
 }
@@ -61,6 +67,12 @@ pub fn page(plan: &Plan, file: Option<String>) -> (Report, String) {
             let (report, recorded) = services::record(plan);
             let report = services::Report { file, ..report };
             let page = timeline::page::<services::Services>(&report, recorded, &commands(&report));
+            (report.into_text(), page)
+        }
+        Ok(Api::Retries) => {
+            let (report, recorded) = retries::record(plan);
+            let report = retries::Report { file, ..report };
+            let page = timeline::page::<retries::Retries>(&report, recorded, &commands(&report));
             (report.into_text(), page)
         }
         _ => {
@@ -82,6 +94,7 @@ pub fn explain(
     match Api::of(plan.0) {
         Ok(Api::Etcd) => explain::explain(&etcd::Etcd, plan, effort, commands, found),
         Ok(Api::Services) => explain::explain(&services::Services, plan, effort, commands, found),
+        Ok(Api::Retries) => explain::explain(&retries::Retries, plan, effort, commands, found),
         _ => explain::explain(&kv::Kv, plan, effort, commands, found),
     }
 }

@@ -1,4 +1,4 @@
-//! Simulated clusters whose clients speak etcd's API. `sim sweep --api etcd` and `--api services` run more of them.
+//! Simulated clusters whose clients speak etcd's API, or repeat their writes. `sim sweep --api etcd`, `--api services` and `--api retries` run more of them.
 
 use quorate_sim::plan::Plan;
 use sim::api::Api;
@@ -19,6 +19,11 @@ fn no_seed_violates_a_property_and_every_seed_repeats() {
 #[test]
 fn nor_does_a_seed_of_the_other_services() {
     sweep(Api::Services);
+}
+
+#[test]
+fn a_write_that_is_repeated_under_its_key_takes_effect_once() {
+    sweep(Api::Retries);
 }
 
 #[test]
