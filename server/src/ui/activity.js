@@ -3,6 +3,7 @@
 import { get } from './api.js';
 import { button, card, h, notice, show, table } from './dom.js';
 import { bytes, count, millis, rate, seconds, sentence, time } from './format.js';
+import { consistency } from './health.js';
 import { decode, encode, label, link } from './key.js';
 import { poll } from './poll.js';
 import { program } from './writers.js';
@@ -25,7 +26,7 @@ export function activity(main, signal) {
   const countNow = poll({ signal, everyMs: 5000, errors }, async () => {
     const asked = wanted;
     if (!asked) return;
-    show(body, usage(asked.prefix, await get('cluster/usage', { prefix: encode(asked.prefix) }), () => go(asked.prefix)));
+    show(body, usage(asked.prefix, await get('cluster/usage', { prefix: encode(asked.prefix), consistency: consistency() }), () => go(asked.prefix)));
     if (wanted === asked) wanted = null;
   });
   const go = prefix => countNow((wanted = { prefix }));
@@ -52,22 +53,23 @@ function slow({ threshold_ms, requests, missing }) {
       [sentence(request.why), h('small', request.parts.map(({ name, ms }) => `${name} ${millis(ms)}`).join(' · '))]],
   }));
   return [
-    h('p.muted', `Requests that took longer than ${millis(threshold_ms)}, the newest first.`),
+    h('p.muted', threshold_ms ? `Requests that took longer than ${millis(threshold_ms)}, the newest first.` : 'This node records no slow requests.'),
     lacking(missing),
     table(['Time', 'Node', 'Request', '#Took', 'Why'], rows, 'No request was that slow.'),
   ];
 }
 
-function usage(within, { revision, window_seconds, prefixes }, countAgain) {
-  const rows = prefixes.slice(0, 5 * ROWS_MAX).map(row => {
-    const prefix = decode(row.prefix);
-    const name = prefix.endsWith('/') && prefix !== within ? h('a.mono', { href: link('activity', prefix) }, label(prefix)) : h('span.mono', label(prefix) || '(no folder)');
-    return { cells: [name, count(row.keys), bytes(row.bytes), bytes(row.history_bytes), (row.growth_bytes > 0 ? '+' : '') + bytes(row.growth_bytes)] };
-  });
+function usage(within, { revision, window_seconds, prefixes, others, exact }, countAgain) {
+  const name = prefix => (prefix === within ? h('span.muted', 'keys in no folder') : h('a.mono', { href: link('activity', prefix) }, label(prefix)));
+  const row = (name, { keys, history_bytes, growth_bytes, ...rest }) =>
+    ({ cells: [name, count(keys), bytes(rest.bytes), bytes(history_bytes), (growth_bytes > 0 ? '+' : '') + bytes(growth_bytes)] });
+  const rows = prefixes.map(used => row(name(decode(used.prefix)), used));
+  if (others) rows.push(row(h('span.muted', 'all other folders'), others));
   const above = within.replace(/[^/]*\/?$/, '');
   return [
     h('p.muted', within ? ['Under ', h('span.mono', label(within))] : 'All keys', ` at revision ${count(revision)}.`,
-      window_seconds > 0 && ` The growth is that of the last ${seconds(window_seconds)}.`),
+      window_seconds > 0 && ` The growth is that of the last ${seconds(window_seconds)}.`,
+      !exact && ' Without a history, only new keys count as growth.'),
     table(['Prefix', '#Keys', '#Size', '#History', '#Growth'], rows, 'There are no keys here.'),
     h('div.actions', within !== '' && h('a.button', { href: link('activity', above) }, 'One level up'), button('Count again', countAgain)),
   ];

@@ -2,36 +2,36 @@
 
 import { url } from './api.js';
 import { badge, card, h, show, table } from './dom.js';
-import { bytes, count, plural, seconds, sentence, time } from './format.js';
+import { bytes, count, plural, seconds, time } from './format.js';
 import { VERDICTS, consistency, onHealth, pageOf } from './health.js';
 
 const ROLE_TONES = { leader: 'info', candidate: 'warn', unreachable: 'bad' };
 
 export function cluster(main, signal) {
   onHealth(signal, health => {
-    const names = health.members.map(member => member.name);
-    const say = text => withCommands(sentence(text, names));
     show(main,
-      verdict(health, say),
+      verdict(health),
       h('dl.figures',
         figure('Leader', health.leader ?? 'none', `term ${count(health.term)}`),
         figure('Can lose', plural(health.tolerates, 'node'), `of ${plural(health.members.filter(member => member.voter).length, 'voter')}`),
         figure('Revision', count(health.revision), `as ${health.node} has it`),
         quota(health.quota)),
-      card('Members', members(health, say)),
-      h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', answer(health.upgrade, say, 'Yes', 'No')))));
+      card('Members', members(health)),
+      h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', answer(health.upgrade, 'Yes', 'No')))));
   });
 }
 
 /** The node puts commands between backticks. */
 const withCommands = text => text.split('`').map((part, index) => (index % 2 ? h('code', part) : part));
 
-function verdict({ verdict, reason, next_step, findings }, say) {
+function verdict({ verdict, reason, next_step, findings }) {
   const { tone, word } = VERDICTS[verdict];
-  const step = text => text && h('p', h('strong', 'Next step: '), say(text));
+  const other = finding => h(`li.${finding.verdict === 'healthy' ? 'none' : VERDICTS[finding.verdict].tone}`,
+    h('span.dot'), withCommands(finding.reason), ' ', h('span.muted', withCommands(finding.next_step)));
   const others = findings.filter(finding => finding.reason !== reason);
-  return h(`section.verdict.${tone}`, { id: 'verdict' }, h('h1', word), h('p', say(reason)), step(next_step),
-    others.length > 0 && h('ul', others.map(finding => h('li', h('p', say(finding.reason)), step(finding.next_step)))));
+  return h(`section.verdict.${tone}`, { id: 'verdict' }, h('h1', word), h('p', withCommands(reason)),
+    next_step && h('p', h('strong', 'Next step: '), withCommands(next_step)),
+    others.length > 0 && h('ul', others.map(other)));
 }
 
 const figure = (name, value, below) => h('div.card', h('dt', name), h('dd.large', value), h('dd.muted', below));
@@ -44,18 +44,18 @@ function quota({ used_bytes, quota_bytes }) {
 const gauge = (used, total, name) =>
   h('meter', { value: used / total, low: 0.8, high: 0.95, optimum: 0, 'aria-label': name });
 
-const answer = ({ safe, text }, say, yes = 'Safe', no = 'Not safe') => [badge(safe ? 'good' : 'bad', safe ? yes : no), ' ', say(text)];
+const answer = ({ safe, text }, yes = 'Safe', no = 'Not safe') => [badge(safe ? 'good' : 'bad', safe ? yes : no), ' ', withCommands(text)];
 
-function members(health, say) {
+function members(health) {
   const rows = health.members.map(member => ({
     id: member.id,
     cells: [
       name(member, health.node),
       [badge(ROLE_TONES[member.role] ?? 'none', member.role), !member.voter && h('small', 'has no vote')],
       member.lag_entries == null ? '–' : `${count(member.lag_entries)} ${member.lag_entries === 1 ? 'entry' : 'entries'}`,
-      disk(member.disk),
-      answer(member.if_stopped, say),
-      answer(member.if_lost, say),
+      member.in_memory ? 'in memory' : disk(member.disk),
+      answer(member.if_stopped),
+      answer(member.if_lost),
     ],
   }));
   return h('div', { id: 'members' }, table(['Node', 'Role', 'Behind by', 'Disk', 'If I stop it', 'If its disk is lost'], rows, 'This node is no member yet.'));
@@ -66,7 +66,7 @@ function name(member, own) {
   return [
     page ? h('a.strong', { href: page, title: `The page of ${member.name} (${member.id})` }, member.name) : h('strong', { title: member.id }, member.name),
     member.name === own && h('span.muted', ' this node'),
-    h('small', member.version && `version ${member.version}`),
+    h('small', member.version?.replace(/^(?=\d)/, 'version ')),
   ];
 }
 
@@ -84,9 +84,10 @@ function disk(disk) {
 function backup(last) {
   const file = `quorate-${new Date().toISOString().slice(0, 16).replace(':', '')}Z.backup`;
   const href = url('cluster/snapshot', { consistency: consistency() });
+  const ago = last?.age_seconds == null ? '' : `${seconds(last.age_seconds)} ago, `;
   return card('Backup',
     h('p', { id: 'last-backup' }, last
-      ? `The last one was made ${seconds(last.age_seconds)} ago (${time(last.time)}) by ${last.node}, at revision ${count(last.revision)}.`
+      ? `The last one was made ${ago}at ${time(last.time)} by ${last.node}. It has revision ${count(last.revision)}.`
       : 'No backup is known.'),
     consistency() && h('p.muted', 'Without a quorum you get the state of this node. It may lack the newest writes.'),
     h('a.button', { id: 'backup', href, download: file }, 'Download a backup'));

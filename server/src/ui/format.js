@@ -30,8 +30,8 @@ export const time = known(value => {
 });
 
 /** The node's messages begin in lower case, and have no full stop. A name such as `n1` stays as it is. */
-export function sentence(text, names = []) {
+export function sentence(text) {
   const [first] = text.split(/[ ,:]/);
-  const begun = /^[a-z]+$/.test(first) && !names.includes(first) && first !== 'quorate' ? text[0].toUpperCase() + text.slice(1) : text;
+  const begun = /^[a-z]+$/.test(first) && first !== 'quorate' ? text[0].toUpperCase() + text.slice(1) : text;
   return /[.?!]$/.test(begun) ? begun : `${begun}.`;
 }

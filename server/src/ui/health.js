@@ -22,7 +22,7 @@ export function onHealth(signal, listener) {
 }
 
 /** How to read: without a quorum only the node's own state can be read. */
-export const consistency = () => (health?.verdict === 'down' ? 'stale' : null);
+export const consistency = () => (health?.leader === null ? 'stale' : null);
 
 /** The page of another member. A member may announce any text as its URL. */
 export const pageOf = ({ api_url }) => (/^https?:\/\//.test(api_url ?? '') ? `${api_url.replace(/\/$/, '')}/ui` : null);

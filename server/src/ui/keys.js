@@ -12,7 +12,7 @@ export function keys(main, signal) {
   const detail = h('section.card', { id: 'detail' });
   const stale = h('div.notice.warn', { hidden: true }, 'There is no quorum. This is the state of this node, which may be old. Nothing can be saved.');
   main.append(stale, h('div.split', tree.element, detail));
-  onHealth(signal, health => (stale.hidden = health.verdict !== 'down'));
+  onHealth(signal, health => (stale.hidden = health.leader !== null));
 
   let life = null;
   signal.addEventListener('abort', () => life?.abort());

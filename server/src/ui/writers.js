@@ -6,12 +6,13 @@ import { time } from './format.js';
 /** A map from revisions to texts such as "12:00:03 by 10.0.0.7 (curl/8.5.0) through n2". What is not known is missing. */
 export async function writers(revisions) {
   if (!revisions.length) return new Map();
-  const { writers } = await get('cluster/writers', { revisions: revisions.join(',') }).catch(() => ({ writers: [] }));
+  const { writers } = await get('cluster/writers', { revisions: revisions.join(','), consistency: 'stale' }).catch(() => ({ writers: [] }));
   return new Map(writers.map(writer => [writer.revision, describe(writer)]));
 }
 
 function describe(writer) {
-  return `${time(writer.time)} by ${writer.client || 'an unknown client'}${writer.agent ? ` (${program(writer.agent)})` : ''} through ${writer.node}`;
+  const cause = writer.revoked ? `, which revoked the lease ${writer.revoked}` : '';
+  return `${time(writer.time)} by ${writer.client || 'an unknown client'}${writer.agent ? ` (${program(writer.agent)})` : ''} through ${writer.node}${cause}`;
 }
 
 /** A `User-Agent`, short. */
