@@ -60,7 +60,7 @@ function slow({ threshold_ms, requests, missing }) {
 }
 
 function usage(within, { revision, window_seconds, prefixes, others, exact }, countAgain) {
-  const name = prefix => (prefix === within ? h('span.muted', 'keys in no folder') : h('a.mono', { href: link('activity', prefix) }, label(prefix)));
+  const name = prefix => (prefix === within ? h('span.muted', 'keys at this level') : h('a.mono', { href: link('activity', prefix) }, label(prefix)));
   const row = (name, { keys, history_bytes, growth_bytes, ...rest }) =>
     ({ cells: [name, count(keys), bytes(rest.bytes), bytes(history_bytes), (growth_bytes > 0 ? '+' : '') + bytes(growth_bytes)] });
   const rows = prefixes.map(used => row(name(decode(used.prefix)), used));

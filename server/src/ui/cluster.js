@@ -41,8 +41,8 @@ function quota({ used_bytes, quota_bytes }) {
   return figure('Quota', bytes(quota_bytes), [`${bytes(used_bytes)} used`, gauge(used_bytes ?? 0, quota_bytes, 'Used of the quota')]);
 }
 
-const gauge = (used, total, name) =>
-  h('meter', { value: used / total, low: 0.8, high: 0.95, optimum: 0, 'aria-label': name });
+/** It has no colour of alarm: the verdict says when a share is too high. */
+const gauge = (used, total, name) => h('progress', { value: used, max: total, role: 'meter', title: name });
 
 const answer = ({ safe, text }, yes = 'Safe', no = 'Not safe') => [badge(safe ? 'good' : 'bad', safe ? yes : no), ' ', withCommands(text)];
 
