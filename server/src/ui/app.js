@@ -26,7 +26,7 @@ function route() {
   if (current?.view !== view) {
     current?.life.abort();
     main.replaceChildren();
-    main.dataset.view = view.name;
+    scrollTo(0, 0);
     for (const tab of tabs) tab.ariaCurrent = tab.hash === `#${view.name}` ? 'page' : null;
     const life = new AbortController();
     current = { view, life, go: view(main, life.signal) };
