@@ -20,7 +20,6 @@
 
 mod address;
 mod cli;
-#[allow(dead_code, reason = "commands that use all of it follow")]
 mod client;
 mod config;
 mod grpc;

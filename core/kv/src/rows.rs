@@ -8,7 +8,7 @@ use quorate_core::{StateMut, StateRef};
 
 /// The first byte of a key's record.
 pub(crate) const RECORD: u8 = b'k';
-const REVISION: &[u8] = b"mrevision";
+pub(crate) const REVISION: &[u8] = b"mrevision";
 
 /// The key of a row in the state.
 pub(crate) fn row(kind: u8, key: &[u8]) -> Vec<u8> {

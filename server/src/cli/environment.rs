@@ -67,8 +67,11 @@ pub(crate) fn name_source(command: &Command, error: ConfigError, args: &[String]
 
 /// The variables in `set` that have our prefix and are unknown, each with the known variable that is spelt most like it.
 pub(crate) fn unknown(set: impl IntoIterator<Item = String>, known: &[String]) -> Vec<(String, String)> {
-    let is_strange =
-        |name: &String| name.starts_with(PREFIX) && !known.contains(name) && !is_service_link(&name[PREFIX.len()..]);
+    // `quorate lock` and `quorate watch` set these for their commands.
+    let is_given = |name: &str| name.starts_with("QUORATE_LOCK_") || name.starts_with("QUORATE_EVENT_");
+    let is_strange = |name: &String| {
+        name.starts_with(PREFIX) && !is_given(name) && !known.contains(name) && !is_service_link(&name[PREFIX.len()..])
+    };
     let nearest = |name: &String| known.iter().min_by_key(|known| distance(name, known)).cloned().unwrap_or_default();
     set.into_iter().filter(is_strange).map(|name| (name.clone(), nearest(&name))).collect()
 }

@@ -14,8 +14,8 @@ use std::path::PathBuf;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-use self::node::NodeArgs;
-use self::parser::{parse, two_dashes};
+use self::node::{DialectName, NodeArgs};
+use self::parser::{parse, two_dashes, with_two_dashes};
 use crate::client::Endpoints;
 use crate::config::{ConfigError, ServerConfig};
 use crate::task::backup_series::Series;
@@ -26,17 +26,10 @@ use crate::task::request::{Operation, Request};
 /// What the program can do besides running a node.
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Print what a data directory holds and whether it is intact, without changing anything
-    Inspect {
-        /// The data directory
-        dir: PathBuf,
-        /// Also print every record of the log
-        #[arg(long)]
-        records: bool,
-    },
     #[command(flatten)]
     Operation(Operation),
     /// Write a backup of a running cluster to a new file
+    #[command(after_help = "Examples:\n  quorate backup monday.backup\n  quorate backup - | zstd > monday.backup.zst")]
     Backup {
         /// The file to create; - is the standard output
         file: PathBuf,
@@ -50,14 +43,26 @@ enum Task {
         api: ApiFlag,
     },
     /// Check whether a node is ready: prints one line, and exits with 0 if it is. For health checks in images without a shell
+    #[command(after_help = "Examples:\n  quorate ready --api localhost:8081")]
     Ready {
         #[command(flatten)]
         api: ApiFlag,
     },
+    /// Print what a data directory holds and whether it is intact, without changing anything
+    #[command(after_help = "Examples:\n  quorate inspect ./data")]
+    Inspect {
+        /// The data directory
+        dir: PathBuf,
+        /// Also print every record of the log
+        #[arg(long)]
+        records: bool,
+    },
     /// Put load on a running cluster, and print how fast it answers
+    #[command(after_help = "Examples:\n  quorate bench --clients 64 --reads 50")]
     Bench(Bench),
     /// Create the data directory of a node from a backup; the node is then the only member of a new cluster, which others may
     /// join. Takes the same flags and variables as the node
+    #[command(after_help = "Examples:\n  quorate restore monday.backup --name n1 --data-dir /var/lib/quorate")]
     Restore {
         /// A file that `quorate backup` or `quorate import` wrote
         file: PathBuf,
@@ -73,6 +78,11 @@ enum Task {
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, max_term_width = 120, allow_negative_numbers = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
+#[command(after_help = "Examples:
+  quorate --data-dir /var/lib/quorate
+  quorate put greeting hello
+  quorate get greeting
+  quorate lock --help")]
 struct Cli {
     #[command(subcommand)]
     task: Option<Task>,
@@ -128,22 +138,25 @@ impl Command {
     pub fn parse(args: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, ConfigError> {
         let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
         let words: Vec<_> = args.iter().map(|arg| two_dashes(arg.clone()).to_string_lossy().into_owned()).collect();
-        let flags = dialect::named_in(&args, task_of(&args).is_some()).map_or_else(Cli::command, dialect::flags);
-        Self::parse_words(args).map_err(|error| environment::name_source(&flags, error, &words))
+        let dialect = dialect_of(&args);
+        let flags = || dialect.map_or_else(Cli::command, dialect::flags);
+        Self::parse_words(args).map_err(|error| environment::name_source(&flags(), error, &words))
     }
 
     fn parse_words(args: Vec<OsString>) -> Result<Self, ConfigError> {
         let task = task_of(&args);
-        if let Some(dialect) = dialect::named_in(&args, task.is_some()) {
+        if let Some(dialect) = dialect_of(&args) {
             return Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?)));
         }
-        let cli: Cli = parse(Cli::command(), args.iter().cloned().map(two_dashes), task)?;
+        let cli: Cli = parse(Cli::command(), with_two_dashes(&args), task)?;
         match cli.task {
             Some(Task::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
-            Some(Task::Operation(operation)) => Ok(Self::Admin(Request { operation, program: Cli::command })),
+            Some(Task::Operation(operation)) => {
+                Ok(Self::Admin(Request { operation: Box::new(operation), program: Cli::command }))
+            }
             Some(Task::Backup { file: dir, stale, keep: Some(keep), api }) => {
                 let operation = Operation::Series(Series { dir, keep, api: api.into(), stale });
-                Ok(Self::Admin(Request { operation, program: Cli::command }))
+                Ok(Self::Admin(Request { operation: Box::new(operation), program: Cli::command }))
             }
             Some(Task::Backup { file, stale, keep: None, api }) => Ok(Self::Backup { file, api: api.into(), stale }),
             Some(Task::Ready { api }) => Ok(Self::Ready { api: api.into() }),
@@ -172,6 +185,13 @@ fn task_of(args: &[OsString]) -> Option<&str> {
     args.get(1).and_then(|word| word.to_str()).filter(|word| Task::has_subcommand(word))
 }
 
+/// The words behind `--` belong to another program.
+fn dialect_of(args: &[OsString]) -> Option<DialectName> {
+    let is_task = task_of(args).is_some();
+    let own = args.iter().position(|word| is_task && word == "--").map_or(args, |end| &args[..end]);
+    dialect::named_in(own, is_task)
+}
+
 /// Logs a warning for every environment variable that begins with `QUORATE_` and is unknown.
 pub fn warn_of_unknown_variables() {
     let set = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
@@ -193,6 +213,45 @@ mod tests {
         }
     }
 
+    /// The words of an example up to the first one that a shell would take for itself.
+    fn words_of(example: &str) -> Vec<String> {
+        let (mut words, mut quote) = (vec![String::new()], None);
+        for c in example.chars() {
+            match (quote, c) {
+                (None, '<' | '>' | '|' | '&' | ')') => break,
+                (None, '"' | '\'') => quote = Some(c),
+                (None, ' ') => words.push(String::new()),
+                _ if quote == Some(c) => quote = None,
+                _ => words.last_mut().expect("there is one").push(c),
+            }
+        }
+        let set = |word: String| word.replace("$lease", "1f").replace("$QUORATE_LOCK_FENCE", "a/1f@7");
+        words.into_iter().filter(|word| !word.is_empty()).map(set).collect()
+    }
+
+    #[test]
+    fn every_command_has_examples_and_they_are_taken() {
+        let mut commands = vec![Cli::command()];
+        while let Some(command) = commands.pop() {
+            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let examples = help.split("\n\n").find(|part| part.starts_with("Examples:\n"));
+            let examples = examples.unwrap_or_else(|| panic!("{} has no examples", command.get_name()));
+            for example in examples.lines().filter_map(|line| Some(&line[line.find("quorate ")?..])) {
+                assert!(!matches!(Command::parse(words_of(example)), Err(ConfigError::Usage(_))), "{example}");
+            }
+            commands.extend(command.get_subcommands().filter(|below| !below.is_hide_set()).cloned());
+        }
+    }
+
+    #[test]
+    fn the_words_of_another_program_stay_as_they_are() {
+        let parsed = Command::parse("quorate lock a -ojson -ttl 5 -- ls -la --dialect etcd".split(' '));
+        let Ok(Command::Admin(request)) = parsed else { panic!("{parsed:?}") };
+        assert!(format!("{request:?}").contains(r#"["ls", "-la", "--dialect", "etcd"]"#), "{request:?}");
+        // Programs spawn it.
+        let _: Box<dyn Send> = Box::new(request.run());
+    }
+
     #[test]
     fn what_is_wrong_with_a_task_is_one_line() {
         for (args, part) in [
@@ -203,6 +262,14 @@ mod tests {
             ("member remove", "<MEMBER>"),
             ("backup", "<FILE>"),
             ("backup dir --keep 0", "--keep"),
+            ("del", "<KEY>"),
+            ("del a --prefix --if-revision 1", "--if-revision"),
+            ("put a 1 --fence a", "KEY@TOKEN"),
+            ("put a 1 --ttl 1500ms", "whole seconds"),
+            ("get a -o yaml", "json"),
+            ("get a --nonsense", "quorate get --help"),
+            ("lease show xyz", "hexadecimal"),
+            ("lock a ls", "ls"),
             ("ready --api nowhere", "--api"),
             ("restore b --peer-url nowhere", "--peer-url"),
             ("bench --clients 0", "--clients"),

@@ -14,7 +14,7 @@ pub(super) fn parse<A: FromArgMatches>(
     args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     task: Option<&str>,
 ) -> Result<A, ConfigError> {
-    let program = command.get_name().to_owned();
+    let program = task.map_or_else(|| command.get_name().to_owned(), |task| format!("{} {task}", command.get_name()));
     let matches = environment::heed(command, task)?.try_get_matches_from(args);
     matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| one_line(&error, &program))
 }
@@ -30,6 +30,15 @@ pub(super) fn two_dashes(arg: OsString) -> OsString {
     }
 }
 
+/// [`two_dashes`] for all words before `--`, but not for the one short flag that has a value.
+pub(super) fn with_two_dashes(args: &[OsString]) -> Vec<OsString> {
+    let (own, rest) = args.split_at(args.iter().position(|word| word == "--").unwrap_or(args.len()));
+    let is_format = |word: &str| ["text", "json", "raw"].contains(&word.trim_start_matches('='));
+    let is_short = |word: &OsString| word.to_str().and_then(|word| word.strip_prefix("-o")).is_some_and(is_format);
+    let own = own.iter().cloned().map(|word| if is_short(&word) { word } else { two_dashes(word) });
+    own.chain(rest.iter().cloned()).collect()
+}
+
 /// clap's error message on one line, without the usage.
 fn one_line(error: &clap::Error, program: &str) -> ConfigError {
     let text = error.to_string();
@@ -42,7 +51,9 @@ fn one_line(error: &clap::Error, program: &str) -> ConfigError {
     let line = line.strip_prefix("error: ").unwrap_or(&line);
     let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     let help = match ETCD_FLAGS.iter().find(|(theirs, _)| *theirs == unknown) {
-        Some((_, ours)) if program == "quorate" => format!("etcd's {unknown} is {ours} here; or add --dialect etcd"),
+        Some((_, ours)) if ["quorate", "quorate restore"].contains(&program) => {
+            format!("etcd's {unknown} is {ours} here; or add --dialect etcd")
+        }
         _ => format!("{program} --help lists every flag"),
     };
     ConfigError::Usage(format!("{line} ({help})"))

@@ -7,8 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::signals::{interrupted, interrupted_again};
-use crate::task::frame::{AdminError, Console, Ended, code};
-use crate::task::request::OnSignal;
+use crate::task::frame::{AdminError, Console, Ended, OnSignal, code};
 
 /// How long a task may take to end after a signal.
 const TASK_ENDS_WITHIN: Duration = Duration::from_secs(5);
@@ -30,15 +29,22 @@ pub(super) fn run(on_signal: OnSignal, task: impl Future<Output = Ended>) -> Exi
         Ok(runtime) => runtime,
         Err(error) => return fail(&error, code::FAILED),
     };
-    // Without this thread, a task that hangs is ended by SIGKILL only.
-    let _ = thread::Builder::new().name("signals".to_owned()).spawn(end_hanging_task);
+    if on_signal != OnSignal::Handle {
+        // Without this thread, a task that hangs is ended by SIGKILL only.
+        let _ = thread::Builder::new().name("signals".to_owned()).spawn(end_hanging_task);
+    }
     let ended = runtime.block_on(async {
         tokio::select! {
             biased;
-            Ok(signal) = interrupted(), if on_signal == OnSignal::Fail => Err(AdminError::new(format!("stopped by {signal}"))),
+            Ok(signal) = interrupted(), if on_signal != OnSignal::Handle => match on_signal {
+                OnSignal::End => Ok(code::OK),
+                _ => Err(AdminError::new(format!("stopped by {signal}"))),
+            },
             ended = task => ended,
         }
     });
+    // A thread may still wait for the standard input.
+    runtime.shutdown_background();
     ended.map_or_else(|error| fail(&error, error.exit_code()), ExitCode::from)
 }
 

@@ -1,5 +1,6 @@
 //! The process of a node: listeners, the node, and an orderly stop.
 
+mod catching_up;
 mod foreign;
 mod host;
 mod listener;
@@ -175,6 +176,7 @@ fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<
     store.run_on(ThisHost(config.storage.clone()));
     servers.run(store.clone().do_duties());
     servers.run(store.clone().sample_revisions());
+    servers.run(catching_up::tell_progress(node.clone()));
     let metrics = Metrics::new(store.clone(), Some(machine));
     let api = with_metrics(router(store.clone(), limits), &metrics);
     servers.open(|offer| match offer {

@@ -1,11 +1,14 @@
 //! `quorate member …` and `quorate leader …`: requests of an operator to a running cluster, through any of its nodes.
 
+use std::time::Duration;
+
 use axum::http::Method;
 use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::frame::{self, AdminError, ApiFlag};
+use super::frame::{self, AdminError, ApiFlag, Cluster, Console, Ended, Format, code};
+use super::joining;
 use crate::address::Address;
 use crate::client::{self, ClientError, Endpoints};
 use crate::list::{List, items};
@@ -14,11 +17,16 @@ use crate::percent;
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MemberTask {
     /// Print every member: its id, name, status, and its addresses for peers and for clients
+    #[command(after_help = "Examples:\n  quorate member list\n  quorate member list -o json")]
     List {
+        /// How to print the members: for people, as JSON, or only their names
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: Format,
         #[command(flatten)]
         api: ApiFlag,
     },
     /// Add a node that was started with --initial-cluster-state existing, or with --join
+    #[command(after_help = "Examples:\n  quorate member add n4 10.0.0.4:2380 --wait")]
     Add {
         /// The name that the node was started with
         name: String,
@@ -28,10 +36,14 @@ pub(crate) enum MemberTask {
         /// Add it as a learner: it receives the log and never votes
         #[arg(long)]
         learner: bool,
+        /// Wait until it has caught up, and show how far it has got
+        #[arg(long)]
+        wait: bool,
         #[command(flatten)]
         api: ApiFlag,
     },
     /// Remove a member; its process then stops by itself
+    #[command(after_help = "Examples:\n  quorate member remove n4")]
     Remove {
         /// Name or id of the member
         #[arg(value_name = "MEMBER")]
@@ -43,6 +55,7 @@ pub(crate) enum MemberTask {
         api: ApiFlag,
     },
     /// Make a voter of a learner that has caught up
+    #[command(after_help = "Examples:\n  quorate member promote n4")]
     Promote {
         /// Name or id of the learner
         #[arg(value_name = "MEMBER")]
@@ -55,6 +68,7 @@ pub(crate) enum MemberTask {
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum LeaderTask {
     /// Transfer the leadership to another voter
+    #[command(after_help = "Examples:\n  quorate leader transfer\n  quorate leader transfer n2")]
     Transfer {
         /// Name or id of the new leader [default: the voter that has most of the log]
         to: Option<String>,
@@ -70,8 +84,28 @@ pub(super) struct Call {
     method: Method,
     target: String,
     body: Option<Vec<u8>>,
-    /// What is printed before the id in the answer. `None` if the answer is the list of members.
-    done: Option<String>,
+    shown: Shown,
+}
+
+/// What is printed of an answer.
+#[derive(Clone, Debug)]
+enum Shown {
+    Members(Format),
+    /// These words, and then the id in the answer.
+    Change(String),
+}
+
+/// For how long `member add --wait` repeats a request.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl MemberTask {
+    pub(super) async fn run(self, console: &mut Console) -> Ended {
+        console.write(Call::from(self.clone()).run().await?)?;
+        if let Self::Add { name, learner, wait: true, api, .. } = self {
+            console.write(joining::wait(Cluster::new(&api.into(), FOLLOW_TIMEOUT), &name, learner).await?)?;
+        }
+        Ok(code::OK)
+    }
 }
 
 /// Asks a node whether it is ready. Returns what to print.
@@ -91,25 +125,26 @@ impl From<MemberTask> for Call {
     fn from(task: MemberTask) -> Self {
         let member = |who: &str| format!("/cluster/nodes/{}", segment(who));
         match task {
-            MemberTask::List { api } => {
-                Self { api: api.into(), method: Method::GET, target: "/cluster/nodes".into(), body: None, done: None }
+            MemberTask::List { output, api } => {
+                let shown = Shown::Members(output);
+                Self { api: api.into(), method: Method::GET, target: "/cluster/nodes".into(), body: None, shown }
             }
-            MemberTask::Add { name, peer_addrs, learner, api } => {
+            MemberTask::Add { name, peer_addrs, learner, api, .. } => {
                 let peer_addrs: Vec<_> = items(peer_addrs).iter().map(Address::to_string).collect();
                 let body = json!({ "name": &name, "peer_addrs": peer_addrs, "learner": learner });
                 let body = Some(body.to_string().into_bytes());
-                let done = Some(format!("added {name}"));
-                Self { api: api.into(), method: Method::POST, target: "/cluster/nodes".into(), body, done }
+                let shown = Shown::Change(format!("added {name}"));
+                Self { api: api.into(), method: Method::POST, target: "/cluster/nodes".into(), body, shown }
             }
             MemberTask::Remove { who, force, api } => {
                 let target = member(&who) + if force { "?force=true" } else { "" };
-                let done = Some(format!("removed {who}"));
-                Self { api: api.into(), method: Method::DELETE, target, body: None, done }
+                let shown = Shown::Change(format!("removed {who}"));
+                Self { api: api.into(), method: Method::DELETE, target, body: None, shown }
             }
             MemberTask::Promote { who, api } => {
                 let target = member(&who) + "/promote";
-                let done = Some(format!("promoted {who}"));
-                Self { api: api.into(), method: Method::POST, target, body: None, done }
+                let shown = Shown::Change(format!("promoted {who}"));
+                Self { api: api.into(), method: Method::POST, target, body: None, shown }
             }
         }
     }
@@ -118,8 +153,8 @@ impl From<MemberTask> for Call {
 impl From<LeaderTask> for Call {
     fn from(LeaderTask::Transfer { to, api }: LeaderTask) -> Self {
         let body = Some(json!({ "to": to }).to_string().into_bytes());
-        let done = Some("the leader is now".to_owned());
-        Self { api: api.into(), method: Method::POST, target: "/cluster/leader".into(), body, done }
+        let shown = Shown::Change("the leader is now".to_owned());
+        Self { api: api.into(), method: Method::POST, target: "/cluster/leader".into(), body, shown }
     }
 }
 
@@ -153,13 +188,18 @@ impl Call {
         let strange = |error: serde_json::Error| {
             AdminError::new(format!("this version of quorate does not understand the answer of {api}: {error}"))
         };
-        match self.done {
-            Some(done) => {
+        match self.shown {
+            Shown::Change(done) => {
                 let ChangedAnswer { id, name } = serde_json::from_slice(&answer.body).map_err(strange)?;
                 let name = name.map_or_else(String::new, |name| format!(" {name}"));
                 Ok(format!("{done}{name} ({id})\n"))
             }
-            None => Ok(table(&serde_json::from_slice(&answer.body).map_err(strange)?)),
+            Shown::Members(Format::Json) => Ok(format!("{}\n", String::from_utf8_lossy(answer.body.trim_ascii()))),
+            Shown::Members(Format::Raw) => {
+                let NodesAnswer { nodes, .. } = serde_json::from_slice(&answer.body).map_err(strange)?;
+                Ok(nodes.into_iter().map(|member| member.name + "\n").collect())
+            }
+            Shown::Members(Format::Text) => Ok(table(&serde_json::from_slice(&answer.body).map_err(strange)?)),
         }
     }
 }

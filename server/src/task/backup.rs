@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
@@ -11,10 +12,12 @@ use quorate::{RestoreError, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 
 use super::etcd_files;
+use super::frame::{Progress, counted, part_of};
 use super::new_file::NewFile;
 use crate::address::Address;
 use crate::client::{self, Endpoints};
 use crate::config::ServerConfig;
+use crate::units;
 
 /// How many bytes of a backup are read at once.
 const PIECE_BYTES: usize = 1 << 20;
@@ -86,14 +89,18 @@ async fn take(
         SnapshotError::UnknownVersion { .. } => BackupError::Refused(format!("the backup that {api} sent: {error}")),
         _ => BackupError::NotWhole(api.clone(), error.to_string()),
     };
-    let (mut count, mut len, mut bad) = (KeyCount::default(), 0, None);
+    let (mut count, len, mut bad) = (KeyCount::default(), AtomicU64::new(0), None);
     let target = if stale { "/cluster/snapshot?consistency=stale" } else { "/cluster/snapshot" };
     let taken = client::download(api, target, |bytes| {
-        len += bytes.len();
+        len.fetch_add(bytes.len() as u64, Relaxed);
         count.push(bytes).map_err(|error| io::Error::other(bad.insert(error).to_string()))?;
         file.write_all(bytes)
     });
-    let taken = taken.await;
+    let line = || match len.load(Relaxed) {
+        0 => format!("waiting for {api} to begin the backup"),
+        bytes => format!("received {} from {api}", units::bytes(bytes)),
+    };
+    let taken = Progress::during(taken, line).await;
     if let Some(error) = bad {
         return Err(not_whole(error));
     }
@@ -108,7 +115,7 @@ async fn take(
         Err(error) => return Err(BackupError::NoAnswer(error.to_string())),
     }
     count.verifier.finish().map_err(not_whole)?;
-    Ok(format!("{}, {len} bytes", count.in_words()))
+    Ok(format!("{}, {} bytes", count.in_words(), len.into_inner()))
 }
 
 /// Counts the keys of clients in a backup. Its other pairs are the history, leases, and the store's own.
@@ -124,10 +131,7 @@ impl KeyCount {
     }
 
     fn in_words(&self) -> String {
-        match self.keys {
-            1 => "1 key".to_owned(),
-            keys => format!("{keys} keys"),
-        }
+        counted(self.keys, "key")
     }
 }
 
@@ -149,28 +153,32 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         return Err(failed(io::Error::other(advice)));
     }
     let file = File::open(path).map_err(failed)?;
-    let pieces = stream::unfold(file, |mut file| async move {
-        let mut piece = vec![0; PIECE_BYTES];
-        match file.read(&mut piece) {
-            // A backup that ends too early lacks its trailer, and is refused for that.
-            Ok(0) => None,
-            Ok(len) => {
-                piece.truncate(len);
-                Some((Ok(Bytes::from(piece)), file))
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => Some((Ok(Bytes::new()), file)),
-            Err(error) => Some((Err(error), file)),
-        }
-    });
+    let (all, read) = (file.metadata().map_or(0, |metadata| metadata.len()), AtomicU64::new(0));
+    let pieces = stream::try_unfold(file, next_piece);
     let mut count = KeyCount::default();
     let pieces = pieces.inspect_ok(|piece| {
+        read.fetch_add(piece.len() as u64, Relaxed);
         // The restore finds the same damage, and reports it.
         let _ = count.push(piece);
     });
-    let restored = quorate::restore(&config.node_config(&[]), pieces).await?;
+    let line = || match read.load(Relaxed) {
+        bytes if bytes == all && all > 0 => format!("read all {}; making the data durable", units::bytes(all)),
+        bytes => format!("restored {}", part_of(bytes, all)),
+    };
+    let restored = Progress::during(quorate::restore(&config.node_config(&[]), pieces), line).await?;
     let (keys, cluster, node) = (count.in_words(), restored.cluster_id, restored.node_id);
     Ok(format!(
         "restored {keys} as node {node}, the only member of the new cluster {cluster}; start this node, then start the others with \
          empty data directories: do not restore the backup on them\n"
     ))
+}
+
+/// Reads on another thread: the file may be a pipe whose writer is slow. A backup that ends too early lacks its trailer, and is refused for that.
+async fn next_piece(file: File) -> io::Result<Option<(Bytes, File)>> {
+    let read = tokio::task::spawn_blocking(move || {
+        let mut piece = Vec::with_capacity(PIECE_BYTES);
+        (&file).take(PIECE_BYTES as u64).read_to_end(&mut piece)?;
+        Ok((!piece.is_empty()).then(|| (Bytes::from(piece), file)))
+    });
+    read.await?
 }

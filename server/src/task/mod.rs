@@ -4,12 +4,16 @@ pub(crate) mod admin;
 pub(crate) mod backup;
 pub(crate) mod backup_series;
 pub(crate) mod bench;
+mod data;
 mod etcd_files;
-#[allow(dead_code, unused_imports, reason = "commands that use all of it follow")]
+mod family;
 pub(crate) mod frame;
 mod import;
 mod insight;
+mod joining;
+mod lock;
 mod manual;
 mod new_file;
 pub(crate) mod request;
 mod status;
+mod verify;

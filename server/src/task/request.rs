@@ -7,28 +7,39 @@ use clap::Subcommand;
 
 use super::admin::{Call, LeaderTask, MemberTask};
 use super::backup_series::Series;
-use super::frame::{AdminError, Console, Ended, code};
+use super::data::DataTask;
+use super::frame::{AdminError, Console, Ended, OnSignal, code};
 use super::import::ImportTask;
 use super::insight::InsightTask;
+use super::lock::{Guard, Lock};
 use super::manual::{Completions, Definition, ManPages};
 use super::status::Status;
+use super::verify::Verify;
 
 /// A request of an operator, as the command line gave it.
 #[derive(Clone, Debug)]
 pub struct Request {
-    pub(crate) operation: Operation,
+    pub(crate) operation: Box<Operation>,
     pub(crate) program: Definition,
 }
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Operation {
+    #[command(flatten)]
+    Data(DataTask),
+    /// Run a command while holding a lock; the command is ended if the lock is lost
+    Lock(Lock),
+    #[command(hide = true)]
+    LockGuard(Guard),
     /// Say how the cluster is, what may be stopped, and what to do next
     Status(Status),
     /// List, add, remove or promote members of a running cluster
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    #[command(after_help = "Examples:\n  quorate member list\n  quorate member add n4 10.0.0.4:2380 --wait")]
     Member(MemberTask),
     /// Transfer the leadership of a running cluster
     #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    #[command(after_help = "Examples:\n  quorate leader transfer n2")]
     Leader(LeaderTask),
     #[command(flatten)]
     Insight(InsightTask),
@@ -37,25 +48,24 @@ pub(crate) enum Operation {
     /// `quorate backup --keep`
     #[command(skip)]
     Series(Series),
+    /// Check all checksums of a backup without restoring it, and print what it holds
+    Verify(Verify),
     /// Print the script with which a shell completes commands and flags
     Completions(Completions),
     /// Write the man pages to a directory
     Man(ManPages),
 }
 
-/// What a signal that asks the process to end does to a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnSignal {
-    /// The command is dropped, and fails.
-    Fail,
-}
-
 impl Request {
     /// Carries out the request, and returns what to print. One that takes long writes its progress to the standard error.
     ///
     /// # Errors
-    /// See [`AdminError`]. A result for which the program would end with another exit code than 0 is an error, too.
+    /// See [`AdminError`]. A result for which the program would end with another exit code than 0 is an error, too. So are `watch`, `lock`
+    /// and `lease keep`: they need the signals and the output of a process of their own.
     pub async fn run(self) -> Result<String, AdminError> {
+        if self.on_signal() != OnSignal::Fail {
+            return Err(AdminError::new("this command runs only in the program quorate").with_code(code::USAGE));
+        }
         let mut console = Console::buffer();
         match self.run_on(&mut console).await? {
             code::OK => Ok(console.into_text()),
@@ -64,13 +74,22 @@ impl Request {
     }
 
     pub(crate) fn on_signal(&self) -> OnSignal {
-        OnSignal::Fail
+        match &*self.operation {
+            Operation::Data(task) => task.on_signal(),
+            Operation::Lock(task) => task.on_signal(),
+            Operation::LockGuard(_) => OnSignal::Handle,
+            _ => OnSignal::Fail,
+        }
     }
 
     pub(crate) async fn run_on(self, console: &mut Console) -> Ended {
-        let text = match self.operation {
+        let text = match *self.operation {
+            Operation::Data(task) => return task.run(console).await,
+            Operation::Lock(task) => return task.run(console).await,
+            Operation::LockGuard(task) => return task.run().await,
+            Operation::Verify(task) => return task.run(console).await,
             Operation::Status(task) => return task.run(console).await,
-            Operation::Member(task) => Call::from(task).run().await?,
+            Operation::Member(task) => return task.run(console).await,
             Operation::Leader(task) => Call::from(task).run().await?,
             Operation::Import(task) => task.run().await.map_err(AdminError::new)?,
             Operation::Series(series) => series.add().await.map_err(AdminError::new)?,

@@ -1,8 +1,9 @@
 //! Sends a request to the nodes of a cluster, one after another, until one of them serves it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
@@ -10,11 +11,11 @@ use super::failure::{AdminError, code};
 use crate::address::Address;
 use crate::client::{self, Answer, ClientError, Endpoints, Question};
 
-/// How long a node has to answer before the next one is asked. It doubles with each round, so that a slow cluster gets its time.
-const FIRST_PATIENCE: Duration = Duration::from_secs(1);
-/// The pause after a round in which no node has served the request. It doubles, too.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long a node has to answer before the next one is asked, too. Its answer still counts, so that a slow cluster gets its time.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The pause after a failure, once there were as many as nodes. It doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// The nodes that a command knows. It stays with the one that has answered last.
 #[derive(Clone, Debug)]
@@ -32,11 +33,27 @@ struct Failures {
     /// Whether some node has taken a connection.
     is_running: bool,
     may_be_applied: bool,
+    count: usize,
 }
 
 impl Cluster {
     pub(crate) fn new(api: &Endpoints, timeout: Duration) -> Self {
         Self { nodes: api.addresses().to_vec(), at: 0, timeout }
+    }
+
+    /// The same nodes, with another time for each request.
+    #[must_use]
+    pub(crate) fn within(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Goes on with the node that has answered a copy of this.
+    pub(crate) fn follow(&mut self, copy: &Self) {
+        self.at = copy.at;
+    }
+
+    pub(crate) fn nodes(&self) -> &[Address] {
+        &self.nodes
     }
 
     /// The node that has answered last, and is asked first.
@@ -61,51 +78,72 @@ impl Cluster {
 
     /// The first answer that another node would give, too: a success or a refusal.
     pub(crate) async fn send(&mut self, question: &Question) -> Result<Answer, AdminError> {
-        let deadline = Instant::now() + self.timeout;
-        let (mut failures, mut pause) = (Failures::default(), FIRST_PAUSE);
-        let mut patience = if self.nodes.len() > 1 { FIRST_PATIENCE.min(self.timeout / 3) } else { self.timeout };
+        let (deadline, count) = (Instant::now() + self.timeout, self.nodes.len());
+        let (mut under_way, mut asked) = (FuturesUnordered::new(), BTreeSet::new());
+        let (mut failures, mut next, mut due) = (Failures::default(), self.at, Instant::now());
         loop {
-            for _ in 0..self.nodes.len() {
-                let left = deadline.saturating_duration_since(Instant::now());
-                if left.is_zero() {
-                    return Err(failures.into_error(question));
+            let free = (next..next + count).map(|at| at % count).find(|at| !asked.contains(at));
+            tokio::select! {
+                biased;
+                Some((at, result)) = under_way.next() => {
+                    asked.remove(&at);
+                    // A full disk or quota stays so until somebody acts.
+                    let is_final = |status| status < 500 || status == 507 && asked.is_empty() && !failures.may_be_applied;
+                    let result: Result<Answer, ClientError> = result;
+                    match result {
+                        Ok(answer) if is_final(answer.status) => {
+                            self.at = at;
+                            return Ok(answer);
+                        }
+                        failed => failures.add(at, &self.nodes[at], failed),
+                    }
+                    // A wrong address is told at once.
+                    if failures.lines.len() == count && !failures.is_running {
+                        break;
+                    }
+                    due = Instant::now() + failures.pause(count);
                 }
-                match client::ask(self.node(), question, patience.min(left)).await {
-                    Ok(answer) if answer.status < 500 => return Ok(answer),
-                    failed => failures.add(self, failed),
+                () = sleep_until(due), if free.is_some() && due < deadline => {
+                    let at = free.expect("the branch has this condition");
+                    let (node, left) = (self.nodes[at].clone(), deadline.saturating_duration_since(Instant::now()));
+                    under_way.push(async move { (at, client::ask(&node, question, left).await) });
+                    asked.insert(at);
+                    (next, due) = (at + 1, Instant::now() + PATIENCE.min(self.timeout / 3));
                 }
-                self.next_node();
+                else => break,
             }
-            // A wrong address is told at once.
-            if !failures.is_running {
-                return Err(failures.into_error(question));
-            }
-            // Clients that failed together do not come back together.
-            sleep_until(deadline.min(Instant::now() + pause.mul_f64(0.5 + rand::random::<f64>()))).await;
-            (pause, patience) = (PAUSE_MAX.min(pause * 2), self.timeout.min(patience * 2));
         }
+        Err(failures.into_error(question))
     }
 
     /// The JSON of an answer of [`Self::node`].
     pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, AdminError> {
-        serde_json::from_slice(json).map_err(|error| {
-            let node = self.node();
-            AdminError::new(format!("this version of quorate does not understand the answer of {node}: {error}"))
-        })
+        serde_json::from_slice(json).map_err(|error| self.strange(error))
+    }
+
+    pub(crate) fn strange(&self, why: impl std::fmt::Display) -> AdminError {
+        AdminError::new(format!("this version of quorate does not understand the answer of {}: {why}", self.node()))
     }
 }
 
 impl Failures {
-    fn add(&mut self, cluster: &Cluster, failed: Result<Answer, ClientError>) {
+    fn pause(&self, nodes: usize) -> Duration {
+        let Some(doublings) = self.count.checked_sub(nodes) else { return Duration::ZERO };
+        // Clients that failed together do not come back together.
+        PAUSE_MAX.min(FIRST_PAUSE * (1_u32 << doublings.min(8))).mul_f64(0.5 + rand::random::<f64>())
+    }
+
+    fn add(&mut self, at: usize, node: &Address, failed: Result<Answer, ClientError>) {
+        self.count += 1;
         let is_sent = !matches!(failed, Err(ClientError::Connect(..)));
         self.is_running |=
             !matches!(&failed, Err(ClientError::Connect(_, why)) if why.kind() != std::io::ErrorKind::TimedOut);
         self.may_be_applied |= failed.as_ref().map_or(is_sent, |answer| !answer.is_not_applied());
         match failed {
-            Ok(answer) => drop(self.lines.insert(cluster.at, format!("{}: {}", cluster.node(), answer.complaint()))),
+            Ok(answer) => drop(self.lines.insert(at, format!("{node}: {}", answer.complaint()))),
             // What a node has said before tells more than that the time is over.
-            Err(error @ ClientError::Timeout(..)) => drop(self.lines.entry(cluster.at).or_insert(error.to_string())),
-            Err(error) => drop(self.lines.insert(cluster.at, error.to_string())),
+            Err(error @ ClientError::Timeout(..)) => drop(self.lines.entry(at).or_insert(error.to_string())),
+            Err(error) => drop(self.lines.insert(at, error.to_string())),
         }
     }
 

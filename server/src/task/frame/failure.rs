@@ -3,6 +3,17 @@
 /// The exit code of a command that has said all that there is to say, or why it failed.
 pub(crate) type Ended = Result<u8, AdminError>;
 
+/// What a signal that asks the process to end does to a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnSignal {
+    /// The command is dropped, and fails.
+    Fail,
+    /// The command is dropped. It runs until it is stopped, so that is no failure.
+    End,
+    /// The command handles signals itself.
+    Handle,
+}
+
 /// Exit codes of commands. 3 to 6 are those of a node, 10 to 12 are the verdicts of `quorate status`.
 pub(crate) mod code {
     pub(crate) const OK: u8 = 0;
@@ -18,6 +29,8 @@ pub(crate) mod code {
     pub(crate) const UNKNOWN: u8 = 23;
     /// The history no longer has the revision.
     pub(crate) const COMPACTED: u8 = 24;
+    /// The lock that a write was fenced by is no longer held. Nothing was changed.
+    pub(crate) const FENCED: u8 = 25;
 }
 
 /// Why a request of an operator failed: one line, and an exit code.
@@ -37,6 +50,11 @@ impl AdminError {
     #[must_use]
     pub(crate) fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
+    }
+
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_passing(&self) -> bool {
+        [code::UNAVAILABLE, code::UNKNOWN].contains(&self.code)
     }
 
     /// The exit code for the process.

@@ -4,11 +4,13 @@ mod cluster;
 mod console;
 mod failure;
 mod flags;
+mod progress;
 mod table;
 
 pub(crate) use self::cluster::Cluster;
 pub(crate) use self::console::{Colour, Console, tell};
 pub use self::failure::AdminError;
-pub(crate) use self::failure::{Ended, code};
-pub(crate) use self::flags::{ApiFlag, Ask, Format};
+pub(crate) use self::failure::{Ended, OnSignal, code};
+pub(crate) use self::flags::{ApiFlag, Ask, Format, time};
+pub(crate) use self::progress::{Progress, counted, part_of};
 pub(crate) use self::table::table;

@@ -28,13 +28,14 @@ use quorate_kv::{Import, Kv, TTL_S_MIN};
 
 use self::error::{BY_A_COPY, ImportError};
 use self::pages::Pages;
-use self::report::{Progress, Report};
+use self::report::Report;
 use self::sorter::Sorter;
 use self::source::Source;
 use super::etcd_files;
-use super::frame::tell;
+use super::frame::{Progress, tell};
 use super::new_file::NewFile;
 use crate::address::{Address, AddressError};
+use crate::units;
 
 /// So many bytes of rows are sorted in memory.
 const RUN_BYTES: usize = 16 << 20;
@@ -42,6 +43,7 @@ const RUN_BYTES: usize = 16 << 20;
 const LEASES_AT_ONCE: usize = 32;
 
 #[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:\n  quorate import etcd.backup --from 10.0.0.1:2379")]
 pub(crate) struct ImportTask {
     /// The file to create; - is the standard output
     file: PathBuf,
@@ -87,14 +89,14 @@ async fn read(source: &Source, at: ResponseHeader, rows: &mut Sorter) -> Result<
     let import = Import::new(at.cluster_id, at.revision)?;
     rows.extend(import.store()).map_err(ImportError::Scratch)?;
     let mut report = Report { revision: at.revision, ..Report::default() };
-    let (mut pages, mut progress, mut in_use) = (Pages::at(at.revision), Progress::of("keys"), BTreeSet::new());
+    let (mut pages, mut progress, mut in_use) = (Pages::at(at.revision), Progress::new(), BTreeSet::new());
     while let Some(page) = pages.next(source).await? {
         for kv in &page {
             rows.extend(import.key(kv)?).map_err(ImportError::Scratch)?;
             in_use.extend((kv.lease != 0).then_some(kv.lease));
             report.count(kv);
         }
-        progress.tell(report.keys, pages.keys());
+        progress.show(|| format!("read {} of {} keys", report.keys, pages.keys()));
     }
     read_leases(source, &in_use, rows, &mut report).await?;
     report.last_revision = source.now().await?.revision;
@@ -109,7 +111,7 @@ async fn read_leases(
     report: &mut Report,
 ) -> Result<(), ImportError> {
     let ids: Vec<_> = source.leases().await?.union(in_use).copied().collect();
-    let mut progress = Progress::of("leases");
+    let mut progress = Progress::new();
     for some in ids.chunks(LEASES_AT_ONCE) {
         let ttls = try_join_all(some.iter().map(|id| source.granted_ttl_s(*id))).await?;
         for (id, ttl_s) in some.iter().zip(ttls) {
@@ -118,7 +120,7 @@ async fn read_leases(
             rows.extend(Import::lease(*id, ttl_s)?).map_err(ImportError::Scratch)?;
             report.leases += 1;
         }
-        progress.tell(report.leases, ids.len() as u64);
+        progress.show(|| format!("read {} of {} leases", report.leases, ids.len()));
     }
     Ok(())
 }
@@ -126,10 +128,13 @@ async fn read_leases(
 async fn write_backup(rows: Sorter, to: &mut impl Write) -> io::Result<()> {
     to.write_all(&manifest().encode())?;
     let (mut rows, mut chunks) = (rows.sorted()?, ChunkWriter::default());
+    let (mut progress, mut bytes) = (Progress::new(), 0);
     while let Some((key, value)) = rows.take()? {
+        bytes += (key.len() + value.len()) as u64;
         chunks.push(&state_keys::stored(&key), &value).map_err(io::Error::other)?;
         while chunks.is_full() {
             to.write_all(&chunks.finish_chunk().unwrap_or_default())?;
+            progress.show(|| format!("wrote {}", units::bytes(bytes)));
             // A signal can end the task here.
             tokio::task::yield_now().await;
         }

@@ -1,13 +1,9 @@
 //! What an import tells the operator.
 
-use std::time::Duration;
-
 use quorate_kv::api::KeyValue;
-use tokio::time::Instant;
 
-use crate::task::frame::tell;
+use crate::task::frame::counted;
 
-const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// The longest request of etcd's API, unless a flag has raised it.
 const REQUEST_BYTES_MAX: usize = 1536 << 10;
 
@@ -57,27 +53,4 @@ impl Report {
         }
         warnings
     }
-}
-
-/// A line at the first step, and then one every few seconds.
-pub(super) struct Progress {
-    things: &'static str,
-    next: Instant,
-}
-
-impl Progress {
-    pub(super) fn of(things: &'static str) -> Self {
-        Self { things, next: Instant::now() }
-    }
-
-    pub(super) fn tell(&mut self, done: u64, all: u64) {
-        if done < all && Instant::now() >= self.next {
-            self.next = Instant::now() + PROGRESS_EVERY;
-            tell(&format!("read {done} of {all} {}", self.things));
-        }
-    }
-}
-
-fn counted(count: u64, thing: &str) -> String {
-    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }
