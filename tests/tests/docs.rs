@@ -238,6 +238,11 @@ fn the_commands_of_the_guide_do_what_it_says() {
 }
 
 #[test]
+fn the_examples_of_the_command_line_do_what_the_book_says() {
+    run("docs-cli", &["```sh\ncargo run --release\n```", &read("docs/src/reference/cli.md")]);
+}
+
+#[test]
 fn the_commands_for_operators_do_what_the_book_says() {
     let guide = read("docs/src/guide/server.md");
     let (_, three) = guide.split_once("## Three nodes on one host").expect("the section is there");

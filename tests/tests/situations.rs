@@ -170,7 +170,7 @@ fn backups_are_for_their_owner_and_go_into_new_volumes_and_pipes() {
     let api = format!("127.0.0.1:{}", node.api_port);
     let piped = run(&["backup", "-", "--api", &api]);
     let said = String::from_utf8_lossy(&piped.stderr).into_owned();
-    assert!(piped.status.success() && said.starts_with("1 key, "), "{said}");
+    assert!(piped.status.success() && said.lines().last().is_some_and(|last| last.starts_with("1 key, ")), "{said}");
     let (file, volume) = (directory.path().join("backup"), directory.path().join("volume"));
     assert!(run(&["backup", text(&file), "--api", &api]).status.success());
     assert_eq!(fs::read(&file).expect("it is there"), piped.stdout);

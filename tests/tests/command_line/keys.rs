@@ -1,0 +1,103 @@
+//! `get`, `put`, `del`, `list`, `history`, `txn` and `lease`.
+
+use e2e::{Cluster, Signal};
+
+use crate::shell::{Shell, three_nodes};
+
+#[test]
+fn a_value_comes_back_as_it_was_put() {
+    let cluster = Cluster::started("cli-values", 1);
+    let sh = Shell::of(&cluster);
+    for value in ["hello, world", "-5", "null", r#"{"a":  1.50}"#, "1e400", ""] {
+        sh.ok(&format!("quorate put 'a key+?#%/../é' '{value}'"));
+        assert_eq!(sh.ok("quorate get 'a key+?#%/../é'"), value);
+    }
+    sh.ok(r"printf '\377\000\033[2J\n' > bytes; quorate put b < bytes && quorate get b -o raw | cmp - bytes");
+    assert_eq!(sh.ok("quorate get b"), r"\xff\x00\x1b[2J");
+    assert!(sh.ok("quorate get b -o json").contains(r#""value_base64":"/wAbWzJKCg==""#));
+    assert_eq!(sh.ok("echo 7 | quorate put n >&2; quorate get n -o raw; echo ."), "7.");
+    assert_eq!(sh.ok("echo 7 | quorate put n --bytes >&2; quorate get n -o raw; echo ."), "7\n.");
+    sh.fails("quorate put n '{' --json", 2, "not JSON");
+    sh.fails("quorate put n < /dev/zero", 1, "64 MiB");
+    sh.fails("quorate get a", 20, "there is no key a");
+    sh.fails("quorate get a -o json", 20, "there is no key a");
+    sh.fails("quorate del '' --prefix", 2, "empty");
+}
+
+#[test]
+fn conditions_old_revisions_and_transactions() {
+    let cluster = Cluster::started("cli-conditions", 1);
+    let sh = Shell::of(&cluster);
+    let first = sh.ok("quorate put k one --if-absent -o raw");
+    assert_eq!(sh.ok("quorate get k --with-revision"), format!("{first} one"));
+    sh.fails("quorate put k two --if-absent", 21, "exists already");
+    let second = sh.ok(&format!("quorate put k two --if-revision {first} -o raw"));
+    sh.fails(&format!("quorate put k three --if-revision {first} --ttl 1h"), 21, "was not last changed");
+    assert_eq!(sh.ok("quorate lease list"), "");
+    sh.fails("quorate del k --if-value one", 21, "does not have this value");
+    assert_eq!(sh.ok("quorate del k --if-value two -o raw; quorate del k -o raw"), "1\n0");
+    sh.fails("quorate del k --if-exists", 21, "does not exist");
+    assert_eq!(sh.ok(&format!("quorate get k --revision {first}; quorate get k --revision {second}")), "one\ntwo");
+    assert_eq!(sh.ok("quorate history k | awk '{print $2 $3}' | xargs"), "CHANGEVALUE delete puttwo putone");
+
+    let txn = r#"echo '{"if": [{"key": "t", "exists": false}], "then": [{"put": {"key": "t", "value": [1]}}],
+        "else": [{"get": {"key": "t"}}]}' | quorate txn"#;
+    assert!(sh.ok(txn).starts_with("succeeded at revision"));
+    let again = sh.run(&format!("{txn} -o raw"));
+    assert_eq!((again.code, again.out.as_str()), (21, "[1]\n"));
+    sh.fails("quorate txn nowhere.json", 1, "nowhere.json");
+}
+
+#[test]
+fn a_list_has_all_its_pages() {
+    let cluster = Cluster::started("cli-list", 1);
+    let sh = Shell::of(&cluster);
+    for hundred in 0..11 {
+        let puts: Vec<_> =
+            (0..100).map(|n| format!(r#"{{"put":{{"key":"p/{:04}%20","value":{n}}}}}"#, hundred * 100 + n)).collect();
+        sh.ok(&format!(r#"echo '{{"then":[{}]}}' | quorate txn"#, puts.join(",")));
+    }
+    let revision = sh.ok("quorate put o text >&2; quorate put q 1 -o raw");
+    let keys: Vec<_> = (0..1100).map(|n| format!("p/{n:04} ")).collect();
+    assert_eq!(sh.ok("quorate list p/ --keys-only"), keys.join("\n"));
+    assert_eq!(sh.ok("quorate list p/ --limit 1001 -o json | wc -l"), "1001");
+    assert_eq!(sh.ok("quorate list --folders --keys-only --stale"), "o\np/\nq");
+    assert_eq!(sh.ok("quorate list q"), format!("KEY  REVISION  VALUE\nq    {revision:<8}  1"));
+    assert_eq!(
+        sh.ok("quorate del p/ --prefix -o raw; quorate list -o raw; quorate del --all -o raw"),
+        "1100\ntext\n1\n2"
+    );
+    assert_eq!(sh.ok(&format!("quorate list --revision {revision} -o raw | wc -l")), "1102");
+}
+
+#[test]
+fn a_key_lives_as_long_as_its_lease() {
+    let cluster = Cluster::started("cli-leases", 1);
+    let sh = Shell::of(&cluster);
+    let id = sh.ok("quorate lease grant 4 -o raw");
+    let mut keeper = sh.start("keeper", &format!("quorate lease keep {id}"));
+    sh.ok(&format!("quorate put kept 1 --lease {id} && quorate put brief 1 --ttl 5s"));
+    sh.until("quorate get brief; test $? = 20");
+    assert_eq!(sh.ok(&format!("quorate lease show {id} -o raw; quorate lease list -o raw")), format!("kept\n{id}"));
+    sh.ok(&format!("quorate lease revoke {id}"));
+    assert_eq!(keeper.wait().code(), Some(20));
+    sh.fails("quorate get kept", 20, "no key");
+    sh.fails(&format!("quorate put kept 1 --lease {id}"), 20, "lease");
+}
+
+#[test]
+fn a_write_passes_a_node_that_hangs_and_is_applied_once() {
+    let mut cluster = three_nodes("cli-failover");
+    let (sh, follower) = (Shell::of(&cluster), (cluster.wait_leader() + 1) % 3);
+    cluster.nodes[follower].process().signal(Signal::STOP);
+    sh.at(follower).ok("quorate put k 1");
+    let alone = format!("--api 127.0.0.1:{} --timeout 500ms", cluster.nodes[follower].api_port);
+    sh.fails(&format!("quorate put other 1 {alone}"), 23, "may have been made");
+    sh.fails(&format!("quorate get k {alone}"), 22, "no answer");
+    // It now reads the requests that it was sent.
+    cluster.nodes[follower].process().signal(Signal::CONT);
+    cluster.put(follower, "later", "1");
+    assert!(sh.ok("quorate get k -o json").contains(r#""version":1"#));
+    cluster.nodes[follower].kill();
+    sh.fails(&format!("quorate put k 2 {alone}"), 22, "set --api");
+}

@@ -1,0 +1,98 @@
+//! Runs command lines as a user types them.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+
+use e2e::{Cluster, DEADLINE, Process, eventually, output, quorate};
+
+/// Three nodes that keep their leader while many short processes take the CPU from them.
+pub fn three_nodes(test: &str) -> Cluster {
+    let mut cluster = Cluster::new(test, 3);
+    let flags = "--heartbeat-ms 200 --election-timeout-min-ms 1200 --election-timeout-max-ms 1800";
+    cluster.flags = flags.split(' ').map(str::to_owned).collect();
+    (0..3).for_each(|node| cluster.start(node));
+    cluster.wait_leader();
+    cluster
+}
+
+/// A shell in the directory of a test, whose `quorate` asks all nodes of its cluster.
+#[derive(Clone)]
+pub struct Shell {
+    dir: PathBuf,
+    nodes: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct Ran {
+    pub code: i32,
+    pub out: String,
+    pub err: String,
+}
+
+impl Shell {
+    pub fn of(cluster: &Cluster) -> Self {
+        let dir = cluster.directory().path().to_owned();
+        symlink(quorate().get_program(), dir.join("quorate")).expect("the test's directory is writable");
+        Self { dir, nodes: cluster.nodes.iter().map(|node| format!("127.0.0.1:{}", node.api_port)).collect() }
+    }
+
+    /// The same shell, but this node is asked first.
+    pub fn at(&self, node: usize) -> Self {
+        let mut shell = self.clone();
+        shell.nodes.rotate_left(node % self.nodes.len());
+        shell
+    }
+
+    pub fn run(&self, line: &str) -> Ran {
+        let output = output(self.command(line));
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Ran { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
+    }
+
+    /// The output of a line that succeeds, without its last line end.
+    #[track_caller]
+    pub fn ok(&self, line: &str) -> String {
+        let ran = self.run(line);
+        assert_eq!(ran.code, 0, "{line}: {ran:?}");
+        ran.out.strip_suffix('\n').unwrap_or(&ran.out).to_owned()
+    }
+
+    /// The line fails with this exit code, and its last words have this part.
+    #[track_caller]
+    pub fn fails(&self, line: &str, code: i32, part: &str) {
+        let ran = self.run(line);
+        let last = ran.err.lines().last().unwrap_or_default();
+        assert!(ran.code == code && last.starts_with("quorate: ") && last.contains(part), "{line}: {ran:?}");
+    }
+
+    /// Starts one command. All that it prints goes to the file `log`.
+    pub fn start(&self, log: &str, command: &str) -> Process {
+        Process::start(self.command(&format!("exec {command}")), &self.dir.join(log))
+    }
+
+    /// Waits until the file has at least so many whole lines, and returns all.
+    pub fn lines(&self, file: &str, count: usize) -> Vec<String> {
+        eventually(&format!("{file} has {count} lines"), DEADLINE, || {
+            let text = fs::read_to_string(self.dir.join(file)).unwrap_or_default();
+            if text.matches('\n').count() < count { Err(text) } else { Ok(text.lines().map(str::to_owned).collect()) }
+        })
+    }
+
+    /// Waits until the line succeeds.
+    pub fn until(&self, line: &str) {
+        eventually(line, DEADLINE, || match self.run(line) {
+            Ran { code: 0, .. } => Ok(()),
+            ran => Err(format!("{ran:?}")),
+        });
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut shell = Command::new("sh");
+        let path = format!("{}:{}", self.dir.display(), std::env::var("PATH").unwrap_or_default());
+        shell.args(["-c", line]).current_dir(&self.dir).env_clear().env("PATH", path);
+        shell.env("QUORATE_API", self.nodes.join(",")).env("QUORATE_TIMEOUT", "25s");
+        shell
+    }
+}
