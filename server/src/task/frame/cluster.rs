@@ -41,10 +41,10 @@ impl Cluster {
         Self { nodes: api.addresses().to_vec(), at: 0, timeout }
     }
 
-    /// The same nodes, with another time for each request.
+    /// The same nodes, with at most this time for each request.
     #[must_use]
     pub(crate) fn within(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+        Self { timeout: timeout.min(self.timeout), ..self }
     }
 
     /// Goes on with the node that has answered a copy of this.

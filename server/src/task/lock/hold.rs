@@ -45,6 +45,7 @@ pub(super) struct Queue {
     ttl: Duration,
     /// Empty until one is granted.
     lease: String,
+    has_told: bool,
 }
 
 /// A lock that was ours at the last proof.
@@ -57,7 +58,13 @@ pub(super) struct Held {
 
 impl Queue {
     pub(super) fn new(cluster: Cluster, name: &str, ttl_s: u64) -> Self {
-        Self { cluster, target: format!("/locks/{name}"), ttl: Duration::from_secs(ttl_s), lease: String::new() }
+        Self {
+            cluster,
+            target: format!("/locks/{name}"),
+            ttl: Duration::from_secs(ttl_s),
+            lease: String::new(),
+            has_told: false,
+        }
     }
 
     /// Gets a lease.
@@ -131,15 +138,12 @@ impl Queue {
 
     async fn renew_until_moved(&mut self) -> Result<(), AdminError> {
         let node = self.cluster.node().clone();
-        for round in 0_u64.. {
+        while *self.cluster.node() == node {
             sleep(self.every()).await;
-            if round == 0 {
+            if !std::mem::replace(&mut self.has_told, true) {
                 tell("waiting for the lock");
             }
             self.renew().await?;
-            if *self.cluster.node() != node {
-                break;
-            }
         }
         Ok(())
     }
@@ -156,7 +160,8 @@ impl Queue {
         if self.lease.is_empty() {
             return;
         }
-        if lease::revoke(&mut self.cluster, &self.lease).await.is_err_and(|error| error.is_passing()) {
+        let mut hasty = self.cluster.clone().within(self.ttl / 2);
+        if lease::revoke(&mut hasty, &self.lease).await.is_err_and(|error| error.is_passing()) {
             tell(&format!("cannot release the lock now; it ends with the lease {}", self.lease));
         }
     }
