@@ -1,4 +1,4 @@
-//! Lists as they are written in flags and variables.
+//! Lists as they are written in flags, variables and queries.
 
 use std::fmt::Display;
 use std::str::FromStr;

@@ -17,6 +17,7 @@ use super::query::Query;
 use super::response;
 use super::store::checked_key;
 use crate::config::LogLevel;
+use crate::list::List;
 use crate::percent;
 use crate::service::CLIENTS_WINDOW;
 use crate::telemetry::{self, name_of};
@@ -82,9 +83,8 @@ pub(crate) async fn writers<P: Platform>(State(api): State<Api<P>>, uri: Uri) ->
 }
 
 fn revisions(list: &[u8]) -> Result<Vec<u64>, Problem> {
-    let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse().ok().filter(|revision| *revision > 0);
-    let all: Option<Vec<u64>> = list.split(|byte| *byte == b',').map(number).collect();
-    all.filter(|all| all.len() <= REVISIONS_MAX).ok_or_else(|| {
+    let all = String::from_utf8_lossy(list).parse().ok().map(|List::<u64>(all)| all);
+    all.filter(|all| all.len() <= REVISIONS_MAX && !all.contains(&0)).ok_or_else(|| {
         let detail = format!("revisions must be up to {REVISIONS_MAX} numbers from 1 on, with commas between them");
         Problem::new(Kind::InvalidQuery, detail)
     })

@@ -84,7 +84,7 @@ async fn a_router_alone_knows_no_clients_and_says_so() {
         server.get("/cluster/writers?key=a").await.ok().json(),
         json!({ "writers": [], "unknown": [{ "revision": 1, "why": why }], "missing": [], "deleted": false })
     );
-    let future = server.get("/cluster/writers?revisions=9").await.ok().json();
+    let future = server.get("/cluster/writers?revisions=+9,").await.ok().json();
     assert_eq!(future["unknown"][0]["why"], "the store has no such revision: it is at 1");
     server.get("/cluster/log-level").await.problem(404, "not-found");
 }
