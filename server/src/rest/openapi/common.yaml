@@ -7,7 +7,8 @@ info:
   description: |
     Any node takes any request. Every path with GET also has HEAD. No answer may be cached.
 
-    A key is any 1 to 4096 bytes. In JSON it is percent-encoded, ready for a path. The revision counts the writes of the whole store.
+    A key is any 1 to 4096 bytes. In JSON it is percent-encoded, ready for a path: decode it before you give it to a client that encodes
+    parameters by itself. The revision counts the writes of the whole store.
 
     An error is `application/problem+json` (RFC 9457). If a write fails, its `outcome` says whether it may have been applied. With an
     `Idempotency-Key`, it is safe to send a write again in both cases.

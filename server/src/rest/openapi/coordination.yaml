@@ -55,6 +55,7 @@ paths:
             text/event-stream:
               schema:
                 properties:
+                  event?: {type: string, const: message}
                   id?: {type: string}
                   data: {type: string, contentMediaType: application/json, contentSchema: {$ref: schemas/WatchMessage}}
 
