@@ -91,6 +91,11 @@ impl Error {
         if let Self::Unknown(reason) = self { Self::NotApplied(reason) } else { self }
     }
 
+    /// The error of a later step of a request that has written something.
+    pub(super) fn after_write(self) -> Self {
+        if let Self::NotApplied(reason) = self { Self::Unknown(reason) } else { self }
+    }
+
     pub(super) fn other_answer() -> Self {
         Self::Broken("an answer to another question".to_owned())
     }

@@ -13,7 +13,7 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate::inside::Platform;
-use quorate::{Bytes, Consistency};
+use quorate::{Bytes, Consistency, Reason};
 use quorate_core::StateRef;
 use quorate_kv::Refusal;
 use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
@@ -27,6 +27,9 @@ use super::{Error, Once, Store};
 const KEPT_FOR: Duration = Duration::from_secs(3);
 /// A lease is renewed so often in its time to live.
 const RENEWALS: u32 = 3;
+/// So often, and with this pause, a node tries to give up a place. A lease that its client goes on renewing would keep it for ever.
+const LEAVE_TRIES: u32 = 30;
+const LEAVE_PAUSE: Duration = Duration::from_secs(1);
 
 /// A request for a lock.
 pub(crate) struct Bid {
@@ -151,20 +154,28 @@ async fn serve<P: Platform>(
     };
     match waited {
         Some(Ok(over @ (Waited::Locked(_) | Waited::Lost))) => {
-            place.leave(matches!(over, Waited::Lost)).await;
-            return drop(client.send(Ok(over)));
+            let left = place.leave(matches!(over, Waited::Lost)).await;
+            match left {
+                Ok(()) => return drop(client.send(Ok(over))),
+                Err(error) => drop(client.send(Err(error.after_write()))),
+            }
         }
         Some(Ok(held)) => match client.send(Ok(held)) {
             Ok(()) => return,
             Err(_unheard) => {}
         },
-        Some(Err(error)) => drop(client.send(Err(error))),
+        Some(Err(error)) => drop(client.send(Err(error.after_write()))),
         None => {}
     }
     if identity.is_some() {
         P::Runtime::sleep(KEPT_FOR).await;
     }
-    place.leave(false).await;
+    for _ in 0..LEAVE_TRIES {
+        if matches!(place.leave(false).await, Ok(()) | Err(Error::NotApplied(Reason::Stopping))) {
+            return;
+        }
+        P::Runtime::sleep(LEAVE_PAUSE).await;
+    }
 }
 
 /// Never ends. A client cannot renew a lease that it has not been told of.
@@ -276,14 +287,15 @@ impl<'a, P: Platform> Place<'a, P> {
         Ok(true)
     }
 
-    /// If this fails, the key goes with its lease.
-    async fn leave(&self, is_lost: bool) {
+    /// If this fails, the key may stay until its lease ends.
+    async fn leave(&self, is_lost: bool) -> Result<(), Error> {
         let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(self.written)));
         let leave = txn(Compare { target, operand, ..self.ticket.is_there() }, vec![self.ticket.delete()], vec![]);
-        let is_gone = is_lost || (self.may_leave && self.store.txn(leave).await.is_ok_and(|left| left.succeeded));
+        let is_gone = is_lost || (self.may_leave && self.store.txn(leave).await?.succeeded);
         // A repeat that finds no place makes another lease.
         if is_gone && self.owns_lease {
             drop(self.store.revoke(self.ticket.lease).await);
         }
+        Ok(())
     }
 }
