@@ -76,7 +76,11 @@ impl Call {
 
     /// An answer in the place of the router's.
     pub(super) fn refusal(self, why: Unread) -> Response {
-        self.unavailable(message(why)).unwrap_or_else(|| self.problem(why.into()))
+        self.unavailable(message(why)).unwrap_or_else(|| match self.lasts && !self.reads {
+            // A request for a lock may have its place in the queue.
+            true => Problem::from(why).with_outcome(Outcome::Unknown).into_response(),
+            false => self.problem(why.into()),
+        })
     }
 
     /// An answer in the place of one for which there is no room.

@@ -35,6 +35,7 @@ async fn they_last_until_the_client_goes_or_the_node_stops() {
     assert!(watch.contains(r#"data: {"type":"error","problem":{"type":"urn:quorate:problem:stopping""#), "{watch:?}");
     assert!(watch.ends_with("}\n\n\r\n0\r\n\r\n"), "{watch:?}");
     assert!(lock.starts_with("HTTP/1.1 503") && lock.contains("problem:stopping"), "{lock:?}");
+    assert!(lock.contains(r#""outcome":"unknown""#), "{lock:?}");
 }
 
 #[tokio::test(start_paused = true)]
