@@ -72,6 +72,11 @@ async fn unpinned<P: Platform>(
     consistency: Consistency,
 ) -> Result<(u64, Listed), Problem> {
     let view = api.store.read_timed(consistency).await?;
+    // Values that a page leaves out are read too, and its limit of bytes does not count them.
+    if (listing.keys_only || !listing.delimiter.is_empty()) && view.applied().is_some() {
+        let copy = listing.clone();
+        return Ok(api.store.scan(&view, move |state| copy.page(state)).await?);
+    }
     let (revision, page) = store::query(&view, |state| (kv::revision(state), listing.page(state)))?;
     Ok((revision, page?))
 }
