@@ -20,9 +20,6 @@ use super::body::check_whole;
 use super::etag::{Tag, Tags};
 use super::problem::{Kind, Problem};
 
-/// A condition, too: the write must not have been applied before.
-pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-
 /// The condition of a write, if it has one.
 pub(crate) fn of_write(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
     let known = [header::IF_MATCH, header::IF_NONE_MATCH];
@@ -62,13 +59,10 @@ pub(crate) fn none(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// For routes whose changes can have no condition, and no `Idempotency-Key`: refuses requests that have one.
+/// For routes whose changes can have no condition: refuses requests that have one.
 pub(crate) async fn refuse(request: Request, next: Next) -> Response {
     let checked = match request.headers() {
         _ if request.method().is_safe() => Ok(()),
-        headers if headers.contains_key(IDEMPOTENCY_KEY) => Err(invalid(
-            "only writes under /kv, /txn, /leases and /locks can have an Idempotency-Key; send this request without",
-        )),
         headers => none(headers).and_then(|()| check_whole(headers)),
     };
     match checked {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use super::body::{check_whole, is_raw, parse_json, read_body};
-use super::precondition::{self, IDEMPOTENCY_KEY};
+use super::precondition;
 use super::problem::{Kind, Problem};
 use crate::service::Once;
 
@@ -68,7 +68,7 @@ pub(super) fn replayed(mut response: Response) -> Response {
 
 /// The IETF's draft puts the key in quotes, and most clients do not: both mean the same.
 fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
-    let mut lines = headers.get_all(IDEMPOTENCY_KEY).iter().map(HeaderValue::as_bytes);
+    let mut lines = headers.get_all("idempotency-key").iter().map(HeaderValue::as_bytes);
     let Some(line) = lines.next() else { return Ok(None) };
     let key = line.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(line);
     if lines.next().is_some() || !(1..=KEY_BYTES_MAX).contains(&key.len()) {

@@ -55,17 +55,14 @@ async fn another_request_under_the_same_key_is_refused() {
 }
 
 #[tokio::test]
-async fn a_key_is_never_ignored() {
+async fn a_bad_key_is_refused_and_routes_without_keys_ignore_one() {
     let server = Server::start().await;
     let (key, long) = (("idempotency-key", "k"), "k".repeat(256));
     for headers in [&[key, key][..], &[(key.0, "")], &[(key.0, "\"\"")], &[(key.0, &long)]] {
         server.send_with("PUT", "/kv/a", headers, "1").await.not_applied(400, "invalid-request");
     }
-    server.send_with("PUT", "/cluster/limits", &[key], "{}").await.not_applied(400, "invalid-request");
-    server
-        .in_dialect(Dialect::Raftexample)
-        .send_with("PUT", "/a", &[key], "1")
-        .await
-        .not_applied(400, "invalid-request");
     assert_eq!(server.send_with("GET", "/kv", &[key], "").await.ok().header("quorate-revision"), Some("0"));
+    // Some clients put one on every request.
+    server.send_with("PUT", "/cluster/limits", &[key], "{}").await.ok();
+    assert_eq!(server.in_dialect(Dialect::Raftexample).send_with("PUT", "/a", &[key], "1").await.status, 204);
 }
