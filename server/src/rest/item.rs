@@ -1,7 +1,7 @@
 //! Keys, values and lease ids in JSON.
 //!
 //! A key is percent-encoded, ready for a path. A value is a JSON document, to the byte. If it is none, or one that common parsers refuse, it is
-//! `value_base64`: one such value must not make a whole answer unreadable.
+//! `value_base64`: one such value must not make a whole answer unreadable. A document with white space around it has both.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -31,8 +31,9 @@ pub(crate) struct Item<'a> {
 
 impl<'a> Item<'a> {
     pub(crate) fn of(kv: &'a KeyValue) -> Self {
-        let value = Document::portable(&kv.value);
-        Self { value, value_base64: value.is_none().then(|| STANDARD.encode(&kv.value)), ..Self::without_value(kv) }
+        let value = Document::portable(kv.value.trim_ascii());
+        let is_exact = value.is_some_and(|value| value.get().len() == kv.value.len());
+        Self { value, value_base64: (!is_exact).then(|| STANDARD.encode(&kv.value)), ..Self::without_value(kv) }
     }
 
     pub(crate) fn without_value(kv: &KeyValue) -> Self {

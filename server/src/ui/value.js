@@ -29,7 +29,7 @@ const nesting = token => (token === '{' || token === '[' ? 1 : token === '}' || 
 
 /** The value of an item that `parseAnswer` has read. */
 export function ofItem(item) {
-  return 'value' in item ? encoder.encode(item.value) : Uint8Array.from(atob(item.value_base64), byte => byte.charCodeAt(0));
+  return 'value_base64' in item ? Uint8Array.from(atob(item.value_base64), byte => byte.charCodeAt(0)) : encoder.encode(item.value);
 }
 
 /** `{format, text}`, in the most readable format from which `toBytes` makes the same bytes again. */

@@ -87,7 +87,8 @@ async fn any_bytes_go_in_and_out_by_their_content_type() {
         server.send_with("PUT", "/kv/a", &[RAW], value).await.ok();
         let read = server.get("/kv/a").await.ok();
         assert_eq!((read.text(), read.header("content-type")), (value, Some(kind)));
-        assert_eq!(server.list("limit=all").await["items"][0]["value_base64"].as_str(), base64);
+        let item = &server.list("limit=all").await["items"][0];
+        assert_eq!((item["value_base64"].as_str(), item["value"] == json!([1])), (base64, kind == "application/json"));
         assert_eq!(server.keeps_history().await, base64.is_some(), "a document needs none");
     }
     server.send_with("PUT", "/kv/a", &[RAW, ("if-match", "\"3\"")], "x").await.not_applied(412, "precondition-failed");

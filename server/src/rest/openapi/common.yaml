@@ -65,7 +65,7 @@ components:
     Document: {description: Any JSON value.}
     Base64: {type: string, contentEncoding: base64, description: A value of any bytes.}
     Item:
-      description: A key and its value. A value that is no JSON, or JSON that common parsers refuse, is in `value_base64`.
+      description: A key and its value. A value that is no JSON, or JSON that common parsers refuse, is in `value_base64`. JSON with white space around it is in both.
       properties:
         key: {$ref: schemas/Key}
         value?: {$ref: schemas/Document}

@@ -36,7 +36,7 @@ impl Item {
     /// Empty if there is none.
     pub(super) fn value(&self) -> Vec<u8> {
         let decoded = || BASE64_STANDARD.decode(self.value_base64.as_deref()?).ok();
-        self.value.as_ref().map(|json| json.get().into()).or_else(decoded).unwrap_or_default()
+        decoded().or_else(|| self.value.as_ref().map(|json| json.get().into())).unwrap_or_default()
     }
 
     /// The beginning of the value, for a table.
