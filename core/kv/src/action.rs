@@ -193,7 +193,7 @@ impl Action {
     ) -> Result<Done, Refusal> {
         match self {
             Self::Begin { cluster } => {
-                beginning.enter(state, cluster);
+                beginning.enter(state, cluster, context.version >= crate::GUARDED && context.restores > 0);
                 Ok(Done::Done)
             }
             Self::Txn(request) => txn::apply(state, context.version, current, beginning.guard, &request).map(Done::Txn),

@@ -70,9 +70,11 @@ impl Beginning {
     }
 
     /// The store is that of this cluster from now on. If it was that of another one, nobody can go on from what he remembers of that.
-    pub(crate) fn enter(mut self, state: &mut dyn StateMut, id: u64) {
+    ///
+    /// A store that names no cluster was another one's if it `is_restored`: that one may have begun its history after the backup.
+    pub(crate) fn enter(mut self, state: &mut dyn StateMut, id: u64, is_restored: bool) {
         let before = cluster(state);
-        if before.is_some_and(|before| before != id) {
+        if before.map_or(is_restored, |before| before != id) {
             let current = Counter::read(state).unwrap_or_default();
             let revision = current.revision + SKIPPED_BY_NEW_CLUSTER;
             Counter { revision, ..current }.write(state);

@@ -66,7 +66,7 @@ impl Import {
     pub fn store(&self) -> BTreeMap<Bytes, Bytes> {
         let mut rows = BTreeMap::new();
         Counter { revision: self.revision.unsigned_abs(), written: 0, added: None }.write(&mut rows);
-        beginning::begin(&mut rows).enter(&mut rows, self.cluster);
+        beginning::begin(&mut rows).enter(&mut rows, self.cluster, false);
         rows
     }
 

@@ -316,6 +316,19 @@ fn in_another_cluster_the_revisions_go_on_far_above() {
     assert_eq!(events(&state, far + 4, 0).expect("it is new").events.len(), 1);
 }
 
+/// Else a lock would give out the tokens again that the lost cluster gave out after the backup.
+#[test]
+fn a_restored_store_goes_on_far_above_also_if_its_backup_has_no_history() {
+    for (version, restores, revision) in [(2, 1, 1 + SKIPPED_BY_NEW_CLUSTER), (2, 0, 1), (1, 1, 1)] {
+        let (context, mut state) =
+            (Context::new(LogId::new(1, 1)).as_version(version).after_restores(restores), State::new());
+        for _ in 0..2 {
+            let answer = Kv.apply(&context, &Action::Begin { cluster: 7 }.encode(), &mut state);
+            assert_eq!(Answer::decode(&answer).expect("an answer").revision, revision);
+        }
+    }
+}
+
 /// Clients with a limit for an answer must get past the creation of many large values, and the server must not hold them all.
 #[test]
 fn large_values_are_told_and_read_a_few_at_a_time() {
