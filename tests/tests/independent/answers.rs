@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use e2e::http::Response;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -110,7 +111,13 @@ pub fn page(
             return Err(format!("'{}' is out of order", key.escape_ascii()));
         }
         let (created, modified) = (number("create_revision")?, number("mod_revision")?);
-        let value = brief(field("value")?.get());
+        let value = match field("value_base64") {
+            Err(_) => brief(field("value")?.get()),
+            Ok(encoded) => {
+                let bytes = parse(encoded)?.as_str().and_then(|encoded| BASE64_STANDARD.decode(encoded).ok());
+                brief(&String::from_utf8_lossy(&bytes.ok_or("a value_base64 that is not base64")?))
+            }
+        };
         found.insert(key, Sight::Document(Document { value, created, modified, version: number("version")? }));
     }
     let revision = revision(answer, stale)?;
