@@ -146,7 +146,16 @@ impl Command {
     fn parse_words(args: Vec<OsString>) -> Result<Self, ConfigError> {
         let task = task_of(&args);
         if let Some(dialect) = dialect_of(&args) {
-            return Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?)));
+            return match (task, args.get(2)) {
+                (Some("restore"), Some(file)) if !file.as_encoded_bytes().starts_with(b"-") => {
+                    let flags = [&args[..1], &args[3..]].concat();
+                    Ok(Self::Restore { file: file.into(), config: Box::new(dialect::config(dialect, &flags)?) })
+                }
+                (Some("restore"), _) => {
+                    Err(ConfigError::Usage("name the file first: quorate restore FILE --dialect …".to_owned()))
+                }
+                _ => Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?))),
+            };
         }
         let cli: Cli = parse(Cli::command(), with_two_dashes(&args), task)?;
         match cli.task {
@@ -203,6 +212,16 @@ pub fn warn_of_unknown_variables() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restore_takes_the_flags_of_a_dialect() {
+        let words = "quorate restore f --dialect etcd --data-dir=/d --advertise-client-urls http://127.0.0.1:2379";
+        let Ok(Command::Restore { file, config }) = Command::parse(words.split(' ')) else { panic!("no restore") };
+        assert_eq!(file, PathBuf::from("f"));
+        assert!(matches!(&config.storage, quorate::Storage::Dir(dir) if dir.as_os_str() == "/d"));
+        let refused = Command::parse("quorate restore --dialect etcd f".split(' '));
+        assert!(matches!(refused, Err(ConfigError::Usage(line)) if line.contains("file first")));
+    }
 
     #[test]
     fn every_flag_has_a_variable() {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
-use quorate::{RestoreError, exit_code};
+use quorate::{RestoreError, Storage, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 
 use super::etcd_files;
@@ -167,8 +167,9 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
     };
     let restored = Progress::during(quorate::restore(&config.node_config(&[]), pieces), line).await?;
     let (keys, cluster, node) = (count.in_words(), restored.cluster_id, restored.node_id);
+    let place = if let Storage::Dir(dir) = &config.storage { format!(" in {}", dir.display()) } else { String::new() };
     Ok(format!(
-        "restored {keys} as node {node}, the only member of the new cluster {cluster}; start this node, then start the others with \
+        "restored {keys} as node {node}{place}, the only member of the new cluster {cluster}; start this node, then start the others with \
          empty data directories: do not restore the backup on them\n"
     ))
 }
