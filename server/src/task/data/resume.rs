@@ -7,7 +7,7 @@ use serde::Deserialize;
 use tokio::time::sleep;
 
 use crate::client::{Answer, Question};
-use crate::task::frame::{AdminError, Cluster, tell};
+use crate::task::frame::{AdminError, Cluster, code, tell};
 
 /// A node tells of its progress every few seconds. One that is silent for this time hangs, or is cut off.
 const SILENCE_MAX: Duration = Duration::from_secs(7);
@@ -92,6 +92,10 @@ impl Changes {
             let why = match self.line().await {
                 Err(why) => why,
                 Ok(line) => match self.cluster.parse::<Mark>(&line)? {
+                    Mark { problem: Some(problem), .. } if problem["type"] == "urn:quorate:problem:compacted" => {
+                        let detail = problem["detail"].as_str().unwrap_or_default();
+                        return Err(AdminError::new(detail).with_code(code::COMPACTED));
+                    }
                     // If the problem lasts, the next node refuses the request.
                     Mark { problem: Some(problem), .. } => problem["detail"].as_str().unwrap_or_default().to_owned(),
                     mark if self.position.advance(&mark) => return Ok(line),
