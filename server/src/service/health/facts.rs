@@ -140,6 +140,11 @@ impl Facts {
     }
 }
 
+/// Whether it answers that it belongs to another cluster. Only the text of a refusal gets here.
+pub(super) fn is_elsewhere(peer: &MissingPeer) -> bool {
+    peer.why.starts_with("it is in cluster ")
+}
+
 /// "n1, n2 and n3".
 pub(super) fn names(members: &[&MemberFacts]) -> String {
     let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();

@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 
+use quorate::MissingPeer;
 use quorate_kv::Alarm;
 
-use super::facts::{Facts, MemberFacts, names};
+use super::facts::{Facts, MemberFacts, is_elsewhere, names};
 use super::shown::Finding;
 use super::shown::Verdict::{self, AtRisk, Degraded, Down, Healthy};
 use crate::units::bytes;
@@ -29,7 +30,22 @@ pub(super) fn of(facts: &Facts) -> Vec<Finding> {
     all.extend(layout(facts));
     all.extend(hints(facts));
     all.sort_by_key(|finding| Reverse(finding.verdict));
-    all
+    // What repairs this cluster is wrong if the data is in the other one.
+    let verdict = all.first().map_or(AtRisk, |worst| worst.verdict.max(AtRisk));
+    let elsewhere = facts.missing.iter().filter(|peer| is_elsewhere(peer));
+    elsewhere.map(|peer| other_cluster(facts, peer, verdict)).chain(all).collect()
+}
+
+/// A node cannot tell whether the peer has the data that this cluster lacks, or was removed and has another job now.
+fn other_cluster(facts: &Facts, peer: &MissingPeer, verdict: Verdict) -> Finding {
+    let (node, name) = (&facts.node, &peer.name);
+    let reason =
+        format!("The flags of {node} name {name}, which is in another cluster: your data may be there, and not here.");
+    let step = format!(
+        "Compare `quorate member list` at both, and see \"Several clusters instead of one\" in the manual. If {name} was removed on \
+         purpose, take it out of --initial-cluster and --join, and restart {node}."
+    );
+    finding(verdict, reason, step)
 }
 
 /// The reason for the verdict "healthy".
@@ -190,7 +206,7 @@ fn hints(facts: &Facts) -> Vec<Finding> {
             format!("An older program runs on {}: some requests need the newer one on all members.", names(&older));
         hints.push(finding(Healthy, reason, "Upgrade one node at a time, and run `quorate status` before each."));
     }
-    for peer in &facts.missing {
+    for peer in facts.missing.iter().filter(|peer| !is_elsewhere(peer)) {
         let reason = format!("The flags of {} name {}, which is no member ({}).", facts.node, peer.name, peer.why);
         hints.push(finding(
             Healthy,

@@ -135,7 +135,11 @@ fn the_store_and_the_leader_decide_too() {
     let used = |used_bytes, quota_bytes| Facts { used_bytes, quota_bytes, ..three() };
     let alarm = |kind| Facts { alarms: vec![Alarm { member: 0xa1, kind }], ..three() };
     let missing = MissingPeer { name: "n4".to_owned(), peer_addrs: Vec::new(), why: "refused".to_owned() };
+    let elsewhere = || vec![MissingPeer { why: "it is in cluster 886e".to_owned(), ..missing.clone() }];
     for (facts, verdict, part) in [
+        (Facts { missing: elsewhere(), ..three() }, AtRisk, "n4, which is in another cluster"),
+        (Facts { missing: elsewhere(), ..cluster("v v") }, AtRisk, "n4, which is in another cluster"),
+        (Facts { missing: elsewhere(), ..cluster("v vx") }, Down, "n4, which is in another cluster"),
         (used(None, 100), Healthy, ""),
         (used(Some(u64::MAX), 0), Healthy, ""),
         (used(Some(79), 100), Healthy, ""),
