@@ -64,6 +64,11 @@ impl MemberFacts {
         self.unreachable.is_none()
     }
 
+    /// Whether a node with another id answers at its address. Only the text of a refusal gets here.
+    pub(super) fn has_lost_data(&self) -> bool {
+        self.unreachable.as_ref().is_some_and(|why| why.starts_with("this is node "))
+    }
+
     /// Whether it has all that was written, and takes more at once. Only such a member can replace another one.
     pub(super) fn is_fit(&self) -> bool {
         self.answers()

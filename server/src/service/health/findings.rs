@@ -66,12 +66,20 @@ fn finding(verdict: Verdict, reason: impl Into<String>, next_step: impl Into<Str
 fn quorum(facts: &Facts) -> Option<Finding> {
     let (answering, silent) = (facts.voters(MemberFacts::answers), facts.voters(|member| !member.answers()));
     let full = facts.voters(|member| member.answers() && member.is_full);
-    if !facts.is_led && !facts.has_quorum(MemberFacts::answers) {
+    let lost = facts.voters(MemberFacts::has_lost_data);
+    if !facts.is_led && !lost.is_empty() && !facts.has_quorum(|member| !member.has_lost_data()) {
+        let reason =
+            format!("There is no quorum: the data of {} is lost, and new nodes run in their place.", names(&lost));
+        let step = "If the old disks still exist, start the nodes with them. If not, run `quorate backup --stale FILE` here, and see \
+                    \"The majority is lost\" in the manual.";
+        Some(finding(Down, reason, step))
+    } else if !facts.is_led && !facts.has_quorum(MemberFacts::answers) {
+        let stopped = names(&facts.voters(|member| !member.answers() && !member.has_lost_data()));
         let (node, silent, answering, all) =
             (&facts.node, names(&silent), answering.len(), answering.len() + silent.len());
         let reason = format!("There is no quorum: {node} reaches {answering} of {all} voters, and not {silent}.");
         let step = format!(
-            "Start {silent} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. If their disks \
+            "Start {stopped} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. If their disks \
              are lost permanently, see \"Disaster recovery\" in the manual."
         );
         Some(finding(Down, reason, step))
@@ -93,7 +101,13 @@ fn trouble(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
     let name = &member.name;
     let wait =
         format!("Run `quorate status` again. If it lasts, read the log of {name}, and check its disk and its network.");
-    let (reason, step) = if let Some(why) = &member.unreachable {
+    let (reason, step) = if member.has_lost_data() {
+        let step = match facts.is_led {
+            true => format!("Run `quorate member remove {name}`, and see \"Replace a machine\" in the manual."),
+            false => "First get a quorum back, and check with `quorate status`.".to_owned(),
+        };
+        (format!("{name} has lost its data: a node with another id answers at its address."), step)
+    } else if let Some(why) = &member.unreachable {
         let step =
             format!("Start {name} again. If it is lost, run `quorate member remove {name}`, and add a new node.");
         (format!("{name} does not answer ({why})."), step)
@@ -121,7 +135,7 @@ fn trouble(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
         return None;
     };
     // Without a quorum, `quorate member remove` does not work, and the first finding says what does.
-    if !facts.is_led && !member.answers() {
+    if !facts.is_led && !member.answers() && !member.has_lost_data() {
         return Some(finding(Degraded, reason, format!("Start {name} again, and check with `quorate status`.")));
     }
     Some(match facts.is_led && facts.votes(member) && facts.tolerates() == 0 {

@@ -14,7 +14,7 @@ const GIB: u64 = 1 << 30;
 
 /// A word for each member, n1 first, which leads: `v` votes, `l` learns, `o` and `n` vote only in the old or the new one of a joint configuration.
 /// Then: `x` does not answer, `u` is not ready, `b` is behind, `s` is too slow, `d` differs, `f` is nearly full, `F` is full, `m` is in memory, `a` and
-/// `A` run older programs. A digit is a member that it does not reach.
+/// `A` run older programs. `w` has lost its data. A digit is a member that it does not reach.
 fn cluster(words: &str) -> Facts {
     let mut facts = Facts { node: "n1".to_owned(), is_led: true, ..Facts::default() };
     let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
@@ -40,7 +40,8 @@ fn cluster(words: &str) -> Facts {
             is_too_slow: has('s'),
             is_behind: has('b'),
             differs: has('d'),
-            unreachable: has('x').then(|| "refused".to_owned()),
+            unreachable: (has('x') || has('w'))
+                .then(|| if has('w') { "this is node 43fa" } else { "refused" }.to_owned()),
             misses: word.chars().filter_map(|other| other.to_digit(10)).map(|id| NodeId(id.into())).collect(),
             unready: has('u').then(|| "it is stopping".to_owned()),
         });
@@ -93,6 +94,9 @@ fn members_decide_the_verdict_and_what_may_be_done() {
         ("v v v", Healthy, 1, "+++", "+++", true, "any one of them may fail"),
         ("v v vx", AtRisk, 0, "--+", "+++", false, "n3 does not answer (refused). One more"),
         ("v vx vx", Down, 0, "---", "---", false, "and not n2 and n3"),
+        ("v v vw", AtRisk, 0, "--+", "+++", false, "n3 has lost its data"),
+        ("v vw vw", Down, 0, "---", "---", false, "the data of n2 and n3 is lost"),
+        ("v vx vw", Down, 0, "---", "---", false, "and not n2 and n3"),
         ("v v vb", AtRisk, 0, "--+", "+++", false, "behind by 500"),
         ("v vb vx", AtRisk, 0, "---", "-++", false, "n2 is behind"),
         ("v v vs", AtRisk, 0, "--+", "+++", false, "cannot keep up"),
@@ -156,6 +160,17 @@ fn the_store_and_the_leader_decide_too() {
         (three(), Healthy, "No backup"),
     ] {
         expect(&facts, verdict, part);
+    }
+}
+
+#[test]
+fn nobody_is_told_to_start_a_node_that_runs_without_its_data() {
+    for (members, step) in
+        [("v vw vw", "The majority is lost"), ("v vx vw", "Start n2 again."), ("v v vw", "remove n3")]
+    {
+        let findings = judge(&cluster(members)).findings;
+        assert!(findings[0].next_step.contains(step), "{findings:#?}");
+        assert!(!findings.iter().any(|finding| finding.next_step.contains("n3 again")), "{findings:#?}");
     }
 }
 
