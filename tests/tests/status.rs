@@ -113,3 +113,34 @@ fn a_single_node_is_healthy_until_its_quota_is_reached() {
     says(node, "status", 12, &["of its quota of 10 B: puts are refused"]);
     assert_eq!(send("PUT", "/kv/a", "2"), 507);
 }
+
+#[test]
+fn two_lost_disks_are_named_whichever_node_is_asked() {
+    let mut cluster = Cluster::started("status-wiped", 3);
+    cluster.put(1, "a", "1");
+    says(&cluster.nodes[1], "status", 0, &["All 3 members work"]);
+    let wipe = |cluster: &mut Cluster| {
+        for index in [0, 2] {
+            cluster.nodes[index].kill();
+            std::fs::remove_dir_all(&cluster.nodes[index].data_dir).expect("it can be removed");
+        }
+        [0, 2].into_iter().for_each(|index| cluster.start(index));
+    };
+    let lost = ["the data of n1 and n3 is lost", "The majority is lost"];
+    wipe(&mut cluster);
+    says(&cluster.nodes[1], "status", 12, &lost);
+    says(&cluster.nodes[0], "status", 12, &["n1 is no member"]);
+    let all = format!("status --api 127.0.0.1:{},127.0.0.1:{}", cluster.nodes[0].api_port, cluster.nodes[2].api_port);
+    says(&cluster.nodes[1], &all, 12, &lost);
+
+    // Without the survivor they begin an empty cluster.
+    cluster.nodes[1].kill();
+    wipe(&mut cluster);
+    says(&cluster.nodes[0], "status", 11, &["two voters"]);
+    cluster.start(1);
+    says(&cluster.nodes[1], "status", 12, &lost);
+    let (_, said, _) = eventually("n1 finds the other cluster", DEADLINE, || {
+        Some(ask(&cluster.nodes[0], "status")).filter(|it| it.1.contains("another cluster")).ok_or_else(String::new)
+    });
+    assert!(said.lines().nth(1).is_some_and(|next| next.contains("Several clusters instead of one")), "{said}");
+}

@@ -63,7 +63,7 @@ fn exit_code(verdict: Verdict) -> u8 {
 async fn best_answer(api: &Endpoints, within: Duration) -> Result<(Health, Bytes), AdminError> {
     let mut asked: FuturesUnordered<_> = api.addresses().iter().map(|node| ask_one(node, within)).collect();
     let mut failures = Vec::new();
-    let down = loop {
+    let mut down = loop {
         match asked.next().await {
             Some(Ok(answer)) if answer.0.verdict == Verdict::Down => break answer,
             Some(Ok(answer)) => return Ok(answer),
@@ -78,11 +78,18 @@ async fn best_answer(api: &Endpoints, within: Duration) -> Result<(Health, Bytes
     };
     let deadline = Instant::now() + SECOND_OPINION_WITHIN;
     while let Ok(Some(answer)) = timeout_at(deadline, asked.next()).await {
-        if let Some(better) = answer.ok().filter(|(health, _)| health.verdict != Verdict::Down) {
-            return Ok(better);
+        match answer {
+            Ok(better) if better.0.verdict != Verdict::Down => return Ok(better),
+            Ok(better) if is_of_member(&better.0) && !is_of_member(&down.0) => down = better,
+            _ => {}
         }
     }
     Ok(down)
+}
+
+/// A node that has lost its data knows nothing of the cluster.
+fn is_of_member(health: &Health) -> bool {
+    health.members.iter().any(|member| member.name == health.node)
 }
 
 async fn ask_one(node: &Address, within: Duration) -> Result<(Health, Bytes), AdminError> {
