@@ -176,9 +176,12 @@ impl Answer {
     }
 }
 
-/// Why there is no answer. Except after `Connect`, the request may have been carried out.
+/// Why there is no answer. Except after `Unsendable` and `Connect`, the request may have been carried out.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
+    /// No other node would get it either.
+    #[error("the request cannot be sent: {0}; a key can have {max} bytes at most", max = quorate_kv::KEY_BYTES_MAX)]
+    Unsendable(axum::http::Error),
     #[error("cannot connect to {0}: {1}")]
     Connect(Address, io::Error),
     #[error("no answer from {0}: {1}")]
@@ -202,15 +205,15 @@ pub(crate) async fn send(
 
 /// Sends one request on a connection of its own. The time is for all of the answer that is not streamed.
 pub(crate) async fn ask(to: &Address, question: &Question, within: Duration) -> Result<Answer, ClientError> {
+    let head = Request::builder().method(&question.method).uri(&question.target).header(header::HOST, to.to_string());
+    let head = head.header(header::USER_AGENT, concat!("quorate/", env!("CARGO_PKG_VERSION")));
+    let head = question.headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
+    let request = head.body(Body::from(question.body.clone())).map_err(ClientError::Unsendable)?;
     let deadline = Instant::now() + within;
     let unconnected = |_| ClientError::Connect(to.clone(), io::ErrorKind::TimedOut.into());
     let (mut sender, connection) = timeout_at(deadline, connect(to)).await.map_err(unconnected)??;
     // It ends when the answer is read or dropped.
     tokio::spawn(connection);
-    let head = Request::builder().method(&question.method).uri(&question.target).header(header::HOST, to.to_string());
-    let head = head.header(header::USER_AGENT, concat!("quorate/", env!("CARGO_PKG_VERSION")));
-    let head = question.headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
-    let request = head.body(Body::from(question.body.clone())).map_err(|e| lost(to, &e))?;
     let answered = async {
         let response = sender.send_request(request).await.map_err(|e| lost(to, &e))?;
         read(to, response, question.is_streamed).await

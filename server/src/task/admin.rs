@@ -172,6 +172,7 @@ impl Call {
         let changes = self.method != Method::GET;
         let api = self.api.reach().await;
         let answer = client::send(&api, self.method, &self.target, self.body).await.map_err(|error| match error {
+            ClientError::Unsendable(_) => AdminError::new(error),
             ClientError::Lost(..) | ClientError::Timeout(..) if changes => {
                 AdminError::new(format!("{error}; {PERHAPS_DONE}"))
             }

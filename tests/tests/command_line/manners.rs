@@ -92,3 +92,9 @@ fn a_new_member_is_followed_until_it_votes() {
     assert!(said.ends_with("n2 has caught up, and votes"), "{said}");
     assert_eq!(sh.ok("quorate member list -o raw | sort"), "n1\nn2");
 }
+
+#[test]
+fn a_mistake_that_cannot_be_sent_is_final() {
+    let cluster = Cluster::new("cli-unsendable", 1);
+    Shell::of(&cluster).fails("quorate put $(printf %070000d 0) x", 1, "cannot be sent");
+}

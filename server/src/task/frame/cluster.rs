@@ -95,6 +95,7 @@ impl Cluster {
                             self.at = at;
                             return Ok(answer);
                         }
+                        Err(error @ ClientError::Unsendable(_)) => return Err(AdminError::new(error)),
                         failed => failures.add(at, &self.nodes[at], failed),
                     }
                     // A wrong address is told at once.
