@@ -24,6 +24,9 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 /// How long a node has to answer before the next one is tried.
 const REACH_WITHIN: Duration = Duration::from_secs(3);
 
+/// For an address that takes connections, and ends them without an answer.
+pub(crate) const PERHAPS_PEER_PORT: &str = "is this the peer port? --api needs the port of --api-addr";
+
 /// The addresses of the REST API of some nodes of one cluster, at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoints(Vec<Address>);

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::frame::{AdminError, Ask, Colour, Console, Ended, Format, code, table};
 use crate::address::Address;
-use crate::client::{self, Endpoints, Question};
+use crate::client::{self, ClientError, Endpoints, Question};
 use crate::service::{Health, Safety, ShownBackup, ShownMember, Verdict};
 use crate::units::{age, bytes};
 
@@ -95,7 +95,10 @@ fn is_of_member(health: &Health) -> bool {
 async fn ask_one(node: &Address, within: Duration) -> Result<(Health, Bytes), AdminError> {
     let down = |line: String| AdminError::new(line).with_code(exit_code(Verdict::Down));
     let answer = client::ask(node, &Question::get("/cluster/health"), within).await;
-    let answer = answer.map_err(|error| down(error.to_string()))?;
+    let answer = answer.map_err(|error| match error {
+        ClientError::Lost(..) => down(format!("{error} ({})", client::PERHAPS_PEER_PORT)),
+        _ => down(error.to_string()),
+    })?;
     match answer.status {
         200 => match serde_json::from_slice(&answer.body) {
             Ok(health) => Ok((health, answer.body)),

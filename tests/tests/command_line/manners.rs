@@ -98,3 +98,11 @@ fn a_mistake_that_cannot_be_sent_is_final() {
     let cluster = Cluster::new("cli-unsendable", 1);
     Shell::of(&cluster).fails("quorate put $(printf %070000d 0) x", 1, "cannot be sent");
 }
+
+#[test]
+fn a_mistake_of_the_port_is_suspected() {
+    let cluster = Cluster::started("cli-peer-port", 1);
+    let (sh, api) = (Shell::of(&cluster), format!("--api 127.0.0.1:{}", cluster.nodes[0].peer_port));
+    sh.fails(&format!("quorate get k --timeout 2s {api}"), 22, "is this the peer port?");
+    sh.fails(&format!("quorate status {api}"), 12, "is this the peer port?");
+}

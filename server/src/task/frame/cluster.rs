@@ -33,6 +33,9 @@ struct Failures {
     /// Whether some node has taken a connection.
     is_running: bool,
     may_be_applied: bool,
+    /// Whether some connection has ended without an answer, and whether some node has answered.
+    has_hung_up: bool,
+    has_answered: bool,
     count: usize,
 }
 
@@ -140,6 +143,8 @@ impl Failures {
         self.is_running |=
             !matches!(&failed, Err(ClientError::Connect(_, why)) if why.kind() != std::io::ErrorKind::TimedOut);
         self.may_be_applied |= failed.as_ref().map_or(is_sent, |answer| !answer.is_not_applied());
+        self.has_hung_up |= matches!(failed, Err(ClientError::Lost(..)));
+        self.has_answered |= failed.is_ok();
         match failed {
             Ok(answer) => drop(self.lines.insert(at, format!("{node}: {}", answer.complaint()))),
             // What a node has said before tells more than that the time is over.
@@ -157,7 +162,8 @@ impl Failures {
             (true, true) => (code::UNAVAILABLE, "nothing was changed; `quorate status` tells more"),
             (true, false) => (code::UNAVAILABLE, "`quorate status` tells more"),
         };
-        let parts: Vec<_> = self.lines.into_values().chain([advice.to_owned()]).collect();
+        let doubt = (self.has_hung_up && !self.has_answered).then(|| client::PERHAPS_PEER_PORT.to_owned());
+        let parts: Vec<_> = self.lines.into_values().chain(doubt).chain([advice.to_owned()]).collect();
         AdminError::new(parts.join("; ")).with_code(code)
     }
 }
