@@ -12,3 +12,7 @@ pub(crate) fn is_capable(stream: &impl IsTerminal) -> bool {
 pub(crate) fn has_colours(stream: &impl IsTerminal) -> bool {
     is_capable(stream) && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
+
+/// Why a backup is not written to the standard output, if that is a terminal.
+pub(crate) const TAKES_NO_BACKUP: &str =
+    "a backup is binary, and the standard output is a terminal; redirect it, or name a file";

@@ -1,7 +1,7 @@
 //! `quorate backup` and `quorate restore`.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,7 +17,7 @@ use super::new_file::NewFile;
 use crate::address::Address;
 use crate::client::{self, Endpoints};
 use crate::config::ServerConfig;
-use crate::units;
+use crate::{terminal, units};
 
 /// How many bytes of a backup are read at once.
 const PIECE_BYTES: usize = 1 << 20;
@@ -66,11 +66,17 @@ pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, 
     let api = &api.reach().await;
     let failed = |error| BackupError::File { path: to.to_owned(), error };
     if to == Path::new("-") {
+        if io::stdout().is_terminal() {
+            return Err(failed(io::Error::other(terminal::TAKES_NO_BACKUP)));
+        }
         let taken = take(api, stale, &mut io::stdout(), failed).await?;
         io::stdout().flush().map_err(failed)?;
         // Standard output has the backup.
         let _ = writeln!(io::stderr(), "{taken}");
         return Ok(String::new());
+    }
+    if to.is_dir() {
+        return Err(failed(io::Error::other("this is a directory; add --keep N, or name a file")));
     }
     let mut new = NewFile::create(to).map_err(failed)?;
     let taken = take(api, stale, &mut new.file, failed).await?;

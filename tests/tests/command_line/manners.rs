@@ -106,3 +106,17 @@ fn a_mistake_of_the_port_is_suspected() {
     sh.fails(&format!("quorate get k --timeout 2s {api}"), 22, "is this the peer port?");
     sh.fails(&format!("quorate status {api}"), 12, "is this the peer port?");
 }
+
+#[test]
+fn a_mistake_of_where_a_backup_goes_is_refused() {
+    let cluster = Cluster::new("cli-backup-where", 1);
+    let sh = Shell::of(&cluster);
+    sh.fails("mkdir d; quorate backup d", 1, "add --keep N, or name a file");
+    if sh.run("script -qec true /dev/null").code != 0 {
+        return eprintln!("skipped: there is no `script` that makes a terminal");
+    }
+    for command in ["backup -".to_owned(), format!("import - --from 127.0.0.1:{}", cluster.nodes[0].api_port)] {
+        let ran = sh.run(&format!("script -qec 'quorate {command}' /dev/null"));
+        assert!(ran.code == 1 && ran.out.contains("is a terminal"), "{command}: {ran:?}");
+    }
+}

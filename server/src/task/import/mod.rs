@@ -15,7 +15,7 @@ mod source;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -35,7 +35,7 @@ use super::etcd_files;
 use super::frame::{Progress, tell};
 use super::new_file::NewFile;
 use crate::address::{Address, AddressError};
-use crate::units;
+use crate::{terminal, units};
 
 /// So many bytes of rows are sorted in memory.
 const RUN_BYTES: usize = 16 << 20;
@@ -56,6 +56,9 @@ impl ImportTask {
     /// Returns what to print.
     pub(super) async fn run(self) -> Result<String, ImportError> {
         if self.file == Path::new("-") {
+            if io::stdout().is_terminal() {
+                return Err(ImportError::File(self.file, io::Error::other(terminal::TAKES_NO_BACKUP)));
+            }
             let report = self.write(&mut io::stdout(), &std::env::temp_dir().join("quorate-import")).await?;
             tell(&report.summary());
             return Ok(String::new());
