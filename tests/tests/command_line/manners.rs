@@ -120,3 +120,14 @@ fn a_mistake_of_where_a_backup_goes_is_refused() {
         assert!(ran.code == 1 && ran.out.contains("is a terminal"), "{command}: {ran:?}");
     }
 }
+
+#[test]
+fn keys_are_shown_as_they_were_typed() {
+    let cluster = Cluster::started("cli-key-text", 1);
+    let sh = Shell::of(&cluster);
+    sh.ok("quorate put 'a b/c:d' 1");
+    for (command, part) in [("who 'a b/c:d'", "a b/c:d was"), ("usage", "a b/"), ("usage 'a b/'", "a b/ (keys")] {
+        let shown = sh.ok(&format!("quorate {command}"));
+        assert!(shown.contains(part), "{command}: {shown}");
+    }
+}

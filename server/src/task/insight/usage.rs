@@ -6,6 +6,7 @@ use clap::Args;
 use serde::Deserialize;
 
 use super::report::{consistency, fetch, rows};
+use crate::task::data::item::key_text;
 use crate::task::frame::{AdminError, Ask, Console, Format};
 use crate::{percent, units};
 
@@ -50,7 +51,10 @@ impl Usage {
         let rest = answer.prefixes.split_off(answer.prefixes.len().min(self.limit as usize));
         let others = rest.into_iter().chain(answer.others).reduce(Share::with);
         let name = |share: &Share| match self.ask.output {
-            Format::Text if share.prefix == prefix => format!("{prefix} (keys without a further /)").trim().to_owned(),
+            Format::Text if share.prefix == prefix => {
+                format!("{} (keys without a further /)", key_text(&prefix)).trim().to_owned()
+            }
+            Format::Text => key_text(&share.prefix),
             _ => share.prefix.clone(),
         };
         let shown = answer.prefixes.iter().map(|share| self.row(name(share), share));

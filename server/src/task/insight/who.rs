@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::report::{agent, consistency, fetch};
 use crate::percent;
 use crate::service::{Unknown, Writer};
+use crate::task::data::item::key_text;
 use crate::task::frame::{AdminError, Ask, Console, Format, table, tell};
 
 #[derive(Clone, Debug, Args)]
@@ -34,6 +35,7 @@ impl Who {
         let key = percent::encode(self.key.as_encoded_bytes());
         let target = format!("/cluster/writers?key={key}&consistency={}", consistency(self.stale));
         let Some(answer) = fetch::<Answer>(&self.ask, &target, console).await? else { return Ok(()) };
+        let key = key_text(&key);
         let (done, is_raw) = (if answer.deleted { "deleted" } else { "written" }, self.ask.output == Format::Raw);
         for Unknown { revision, why } in answer.unknown {
             let line = format!("{key} was {done} at revision {revision}, by no client that is known: {why}");
