@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::error::ContextKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, FromArgMatches};
 
 use super::environment;
@@ -15,8 +15,12 @@ pub(super) fn parse<A: FromArgMatches>(
     task: Option<&str>,
 ) -> Result<A, ConfigError> {
     let program = task.map_or_else(|| command.get_name().to_owned(), |task| format!("{} {task}", command.get_name()));
-    let matches = environment::heed(command, task)?.try_get_matches_from(args);
-    matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| one_line(&error, &program))
+    let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
+    let is_late = |word: &&str| task.is_none() && command.find_subcommand(word).is_some();
+    let late_task = args.iter().skip(2).filter_map(|word| word.to_str()).find(is_late);
+    let matches = environment::heed(command, task)?.try_get_matches_from(&args);
+    let parsed = matches.and_then(|matches| A::from_arg_matches(&matches));
+    parsed.map_err(|error| one_line(&error, &program, tip(&error, &program, late_task)))
 }
 
 /// `-name` and `-name=x` become `--name` and `--name=x`. So does everything else that begins with one dash and a letter
@@ -39,14 +43,38 @@ pub(super) fn with_two_dashes(args: &[OsString]) -> Vec<OsString> {
     own.chain(rest.iter().cloned()).collect()
 }
 
-/// clap's error message on one line, without the usage.
-fn one_line(error: &clap::Error, program: &str) -> ConfigError {
+/// The way out of a common mistake, for which clap would name a word that is merely spelt alike. `late_task` is a command behind other words.
+fn tip(error: &clap::Error, program: &str, late_task: Option<&str>) -> Option<String> {
+    let word = match error.kind() {
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg)?.to_string(),
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?.to_string(),
+        _ => return None,
+    };
+    let tip = match (program, word.as_str()) {
+        ("quorate", "set") => "`quorate put` writes a key",
+        ("quorate", "health") => "`quorate status` says how the cluster is",
+        ("quorate", "version") => "use `quorate --version`",
+        ("quorate", "help") => "use `quorate --help`",
+        ("quorate get", "--prefix") => "`quorate list PREFIX` prints all keys with a prefix",
+        ("quorate lock", word) if !word.starts_with('-') => "put -- before the command: `quorate lock NAME -- COMMAND`",
+        (_, flag) if flag.starts_with('-') => {
+            return late_task.map(|task| format!("flags follow the command: `quorate {task} {flag} ...`"));
+        }
+        _ => return None,
+    };
+    Some(tip.to_owned())
+}
+
+/// clap's error message on one line, without the usage. A `tip` replaces those of clap.
+fn one_line(error: &clap::Error, program: &str, tip: Option<String>) -> ConfigError {
     let text = error.to_string();
     if !error.use_stderr() {
         return ConfigError::Information(text);
     }
     let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
-    let lines: Vec<_> = lines.filter(|line| !line.is_empty() && !line.starts_with("For more information")).collect();
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("For more information"));
+    let tip = tip.map(|tip| format!("tip: {tip}"));
+    let lines: Vec<_> = lines.filter(|line| tip.is_none() || !line.starts_with("tip:")).chain(tip.as_deref()).collect();
     let line = lines.join("; ").replace(":; ", ": ");
     let line = line.strip_prefix("error: ").unwrap_or(&line);
     let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
