@@ -127,10 +127,13 @@ async fn put_of<P: Platform>(head: &Parts, api: &Api<P>) -> Result<Put, Problem>
     Ok(Put { key, value: Bytes::new(), condition: precondition::of_write(&head.headers, cluster)?, lease, ttl_s })
 }
 
+const IF_NOT_JSON: &str =
+    "a value is JSON: put text in double quotes, or send any bytes with Content-Type: application/octet-stream";
+
 async fn put_value<P: Platform>(api: &Api<P>, put: Put, is_raw: bool, once: &Once) -> Result<Response, Problem> {
     let document = match Document::parse(&put.value) {
         parsed if is_raw => parsed.ok().filter(|document| document.bytes().len() == put.value.len()),
-        parsed => Some(parsed.map_err(|error| Problem::not_json(&error))?),
+        parsed => Some(parsed.map_err(|error| Problem::not_json(&error, Some(IF_NOT_JSON)))?),
     };
     let (kv::Response { revision, outcome }, lease) = match document {
         // A command needs no history, and every member knows it.

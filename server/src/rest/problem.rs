@@ -277,8 +277,8 @@ impl Problem {
     }
 
     /// [`Kind::InvalidJson`], with the line and column of the error.
-    pub(crate) fn not_json(error: &quorate_kv::NotJson) -> Self {
-        Self::new(Kind::InvalidJson, error.to_string())
+    pub(crate) fn not_json(error: &quorate_kv::NotJson, way_out: Option<&str>) -> Self {
+        Self::new(Kind::InvalidJson, way_out.map_or_else(|| error.to_string(), |way_out| format!("{error}; {way_out}")))
             .with(|fields| fields.position = Some((error.line, error.column)))
     }
 

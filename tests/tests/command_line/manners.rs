@@ -131,3 +131,14 @@ fn keys_are_shown_as_they_were_typed() {
         assert!(shown.contains(part), "{command}: {shown}");
     }
 }
+
+#[test]
+fn a_mistake_in_a_value_or_a_revision_has_a_way_out() {
+    let cluster = Cluster::started("cli-way-out", 1);
+    let mut client = e2e::http::Client::new(cluster.nodes[0].api_port, e2e::DEADLINE);
+    let answer = client.send("PUT", "/kv/a", Some(b"hello".as_slice())).expect("an answer");
+    assert!(["double quotes", "application/octet-stream"].iter().all(|part| answer.text().contains(part)));
+    let sh = Shell::of(&cluster);
+    sh.ok("quorate put k 1 --if-absent");
+    sh.fails("quorate get k --revision 999", 1, "`quorate status` shows the current one");
+}

@@ -111,7 +111,7 @@ async fn commands<P: Platform>(body: Body, keys: &Keys<P>) -> Result<Vec<Command
         }
         let key = checked_key(key.into_bytes())?.into();
         let value = Box::<str>::from(value).into_boxed_bytes().into_vec().into();
-        let document = Document::parse(&value).map_err(|error| Problem::not_json(&error))?;
+        let document = Document::parse(&value).map_err(|error| Problem::not_json(&error, None))?;
         Ok(Command::Put { key, document, condition: None })
     };
     entries.into_iter().map(command).collect()

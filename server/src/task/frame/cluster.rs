@@ -174,6 +174,10 @@ impl From<&Answer> for AdminError {
             "key-not-found" | "lease-not-found" | "member-not-found" => code::NOT_FOUND,
             "precondition-failed" | "locked" => code::CONFLICT,
             "compacted" => code::COMPACTED,
+            // The node's own words name a header.
+            "future-revision" => {
+                return Self::new("the store has not reached this revision; `quorate status` shows the current one");
+            }
             "" => return Self::new(format!("the answer ({}) is not that of a node; check --api", refusal.status)),
             _ => code::FAILED,
         };
