@@ -173,7 +173,11 @@ fn backups_are_for_their_owner_and_go_into_new_volumes_and_pipes() {
     assert!(piped.status.success() && said.lines().last().is_some_and(|last| last.starts_with("1 key, ")), "{said}");
     let (file, volume) = (directory.path().join("backup"), directory.path().join("volume"));
     assert!(run(&["backup", text(&file), "--api", &api]).status.success());
-    assert_eq!(fs::read(&file).expect("it is there"), piped.stdout);
+    // The two differ: the second one has the note of the first.
+    let from_pipe = directory.path().join("piped");
+    fs::write(&from_pipe, &piped.stdout).expect("the test's directory is writable");
+    let restored = run(&["restore", text(&from_pipe), "--data-dir", text(&directory.path().join("from-pipe"))]);
+    assert!(restored.status.success() && restored.stdout.starts_with(b"restored 1 key as "), "{restored:?}");
     let mode = |path: &Path| fs::metadata(path).expect("it is there").permissions().mode() & 0o777;
     assert_eq!([mode(&file), mode(&node.data_dir), mode(&node.data_dir.join("identity"))], [0o600, 0o700, 0o600]);
 
