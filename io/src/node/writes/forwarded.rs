@@ -9,7 +9,7 @@ use crate::jobs::lock;
 
 const KEPT: usize = 1024;
 
-/// See the [module](self).
+/// The times of slow writes that other nodes have forwarded to this one.
 #[derive(Debug, Default)]
 pub struct SlowForwarded {
     from: OnceLock<Duration>,
