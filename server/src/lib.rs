@@ -26,6 +26,7 @@ mod grpc;
 mod http;
 mod list;
 mod metrics;
+mod origin;
 mod percent;
 mod program;
 mod recorder;

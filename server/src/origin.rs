@@ -1,0 +1,12 @@
+//! Where a request comes from. The HTTP server puts this into the extensions of every request; a router that is called in another way has none.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// See the [module](self).
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Origin {
+    pub(crate) address: Option<IpAddr>,
+    /// The common name of the client's certificate, if the listener has verified one.
+    pub(crate) certificate_name: Option<Arc<str>>,
+}
