@@ -104,6 +104,7 @@ mod net;
 mod node;
 mod own_writes;
 mod platform;
+mod protection;
 mod raft;
 mod reread;
 mod reserve;
@@ -135,6 +136,7 @@ pub use node::{
     MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError, Storage,
     exit_code, restore,
 };
+pub use protection::{PeerMode, PeerToken, TlsFiles};
 pub use quorate_core::wire::{Reason, WriteError};
 pub use raft::config::CompactionConfig;
 pub use raft::log_store::{LogConfig, OpenError};
@@ -168,6 +170,9 @@ pub mod inside {
     }
     pub mod store {
         pub use crate::store::*;
+    }
+    pub mod tls {
+        pub use crate::tokio::tls::*;
     }
     pub mod tokio {
         pub use crate::tokio::*;

@@ -10,6 +10,7 @@ use quorate_core::config::Timing;
 
 use super::StartError;
 use super::on_tokio::BoundListener;
+use crate::protection::{PeerMode, PeerToken, TlsFiles};
 use crate::raft::config::CompactionConfig;
 use crate::raft::log_store::LogConfig;
 use crate::raft::state_machine::StoreConfig;
@@ -80,6 +81,13 @@ pub struct NodeConfig {
     /// `host:port` addresses where peers reach this node. If empty, they are this node's addresses on the list of the initial
     /// cluster, or else the address where it listens.
     pub peer_addrs: Vec<String>,
+    /// Mutual TLS with peers. The certificate must be valid for the hosts of `peer_addrs`, for servers and for clients, and the
+    /// files must name the CAs to trust.
+    pub peer_tls: Option<TlsFiles>,
+    /// The secret that a connection between peers proves if it has no TLS. Not the token of `initial_cluster`, which is no secret.
+    pub peer_token: Option<PeerToken>,
+    /// How strictly `peer_tls` is demanded or, without it, `peer_token`. Without both it has no effect.
+    pub peer_mode: PeerMode,
     /// `host:port` addresses where clients reach this node's REST API, if it has one.
     pub api_addrs: Vec<String>,
     /// The nodes that bootstrap the cluster; if empty, this node alone. Only used while there is no cluster yet.
@@ -162,6 +170,9 @@ impl NodeConfig {
             storage,
             peer_listen: None,
             peer_addrs: Vec::new(),
+            peer_tls: None,
+            peer_token: None,
+            peer_mode: PeerMode::Require,
             api_addrs: Vec::new(),
             initial_cluster: InitialCluster { token: DEFAULT_TOKEN.to_owned(), members: BTreeMap::new() },
             begins_alone: false,
@@ -219,6 +230,31 @@ impl NodeConfig {
     #[must_use]
     pub fn join<A: Into<String>>(self, addrs: impl IntoIterator<Item = A>) -> Self {
         Self { join: addrs.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    /// Speaks mutual TLS with its peers.
+    ///
+    /// ```
+    /// use quorate::{NodeConfig, TlsFiles};
+    ///
+    /// let files = TlsFiles::new("tls/n1.pem", "tls/n1-key.pem").trust("tls/ca.pem");
+    /// NodeConfig::durable("n1", "data/n1").listen("10.0.0.1:2380").peer_tls(files);
+    /// ```
+    #[must_use]
+    pub fn peer_tls(self, files: TlsFiles) -> Self {
+        Self { peer_tls: Some(files), ..self }
+    }
+
+    /// Without TLS, talks only to peers that know this secret.
+    #[must_use]
+    pub fn peer_token(self, token: PeerToken) -> Self {
+        Self { peer_token: Some(token), ..self }
+    }
+
+    /// Demands TLS, or the token, this strictly.
+    #[must_use]
+    pub fn peer_mode(self, mode: PeerMode) -> Self {
+        Self { peer_mode: mode, ..self }
     }
 
     /// With the defaults that depend on other settings filled in.

@@ -8,6 +8,8 @@
 mod disk;
 mod net;
 mod runtime;
+pub mod tls;
+mod token_file;
 mod worker;
 
 pub use disk::{RealDisk, RealFile};

@@ -1,0 +1,86 @@
+//! The dialling end.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+
+use super::certificate::host_of;
+use super::error::TlsError;
+use super::material::{Loaded, Material, Usage, provider};
+use super::watched::{Paths, Watched};
+
+/// Where Debian and Alpine, Red Hat, and SUSE keep the public CAs.
+const SYSTEM_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
+
+/// TLS for dialling, which follows the changes of its files. Clones share it.
+#[derive(Clone, Debug)]
+pub struct ClientTls(Watched<Arc<ClientConfig>>);
+
+impl ClientTls {
+    /// Reads and checks the files. Without `trusted_ca` the system's CAs are trusted. `own` is a certificate and its key.
+    ///
+    /// # Errors
+    /// What is wrong with a file.
+    pub fn load(trusted_ca: Option<&Path>, own: Option<(&Path, &Path)>, alpn: &[&[u8]]) -> Result<Self, TlsError> {
+        let of_system = || SYSTEM_BUNDLES.into_iter().map(PathBuf::from).find(|path| path.exists());
+        let own = own.map(|(cert, key)| (cert.to_owned(), key.to_owned()));
+        let paths = Paths { own, trusted_ca: trusted_ca.map(Path::to_owned).or_else(of_system), usage: Usage::Client };
+        let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
+        Watched::load(paths, move |material| config(material, &alpn)).map(Self)
+    }
+
+    /// For one connection. It reads no file.
+    pub fn config(&self) -> Arc<ClientConfig> {
+        self.0.get()
+    }
+
+    /// What is in use.
+    pub fn loaded(&self) -> Loaded {
+        self.0.loaded()
+    }
+
+    /// Reads the files now, and returns whether they have changed. Blocks.
+    ///
+    /// # Errors
+    /// What is wrong with a file, whose last good contents stay in use.
+    pub fn reload(&self) -> Result<bool, TlsError> {
+        self.0.reload()
+    }
+
+    /// An error of a connection in plain words. "It" is the server. In TLS 1.3 a server refuses a client's certificate after the
+    /// handshake: that is an error of the first read.
+    pub fn explain(&self, error: &io::Error) -> String {
+        self.0.explain(error)
+    }
+}
+
+/// The name that the certificate at `host:port`, or at a bare host, must be valid for.
+///
+/// # Errors
+/// The host is neither a DNS name nor an IP address.
+pub fn server_name(addr: &str) -> Result<ServerName<'static>, TlsError> {
+    let host = host_of(addr);
+    ServerName::try_from(host.to_owned())
+        .map_err(|_| TlsError(format!("no certificate can be valid for {host:?}: use a DNS name or an IP address")))
+}
+
+pub(super) fn config(material: &Material, alpn: &[Vec<u8>]) -> Result<Arc<ClientConfig>, TlsError> {
+    let no_ca = || TlsError("this system has no bundle of CAs: name the file of the CA to trust".to_owned());
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| TlsError(error.to_string()))?
+        .with_root_certificates(material.trust.as_ref().ok_or_else(no_ca)?.roots.clone());
+    let mut config = match &material.own {
+        Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone()))),
+        None => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols = alpn.to_vec();
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
+}

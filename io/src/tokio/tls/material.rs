@@ -1,0 +1,170 @@
+//! A certificate with its key, and trusted CAs: parsed and checked.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
+use rustls::{CertificateError, InconsistentKeys, RootCertStore};
+
+use super::certificate::Certificate;
+use super::error::TlsError;
+use super::explain;
+use super::pem;
+use crate::protection::TlsFiles;
+
+/// What is in use.
+#[derive(Clone, Debug)]
+pub struct Loaded {
+    /// The own certificate.
+    pub certificate: Option<Certificate>,
+    /// The CAs.
+    pub trusted: Vec<Certificate>,
+    /// Why newer files are not in use.
+    pub problem: Option<String>,
+}
+
+/// Checks files once: their format, that the key is the certificate's, the time, and that a trusted CA, if there are any, has
+/// signed the certificate.
+///
+/// # Errors
+/// The first thing that is wrong.
+pub fn check(files: &TlsFiles) -> Result<Certificate, TlsError> {
+    let (cert, key) = (pem::read_file(&files.cert)?, pem::read_file(&files.key)?);
+    let own = Own::parse((&files.cert, &cert), (&files.key, &key), Usage::Any)?;
+    if let Some(path) = &files.trusted_ca {
+        Trust::parse(path, &pem::read_file(path)?)?.has_signed(&own)?;
+    }
+    Ok(own.certificate)
+}
+
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// What an own certificate is needed for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Usage {
+    Any,
+    Server,
+    Client,
+    Peer,
+}
+
+/// The own certificate and its key.
+#[derive(Clone)]
+pub(super) struct Own {
+    pub(super) path: PathBuf,
+    pub(super) certificate: Certificate,
+    pub(super) key: Arc<CertifiedKey>,
+}
+
+impl Own {
+    pub(super) fn parse(cert: (&Path, &[u8]), key: (&Path, &[u8]), usage: Usage) -> Result<Self, TlsError> {
+        let ((path, cert), (key_path, key)) = (cert, key);
+        let chain = pem::certificates(path, cert)?;
+        let certificate = Certificate::parse(&chain[0]).map_err(|error| TlsError::of(path, error))?;
+        let key =
+            CertifiedKey::from_der(chain, pem::key(key_path, key)?, &provider()).map_err(|error| match error {
+                rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+                    let cert = path.display();
+                    let why = format!(
+                        "the key does not match the first certificate in {cert}: use the key that it was made with"
+                    );
+                    TlsError::of(key_path, why)
+                }
+                rustls::Error::InvalidCertificate(error) => {
+                    TlsError::of(path, format_args!("the certificate {}", explain::fault(&error, None)))
+                }
+                _ => TlsError::of(
+                    key_path,
+                    "the key cannot be used: make one of ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits",
+                ),
+            })?;
+        if let Err(why) = certificate.check_time() {
+            return Err(TlsError::of(
+                path,
+                format_args!("the certificate {why}: renew it, or correct this machine's clock"),
+            ));
+        }
+        let (lacks, user) = match usage {
+            Usage::Server if !certificate.for_servers => ("serverAuth", "a server"),
+            Usage::Client if !certificate.for_clients => ("clientAuth", "a client"),
+            Usage::Peer if !certificate.for_servers => ("serverAuth", "a peer"),
+            Usage::Peer if !certificate.for_clients => ("clientAuth", "a peer"),
+            _ => return Ok(Self { path: path.to_owned(), certificate, key: Arc::new(key) }),
+        };
+        Err(TlsError::of(
+            path,
+            format_args!("the certificate lacks the usage {lacks}, which {user} needs: issue one that has it"),
+        ))
+    }
+}
+
+/// The CAs of a bundle.
+#[derive(Clone)]
+pub(super) struct Trust {
+    pub(super) path: PathBuf,
+    pub(super) certificates: Vec<Certificate>,
+    pub(super) roots: Arc<RootCertStore>,
+}
+
+impl Trust {
+    /// One that cannot be used is left out: the bundles of systems have such.
+    pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
+        let (mut roots, mut certificates) = (RootCertStore::empty(), Vec::new());
+        for der in pem::certificates(path, bytes)? {
+            if let Ok(certificate) = Certificate::parse(&der)
+                && roots.add(der).is_ok()
+            {
+                certificates.push(certificate);
+            }
+        }
+        if certificates.is_empty() {
+            return Err(TlsError::of(path, "has no valid X.509 certificate: copy the CA's certificate again"));
+        }
+        Ok(Self { path: path.to_owned(), certificates, roots: Arc::new(roots) })
+    }
+
+    /// Checks the certificates of clients.
+    pub(super) fn verifier(&self, is_required: bool) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+        let builder = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider());
+        let builder = if is_required { builder } else { builder.allow_unauthenticated() };
+        builder.build().map_err(|error| TlsError::of(&self.path, error))
+    }
+
+    /// Whether an end that trusts these CAs accepts the certificate.
+    pub(super) fn has_signed(&self, own: &Own) -> Result<(), TlsError> {
+        let (first, rest, now) = (&own.key.cert[0], &own.key.cert[1..], UnixTime::now());
+        let verified = match own.certificate.for_servers {
+            true => ParsedCertificate::try_from(first).and_then(|first| {
+                let algorithms = provider().signature_verification_algorithms.all;
+                verify_server_cert_signed_by_trust_anchor(&first, &self.roots, rest, now, algorithms)
+            }),
+            false => self.verifier(true)?.verify_client_cert(first, rest, now).map(drop),
+        };
+        verified.map_err(|error| {
+            let why = match &error {
+                rustls::Error::InvalidCertificate(
+                    error @ (CertificateError::UnknownIssuer | CertificateError::BadSignature),
+                ) => {
+                    format!("(issuer {}) {}", own.certificate.issuer, explain::fault(error, Some(&self.path)))
+                }
+                rustls::Error::InvalidCertificate(error) => explain::fault(error, Some(&self.path)),
+                other => format!("cannot be verified: {other}"),
+            };
+            TlsError::of(&own.path, format_args!("the certificate {why}"))
+        })
+    }
+}
+
+/// All that one end has.
+#[derive(Clone, Default)]
+pub(super) struct Material {
+    pub(super) own: Option<Own>,
+    pub(super) trust: Option<Trust>,
+}

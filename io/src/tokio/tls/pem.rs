@@ -1,0 +1,69 @@
+//! Reading PEM files. No error shows what a file contains: it may be a key.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::error::TlsError;
+
+/// Many times the bundle of all public CAs.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// All of a small file.
+pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    match read {
+        Err(error) => Err(TlsError::of(path, format_args!("cannot be read: {error}"))),
+        Ok(count) if count as u64 > FILE_BYTES_MAX => {
+            Err(TlsError::of(path, "is larger than 4 MiB: is it the right file?"))
+        }
+        Ok(_) => Ok(bytes),
+    }
+}
+
+/// At least one certificate.
+pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let found: Vec<_> = CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|_| damaged(path))?;
+    if !found.is_empty() {
+        return Ok(found);
+    }
+    let why = match has(bytes, "PRIVATE KEY-----") {
+        true => "has a key, and no certificate: are the two files swapped?",
+        false => {
+            "has no certificate in PEM format (\"-----BEGIN CERTIFICATE-----\"); convert DER with `openssl x509 -inform der`"
+        }
+    };
+    Err(TlsError::of(path, why))
+}
+
+/// The first private key.
+pub(super) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
+    if has(bytes, "BEGIN ENCRYPTED PRIVATE KEY") || has(bytes, "Proc-Type: 4,ENCRYPTED") {
+        return Err(TlsError::of(
+            path,
+            "the key is encrypted: decrypt it with `openssl pkey`, into a file of mode 0600",
+        ));
+    }
+    PrivateKeyDer::from_pem_slice(bytes).map_err(|error| match error {
+        pem::Error::NoItemsFound if has(bytes, "BEGIN CERTIFICATE") => {
+            TlsError::of(path, "has a certificate, and no key: are the two files swapped?")
+        }
+        pem::Error::NoItemsFound => TlsError::of(
+            path,
+            "has no private key in PEM format (PKCS#8, PKCS#1 or SEC1); convert it with `openssl pkey`",
+        ),
+        _ => damaged(path),
+    })
+}
+
+fn damaged(path: &Path) -> TlsError {
+    TlsError::of(path, "is not valid PEM: it is cut off or damaged; copy it again")
+}
+
+fn has(bytes: &[u8], text: &str) -> bool {
+    bytes.windows(text.len()).any(|window| window == text.as_bytes())
+}

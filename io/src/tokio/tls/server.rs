@@ -1,0 +1,90 @@
+//! The accepting end.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+
+use super::error::TlsError;
+use super::material::{Loaded, Material, Usage, provider};
+use super::watched::{Paths, Watched};
+use crate::protection::TlsFiles;
+
+/// Whether clients show certificates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientCerts {
+    /// They are not asked for one.
+    None,
+    /// They may; one that is not valid is refused.
+    Optional,
+    /// They must.
+    Required,
+}
+
+/// TLS for a listener, which follows the changes of its files. Clones share it.
+#[derive(Clone, Debug)]
+pub struct ServerTls(Watched<Arc<ServerConfig>>);
+
+impl ServerTls {
+    /// Reads and checks the files. `alpn` are the protocols that are offered, the preferred one first.
+    ///
+    /// # Errors
+    /// What is wrong with a file.
+    pub fn load(files: &TlsFiles, clients: ClientCerts, alpn: &[&[u8]]) -> Result<Self, TlsError> {
+        let own = Some((files.cert.clone(), files.key.clone()));
+        let paths = Paths { own, trusted_ca: files.trusted_ca.clone(), usage: Usage::Server };
+        let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
+        Watched::load(paths, move |material| config(material, clients, &alpn)).map(Self)
+    }
+
+    /// For one connection. It reads no file.
+    pub fn config(&self) -> Arc<ServerConfig> {
+        self.0.get()
+    }
+
+    /// What is in use.
+    pub fn loaded(&self) -> Loaded {
+        self.0.loaded()
+    }
+
+    /// Reads the files now, and returns whether they have changed. Blocks.
+    ///
+    /// # Errors
+    /// What is wrong with a file, whose last good contents stay in use.
+    pub fn reload(&self) -> Result<bool, TlsError> {
+        self.0.reload()
+    }
+
+    /// An error of a connection in plain words. "It" is the client.
+    pub fn explain(&self, error: &io::Error) -> String {
+        self.0.explain(error)
+    }
+}
+
+pub(super) fn config(
+    material: &Material,
+    clients: ClientCerts,
+    alpn: &[Vec<u8>],
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let own = material.own.as_ref().ok_or_else(|| TlsError("a server needs a certificate".to_owned()))?;
+    let verifier = match (clients, &material.trust) {
+        (ClientCerts::None, _) => WebPkiClientVerifier::no_client_auth(),
+        (_, Some(trust)) => trust.verifier(clients == ClientCerts::Required)?,
+        (_, None) => {
+            return Err(TlsError(
+                "certificates of clients cannot be checked without a file of trusted CAs: name one".to_owned(),
+            ));
+        }
+    };
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| TlsError(error.to_string()))?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone())));
+    config.alpn_protocols = alpn.to_vec();
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
+}

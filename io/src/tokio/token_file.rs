@@ -1,0 +1,18 @@
+//! Reading a peer token from a file.
+
+use std::path::Path;
+
+use super::tls::read_file;
+use crate::protection::PeerToken;
+
+impl PeerToken {
+    /// The token in this file: see [`PeerToken::new`].
+    ///
+    /// # Errors
+    /// The file cannot be read, or the token is too short.
+    pub fn from_file(path: impl AsRef<Path>) -> Result<Self, String> {
+        let path = path.as_ref();
+        let secret = read_file(path).map_err(|error| error.to_string())?;
+        Self::new(secret).map_err(|why| format!("{}: {why}", path.display()))
+    }
+}
