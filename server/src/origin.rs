@@ -10,3 +10,7 @@ pub(crate) struct Origin {
     /// The common name of the client's certificate, if the listener has verified one.
     pub(crate) certificate_name: Option<Arc<str>>,
 }
+
+/// In the extensions of a request that has come to an address with only metrics and probes. It needs no login.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Monitoring;

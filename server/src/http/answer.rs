@@ -28,10 +28,10 @@ pub(super) async fn answer(
     connection: &Arc<Connection>,
     hosts: &Hosts,
     mut router: Router,
+    call: Call,
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
     let version = request.version();
-    let call = Call::of(&request);
     connection.request(!request.body().is_end_stream());
     connection.set_lasting(call.lasts);
     let request = request.map(|body| arriving(connection, call, body));

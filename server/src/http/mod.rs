@@ -56,6 +56,7 @@ pub(crate) use self::call::Call;
 use self::connection::{Connection, Instruction, Stream};
 pub(crate) use self::hosts::Hosts;
 use self::malformed::BUFFER_BYTES_MAX;
+use crate::origin::Origin;
 use crate::recorder::Recorder;
 
 /// Most clients at a time, even if the process may open more files.
@@ -268,15 +269,19 @@ fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<TcpStre
 async fn serve_one(stream: TcpStream, seat: ConnectionSlot, routes: impl Fn() -> Router) {
     let connection = &seat.connection;
     // A client that has gone has no address, and its requests may still be there.
-    let visit = seat.clients.recorder.visit(stream.peer_addr().unwrap_or(([0, 0, 0, 0], 0).into()));
+    let address = stream.peer_addr().ok();
+    let visit = seat.clients.recorder.visit(address.unwrap_or(([0, 0, 0, 0], 0).into()));
+    let origin = Origin { address: address.map(|address| address.ip().to_canonical()), certificate_name: None };
     match http2::is_spoken(&stream, connection).await {
         None => return,
-        Some(true) => return Box::pin(http2::serve(stream, &seat, &visit, routes)).await,
+        Some(true) => return Box::pin(http2::serve(stream, &seat, &visit, &origin, routes)).await,
         Some(false) => {}
     }
-    let service = service_fn(|request: Request<Incoming>| {
-        let trace = visit.request(&request, !request.body().is_end_stream(), Call::of(&request).lasts);
-        trace.follow(answer::answer(connection, &seat.clients.hosts, routes(), request))
+    let service = service_fn(|mut request: Request<Incoming>| {
+        request.extensions_mut().insert(origin.clone());
+        let call = Call::of(&request);
+        let trace = visit.request(&request, !request.body().is_end_stream(), call.lasts);
+        trace.follow(answer::answer(connection, &seat.clients.hosts, routes(), call, request))
     });
     let io = TokioIo::new(Stream::new(stream, connection.clone(), visit.visitor()));
     let mut http = http1::Builder::new();

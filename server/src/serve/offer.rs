@@ -8,6 +8,7 @@ use tower::ServiceExt;
 
 use crate::address::Address;
 use crate::config::{Dialect, ServerConfig, Settings};
+use crate::origin::Monitoring;
 use crate::rest::problem::{Kind, Problem};
 use crate::rest::response::uncached;
 
@@ -61,7 +62,10 @@ impl Offer {
         if self == Self::Api && has_gateway {
             return api;
         }
-        Router::new().fallback(move |request: Request| async move {
+        Router::new().fallback(move |mut request: Request| async move {
+            if self == Self::Metrics {
+                request.extensions_mut().insert(Monitoring);
+            }
             match self.why_not(&request, has_gateway) {
                 None => api.oneshot(request).await.into_response(),
                 Some(why) => uncached(Problem::new(Kind::NotFound, why).into_response()),

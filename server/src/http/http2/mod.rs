@@ -30,6 +30,7 @@ use super::call::{Call, Interface};
 use super::connection::{Connection, Instruction};
 use super::hosts::Hosts;
 use super::{BUFFER_BYTES_MAX, ConnectionSlot, DRAIN};
+use crate::origin::Origin;
 use crate::recorder::Visit;
 use crate::rest::problem::Unread;
 
@@ -73,7 +74,13 @@ pub(super) async fn is_spoken(stream: &TcpStream, connection: &Connection) -> Op
 }
 
 /// Serves the requests of a connection until its client closes it, or the server stops.
-pub(super) async fn serve(socket: TcpStream, seat: &ConnectionSlot, visit: &Visit, routes: impl Fn() -> Router) {
+pub(super) async fn serve(
+    socket: TcpStream,
+    seat: &ConnectionSlot,
+    visit: &Visit,
+    origin: &Origin,
+    routes: impl Fn() -> Router,
+) {
     let (connection, wire) = (&seat.connection, Wire::new(socket, visit.visitor()));
     let streams = Streams::new(connection.account().clone());
     let Some(mut http) = greet(&wire, connection).await else { return };
@@ -88,7 +95,8 @@ pub(super) async fn serve(socket: TcpStream, seat: &ConnectionSlot, visit: &Visi
         }
         wire.begin_turn();
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
-            let Some(Ok((request, respond))) = accepted else { return Poll::Ready(()) };
+            let Some(Ok((mut request, respond))) = accepted else { return Poll::Ready(()) };
+            request.extensions_mut().insert(origin.clone());
             admit(&streams, &seat.clients.hosts, visit, routes(), request, respond);
         }
         // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
