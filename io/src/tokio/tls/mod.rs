@@ -4,6 +4,7 @@
 //! resumed: every connection shows a certificate, which is checked against the CAs and the time of that moment.
 
 mod certificate;
+mod choice;
 mod client;
 mod error;
 mod explain;
@@ -14,6 +15,7 @@ mod server;
 mod watched;
 
 pub use certificate::{Certificate, date};
+pub use choice::Choice;
 pub use client::{ClientTls, server_name};
 pub use error::TlsError;
 pub use material::{Loaded, check};

@@ -7,8 +7,9 @@ use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 
+use super::choice::Choice;
 use super::error::TlsError;
-use super::material::{Loaded, Material, Usage, provider};
+use super::material::{Loaded, Material, Usage};
 use super::watched::{Paths, Watched};
 use crate::protection::TlsFiles;
 
@@ -33,10 +34,18 @@ impl ServerTls {
     /// # Errors
     /// What is wrong with a file.
     pub fn load(files: &TlsFiles, clients: ClientCerts, alpn: &[&[u8]]) -> Result<Self, TlsError> {
+        Self::load_with(files, clients, alpn, Choice::default())
+    }
+
+    /// The same with fewer versions or ciphers.
+    ///
+    /// # Errors
+    /// What is wrong with a file, or that no cipher is left.
+    pub fn load_with(files: &TlsFiles, clients: ClientCerts, alpn: &[&[u8]], choice: Choice) -> Result<Self, TlsError> {
         let own = Some((files.cert.clone(), files.key.clone()));
         let paths = Paths { own, trusted_ca: files.trusted_ca.clone(), usage: Usage::Server };
         let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
-        Watched::load(paths, move |material| config(material, clients, &alpn)).map(Self)
+        Watched::load(paths, move |material| config_with(material, clients, &alpn, &choice)).map(Self)
     }
 
     /// For one connection. It reads no file.
@@ -68,6 +77,15 @@ pub(super) fn config(
     clients: ClientCerts,
     alpn: &[Vec<u8>],
 ) -> Result<Arc<ServerConfig>, TlsError> {
+    config_with(material, clients, alpn, &Choice::default())
+}
+
+fn config_with(
+    material: &Material,
+    clients: ClientCerts,
+    alpn: &[Vec<u8>],
+    choice: &Choice,
+) -> Result<Arc<ServerConfig>, TlsError> {
     let own = material.own.as_ref().ok_or_else(|| TlsError("a server needs a certificate".to_owned()))?;
     let verifier = match (clients, &material.trust) {
         (ClientCerts::None, _) => WebPkiClientVerifier::no_client_auth(),
@@ -78,9 +96,8 @@ pub(super) fn config(
             ));
         }
     };
-    let mut config = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| TlsError(error.to_string()))?
+    let mut config = choice
+        .builder()?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone())));
     config.alpn_protocols = alpn.to_vec();
