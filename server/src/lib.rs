@@ -38,6 +38,7 @@ mod task;
 pub mod telemetry;
 mod terminal;
 mod units;
+mod url;
 
 pub use address::{Address, AddressError};
 pub use cli::{Command, warn_of_unknown_variables};

@@ -7,6 +7,7 @@ mod environment;
 mod go;
 mod node;
 mod parser;
+mod security;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;

@@ -11,10 +11,12 @@ use quorate::{InitialState, Storage};
 use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::{Timing, TimingError};
 
+use super::security::{SecurityArgs, check_distinct, check_listeners};
 use crate::address::{Address, is_host};
 use crate::config::{ConfigError, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name};
 use crate::list::{List, items};
 use crate::service::Options;
+use crate::url::Url;
 
 /// What `--dialect` takes. All but etcd have routes of their own, and are a [`Dialect`](crate::config::Dialect).
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -54,11 +56,11 @@ pub(crate) struct NodeArgs {
 
     /// Address at which this node listens for its peers
     #[arg(long, env = "QUORATE_PEER_URL", value_name = "ADDR", default_value = "http://127.0.0.1:2380")]
-    peer_url: Address,
+    peer_url: Url,
 
     /// Address that peers dial [default: this node's entry in --initial-cluster, else --peer-url]
     #[arg(long, env = "QUORATE_ADVERTISE_PEER_URL", value_name = "ADDR")]
-    advertise_peer_url: Option<Address>,
+    advertise_peer_url: Option<Url>,
 
     /// The nodes that bootstrap the cluster, the same list on each: n1=http://10.0.0.1:2380,n2=… If one of three is
     /// missing for long, the others bootstrap the cluster, and it joins later [default: this node alone]
@@ -71,7 +73,7 @@ pub(crate) struct NodeArgs {
 
     /// Join the cluster that has a member at one of these peer addresses, instead of bootstrapping one
     #[arg(long, env = "QUORATE_JOIN", value_name = "ADDR,…", conflicts_with = "initial_cluster")]
-    join: Vec<List<Address>>,
+    join: Vec<List<Url>>,
 
     /// For a node that is left after a majority was lost permanently: continue as the only member of a new cluster, with the
     /// data of this node. Writes that only the lost nodes have are lost. Takes effect once: remove the flag afterwards
@@ -95,15 +97,19 @@ pub(crate) struct CommonArgs {
 
     /// Address at which the REST API listens [default: 127.0.0.1:8080; with --dialect: none]
     #[arg(long, env = "QUORATE_API_ADDR", value_name = "ADDR")]
-    api_addr: Option<Address>,
+    api_addr: Option<Url>,
 
     /// A second address at which the same REST API listens
     #[arg(long, env = "QUORATE_CLIENT_URL", value_name = "ADDR")]
-    client_url: Option<Address>,
+    client_url: Option<Url>,
 
     /// Address of the REST API that this node reports to clients and peers [default: the addresses at which it listens]
     #[arg(long, env = "QUORATE_ADVERTISE_CLIENT_URL", value_name = "ADDR")]
-    advertise_client_url: Option<Address>,
+    advertise_client_url: Option<Url>,
+
+    /// Address at which only /metrics and the probes are served, without TLS and without a login
+    #[arg(long, env = "QUORATE_METRICS_ADDR", value_name = "ADDR")]
+    metrics_addr: Option<Address>,
 
     /// Host names under which browsers may use the API; pages of these hosts may also write. Other clients need no entry
     #[arg(long, env = "QUORATE_ALLOWED_HOSTS", value_name = "HOST,…")]
@@ -146,6 +152,9 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_SLOW_REQUEST_MS", value_name = "MS", default_value_t = 300,
           value_parser = clap::value_parser!(u64).range(0..=600_000))]
     slow_request_ms: u64,
+
+    #[command(flatten)]
+    pub(super) security: SecurityArgs,
 }
 
 /// What differs between dialects. The code that creates it checks the names and addresses as [`ServerConfig`] promises.
@@ -165,7 +174,14 @@ pub(crate) struct NodeSettings {
 impl CommonArgs {
     /// The configuration of a node with these settings.
     pub(crate) fn at(self, place: NodeSettings) -> Result<ServerConfig, ConfigError> {
-        self.advertise_client_url.as_ref().map_or(Ok(()), |address| dialable("--advertise-client-url", address))?;
+        let config = self.begin(place)?;
+        check_listeners(&config)?;
+        Ok(config)
+    }
+
+    /// The same for a dialect that adds addresses for clients, and has its own rules for them.
+    pub(super) fn begin(self, place: NodeSettings) -> Result<ServerConfig, ConfigError> {
+        self.advertise_client_url.as_ref().map_or(Ok(()), |url| dialable("--advertise-client-url", &url.address))?;
         let timing = timing(&self)?;
         let allowed_hosts = items(self.allowed_hosts);
         if let Some(host) = allowed_hosts.iter().find(|host| !is_host(host)) {
@@ -175,8 +191,13 @@ impl CommonArgs {
                 "this is not a host; write a name such as kv.example.com, without a port",
             ));
         }
-        let mut api_listen: Vec<_> = self.api_addr.into_iter().collect();
-        api_listen.extend(self.client_url.filter(|url| !api_listen.contains(url)));
+        let mut security = self.security.security(&place.name)?;
+        check_distinct(self.api_addr.iter().chain(&self.client_url))?;
+        let mut api_listen = Vec::new();
+        for (flag, url) in [("--api-addr", self.api_addr), ("--client-url", self.client_url)] {
+            api_listen.extend(url.map(|url| security.listen_at(flag, url)).transpose()?);
+        }
+        api_listen.dedup();
         let joins = place.initial_state == InitialState::Existing || !place.join.is_empty();
         let begins_alone = place.initial_cluster.is_empty() && !joins;
         let initial_cluster = match place.initial_cluster {
@@ -190,6 +211,8 @@ impl CommonArgs {
             storage: place.storage,
             api_listen,
             api_advertise: self.advertise_client_url.into_iter().collect(),
+            metrics_listen: self.metrics_addr.into_iter().map(|address| Url { address, is_tls: None }).collect(),
+            security,
             allowed_hosts,
             peer_listen: place.peer_listen,
             peer_advertise: place.peer_advertise,
@@ -219,18 +242,27 @@ impl NodeArgs {
         if !is_name(&self.name) {
             return Err(bad("--name", &self.name, NAME_RULE));
         }
+        let join = items(self.join);
+        let text = |urls: &[Url]| urls.iter().map(Url::to_string).collect::<String>();
+        let for_peers = [
+            ("--peer-url", self.peer_url.to_string()),
+            ("--advertise-peer-url", text(self.advertise_peer_url.as_slice())),
+            ("--initial-cluster", self.initial_cluster.clone().unwrap_or_default()),
+            ("--join", text(&join)),
+        ];
+        let (peer_url, advertise_peer_url) = (self.peer_url.address, self.advertise_peer_url.map(|url| url.address));
         let members = |list| initial_members("--initial-cluster", list, '=');
         let initial_cluster = self.initial_cluster.as_deref().map_or(Ok(Vec::new()), members)?;
         let own_entry = initial_cluster.iter().find(|(name, _)| *name == self.name).map(|(_, address)| address);
-        if self.peer_url.port() == 0 {
+        if peer_url.port() == 0 {
             return Err(bad(
                 "--peer-url",
-                &self.peer_url,
+                &peer_url,
                 "peers need a port that is known in advance; write one other than 0",
             ));
         }
-        self.advertise_peer_url.as_ref().map_or(Ok(()), |address| dialable("--advertise-peer-url", address))?;
-        let join = items(self.join);
+        advertise_peer_url.as_ref().map_or(Ok(()), |address| dialable("--advertise-peer-url", address))?;
+        let join: Vec<_> = join.into_iter().map(|url| url.address).collect();
         join.iter().try_for_each(|address| dialable("--join", address))?;
         let new = matches!(self.initial_cluster_state, ClusterState::New) && join.is_empty();
         if new && !initial_cluster.is_empty() && own_entry.is_none() {
@@ -238,23 +270,21 @@ impl NodeArgs {
             let why = format!("this node, {:?}, is not in the list; add it, or set --name", self.name);
             return Err(bad("--initial-cluster", list, &why));
         }
-        let peer_advertise = match (&self.advertise_peer_url, own_entry) {
+        let peer_advertise = match (&advertise_peer_url, own_entry) {
             (Some(told), Some(listed)) if new && told != listed => {
                 let why = format!("--initial-cluster lists {} at {listed}; write the same address in both", self.name);
                 return Err(bad("--advertise-peer-url", told, &why));
             }
             (Some(told), _) => told.clone(),
             (None, Some(listed)) => listed.clone(),
-            (None, None) if !self.peer_url.is_wildcard() => self.peer_url.clone(),
-            (None, None) if new => {
-                Address::of_this_host(self.peer_url.port()).unwrap_or_else(|| self.peer_url.at_loopback())
-            }
+            (None, None) if !peer_url.is_wildcard() => peer_url.clone(),
+            (None, None) if new => Address::of_this_host(peer_url.port()).unwrap_or_else(|| peer_url.at_loopback()),
             (None, None) => {
                 let why = format!(
                     "this means every interface, and peers need one address; set --advertise-peer-url to one that they can reach{}",
-                    perhaps_here(self.peer_url.port())
+                    perhaps_here(peer_url.port())
                 );
-                return Err(bad("--peer-url", &self.peer_url, &why));
+                return Err(bad("--peer-url", &peer_url, &why));
             }
         };
         if let Some(member) = join.iter().find(|member| member.is_ip() && !member.is_loopback())
@@ -268,14 +298,14 @@ impl NodeArgs {
             return Err(bad("--join", member, &why));
         }
         let unused_dir = matches!(self.store, StoreKind::Memory).then(|| self.data_dir.clone());
-        self.common.api_addr.get_or_insert_with(|| Address::loopback(8080));
+        self.common.api_addr.get_or_insert_with(|| Url { address: Address::loopback(8080), is_tls: None });
         let config = self.common.at(NodeSettings {
             name: self.name,
             storage: match self.store {
                 StoreKind::Redb => Storage::Dir(self.data_dir),
                 StoreKind::Memory => Storage::Memory,
             },
-            peer_listen: vec![self.peer_url],
+            peer_listen: vec![peer_url],
             peer_advertise: vec![peer_advertise],
             initial_cluster,
             initial_state: match self.initial_cluster_state {
@@ -286,6 +316,7 @@ impl NodeArgs {
             force_new_cluster: self.force_new_cluster,
             front: None,
         })?;
+        for_peers.iter().try_for_each(|(flag, value)| config.security.check_peers(flag, value))?;
         Ok(ServerConfig { unused_dir, ..config })
     }
 }
@@ -318,7 +349,7 @@ pub(crate) fn initial_members(flag: &str, list: &str, between: char) -> Result<V
             return Err(bad(flag, entry, &why));
         };
         let (name, address) = (name.trim(), address);
-        let address: Address = address.parse().map_err(|error| bad(flag, entry, &format!("{error}")))?;
+        let Url { address, .. } = address.parse().map_err(|error| bad(flag, entry, &format!("{error}")))?;
         dialable(flag, &address)?;
         if members.iter().any(|(n, a)| n == name || *a == address) {
             return Err(bad(flag, entry, "the name or the address is in the list twice; remove one of them"));

@@ -13,8 +13,6 @@ pub(crate) const REQUEST_BYTES_MAX: usize = 10 << 20;
 pub(crate) struct EtcdConfig {
     /// Where all but gRPC is served.
     pub(crate) http_listen: Vec<Address>,
-    /// Where only `/metrics` and the probes are served.
-    pub(crate) metrics_listen: Vec<Address>,
     /// Whether `/v3/…` is served.
     pub(crate) has_gateway: bool,
     /// More names that browsers may use for this node.

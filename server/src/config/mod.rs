@@ -2,6 +2,7 @@
 
 mod dialect;
 mod etcd;
+mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,8 +16,10 @@ use quorate_core::config::Timing;
 pub(crate) use self::dialect::DialectListener;
 pub use self::dialect::{Dialect, Settings};
 pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
+pub(crate) use self::security::{ListenerTls, Security};
 use crate::address::Address;
 use crate::service::Options;
+use crate::url::Url;
 
 /// A command is not this much longer than the request that it is made of.
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
@@ -77,7 +80,10 @@ pub struct ServerConfig {
     pub(crate) name: String,
     pub(crate) storage: Storage,
     pub(crate) api_listen: Vec<Address>,
-    pub(crate) api_advertise: Vec<Address>,
+    pub(crate) api_advertise: Vec<Url>,
+    /// Where only `/metrics` and the probes are served; with TLS only if the URL says so.
+    pub(crate) metrics_listen: Vec<Url>,
+    pub(crate) security: Security,
     pub(crate) allowed_hosts: Vec<String>,
     pub(crate) peer_listen: Vec<Address>,
     pub(crate) peer_advertise: Vec<Address>,
@@ -126,7 +132,8 @@ impl ServerConfig {
 
     /// The host names and addresses in this node's own configuration.
     pub(crate) fn own_hosts(&self) -> Vec<String> {
-        let own = self.api_listen.iter().chain(&self.api_advertise).chain(&self.peer_advertise);
+        let own =
+            self.api_listen.iter().chain(self.api_advertise.iter().map(|url| &url.address)).chain(&self.peer_advertise);
         let own = own.chain(self.front.iter().map(|front| &front.listen));
         let listed = self.etcd.iter().flat_map(|etcd| etcd.hosts.iter().cloned());
         own.map(|address| address.host().to_owned()).chain(listed).collect()
@@ -144,13 +151,21 @@ impl ServerConfig {
 
     /// The configuration of the node itself. `api_bound` are the addresses that the API is bound to. The node reports them to
     /// others, unless `--advertise-client-url` is set; an address that means every interface gets the host that peers dial.
+    /// One with TLS is reported with `https://`.
     pub fn node_config(&self, api_bound: &[Address]) -> NodeConfig {
-        let advertised = |address: &Address| match self.peer_advertise.first() {
-            Some(peer) if address.is_wildcard() => address.at_host_of(peer).to_string(),
-            _ => address.to_string(),
+        let advertised = |url: Url| match self.peer_advertise.first() {
+            Some(peer) if url.address.is_wildcard() => Url { address: url.address.at_host_of(peer), ..url }.to_string(),
+            _ => url.to_string(),
         };
         let texts = |addresses: &[Address]| addresses.iter().map(Address::to_string).collect::<Vec<_>>();
-        let api = if self.api_advertise.is_empty() { api_bound } else { &self.api_advertise };
+        // Port 0 has become another one, so the place in the list tells which address it is.
+        let has_tls = |place: usize| self.api_listen.get(place).map(|listen| self.security.has_tls_at(listen));
+        let bound = |(place, address): (usize, &Address)| Url { address: address.clone(), is_tls: has_tls(place) };
+        let told = |url: &Url| Url { address: url.address.clone(), is_tls: url.is_tls.or(has_tls(0)) };
+        let api: Vec<_> = match self.api_advertise.is_empty() {
+            true => api_bound.iter().enumerate().map(bound).collect(),
+            false => self.api_advertise.iter().map(told).collect(),
+        };
         let mut members = BTreeMap::<_, Vec<_>>::new();
         for (name, address) in &self.initial_cluster {
             members.entry(name.clone()).or_default().push(address.to_string());
@@ -158,7 +173,10 @@ impl ServerConfig {
         let mut config = NodeConfig::in_memory(&self.name).listen(texts(&self.peer_listen).join(","));
         config.storage = self.storage.clone();
         config.peer_addrs = texts(&self.peer_advertise);
-        config.api_addrs = api.iter().map(advertised).collect();
+        config.api_addrs = api.into_iter().map(advertised).collect();
+        config.peer_tls.clone_from(&self.security.peer_tls);
+        config.peer_token.clone_from(&self.security.peer_token);
+        config.peer_mode = self.security.peer_mode.unwrap_or_default();
         config.initial_cluster = InitialCluster { token: self.initial_cluster_token.clone(), members };
         config.command_bytes_max =
             config.command_bytes_max.max(self.options.request_bytes_max + COMMAND_OVERHEAD_BYTES);

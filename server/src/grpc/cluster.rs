@@ -40,5 +40,8 @@ fn shown<P: Platform>(store: &Store<P>, all: Vec<Listed>) -> Members {
         client_urls,
         is_learner,
     };
-    Members { header: Some(store.header(0)), members: all.into_iter().map(member).collect() }
+    Members {
+        header: Some(store.header(0)),
+        members: all.into_iter().map(|listed| member(store.with_schemes(listed))).collect(),
+    }
 }

@@ -1,6 +1,7 @@
-//! The memory of HTTP/2 and of the JSON gateway, where a connection holds many things at once, and answers have any size.
+//! The memory of clients: for each connection, for each address, and for all.
 //!
-//! Each [`Use`] has its own limit, so that long listings make no write fail. One connection gets half of it at most, and a little in
+//! Each [`Use`] has its own limit, so that long listings make no write fail. An address gets two thirds of what the others leave: one that
+//! is alone gets the limit, and there is always something left for the next. One connection gets half of the limit at most, and a little in
 //! any case: a modest client is served whatever the others do.
 
 use std::sync::Arc;
@@ -22,22 +23,25 @@ pub(super) enum Use {
     Requests,
     /// Messages that the client has not taken yet.
     Answers,
+    /// Heads, bodies and answers of HTTP/1.1, where a connection holds one at a time.
+    Exchange,
 }
 
 impl Use {
-    /// For all connections together.
+    /// For one address. All together may have half as much again.
     pub(super) const fn bytes_max(self) -> usize {
         match self {
             Self::Streams => 512 << 20,
             Self::Requests => 128 << 20,
             Self::Answers => 256 << 20,
+            Self::Exchange => 64 << 20,
         }
     }
 }
 
 /// Bytes for each use. Threads that claim at the same moment may each pass a limit by one claim.
 #[derive(Debug, Default)]
-pub(super) struct Held([AtomicUsize; 3]);
+pub(super) struct Held([AtomicUsize; 4]);
 
 impl Held {
     pub(super) fn bytes(&self, purpose: Use) -> usize {
@@ -49,12 +53,13 @@ impl Held {
 #[derive(Debug)]
 pub(super) struct Account {
     own: Held,
+    of_address: Arc<Held>,
     all: Arc<Held>,
 }
 
 impl Account {
-    pub(super) fn new(all: Arc<Held>) -> Arc<Self> {
-        Arc::new(Self { own: Held::default(), all })
+    pub(super) fn new(all: Arc<Held>, of_address: Arc<Held>) -> Arc<Self> {
+        Arc::new(Self { own: Held::default(), of_address, all })
     }
 
     /// Whether the connection may hold this much more.
@@ -72,16 +77,51 @@ impl Account {
         self.is_within(Use::Answers, bytes, 2 * Use::Answers.bytes_max()).then(|| self.book(Use::Answers, bytes))
     }
 
+    /// Takes so many more bytes for [`Use::Exchange`], if all of them fit. They count until [`Account::release`].
+    pub(super) fn reserve(&self, bytes: usize) -> bool {
+        let fits = self.load(Use::Exchange).saturating_add(bytes) <= Use::Exchange.bytes_max();
+        if fits {
+            self.add(Use::Exchange, bytes);
+        }
+        fits
+    }
+
+    pub(super) fn reserved(&self) -> usize {
+        self.own.bytes(Use::Exchange)
+    }
+
+    pub(super) fn release(&self) {
+        // It is nearly always 0.
+        if let bytes @ 1.. = self.reserved() {
+            self.subtract(Use::Exchange, bytes);
+        }
+    }
+
+    /// What counts against the limit for this address: its own bytes, and two thirds of those of the others.
+    fn load(&self, purpose: Use) -> usize {
+        (self.of_address.bytes(purpose) + 2 * self.all.bytes(purpose)) / 3
+    }
+
+    fn add(&self, purpose: Use, bytes: usize) {
+        for held in [&self.own, &self.of_address, &self.all] {
+            held.0[purpose as usize].fetch_add(bytes, Relaxed);
+        }
+    }
+
+    fn subtract(&self, purpose: Use, bytes: usize) {
+        for held in [&self.own, &self.of_address, &self.all] {
+            held.0[purpose as usize].fetch_sub(bytes, Relaxed);
+        }
+    }
+
     fn is_within(&self, purpose: Use, bytes: usize, bytes_max: usize) -> bool {
         let own = self.own.bytes(purpose);
-        own.saturating_add(bytes) <= GRANTED_BYTES || (own < bytes_max / 2 && self.all.bytes(purpose) < bytes_max)
+        own.saturating_add(bytes) <= GRANTED_BYTES || (own < bytes_max / 2 && self.load(purpose) < bytes_max)
     }
 
     fn book(self: &Arc<Self>, purpose: Use, bytes: usize) -> Claim {
         let bytes = bytes.min(CLAIM_BYTES_MAX);
-        for held in [&self.own, &self.all] {
-            held.0[purpose as usize].fetch_add(bytes, Relaxed);
-        }
+        self.add(purpose, bytes);
         Claim { account: self.clone(), purpose, bytes }
     }
 }
@@ -96,9 +136,7 @@ pub(super) struct Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        for held in [&self.account.own, &self.account.all] {
-            held.0[self.purpose as usize].fetch_sub(self.bytes, Relaxed);
-        }
+        self.account.subtract(self.purpose, self.bytes);
     }
 }
 
@@ -108,13 +146,23 @@ mod tests {
 
     #[test]
     fn a_connection_gets_half_at_most_and_a_little_in_any_case() {
-        let all = Arc::new(Held::default());
-        let [a, b, c] = [(); 3].map(|()| Account::new(all.clone()));
+        let [all, address] = [(); 2].map(|()| Arc::new(Held::default()));
+        let [a, b, c] = [(); 3].map(|()| Account::new(all.clone(), address.clone()));
         let fill = |one: &Arc<Account>, bytes| Vec::from_iter(std::iter::from_fn(|| one.claim(Use::Answers, bytes)));
         let claims = [fill(&a, 1 << 20), fill(&b, usize::MAX), fill(&c, 1 << 20), fill(&c, 64 << 10)];
         assert_eq!(claims.each_ref().map(Vec::len), [128, 4, 0, 2]);
         assert!(a.has_room(Use::Requests, 1 << 20) && a.overdraw(1 << 20).is_some());
         drop(claims);
         assert_eq!(all.bytes(Use::Answers), 0);
+    }
+
+    #[test]
+    fn an_address_gets_two_thirds_of_what_the_others_leave() {
+        let all = Arc::new(Held::default());
+        let accounts = [(); 4].map(|()| Account::new(all.clone(), Arc::default()));
+        let mib = accounts.each_ref().map(|account| (0..100).take_while(|_| account.reserve(1 << 20)).count());
+        assert_eq!(mib, [64, 21, 7, 2]);
+        accounts.iter().for_each(|account| account.release());
+        assert_eq!(all.bytes(Use::Exchange), 0);
     }
 }

@@ -1,8 +1,9 @@
 //! The state of a connection, and the stream that keeps it up to date.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker, ready};
@@ -12,9 +13,10 @@ use futures_util::FutureExt;
 use futures_util::task::AtomicWaker;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::TcpStream;
 
-use super::account::Account;
+use super::account::{Account, Held};
+use super::socket::Socket;
+use super::source::Source;
 use crate::recorder::Visitor;
 
 /// Memory that a request and its answer may use without the budget: about as much as the buffers of each connection.
@@ -108,6 +110,8 @@ pub(super) struct Connection {
     blocked: AtomicBool,
     /// Whether there was a request on this connection.
     used: AtomicBool,
+    /// Whether the head of a request is arriving.
+    is_in_head: AtomicBool,
     /// Whether the request was answered without its whole body.
     unread: AtomicBool,
     /// Whether the request lasts until its client goes.
@@ -115,15 +119,13 @@ pub(super) struct Connection {
     /// Whether the socket will not wake the task when that client goes.
     must_look: AtomicBool,
     account: Arc<Account>,
-    /// How many bytes of the budget it uses.
-    held: AtomicUsize,
-    budget: Arc<AtomicUsize>,
+    source: Arc<Source>,
     instruction: AtomicU8,
     task: AtomicWaker,
 }
 
 impl Connection {
-    pub(super) fn new(budget: Arc<AtomicUsize>, account: Arc<Account>) -> Self {
+    pub(super) fn new(all: Arc<Held>, source: Arc<Source>) -> Self {
         Self {
             phase: AtomicU8::new(Phase::Idle as u8),
             waited: AtomicU32::default(),
@@ -132,11 +134,11 @@ impl Connection {
             blocked: AtomicBool::default(),
             used: AtomicBool::default(),
             unread: AtomicBool::default(),
-            held: AtomicUsize::default(),
+            is_in_head: AtomicBool::default(),
             lasts: AtomicBool::default(),
             must_look: AtomicBool::default(),
-            account,
-            budget,
+            account: Account::new(all, source.held.clone()),
+            source,
             instruction: AtomicU8::new(Instruction::Stay as u8),
             task: AtomicWaker::new(),
         }
@@ -144,6 +146,10 @@ impl Connection {
 
     pub(super) fn account(&self) -> &Arc<Account> {
         &self.account
+    }
+
+    pub(super) fn source(&self) -> &Source {
+        &self.source
     }
 
     pub(super) fn set_lasting(&self, lasts: bool) {
@@ -170,6 +176,7 @@ impl Connection {
     /// The head of a request has arrived.
     pub(super) fn request(&self, has_body: bool) {
         self.used.store(true, Relaxed);
+        self.is_in_head.store(false, Relaxed);
         self.unread.store(false, Relaxed);
         self.enter(if has_body { Phase::Receiving } else { Phase::Working });
     }
@@ -193,23 +200,12 @@ impl Connection {
 
     /// Whether the node may hold this many bytes for this connection. They are reserved until [`Connection::release`].
     pub(super) fn hold(&self, bytes: usize) -> bool {
-        let held = self.held.load(Relaxed);
-        if bytes <= held.max(BYTES_FREE) {
-            return true;
-        }
-        let more = (bytes - held).saturating_add(BYTES_STEP);
-        let taken = self.budget.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(more)).is_ok();
-        if taken {
-            self.held.store(held + more, Relaxed);
-        }
-        taken
+        let held = self.account.reserved();
+        bytes <= held.max(BYTES_FREE) || self.account.reserve((bytes - held).saturating_add(BYTES_STEP))
     }
 
     pub(super) fn release(&self) {
-        // It is nearly always 0, and a load is cheaper than a swap.
-        if self.held.load(Relaxed) > 0 {
-            self.budget.fetch_add(self.held.swap(0, Relaxed), Relaxed);
-        }
+        self.account.release();
     }
 
     /// Called once a second: ends the connection if the node has waited too long for its client.
@@ -263,8 +259,16 @@ impl Connection {
 
     /// Closes the connection: at once if its client has stalled, else between two requests.
     pub(super) fn leave(&self) {
-        let stalled = self.phase() != Phase::Idle && self.waited.load(Relaxed) >= STALLED;
+        let is_busy = self.phase() != Phase::Idle || self.blocked.load(Relaxed);
+        let stalled = is_busy && self.waited.load(Relaxed) >= STALLED;
         self.ask(if stalled { Instruction::Cut } else { Instruction::Finish });
+    }
+
+    /// Others wait for the place of a connection that was asked to finish: closes it, unless the node is about to answer.
+    pub(super) fn hurry(&self) {
+        if self.instruction() == Instruction::Finish && (self.phase() != Phase::Working || self.is_lasting()) {
+            self.ask(Instruction::Cut);
+        }
     }
 
     pub(super) fn ask(&self, instruction: Instruction) {
@@ -283,14 +287,33 @@ impl Connection {
         self.instruction() == Instruction::Finish && self.phase() == Phase::Idle
     }
 
+    /// The result of `work`, which comes before the first request; `None` if the connection is to end first.
+    pub(super) async fn unless_over<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = pin!(work);
+        let polled = poll_fn(|cx| {
+            self.register(cx.waker());
+            if self.instruction() >= Instruction::Finish {
+                return Poll::Ready(None);
+            }
+            work.as_mut().poll(cx).map(Some)
+        });
+        polled.await
+    }
+
     /// Sets the task that is woken by [`Connection::ask`].
     pub(super) fn register(&self, task: &Waker) {
         self.task.register(task);
     }
 
+    /// Whether more may be read. A long head needs room in the budget, as a body does.
+    fn may_receive(&self) -> bool {
+        !self.is_in_head.load(Relaxed) || self.hold(self.moved.load(Relaxed))
+    }
+
     fn received(&self, bytes: usize) {
         if bytes > 0 && self.phase() == Phase::Idle {
             self.enter(Phase::Receiving);
+            self.is_in_head.store(true, Relaxed);
         }
         self.moved.fetch_add(bytes, Relaxed);
     }
@@ -323,7 +346,7 @@ impl Connection {
 /// A client's socket, which reports to its [`Connection`] what is transferred.
 #[derive(Debug)]
 pub(super) struct Stream {
-    socket: TcpStream,
+    socket: Socket,
     connection: Arc<Connection>,
     visitor: Arc<Visitor>,
     is_probed: bool,
@@ -332,7 +355,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(socket: TcpStream, connection: Arc<Connection>, visitor: Arc<Visitor>) -> Self {
+    pub(super) fn new(socket: Socket, connection: Arc<Connection>, visitor: Arc<Visitor>) -> Self {
         Self { socket, connection, visitor, is_probed: false, withholds: false }
     }
 
@@ -341,6 +364,13 @@ impl Stream {
             self.visitor.moved(bytes);
         }
         self.connection.sent(polled)
+    }
+
+    /// Sends what TLS still has.
+    fn poll_unsent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.socket).poll_flush(cx);
+        self.connection.blocked.store(polled.is_pending(), Relaxed);
+        polled
     }
 
     /// Whether an answer was withheld. If so, the caller sends another one, while the client may still be sending.
@@ -365,15 +395,15 @@ impl Stream {
         if !std::mem::replace(&mut self.is_probed, true) {
             let probes = TcpKeepalive::new().with_time(PROBES_EVERY).with_interval(PROBES_EVERY);
             // If this fails, a host that has vanished is noticed at the next write.
-            let _ = SockRef::from(&self.socket).set_tcp_keepalive(&probes);
+            let _ = SockRef::from(&*self.socket.tcp()).set_tcp_keepalive(&probes);
         }
-        match self.socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
+        match self.socket.tcp().poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
             Poll::Pending => false,
             Poll::Ready(Ok(0) | Err(_)) => true,
             // The end would be behind bytes that are not read yet.
             Poll::Ready(Ok(_)) => {
                 self.connection.must_look.store(true, Relaxed);
-                matches!(self.socket.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
+                matches!(self.socket.tcp().ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
             }
         }
     }
@@ -383,13 +413,16 @@ impl Drop for Stream {
     fn drop(&mut self) {
         if self.connection.instruction() == Instruction::Cut {
             // Otherwise the system would keep trying to send what the client does not read. An error is harmless.
-            let _ = self.socket.set_zero_linger();
+            let _ = self.socket.tcp().set_zero_linger();
         }
     }
 }
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.connection.may_receive() {
+            return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
+        }
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.socket).poll_read(cx, buf);
         let bytes = buf.filled().len() - before;
@@ -424,12 +457,15 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.connection.flushed();
+        let flushed = self.poll_unsent(cx)?;
+        if flushed.is_ready() {
+            self.connection.flushed();
+        }
         // hyper flushes whenever its task runs.
         if self.connection.is_lasting() && self.is_deserted(cx) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
-        Pin::new(&mut self.socket).poll_flush(cx)
+        flushed.map(Ok)
     }
 
     /// Shuts down the sending side. If the client is still sending, reads until it has finished, so that it gets its answer.
@@ -438,6 +474,7 @@ impl AsyncWrite for Stream {
             return Poll::Ready(Ok(()));
         }
         if self.connection.phase() != Phase::Lingering {
+            ready!(self.poll_unsent(cx))?;
             ready!(Pin::new(&mut self.socket).poll_shutdown(cx))?;
             if !self.connection.lingers() {
                 return Poll::Ready(Ok(()));
@@ -447,7 +484,7 @@ impl AsyncWrite for Stream {
         let mut space = [MaybeUninit::uninit(); BYTES_FREE];
         while self.connection.instruction() < Instruction::Finish {
             let mut scrap = ReadBuf::uninit(&mut space);
-            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut scrap))?;
+            ready!(Pin::new(self.socket.tcp()).poll_read(cx, &mut scrap))?;
             if scrap.filled().is_empty() {
                 break;
             }

@@ -1,6 +1,6 @@
 //! Refuses some requests of browsers.
 //!
-//! There is no authentication: a client that can reach a node may do everything. A browser can reach what its user can reach, and
+//! Without users, a client that can reach a node may do everything. A browser can reach what its user can reach, and
 //! any page that the user visits can make it send requests. So a page of another origin may not change anything, and a browser may
 //! use only known host names for the node: the owner of `evil.example` could let that name point to the node, and a page of that
 //! host could then read from it (DNS rebinding). This attack needs a browser, so the host is checked only for requests that look

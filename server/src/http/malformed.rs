@@ -19,7 +19,10 @@ pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;
 
 /// A word in hyper's error, which has no kinds to match, and what to tell the client. The first row that fits counts.
 const CAUSES: [(&str, &str); 6] = [
-    ("method", "the request does not begin with a method such as GET; this port speaks HTTP without TLS"),
+    (
+        "method",
+        "the request does not begin with a method such as GET; if the client speaks TLS, this port is without TLS: use http://",
+    ),
     (
         "URI",
         "the path or the query has a character that a URL cannot have; percent-encode it, as in %3C for < and %20 for a space",

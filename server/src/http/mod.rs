@@ -1,16 +1,16 @@
 //! The HTTP server. It limits the number of clients, the memory that they use, and the time that they keep the node waiting.
 //!
 //! ```text
-//! accept ─► a place, perhaps that of the slowest client ─► hyper over a Stream ─► answer ─► Router
-//!                                                          (connection.rs)        (answer.rs)
+//! accept ─► a place, perhaps that of another client ─► TLS ─► hyper over a Stream ─► answer ─► Router
+//!           (places.rs)                      (handshake.rs)   (connection.rs)        (answer.rs)
 //! ```
 //!
 //! Every connection keeps its state in a few atomic numbers ([`Connection`]). Once a second all connections are checked: one
 //! whose client neither sends nor reads when it should is closed. No request has a timer of its own.
 //!
 //! A node that can open no more files cannot write its log, and stops. So some files are kept from clients. Memory is limited,
-//! too: requests that are not complete yet, and answers that are not read yet, use one common budget. [HTTP/2](http2), and the
-//! streams and answers of the JSON gateway, have [accounts](account) instead.
+//! too: requests that are not complete yet, and answers that are not read yet, count in [accounts](account). Places, handshakes and
+//! memory are shared so that one [address](source) may use what nobody else needs, and cannot take what others do.
 //!
 //! Watches and locks [last](Call) as long as their clients want. They end when the client goes, and at once when the server stops.
 //!
@@ -22,20 +22,22 @@ mod answer;
 mod call;
 mod connection;
 mod framing;
+mod handshake;
 mod hosts;
 mod http2;
 mod malformed;
 mod metered;
+mod places;
+mod socket;
+mod source;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -47,26 +49,24 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::account::{Account, Held};
 pub(crate) use self::call::Call;
 use self::connection::{Connection, Instruction, Stream};
+pub(crate) use self::handshake::Tls;
+use self::handshake::{Greeted, Handshakes};
 pub(crate) use self::hosts::Hosts;
 use self::malformed::BUFFER_BYTES_MAX;
+use self::places::{Place, Places};
+use self::socket::Socket;
 use crate::origin::Origin;
-use crate::recorder::Recorder;
+use crate::recorder::{Recorder, Visit};
 
 /// Most clients at a time, even if the process may open more files.
 const CONNECTIONS_MAX: u64 = 10_000;
 /// Open files that are not for clients: segments of the log, stores, peers.
 const FILES_KEPT: u64 = 512;
-/// Most bytes that all bodies and answers under way may use together.
-const BYTES_MAX: usize = 64 << 20;
-/// How long to wait for a connection that was asked to close, before another one is asked, too.
-const LEAVES_WITHIN: Duration = Duration::from_millis(100);
 /// Time between two checks of all connections. [`Connection`] counts these checks as seconds.
 const LOOKS_EVERY: Duration = Duration::from_secs(1);
 /// How long to wait after an accept that failed. The usual reason is a lack of files or memory.
@@ -83,14 +83,8 @@ const LAST_LOOKS_EVERY: Duration = Duration::from_millis(10);
 /// All connected clients, at all addresses.
 #[derive(Debug)]
 pub(crate) struct Clients {
-    places: Arc<Semaphore>,
-    /// What is left of [`BYTES_MAX`].
-    bytes: Arc<AtomicUsize>,
-    /// The sum of all accounts.
-    held: Arc<Held>,
-    /// The keys are the number of the listener and the number of the connection, which grows.
-    connections: Mutex<BTreeMap<(u64, u64), Arc<Connection>>>,
-    numbers: AtomicU64,
+    places: Arc<Places>,
+    handshakes: Handshakes,
     hosts: Hosts,
     recorder: Arc<Recorder>,
 }
@@ -110,22 +104,14 @@ impl Clients {
     }
 
     fn with_places(places: usize, hosts: Hosts, recorder: Arc<Recorder>) -> Arc<Self> {
-        Arc::new(Self {
-            places: Arc::new(Semaphore::new(places)),
-            bytes: Arc::new(AtomicUsize::new(BYTES_MAX)),
-            held: Arc::default(),
-            connections: Mutex::default(),
-            numbers: AtomicU64::default(),
-            hosts,
-            recorder,
-        })
+        Arc::new(Self { places: Places::new(places), handshakes: Handshakes::new(), hosts, recorder })
     }
 
     /// Checks all connections, again and again. Time in which the process itself does not run is not counted.
     pub(crate) async fn watch(self: Arc<Self>) {
         loop {
             sleep(LOOKS_EVERY).await;
-            self.connections().values().for_each(|connection| connection.look());
+            self.places.look();
             self.recorder.look();
         }
     }
@@ -135,32 +121,36 @@ impl Clients {
     pub(crate) async fn serve(
         self: Arc<Self>,
         listener: TcpListener,
+        tls: Option<Tls>,
         routes: impl Fn() -> Router + Clone + Send + Sync + 'static,
         stopping: impl Future<Output = ()>,
     ) {
-        let (number, mut tasks, mut stopping) = (self.number(), JoinSet::new(), pin!(stopping));
+        let (number, mut tasks, mut stopping) = (self.places.number(), JoinSet::new(), pin!(stopping));
         loop {
-            let stream = tokio::select! {
+            let (stream, address) = tokio::select! {
                 biased;
                 () = &mut stopping => break,
-                stream = accept(&listener) => stream,
+                accepted = accept(&listener) => accepted,
             };
             // An accepted connection is always served.
-            let seat = self.seat(number).await;
-            tasks.spawn(serve_one(stream, seat, routes.clone()));
+            let place = self.places.take(number, address).await;
+            tasks.spawn(self.clone().admit(stream, place, tls.clone(), routes.clone()));
             while tasks.try_join_next().is_some() {}
         }
         let (begun, mut listener) = (Instant::now(), listener.into_std().ok());
         while begun.elapsed() < ACCEPTS_LAST
-            && let Some(stream) = next_or_close(&mut listener)
+            && let Some((stream, address)) = next_or_close(&mut listener)
         {
-            let seat = self.seat(number).await;
-            tasks.spawn(serve_one(stream, seat, routes.clone()));
+            let place = self.places.take(number, address).await;
+            tasks.spawn(self.clone().admit(stream, place, tls.clone(), routes.clone()));
         }
         drop(listener);
         while !tasks.is_empty() && begun.elapsed() < DRAIN {
             let is_late = begun.elapsed() >= ARRIVE_WITHIN;
-            self.connections().range((number, 0)..=(number, u64::MAX)).for_each(|(_, one)| one.look_last(is_late));
+            self.places
+                .connections()
+                .range((number, 0)..=(number, u64::MAX))
+                .for_each(|(_, one)| one.look_last(is_late));
             let _ = timeout(LAST_LOOKS_EVERY, async { while tasks.join_next().await.is_some() {} }).await;
         }
         if !tasks.is_empty() {
@@ -174,33 +164,28 @@ impl Clients {
         }
     }
 
-    /// A place for a connection. If none is free, the connection whose client has kept the node waiting longest is closed, or else
-    /// any other one after its answer. So a probe always gets a place.
-    async fn seat(self: &Arc<Self>, listener: u64) -> ConnectionSlot {
-        let place = loop {
-            if let Ok(place) = self.places.clone().try_acquire_owned() {
-                break place;
-            }
-            let stays = |connection: &&Arc<Connection>| connection.instruction() < Instruction::Finish;
-            if let Some(one) = self.connections().values().filter(stays).min_by_key(|one| Reverse(one.idleness())) {
-                one.leave();
-            }
-            if let Ok(place) = timeout(LEAVES_WITHIN, self.places.clone().acquire_owned()).await {
-                break place.expect("the semaphore is never closed");
-            }
+    /// The task of a connection. The first bytes tell its protocol, also if ALPN has named one.
+    async fn admit(self: Arc<Self>, tcp: TcpStream, place: Place, tls: Option<Tls>, routes: impl Fn() -> Router) {
+        let connection = &place.connection;
+        let begun = async {
+            let mut greeted = match &tls {
+                Some(tls) => self.handshakes.greet(tls, tcp, place.address, connection.source()).await?,
+                None => Greeted { socket: Socket::plain(tcp), certificate_name: None },
+            };
+            let is_http2 = greeted.socket.begins_with(http2::BEGINS).await.ok()?;
+            Some((greeted, is_http2))
         };
-        let connection = Arc::new(Connection::new(self.bytes.clone(), Account::new(self.held.clone())));
-        let key = (listener, self.number());
-        self.connections().insert(key, connection.clone());
-        ConnectionSlot { clients: self.clone(), key, connection, _place: place }
-    }
-
-    fn number(&self) -> u64 {
-        self.numbers.fetch_add(1, Ordering::Relaxed)
-    }
-
-    fn connections(&self) -> MutexGuard<'_, BTreeMap<(u64, u64), Arc<Connection>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        let visit = self.recorder.visit(place.address);
+        let Some((Greeted { socket, certificate_name }, is_http2)) = connection.unless_over(begun).await.flatten()
+        else {
+            return;
+        };
+        let origin = Origin { address: Some(place.address.ip().to_canonical()), certificate_name };
+        // In boxes, so that a connection needs no memory for them while it says nothing.
+        match is_http2 {
+            true => Box::pin(http2::serve(socket, connection, &self.hosts, &visit, &origin, routes)).await,
+            false => Box::pin(serve_http1(socket, connection, &self.hosts, &visit, &origin, routes)).await,
+        }
     }
 }
 
@@ -209,29 +194,13 @@ fn places_of(files: u64) -> u64 {
     files.saturating_sub(FILES_KEPT).max(files / 4).clamp(1, CONNECTIONS_MAX)
 }
 
-/// The place of a connection, as long as the connection lasts.
-#[derive(Debug)]
-struct ConnectionSlot {
-    clients: Arc<Clients>,
-    key: (u64, u64),
-    connection: Arc<Connection>,
-    _place: OwnedSemaphorePermit,
-}
-
-impl Drop for ConnectionSlot {
-    fn drop(&mut self) {
-        self.clients.connections().remove(&self.key);
-        self.connection.release();
-    }
-}
-
-async fn accept(listener: &TcpListener) -> TcpStream {
+async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         let error = match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, address)) => {
                 // An error only costs latency. If the connection is already gone, its first read fails, too.
                 let _ = stream.set_nodelay(true);
-                return stream;
+                return (stream, address);
             }
             Err(error) => error,
         };
@@ -250,15 +219,15 @@ fn is_of_client(error: &io::Error) -> bool {
 
 /// The next connection that the system has accepted. If there is none, closes the listener: nothing comes between the two, so that
 /// hardly any client is cut off that believes to be connected.
-fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<TcpStream> {
+fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<(TcpStream, SocketAddr)> {
     loop {
-        let served = |(stream, _): (std::net::TcpStream, _)| {
+        let served = |(stream, address): (std::net::TcpStream, _)| {
             stream.set_nonblocking(true)?;
             stream.set_nodelay(true)?;
-            TcpStream::from_std(stream)
+            Ok((TcpStream::from_std(stream)?, address))
         };
         match listener.as_ref()?.accept().and_then(served) {
-            Ok(stream) => return Some(stream),
+            Ok(accepted) => return Some(accepted),
             Err(error) if is_of_client(&error) => {}
             // There are no more of them, or no more files.
             Err(_) => *listener = None,
@@ -266,22 +235,19 @@ fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<TcpStre
     }
 }
 
-async fn serve_one(stream: TcpStream, seat: ConnectionSlot, routes: impl Fn() -> Router) {
-    let connection = &seat.connection;
-    // A client that has gone has no address, and its requests may still be there.
-    let address = stream.peer_addr().ok();
-    let visit = seat.clients.recorder.visit(address.unwrap_or(([0, 0, 0, 0], 0).into()));
-    let origin = Origin { address: address.map(|address| address.ip().to_canonical()), certificate_name: None };
-    match http2::is_spoken(&stream, connection).await {
-        None => return,
-        Some(true) => return Box::pin(http2::serve(stream, &seat, &visit, &origin, routes)).await,
-        Some(false) => {}
-    }
+async fn serve_http1(
+    stream: Socket,
+    connection: &Arc<Connection>,
+    hosts: &Hosts,
+    visit: &Visit,
+    origin: &Origin,
+    routes: impl Fn() -> Router,
+) {
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(origin.clone());
         let call = Call::of(&request);
         let trace = visit.request(&request, !request.body().is_end_stream(), call.lasts);
-        trace.follow(answer::answer(connection, &seat.clients.hosts, routes(), call, request))
+        trace.follow(answer::answer(connection, hosts, routes(), call, request))
     });
     let io = TokioIo::new(Stream::new(stream, connection.clone(), visit.visitor()));
     let mut http = http1::Builder::new();

@@ -1,4 +1,4 @@
-//! The clock and the disk of this machine.
+//! The clock, the disk and the certificates of this machine.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -6,8 +6,11 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use quorate::Storage;
+use quorate::inside::tls::{self, Certificate, Loaded};
 
-use crate::service::{Host, Space};
+use crate::config::{Security, ServerConfig};
+use crate::http::Tls;
+use crate::service::{Host, Space, Validity};
 
 /// The unit of a file's blocks, whatever the file system has.
 const BLOCK_BYTES: u64 = 512;
@@ -15,7 +18,17 @@ const BLOCK_BYTES: u64 = 512;
 const DEPTH_MAX: u32 = 2;
 
 /// The machine of a node that keeps its data there.
-pub(super) struct ThisHost(pub(super) Storage);
+pub(super) struct ThisHost {
+    storage: Storage,
+    security: Security,
+    tls: Option<Tls>,
+}
+
+impl ThisHost {
+    pub(super) fn new(config: &ServerConfig, tls: Option<Tls>) -> Self {
+        Self { storage: config.storage.clone(), security: config.security.clone(), tls }
+    }
+}
 
 impl Host for ThisHost {
     fn now_s(&self) -> u64 {
@@ -23,7 +36,7 @@ impl Host for ThisHost {
     }
 
     fn space(&self) -> Option<Space> {
-        let Storage::Dir(dir) = &self.0 else { return None };
+        let Storage::Dir(dir) = &self.storage else { return None };
         // Some network file systems say that they have no blocks.
         let system = rustix::fs::statvfs(dir).ok().filter(|system| system.f_blocks > 0)?;
         Some(Space {
@@ -32,6 +45,36 @@ impl Host for ThisHost {
             data_bytes: taken_bytes(dir, DEPTH_MAX),
         })
     }
+
+    fn certificates(&self) -> Vec<Validity> {
+        let clients = self.tls.as_ref().map(|tls| ("client", tls.files.loaded()));
+        let peers = self.security.peer_tls.as_ref().map(|files| {
+            let read = |path| Certificate::read(path).unwrap_or_default();
+            let certificate = read(&files.cert).into_iter().next();
+            let trusted = files.trusted_ca.as_deref().map(read).unwrap_or_default();
+            ("peer", Loaded { certificate, trusted, problem: tls::check(files).err().map(|error| error.to_string()) })
+        });
+        clients.into_iter().chain(peers).flat_map(|(kind, loaded)| validities(kind, loaded)).collect()
+    }
+
+    fn has_peer_tls(&self) -> bool {
+        self.security.dials_with_tls()
+    }
+}
+
+/// Of the own certificate, and of one CA: that which has signed it, else that which lasts longest.
+fn validities(kind: &str, Loaded { certificate, trusted, problem }: Loaded) -> impl Iterator<Item = Validity> + use<> {
+    let issuer = certificate.as_ref().map(|own| &own.issuer);
+    let ca = trusted.iter().max_by_key(|ca| (Some(&ca.subject) == issuer, ca.not_after));
+    let validity = |kind: String, certificate: &Certificate, problem| Validity {
+        kind,
+        subject: certificate.subject.clone(),
+        from_s: u64::try_from(certificate.not_before).unwrap_or(0),
+        until_s: u64::try_from(certificate.not_after).unwrap_or(0),
+        problem,
+    };
+    let own = certificate.as_ref().map(|own| validity(kind.to_owned(), own, problem));
+    own.into_iter().chain(ca.map(|ca| validity(format!("{kind}-ca"), ca, None)))
 }
 
 /// Files come and go meanwhile: one that cannot be read counts as nothing.

@@ -6,6 +6,7 @@ use tokio::net::TcpListener;
 
 use super::offer::Offer;
 use crate::address::Address;
+use crate::http::Tls;
 
 /// A socket that is bound, and what is served there.
 #[derive(Debug)]
@@ -14,14 +15,15 @@ pub(super) struct Listener {
     /// With the port that was chosen, if port 0 was asked for.
     pub(super) address: Address,
     pub(super) offer: Offer,
+    pub(super) tls: Option<Tls>,
 }
 
 impl Listener {
-    pub(super) async fn bind(address: &Address, offer: Offer) -> io::Result<Self> {
+    pub(super) async fn bind(address: &Address, offer: Offer, tls: Option<Tls>) -> io::Result<Self> {
         let socket = quorate::inside::tokio::listen(&address.to_string()).await?;
         let bound = socket.local_addr()?;
         // Keep the host as it was written: a name may resolve to another address on other hosts.
         let address = if address.port() == 0 { Address::from_socket(bound) } else { address.clone() };
-        Ok(Self { socket, address, offer })
+        Ok(Self { socket, address, offer, tls })
     }
 }

@@ -10,6 +10,7 @@ mod ready;
 mod servers;
 mod starting;
 mod systemd;
+mod tls;
 
 use std::io;
 use std::pin::Pin;
@@ -30,7 +31,7 @@ use self::servers::Servers;
 use self::systemd::Systemd;
 use crate::address::Address;
 use crate::config::{ServerConfig, Settings};
-use crate::http::{Clients, Hosts};
+use crate::http::{Clients, Hosts, Tls};
 use crate::metrics::{CountingKv, Metrics, Paths};
 use crate::recorder::Recorder;
 use crate::rest::{dialect, router, with_metrics};
@@ -114,7 +115,8 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     watch.spawn(clients.clone().watch());
     let settings = config.settings();
     foreign::check(&config.storage).map_err(|error| ServeError::Start { error, settings })?;
-    let listeners = bind_all(config).await?;
+    let tls = tls::load(config).map_err(|error| ServeError::Start { error, settings })?;
+    let listeners = bind_all(config, tls.as_ref()).await?;
     let mut signals = Signals::listen().map_err(ServeError::Signals)?;
     announce(config);
     let mut servers = Servers::start(&clients, listeners);
@@ -142,7 +144,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
             return failed.map_or(Ok(()), Err);
         }
     };
-    open(&mut servers, config, &node, machine, recorder);
+    open(&mut servers, config, &node, machine, recorder, ThisHost::new(config, tls));
 
     let ended = tokio::select! {
         biased;
@@ -170,10 +172,17 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 }
 
 /// Lets clients in to a node that has started.
-fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<CountingKv>, recorder: Arc<Recorder>) {
+fn open(
+    servers: &mut Servers,
+    config: &ServerConfig,
+    node: &Node,
+    machine: Arc<CountingKv>,
+    recorder: Arc<Recorder>,
+    host: ThisHost,
+) {
     let (store, limits) = (Store::with(node.clone(), config.options), Limits::default());
     store.set_witness(recorder);
-    store.run_on(ThisHost(config.storage.clone()));
+    store.run_on(host);
     servers.run(store.clone().do_duties());
     servers.run(store.clone().sample_revisions());
     servers.run(catching_up::tell_progress(node.clone()));
@@ -184,7 +193,7 @@ fn open(servers: &mut Servers, config: &ServerConfig, node: &Node, machine: Arc<
         offer => offer.part_of(api.clone(), config),
     });
     if config.etcd.is_some() {
-        servers.run(ready::tell_as_etcd(store, servers.api_addresses()));
+        servers.run(ready::tell_as_etcd(store, servers.api_urls()));
     } else if let Some(systemd) = Systemd::find() {
         servers.run(ready::keep_telling(systemd, node.clone(), ready::begins_with_others(config)));
     }
@@ -202,11 +211,11 @@ async fn finish<P: Platform>(node: &Node<P>, ended: Result<(), StopError>) -> Re
 }
 
 /// Listens at every address for clients.
-async fn bind_all(config: &ServerConfig) -> Result<Vec<Listener>, ServeError> {
+async fn bind_all(config: &ServerConfig, tls: Option<&Tls>) -> Result<Vec<Listener>, ServeError> {
     let mut listeners = Vec::new();
-    for (address, offer) in Offer::all(config) {
+    for (address, offer, has_tls) in Offer::all(config) {
         let failed = |error| ServeError::Bind { address: address.clone(), error, setting: offer.setting(config) };
-        listeners.push(Listener::bind(address, offer).await.map_err(failed)?);
+        listeners.push(Listener::bind(address, offer, tls.filter(|_| has_tls).cloned()).await.map_err(failed)?);
     }
     Ok(listeners)
 }

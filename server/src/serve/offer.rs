@@ -25,15 +25,14 @@ pub(super) enum Offer {
 }
 
 impl Offer {
-    /// Every address for clients, those of the API first.
-    pub(super) fn all(config: &ServerConfig) -> Vec<(&Address, Self)> {
-        let mut all: Vec<_> = config.api_listen().iter().map(|address| (address, Self::Api)).collect();
-        if let Some(etcd) = &config.etcd {
-            all.extend(etcd.http_listen.iter().map(|address| (address, Self::Http)));
-            all.extend(etcd.metrics_listen.iter().map(|address| (address, Self::Metrics)));
-        }
-        all.extend(config.front.iter().map(|front| (&front.listen, Self::Dialect(front.dialect))));
-        all
+    /// Every address for clients, those of the API first, and whether it has TLS.
+    pub(super) fn all(config: &ServerConfig) -> Vec<(&Address, Self, bool)> {
+        let api = config.api_listen().iter().map(|address| (address, Self::Api));
+        let http = config.etcd.iter().flat_map(|etcd| &etcd.http_listen).map(|address| (address, Self::Http));
+        let front = config.front.iter().map(|front| (&front.listen, Self::Dialect(front.dialect)));
+        let all =
+            api.chain(http).chain(front).map(|(address, offer)| (address, offer, config.security.has_tls_at(address)));
+        all.chain(config.metrics_listen.iter().map(|url| (&url.address, Self::Metrics, url.is_https()))).collect()
     }
 
     /// For the log.
@@ -52,6 +51,7 @@ impl Offer {
             Self::Api if config.etcd.is_none() => Settings::of(None).clients,
             Self::Api | Self::Dialect(_) => config.settings().clients,
             Self::Http => "--listen-client-http-urls",
+            Self::Metrics if config.etcd.is_none() => "--metrics-addr",
             Self::Metrics => "--listen-metrics-urls",
         }
     }
@@ -79,7 +79,7 @@ impl Offer {
             request.headers().get(CONTENT_TYPE).is_some_and(|is| is.as_bytes().starts_with(b"application/grpc"));
         match self {
             Self::Metrics if !matches!(first, "metrics" | "health" | "healthz" | "livez" | "readyz") => {
-                Some("this address has only /metrics, /health, /livez and /readyz; use one of --listen-client-urls")
+                Some("this address has only /metrics, /health, /livez and /readyz; use the address of the API")
             }
             Self::Http if is_grpc => Some("this address has no gRPC; use one of --listen-client-urls"),
             _ if !has_gateway && first.starts_with("v3") => Some("this node has --enable-grpc-gateway=false; use gRPC"),

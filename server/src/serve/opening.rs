@@ -5,6 +5,8 @@ use std::path::{Path, absolute};
 use quorate::Storage;
 use quorate::inside::has_data;
 
+use super::offer::Offer;
+use crate::address::Address;
 use crate::config::{ServerConfig, Unused};
 
 /// Logs which node starts, and whether its data directory has data. An operator who starts it in the wrong directory, or with
@@ -33,6 +35,17 @@ pub(crate) fn announce(config: &ServerConfig) {
     }
     for Unused { setting, why } in &config.unused {
         tracing::warn!("{setting} has no effect: {why}");
+    }
+    let is_exposed = |(address, offer, has_tls): &(&Address, Offer, bool)| {
+        !has_tls && *offer != Offer::Metrics && !address.is_loopback()
+    };
+    let exposed: Vec<_> = Offer::all(config).into_iter().filter(is_exposed).map(|(at, ..)| at.to_string()).collect();
+    if !exposed.is_empty() {
+        tracing::warn!(
+            addresses = exposed.join(","),
+            "NO TLS FOR CLIENTS beyond loopback: whoever is on that network can read and change all that they send, passwords \
+             included. Make certificates with `quorate tls init`, and set --tls-dir"
+        );
     }
     if let Some(address) = config.tells_loopback() {
         tracing::warn!(

@@ -7,9 +7,9 @@ use quorate::{ClusterId, Consistency, InitialState, Node};
 use tokio::time::{Instant, sleep};
 
 use super::systemd::{Systemd, status};
-use crate::address::Address;
 use crate::config::{ETCD_VERSION, ServerConfig};
 use crate::service::Store;
+use crate::url::Url;
 
 const LOOKS_EVERY: Duration = Duration::from_millis(20);
 /// The same, after the start is over.
@@ -18,15 +18,20 @@ const LOOKS_LATER_EVERY: Duration = Duration::from_secs(1);
 const FINDS_CLUSTER_WITHIN: Duration = Duration::from_secs(3);
 
 /// As in etcd, a node is ready when it is a member, has a leader, and has caught up. The words of the lines are etcd's.
-pub(super) async fn tell_as_etcd<P: Platform>(store: Store<P>, addresses: Vec<Address>) {
+pub(super) async fn tell_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>) {
     while store.node().health().ready.is_err() || store.view(Consistency::Linearizable).await.is_err() {
         sleep(LOOKS_EVERY).await;
     }
     tracing::info!("published local member to cluster through raft");
     tracing::info!(version = ETCD_VERSION, "enabled capabilities for version");
     tracing::info!("ready to serve client requests");
-    for address in addresses {
-        tracing::info!(%address, "serving client traffic insecurely; this is strongly discouraged!");
+    for url in urls {
+        match url.is_https() {
+            true => tracing::info!(address = %url.address, "serving client traffic securely"),
+            false => {
+                tracing::info!(address = %url.address, "serving client traffic insecurely; this is strongly discouraged!")
+            }
+        }
     }
     if let Some(systemd) = Systemd::find()
         && systemd.tell("READY=1").await

@@ -11,6 +11,7 @@ use super::offer::Offer;
 use super::starting::{Door, starting};
 use crate::address::Address;
 use crate::http::Clients;
+use crate::url::Url;
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -25,6 +26,7 @@ pub(super) struct Servers {
 struct Server {
     address: Address,
     offer: Offer,
+    has_tls: bool,
     door: Door,
 }
 
@@ -32,12 +34,13 @@ impl Servers {
     /// Serves clients at these sockets.
     pub(super) fn start(clients: &Arc<Clients>, listeners: Vec<Listener>) -> Self {
         let mut servers = Self { all: Vec::new(), tasks: JoinSet::new(), stop: watch::Sender::new(false) };
-        for Listener { socket, address, offer } in listeners {
+        for Listener { socket, address, offer, tls } in listeners {
+            let has_tls = tls.is_some();
             let door = Door::new(SetOnce::new());
             let (opened, closed) = (door.clone(), starting(door.clone(), !matches!(offer, Offer::Dialect(_))));
             let routes = move || opened.get().and_then(Option::as_ref).unwrap_or(&closed).clone();
-            servers.tasks.spawn(clients.clone().serve(socket, routes, servers.stopping()));
-            servers.all.push(Server { address, offer, door });
+            servers.tasks.spawn(clients.clone().serve(socket, tls, routes, servers.stopping()));
+            servers.all.push(Server { address, offer, has_tls, door });
         }
         servers
     }
@@ -47,12 +50,19 @@ impl Servers {
         self.all.iter().filter(|server| server.offer == Offer::Api).map(|server| server.address.clone()).collect()
     }
 
+    /// The same, and whether each has TLS.
+    pub(super) fn api_urls(&self) -> Vec<Url> {
+        let api = self.all.iter().filter(|server| server.offer == Offer::Api);
+        api.map(|server| Url { address: server.address.clone(), is_tls: Some(server.has_tls) }).collect()
+    }
+
     /// The node has started: the clients of each address are served by the app for its offer.
     pub(super) fn open(&self, app_for: impl Fn(Offer) -> Router) {
-        for Server { address, offer, door } in &self.all {
+        for Server { address, offer, has_tls, door } in &self.all {
+            let scheme = if *has_tls { "https" } else { "http" };
             let app = app_for(*offer);
-            let ui = matches!(offer, Offer::Api | Offer::Http).then(|| format!("http://{}/ui", address.dialled()));
-            tracing::info!(%address, dialect = offer.name(), ui, "serving the API");
+            let ui = matches!(offer, Offer::Api | Offer::Http).then(|| format!("{scheme}://{}/ui", address.dialled()));
+            tracing::info!(%address, dialect = offer.name(), tls = has_tls, ui, "serving the API");
             door.set(Some(app)).expect("a node starts once");
         }
     }

@@ -1,4 +1,4 @@
-//! What only a real process can tell: the date, and the space on its disk. A store without a host says nothing of either.
+//! What only a real process can tell: the date, the space on its disk, and its certificates. A store without a host says nothing of them.
 
 use quorate::inside::Platform;
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,24 @@ pub(crate) trait Host: Send + Sync {
 
     /// `None` without a data directory, or if the system does not tell. It waits for the disk.
     fn space(&self) -> Option<Space>;
+
+    /// None without TLS. It waits for the disk.
+    fn certificates(&self) -> Vec<Validity>;
+
+    /// Whether the node reaches its peers by TLS.
+    fn has_peer_tls(&self) -> bool;
+}
+
+/// How long a certificate is valid, in seconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Validity {
+    /// `client` or `peer` for what the node shows to them; with `-ca` for a CA that it trusts.
+    pub(crate) kind: String,
+    pub(crate) subject: String,
+    pub(crate) from_s: u64,
+    pub(crate) until_s: u64,
+    /// What is wrong with its files now.
+    pub(crate) problem: Option<String>,
 }
 
 /// The file system of a data directory.

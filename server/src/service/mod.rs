@@ -45,7 +45,7 @@ use rand::Rng;
 
 pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
-pub(crate) use self::host::{Host, Space};
+pub(crate) use self::host::{Host, Space, Validity};
 pub(crate) use self::insight::{
     CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, Unknown, WRITERS_KEPT, Witness, Writer,
 };

@@ -195,9 +195,22 @@ fn answers(health: &Health, member: Option<&ShownMember>, console: &Console) -> 
         line("To upgrade", told(&health.upgrade)),
         line("Last backup", health.last_backup.as_ref().map_or_else(|| "none is known".to_owned(), backup)),
         line("Quota", limit + &used),
-        line("Certificates", if health.certificates.is_empty() { "none" } else { "see -o json" }.to_owned()),
+        line("Certificates", certificates(health)),
     ]);
     lines
+}
+
+/// For each member, the first of its certificates to expire.
+fn certificates(health: &Health) -> String {
+    let first = |member: &ShownMember| health.certificates.iter().find(|one| one.node == member.name);
+    let ends = health.members.iter().filter_map(first).map(|one| {
+        let day = one.expires.split('T').next().unwrap_or_default();
+        match one.seconds_left {
+            0 => format!("{} expired on {day}", one.node),
+            left => format!("{} until {day} ({})", one.node, age(left)),
+        }
+    });
+    Some(ends.collect::<Vec<_>>().join(", ")).filter(|ends| !ends.is_empty()).unwrap_or_else(|| "none".to_owned())
 }
 
 fn backup(ShownBackup { time, age_seconds, revision, node }: &ShownBackup) -> String {

@@ -107,7 +107,9 @@ impl Args {
                 join: None,
             }),
         };
-        Ok(ServerConfig { unused, ..self.common.at(place)? })
+        let config = self.common.at(place)?;
+        config.security.check_peers("PEERS", self.peers.as_deref().unwrap_or_default())?;
+        Ok(ServerConfig { unused, ..config })
     }
 
     /// The address that peers dial. In raft-starter that is the entry in `peers`, whatever the node advertises.

@@ -1,4 +1,4 @@
-//! HTTP/2 without TLS, which clients of gRPC speak, on the same port as HTTP/1.1.
+//! HTTP/2, which clients of gRPC speak, on the same port as HTTP/1.1.
 //!
 //! A connection has many requests at once, and some of them last as long as their clients want: a watch may say nothing for hours. So the server
 //! does not measure the time between two requests. It asks silent clients whether they are still there.
@@ -20,8 +20,6 @@ use axum::Router;
 use axum::http::Request;
 use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
-use tokio::io::ReadBuf;
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use self::stream::{Piece, Streams};
@@ -29,7 +27,8 @@ use self::wire::Wire;
 use super::call::{Call, Interface};
 use super::connection::{Connection, Instruction};
 use super::hosts::Hosts;
-use super::{BUFFER_BYTES_MAX, ConnectionSlot, DRAIN};
+use super::socket::Socket;
+use super::{BUFFER_BYTES_MAX, DRAIN};
 use crate::origin::Origin;
 use crate::recorder::Visit;
 use crate::rest::problem::Unread;
@@ -43,53 +42,34 @@ const SMALL_FRAMES_BYTES: usize = 20 << 20;
 /// So many streams that the server has ended are remembered, since more of their requests may be on the way.
 const ENDED_MAX: usize = 4_096;
 /// How a connection begins; no method of HTTP/1.1 is called like this.
-const BEGINS: &[u8] = b"PRI ";
-/// Between two looks for the rest of these bytes.
-const LOOKS_EVERY: Duration = Duration::from_millis(1);
+pub(super) const BEGINS: &[u8; 4] = b"PRI ";
 /// A client that is silent for so long is asked whether it is there, and has as long again to answer.
 const SILENT_MAX: Duration = Duration::from_secs(10);
 /// When the server stops, answers that are complete have so much time to be sent.
 const LAST_BYTES_WITHIN: Duration = Duration::from_millis(100);
 
-/// Whether the client speaks HTTP/2, as soon as it says anything; `None` if the connection is to end before that.
-pub(super) async fn is_spoken(stream: &TcpStream, connection: &Connection) -> Option<bool> {
-    loop {
-        let mut begins = [0; BEGINS.len()];
-        let mut begins = ReadBuf::new(&mut begins);
-        let arrived = poll_fn(|cx| {
-            connection.register(cx.waker());
-            if connection.instruction() == Instruction::Cut || connection.is_over() {
-                return Poll::Ready(None);
-            }
-            stream.poll_peek(cx, &mut begins).map(Some)
-        });
-        match arrived.await? {
-            Ok(len) if (1..BEGINS.len()).contains(&len) && BEGINS.starts_with(begins.filled()) => {
-                sleep(LOOKS_EVERY).await;
-            }
-            // An error, or the end, is for the server of HTTP/1.1 to find.
-            _ => return Some(begins.filled() == BEGINS),
-        }
-    }
-}
-
 /// Serves the requests of a connection until its client closes it, or the server stops.
 pub(super) async fn serve(
-    socket: TcpStream,
-    seat: &ConnectionSlot,
+    socket: Socket,
+    connection: &Connection,
+    hosts: &Hosts,
     visit: &Visit,
     origin: &Origin,
     routes: impl Fn() -> Router,
 ) {
-    let (connection, wire) = (&seat.connection, Wire::new(socket, visit.visitor()));
+    let wire = Wire::new(socket, visit.visitor());
     let streams = Streams::new(connection.account().clone());
     let Some(mut http) = greet(&wire, connection).await else { return };
     connection.request(false);
+    connection.set_lasting(true);
     let pings = http.ping_pong().expect("it is taken once");
     let mut has_yielded = false;
     // Errors of the connection are ignored: only its client needs to know them.
     let turns = poll_fn(|cx| {
         connection.register(cx.waker());
+        if connection.instruction() == Instruction::Cut {
+            return Poll::Ready(());
+        }
         if connection.instruction() != Instruction::Stay && streams.ending.set(()).is_ok() {
             http.graceful_shutdown();
         }
@@ -97,7 +77,7 @@ pub(super) async fn serve(
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
             let Some(Ok((mut request, respond))) = accepted else { return Poll::Ready(()) };
             request.extensions_mut().insert(origin.clone());
-            admit(&streams, &seat.clients.hosts, visit, routes(), request, respond);
+            admit(&streams, hosts, visit, routes(), request, respond);
         }
         // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
         has_yielded = !has_yielded && streams.count() > 1 && wire.has_gathered();
@@ -111,7 +91,7 @@ pub(super) async fn serve(
     tokio::select! {
         biased;
         () = fallen_silent(&wire, pings) => {}
-        () = wound_up(&streams, connection) => {}
+        () = wound_up(&streams) => {}
         () = turns => {}
     }
 }
@@ -128,15 +108,7 @@ async fn greet<'a>(wire: &'a Wire, connection: &Connection) -> Option<h2::server
         // A client may take back any number of requests. No more of them wait than are read in one turn.
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)
         .handshake(wire);
-    let is_over = poll_fn(|cx| {
-        connection.register(cx.waker());
-        if connection.instruction() < Instruction::Finish { Poll::Pending } else { Poll::Ready(()) }
-    });
-    tokio::select! {
-        biased;
-        greeted = timeout(SILENT_MAX, greeted) => greeted.ok()?.ok(),
-        () = is_over => None,
-    }
+    connection.unless_over(timeout(SILENT_MAX, greeted)).await?.ok()?.ok()
 }
 
 /// Starts the task of a request, if its client still wants it, and there is room.
@@ -186,9 +158,9 @@ async fn fallen_silent(wire: &Wire, mut pings: PingPong) {
 }
 
 /// Ends when the connection is to end, and has sent its answers. A client need not close it.
-async fn wound_up(streams: &Streams, connection: &Connection) {
+async fn wound_up(streams: &Streams) {
     streams.ending.wait().await;
-    let is_busy = || !streams.are_answered() && connection.instruction() != Instruction::Cut;
+    let is_busy = || !streams.are_answered();
     let answered = async {
         let mut was_busy = true;
         // Requests that were on their way may still come.

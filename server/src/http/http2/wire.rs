@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 use super::authority::Mender;
+use crate::http::socket::Socket;
 use crate::recorder::Visitor;
 
 /// After so many bytes, nothing more is read in a turn.
@@ -24,7 +24,7 @@ pub(super) struct Wire(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    socket: TcpStream,
+    socket: Socket,
     visitor: Arc<Visitor>,
     /// `None` once the client is known not to need it.
     mender: Option<Mender>,
@@ -35,7 +35,7 @@ struct State {
 }
 
 impl Wire {
-    pub(super) fn new(socket: TcpStream, visitor: Arc<Visitor>) -> Self {
+    pub(super) fn new(socket: Socket, visitor: Arc<Visitor>) -> Self {
         Self(Mutex::new(State {
             socket,
             visitor,
@@ -59,7 +59,8 @@ impl Wire {
             // `h2` may be waiting for this room.
             cx.waker().wake_by_ref();
         }
-        sent
+        ready!(sent)?;
+        Pin::new(&mut state.socket).poll_flush(cx)
     }
 
     pub(super) fn has_gathered(&self) -> bool {

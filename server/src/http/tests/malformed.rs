@@ -50,7 +50,7 @@ async fn a_head_that_cannot_be_parsed_gets_a_problem_that_names_the_cause() {
         let both = said(&server, &(get("/", "") + &request)).await;
         assert_problem(both.split_once("\r\n\r\nhere").expect("the first answer").1, status, name, cause);
     }
-    within(10, "all connections end", || server.clients.connections().is_empty()).await;
+    within(10, "all connections end", || server.clients.places.connections().is_empty()).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -59,7 +59,7 @@ async fn a_client_that_stays_after_such_a_problem_is_cut_off() {
     let mut client = server.connect().await;
     client.write_all(b"GET /< HTTP/1.1\r\n\r\n").await.expect("it is connected");
     assert_problem(&read_all(&mut client).await, 400, "invalid-request", "%3C");
-    within(60, "the connection ends", || server.clients.connections().is_empty()).await;
+    within(60, "the connection ends", || server.clients.places.connections().is_empty()).await;
 }
 
 #[tokio::test]

@@ -3,8 +3,6 @@ mod malformed;
 mod rest;
 mod streams;
 
-use std::net::SocketAddr;
-
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::routing::{get, post, put};
@@ -14,8 +12,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::account::Use;
+use super::account::{Held, Use};
 use super::connection::Phase;
+use super::source::Source;
 use super::*;
 use crate::rest::body::read_body;
 
@@ -30,16 +29,16 @@ fn clients_leave_files_for_the_node() {
 
 #[test]
 fn all_connections_share_one_budget_and_small_things_are_free() {
-    let budget = Arc::new(AtomicUsize::new(1 << 20));
-    let [a, b] = [(); 2].map(|()| Connection::new(budget.clone(), Account::new(Arc::default())));
-    assert!(a.hold(900 << 10));
-    assert!(a.hold(900 << 10), "these bytes are reserved already");
-    assert!(!b.hold(200 << 10) && b.hold(16 << 10));
+    let (all, source) = (Arc::new(Held::default()), Arc::new(Source::default()));
+    let [a, b] = [(); 2].map(|()| Connection::new(all.clone(), source.clone()));
+    assert!(a.hold(63 << 20));
+    assert!(a.hold(63 << 20), "these bytes are reserved already");
+    assert!(!b.hold(1 << 20) && b.hold(16 << 10));
     b.release();
     a.release();
     a.release();
-    assert_eq!(budget.load(Ordering::Relaxed), 1 << 20);
-    assert!(!a.hold(usize::MAX) && b.hold(900 << 10));
+    assert_eq!(all.bytes(Use::Exchange), 0);
+    assert!(!a.hold(usize::MAX) && b.hold(63 << 20));
 }
 
 struct Server {
@@ -66,7 +65,7 @@ async fn serving_with(places: usize, router: Router) -> Server {
     let at = listener.local_addr().expect("its address");
     let clients = Clients::with_places(places, Hosts::default(), crate::recorder::Recorder::new("n1", Duration::ZERO));
     let (stop, stopping) = oneshot::channel();
-    let serving = clients.clone().serve(listener, move || router.clone(), async { drop(stopping.await) });
+    let serving = clients.clone().serve(listener, None, move || router.clone(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().watch());
     Server { at, clients, stop, serving: tokio::spawn(serving), _watch: watch }
@@ -143,7 +142,7 @@ async fn all_who_are_connected_may_leave_and_come_again() {
         server.ask(&mut client).await;
         clients.push(client);
     }
-    assert!(server.clients.connections().len() <= 3);
+    assert!(server.clients.places.connections().len() <= 3);
 }
 
 #[tokio::test]
@@ -159,7 +158,7 @@ async fn who_has_said_everything_is_answered_and_who_has_gone_is_forgotten() {
     server.ask(&mut gone).await;
     drop(gone);
     let emptied = async {
-        while !server.clients.connections().is_empty() {
+        while !server.clients.places.connections().is_empty() {
             sleep(Duration::from_millis(1)).await;
         }
     };
@@ -185,15 +184,15 @@ async fn a_request_that_comes_by_the_byte_is_cut_off() {
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_nobody_reads_is_cut_off_and_gives_its_bytes_back() {
     let server = serving(1).await;
-    let left = || server.clients.bytes.load(Ordering::Relaxed);
+    let held = || server.clients.places.held.bytes(Use::Exchange);
     let mut client = server.connect().await;
     client.write_all(b"GET /large HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
-    while left() == BYTES_MAX {
+    while held() == 0 {
         sleep(Duration::from_millis(10)).await;
     }
-    assert!(left() <= BYTES_MAX - LARGE);
+    assert!(held() >= LARGE);
     let begun = Instant::now();
-    while left() != BYTES_MAX {
+    while held() > 0 {
         assert!(begun.elapsed() < Duration::from_secs(90), "the connection is never closed");
         sleep(Duration::from_secs(1)).await;
     }
@@ -222,7 +221,7 @@ fn who_is_waited_for_and_for_how_long() {
         (Phase::Following, None),
         (Phase::Lingering, Some(31)),
     ] {
-        let connection = Connection::new(Arc::default(), Account::new(Arc::default()));
+        let connection = Connection::new(Arc::default(), Arc::default());
         connection.enter(phase);
         let stays = (1..1_000).find(|_| {
             connection.look();
@@ -233,7 +232,7 @@ fn who_is_waited_for_and_for_how_long() {
         assert!(seconds.is_none() || connection.instruction() == instruction, "{phase:?}");
     }
     // A connection that was asked to finish is closed earlier.
-    let connection = Connection::new(Arc::default(), Account::new(Arc::default()));
+    let connection = Connection::new(Arc::default(), Arc::default());
     connection.enter(Phase::Receiving);
     connection.ask(Instruction::Finish);
     (0..5).for_each(|_| connection.look());

@@ -26,9 +26,9 @@ async fn they_last_until_the_client_goes_or_the_node_stops() {
     let leaving = [send(&server, WATCH).await, send(&server, LOCK).await];
     let (mut watch, mut lock) = (send(&server, WATCH).await, send(&server, LOCK).await);
     sleep(Duration::from_secs(3_600)).await;
-    assert_eq!(server.clients.connections().len(), 4);
+    assert_eq!(server.clients.places.connections().len(), 4);
     drop(leaving);
-    within(3, "two have gone", || server.clients.connections().len() == 2).await;
+    within(3, "two have gone", || server.clients.places.connections().len() == 2).await;
     server.stop.send(()).expect("it serves");
     timeout(Duration::from_secs(1), server.serving).await.expect("it stops at once").expect("it does not panic");
     let (watch, lock) = (read_all(&mut watch).await, read_all(&mut lock).await);
@@ -43,7 +43,7 @@ async fn events_that_nobody_reads_count_and_are_cut_off() {
     let server = serving_rest(1 << 20).await;
     let _reads_nothing = send(&server, WATCH).await;
     sleep(Duration::from_secs(20)).await;
-    assert!(server.clients.held.bytes(Use::Answers) > 0);
-    within(90, "it is cut off", || server.clients.connections().is_empty()).await;
-    assert_eq!(server.clients.held.bytes(Use::Answers), 0);
+    assert!(server.clients.places.held.bytes(Use::Answers) > 0);
+    within(90, "it is cut off", || server.clients.places.connections().is_empty()).await;
+    assert_eq!(server.clients.places.held.bytes(Use::Answers), 0);
 }

@@ -221,9 +221,16 @@ components:
         tolerates: {$ref: schemas/Count, description: How many more voters may fail.}
         members: {type: array, items: {$ref: schemas/MemberHealth}}
         quota: {properties: {used_bytes: *used, quota_bytes: *limit}}
-        certificates: {type: array, items: {type: object}, description: "It is empty: there is no TLS."}
+        certificates: {type: array, items: {$ref: schemas/Certificate}, description: The first to expire comes first. It is empty without TLS.}
         last_backup: {oneOf: [{$ref: schemas/LastBackup}, {type: "null"}]}
         upgrade: {$ref: schemas/Safety, description: Whether the nodes can be upgraded now.}
+    Certificate:
+      properties:
+        node: {type: string}
+        kind: {type: string, enum: [client, peer, client-ca, peer-ca], description: What the node shows to clients or peers; or a CA that it trusts.}
+        subject: {type: string}
+        expires: {$ref: schemas/Time}
+        seconds_left: {$ref: schemas/Count, description: It is 0 after that.}
     Finding:
       properties:
         verdict: {$ref: schemas/Verdict}

@@ -4,7 +4,7 @@ use quorate::{MissingPeer, NodeId, NodeStatus};
 use quorate_core::Membership;
 use quorate_kv::{Alarm, LastBackup};
 
-use crate::service::host::Space;
+use crate::service::host::{Space, Validity};
 
 /// The version of a member that knows no questions.
 pub(super) const OLDER_PROGRAM: &str = "older program";
@@ -45,6 +45,7 @@ pub(super) struct MemberFacts {
     pub(super) version: Option<String>,
     pub(super) lag_entries: Option<u64>,
     pub(super) space: Option<Space>,
+    pub(super) certificates: Vec<Validity>,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
     /// Whether it has not applied in time what was committed when it was asked.

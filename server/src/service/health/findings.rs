@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use quorate::MissingPeer;
 use quorate_kv::Alarm;
 
+use super::certificates;
 use super::facts::{Facts, MemberFacts, is_elsewhere, names};
 use super::shown::Finding;
 use super::shown::Verdict::{self, AtRisk, Degraded, Down, Healthy};
@@ -25,6 +26,7 @@ pub(super) fn of(facts: &Facts) -> Vec<Finding> {
     all.extend(facts.members.iter().filter_map(|member| trouble(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| broken_links(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| little_space(facts, member)));
+    all.extend(certificates::findings(facts));
     all.extend(facts.alarms.iter().map(|raised| alarm(*raised)));
     all.extend(quota(facts));
     all.extend(layout(facts));

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::{Facts, MemberFacts, OLDER_PROGRAM};
 use crate::service::Store;
-use crate::service::host::Space;
+use crate::service::host::{Space, Validity};
 use crate::service::questions::Heard;
 
 pub(super) const TOPIC: &str = "health";
@@ -39,27 +39,31 @@ pub(super) struct Report {
     misses: Vec<u64>,
     is_full: bool,
     space: Option<Space>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    certificates: Vec<Validity>,
 }
 
 impl<P: Platform> Store<P> {
     pub(super) async fn report(self) -> Report {
         let store = self.clone();
-        let space = P::Runtime::timeout(LOOKS_FOR, P::Runtime::spawn_blocking(move || store.host()?.space()));
+        let look = move || store.host().map(|host| (host.space(), host.certificates()));
+        let found = P::Runtime::timeout(LOOKS_FOR, P::Runtime::spawn_blocking(look));
         let read = async {
             let read = P::Runtime::timeout(LOOKS_FOR, self.node.read(Consistency::Linearizable));
             self.node.is_led() && matches!(read.await, Ok(Ok(_)))
         };
-        let (space, has_read) = futures_util::future::join(space, read).await;
-        self.report_with(space.ok().and_then(Result::ok).flatten(), has_read)
+        let (found, has_read) = futures_util::future::join(found, read).await;
+        let (space, certificates) = found.ok().and_then(Result::ok).flatten().unwrap_or_default();
+        self.report_with(space, certificates, has_read)
     }
 
     /// This node's report without a read: contact with a leader stands for it.
-    pub(super) fn own_report(&self, space: Option<Space>) -> Heard<Report> {
-        let report = self.report_with(space, self.node.is_led());
+    pub(super) fn own_report(&self, space: Option<Space>, certificates: Vec<Validity>) -> Heard<Report> {
+        let report = self.report_with(space, certificates, self.node.is_led());
         Heard { id: self.node.node_id(), name: self.node.name().to_owned(), answer: Ok(report) }
     }
 
-    fn report_with(&self, space: Option<Space>, has_read: bool) -> Report {
+    fn report_with(&self, space: Option<Space>, certificates: Vec<Validity>, has_read: bool) -> Report {
         let (metrics, leadership) = (self.node.metrics(), self.node.leadership().current());
         // A new leader knows nothing of a member that it has not reached.
         let matched =
@@ -76,6 +80,7 @@ impl<P: Platform> Store<P> {
             misses: self.node.cluster().unreachable.keys().map(|id| id.0).collect(),
             is_full: self.node.disk_full(),
             space,
+            certificates,
         }
     }
 
@@ -172,6 +177,7 @@ impl Reports {
             version,
             lag_entries,
             space: report.and_then(|report| report.space),
+            certificates: report.map(|report| report.certificates.clone()).unwrap_or_default(),
             is_full: report.map_or_else(|| cluster.disk_full.contains(&id), |report| report.is_full),
             is_too_slow: cluster.too_slow.contains(&id),
             is_behind: report.map_or(lag_entries > Some(LAG_ENTRIES_MAX), |report| !report.has_read),

@@ -7,6 +7,7 @@
 //!
 //! Only the first step asks anybody. The others are pure functions.
 
+mod certificates;
 mod facts;
 mod findings;
 mod gather;
@@ -23,8 +24,9 @@ use self::facts::Facts;
 use self::gather::TOPIC;
 use self::shown::{ShownDisk, ShownQuota};
 use super::Store;
-use super::host::Space;
+use super::host::{Space, Validity};
 use crate::units;
+use crate::url::with_scheme;
 
 impl<P: Platform> Store<P> {
     /// From now on this node tells the others how it is.
@@ -38,8 +40,8 @@ impl<P: Platform> Store<P> {
     }
 
     /// The verdict from what this node knows without asking.
-    pub(crate) fn verdict_here(&self, space: Option<Space>) -> Verdict {
-        let facts = self.facts(vec![self.own_report(space)]);
+    pub(crate) fn verdict_here(&self, space: Option<Space>, certificates: Vec<Validity>) -> Verdict {
+        let facts = self.facts(vec![self.own_report(space, certificates)]);
         findings::of(&facts).first().map_or(Verdict::Healthy, |worst| worst.verdict)
     }
 }
@@ -52,7 +54,7 @@ fn judge(facts: &Facts) -> Health {
         id: member.id.to_string(),
         role: member.role.as_str().to_owned(),
         voter: facts.votes(member),
-        api_url: member.api_addr.as_ref().map(|addr| format!("http://{addr}")),
+        api_url: member.api_addr.as_deref().map(with_scheme),
         version: member.version.clone(),
         lag_entries: member.lag_entries,
         in_memory: facts.is_in_memory(member),
@@ -71,7 +73,7 @@ fn judge(facts: &Facts) -> Health {
         tolerates: facts.tolerates(),
         members: members.collect(),
         quota: ShownQuota { used_bytes: facts.used_bytes, quota_bytes: facts.quota_bytes },
-        certificates: Vec::new(),
+        certificates: certificates::shown(facts),
         last_backup: facts.last_backup.as_ref().map(|backup| ShownBackup {
             time: units::date(backup.time_s),
             age_seconds: facts.now_s.map(|now_s| now_s.saturating_sub(backup.time_s)),

@@ -33,8 +33,8 @@ pub(crate) struct Health {
     pub(crate) tolerates: usize,
     pub(crate) members: Vec<ShownMember>,
     pub(crate) quota: ShownQuota,
-    /// There are none without TLS.
-    pub(crate) certificates: Vec<serde_json::Value>,
+    /// Of the members that answer, the first to expire first. There are none without TLS.
+    pub(crate) certificates: Vec<ShownCertificate>,
     pub(crate) last_backup: Option<ShownBackup>,
     pub(crate) upgrade: Safety,
 }
@@ -61,6 +61,16 @@ pub(crate) struct ShownMember {
     pub(crate) if_stopped: Safety,
     /// Whether all acknowledged writes survive if its disk is lost now.
     pub(crate) if_lost: Safety,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ShownCertificate {
+    pub(crate) node: String,
+    pub(crate) kind: String,
+    pub(crate) subject: String,
+    pub(crate) expires: String,
+    /// 0 if it has expired.
+    pub(crate) seconds_left: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

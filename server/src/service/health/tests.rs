@@ -8,7 +8,7 @@ use quorate_kv::{Alarm, LastBackup};
 use super::Verdict::{AtRisk, Degraded, Down, Healthy};
 use super::facts::{Facts, MemberFacts, OLDER_PROGRAM};
 use super::{Health, Verdict, judge};
-use crate::service::Space;
+use crate::service::{Space, Validity};
 
 const GIB: u64 = 1 << 30;
 
@@ -36,6 +36,7 @@ fn cluster(words: &str) -> Facts {
                 total_bytes: 100 * GIB,
                 data_bytes: GIB,
             }),
+            certificates: Vec::new(),
             is_full: has('F'),
             is_too_slow: has('s'),
             is_behind: has('b'),
@@ -190,5 +191,25 @@ fn a_large_disk_with_little_data_is_not_nearly_full() {
     for (free, total, data, is) in [(5, 1000, 1, false), (1, 1000, 0, true), (50, 1000, 60, true), (1, 8, 7, false)] {
         let space = Some(Space { free_bytes: free * GIB, total_bytes: total * GIB, data_bytes: data * GIB });
         assert_eq!(MemberFacts { space, ..cluster("v").members.remove(0) }.is_nearly_full(), is, "{space:?}");
+    }
+}
+
+#[test]
+fn a_certificate_is_announced_before_it_expires() {
+    const DAY: u64 = 86_400;
+    for (life, left, problem, verdict, part) in [
+        (365 * DAY, 15 * DAY, None, Healthy, "All 3"),
+        (365 * DAY, 13 * DAY, None, Degraded, "The peer certificate of n2 expires in 13 days"),
+        (365 * DAY, 2 * DAY, None, AtRisk, "expires in 2 days"),
+        (365 * DAY, 0, Some("it has expired"), AtRisk, "expired on 1971-01-01"),
+        (DAY, DAY / 3, None, Healthy, "All 3"),
+        (DAY, DAY / 6, None, Degraded, "expires in 4 h"),
+        (365 * DAY, 99 * DAY, Some("the key does not match"), Degraded, "the key does not match"),
+    ] {
+        let mut facts = Facts { now_s: Some(life - left), ..cluster("v v v") };
+        let (kind, subject, problem) = ("peer".to_owned(), "CN=n2".to_owned(), problem.map(str::to_owned));
+        facts.members[1].certificates.push(Validity { kind, subject, from_s: 0, until_s: life, problem });
+        let shown = expect(&facts, verdict, part).certificates;
+        assert_eq!((shown.len(), shown[0].node.as_str(), shown[0].seconds_left), (1, "n2", left));
     }
 }

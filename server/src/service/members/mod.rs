@@ -33,6 +33,14 @@ impl<P: Platform> Store<P> {
         Ok(roster)
     }
 
+    /// A member as clients see it. The membership has no schemes: this node tells how it reaches the others.
+    pub(crate) fn with_schemes(&self, mut listed: Listed) -> Listed {
+        if listed.node.is_some() && self.host().is_some_and(|host| host.has_peer_tls()) {
+            listed.peer_urls.iter_mut().for_each(|url| *url = url.replacen("http://", "https://", 1));
+        }
+        listed
+    }
+
     /// Changes the newest roll. Returns what `change` says, once this node has applied it.
     pub(super) async fn enrol<T>(&self, change: impl Fn(&mut Roster) -> Result<T, Denial>) -> Result<T, Error> {
         for _ in 0..TRIES_MAX {

@@ -12,6 +12,7 @@ use quorate_kv::{Roll, Seat};
 
 use crate::address::Address;
 use crate::service::error::Denial;
+use crate::url::with_scheme;
 
 /// A member, or a seat that is reserved for one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -182,7 +183,7 @@ impl Roster {
     }
 
     fn listed(&self, node: NodeId, member: &Member) -> Listed {
-        let urls = |addrs: &[String]| addrs.iter().map(|addr| format!("http://{addr}")).collect();
+        let urls = |addrs: &[String]| addrs.iter().map(|addr| with_scheme(addr)).collect();
         let seat = self.seat_of(node).filter(|seat| !seat.is_taken || seat.seen_at == member.peer_addrs);
         Listed {
             id: self.public_id(node),

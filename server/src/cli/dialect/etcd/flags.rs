@@ -47,8 +47,6 @@ impl Flag {
     }
 }
 
-pub(super) const NO_TLS: &str = "Quorate has no TLS yet; use http:// without certificates, in a network that you trust";
-
 /// Each flag is `name` or `name=default`.
 const FLAGS: &[(Fate, &str)] = &[
     (
@@ -60,7 +58,10 @@ const FLAGS: &[(Fate, &str)] = &[
          heartbeat-interval=100 election-timeout=1000 strict-reconfig-check=true max-learners=1
          quota-backend-bytes=0 max-txn-ops=128 max-request-bytes=1572864 watch-progress-notify-interval=10m
          auto-compaction-mode=periodic auto-compaction-retention=0 enable-grpc-gateway=true host-whitelist=*
-         log-level=info log-format=json log-outputs=default debug=false warning-unary-request-duration=300ms",
+         log-level=info log-format=json log-outputs=default debug=false warning-unary-request-duration=300ms
+         cert-file key-file trusted-ca-file client-cert-auth=false client-cert-allowed-hostname auto-tls=false
+         peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth=false
+         peer-client-cert-file peer-client-key-file cipher-suites tls-min-version tls-max-version",
     ),
     (Fate::Ignored("the log is in the data directory"), "wal-dir"),
     (Fate::Ignored("every write is synced"), "unsafe-no-fsync=false"),
@@ -108,21 +109,24 @@ const FLAGS: &[(Fate, &str)] = &[
     ),
     // etcd's own sample configurations set these.
     (Fate::Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
+    (Fate::Ignored("the certificate of --auto-tls does not expire"), "self-signed-cert-validity"),
+    (Fate::Ignored("Quorate's gateway is no client of its own node"), "client-cert-file client-key-file"),
+    (Fate::Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
     (
-        Fate::Ignored("it tunes TLS, which is off"),
-        "self-signed-cert-validity cipher-suites tls-min-version tls-max-version",
+        Fate::Ignored("Quorate has its own tokens, which end after 300 s without use, and hashes with argon2id"),
+        "auth-token auth-token-ttl bcrypt-cost",
     ),
     (
-        Fate::Refused(NO_TLS),
-        "cert-file key-file client-cert-file client-key-file client-cert-auth=false client-crl-file
-         client-cert-allowed-hostname trusted-ca-file auto-tls=false
-         peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-client-cert-auth=false
-         peer-crl-file peer-cert-allowed-cn peer-cert-allowed-hostname peer-trusted-ca-file peer-auto-tls=false
-         peer-skip-client-san-verification=false",
+        Fate::Refused("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
+        "client-crl-file peer-crl-file",
     ),
     (
-        Fate::Refused("Quorate has no authentication yet; run without it only if every client may do everything"),
-        "auth-token=simple auth-token-ttl=300 bcrypt-cost=10",
+        Fate::Refused("Quorate has no list of the names of peers; give the peers a CA of their own"),
+        "peer-cert-allowed-cn peer-cert-allowed-hostname",
+    ),
+    (
+        Fate::Refused("peers always check each other; make their certificates with `quorate tls init`"),
+        "peer-auto-tls=false",
     ),
     (
         Fate::Refused("Quorate has no discovery; list the members in --initial-cluster"),

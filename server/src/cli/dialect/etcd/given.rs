@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use super::flags::{Fate, Flag, NO_TLS};
+use super::flags::{Fate, Flag};
 use crate::address::{Address, AddressError};
 use crate::cli::go;
 use crate::cli::node::bad;
 use crate::config::{ConfigError, Unused};
+use crate::url::Url;
 
 pub(super) const HELP: &str = "quorate --dialect etcd --help lists every flag";
 
@@ -50,11 +51,7 @@ impl Given {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let mut refused = BTreeMap::<_, Vec<_>>::new();
         for value in self.values.values().filter(|value| !value.is_default()) {
-            let why = match value.flag.fate {
-                Fate::Refused(why) => why,
-                Fate::Honoured if ["https://", "unixs:"].iter().any(|scheme| value.text.contains(scheme)) => NO_TLS,
-                _ => continue,
-            };
+            let Fate::Refused(why) = value.flag.fate else { continue };
             refused.entry(why).or_default().push(value.source.as_str());
         }
         let unknown = (!self.unknown.is_empty()).then(|| format!("unknown: {} ({HELP})", self.unknown.join(", ")));
@@ -97,8 +94,8 @@ impl Given {
     }
 
     /// Sorted and each once, as etcd has them. Empty only if the default is.
-    pub(super) fn urls(&self, name: &str) -> Result<Vec<Address>, ConfigError> {
-        let urls: Result<Vec<Address>, AddressError> = self.list(name).map(str::parse).collect();
+    pub(super) fn urls(&self, name: &str) -> Result<Vec<Url>, ConfigError> {
+        let urls: Result<Vec<Url>, AddressError> = self.list(name).map(str::parse).collect();
         let mut urls = urls.map_err(|error| self.bad(name, &error.to_string()))?;
         if urls.is_empty() && self.get(name).is_some() {
             return Err(self.bad(name, "the list has no URL; write http://host:port"));
@@ -106,6 +103,13 @@ impl Given {
         urls.sort();
         urls.dedup();
         Ok(urls)
+    }
+
+    /// The same without their schemes.
+    pub(super) fn addresses(&self, name: &str) -> Result<Vec<Address>, ConfigError> {
+        let mut addresses: Vec<_> = self.urls(name)?.into_iter().map(|url| url.address).collect();
+        addresses.dedup();
+        Ok(addresses)
     }
 
     pub(super) fn source(&self, name: &str) -> String {

@@ -12,6 +12,7 @@ use crate::cli::dialect::placed;
 use crate::cli::go;
 use crate::cli::node::NodeSettings;
 use crate::config::{ConfigError, NAME_RULE, Unused, is_name};
+use crate::url::Url;
 
 pub(super) fn settings(given: &mut Given) -> Result<NodeSettings, ConfigError> {
     let name = given.text("name").to_owned();
@@ -69,7 +70,7 @@ fn initial_cluster(given: &Given) -> Result<Vec<(String, Address)>, ConfigError>
         let bad = |why: &str| given.bad("initial-cluster", &format!("{entry:?}: {why}"));
         let named = entry.split_once('=').filter(|(name, _)| is_name(name.trim()));
         let (name, url) = named.ok_or_else(|| bad("write name=http://host:port"))?;
-        let url = url.parse::<Address>().map_err(|error| bad(&error.to_string()))?.dialled();
+        let url = url.parse::<Url>().map_err(|error| bad(&error.to_string()))?.address.dialled();
         if list.iter().any(|(_, listed)| *listed == url) {
             return Err(bad("the URL is in the list twice; remove one of them"));
         }
@@ -81,7 +82,7 @@ fn initial_cluster(given: &Given) -> Result<Vec<(String, Address)>, ConfigError>
 
 /// Test fixtures start a single node at port 0. No other host can know that port.
 fn listening(given: &Given) -> Result<Vec<Address>, ConfigError> {
-    match given.urls("listen-peer-urls")?.as_slice() {
+    match given.addresses("listen-peer-urls")?.as_slice() {
         [only] if only.port() == 0 => Ok(vec![only.dialled()]),
         urls if urls.iter().any(|url| url.port() == 0) => {
             Err(given.bad("listen-peer-urls", "in a list, write ports other than 0"))
@@ -97,7 +98,7 @@ fn advertised(
     listen: &[Address],
     bootstraps: bool,
 ) -> Result<Vec<Address>, ConfigError> {
-    let told: Vec<_> = given.urls("initial-advertise-peer-urls")?.iter().map(Address::dialled).collect();
+    let told: Vec<_> = given.addresses("initial-advertise-peer-urls")?.iter().map(Address::dialled).collect();
     match (told.is_empty(), listed.is_empty()) {
         (true, true) => Ok(listen.iter().map(reachable).collect()),
         (true, false) => Ok(listed),

@@ -10,6 +10,7 @@ mod member;
 mod store;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod words;
 
 use std::ffi::OsString;
@@ -19,8 +20,10 @@ use quorate_core::config::Timing;
 
 use self::given::Given;
 use crate::cli::node::{CommonArgs, bad};
+use crate::cli::security::check_distinct;
 use crate::cli::{go, parser};
 use crate::config::{ConfigError, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
+use crate::url::Url;
 
 /// The configuration that a command line, without the program's name, and these variables make.
 pub(in crate::cli) fn config(
@@ -37,8 +40,10 @@ pub(in crate::cli) fn config(
         file::read(&mut given, &path).map_err(|why| bad(&source, &path, &why))?;
         given.check()?;
     }
-    let common: CommonArgs = parser::parse(own, passed_on, None)?;
-    let mut config = common.at(member::settings(&mut given)?)?;
+    let mut common: CommonArgs = parser::parse(own, passed_on, None)?;
+    let settings = member::settings(&mut given)?;
+    let is_self_signed = tls::set_files(&given, &settings.storage, &mut common.security)?;
+    let mut config = common.begin(settings)?;
     if let Some(token) = member::token(&given, config.initial_cluster_state) {
         token.clone_into(&mut config.initial_cluster_token);
     }
@@ -46,6 +51,8 @@ pub(in crate::cli) fn config(
         config.timing = timing(&given)?;
     }
     set_clients(&given, &mut config)?;
+    tls::set_clients(&mut given, &mut config, is_self_signed)?;
+    tls::set_peers(&mut given, &mut config)?;
     set_log(&given, &mut config)?;
     config.options = store::options(&mut given)?;
     config.unused = given.into_unused();
@@ -71,17 +78,25 @@ fn timing(given: &Given) -> Result<Timing, ConfigError> {
 }
 
 fn set_clients(given: &Given, config: &mut ServerConfig) -> Result<(), ConfigError> {
-    let urls = given.urls("listen-client-urls")?;
+    let (all, http) = (given.urls("listen-client-urls")?, given.urls("listen-client-http-urls")?);
+    check_distinct(all.iter().chain(&http))?;
+    let mut listen_at = |name, urls: Vec<Url>| {
+        urls.into_iter().map(|url| config.security.listen_at(&given.source(name), url)).collect::<Result<Vec<_>, _>>()
+    };
+    let (mut urls, http_listen) = (listen_at("listen-client-urls", all)?, listen_at("listen-client-http-urls", http)?);
+    urls.dedup();
+    let metrics = given.urls("listen-metrics-urls")?;
+    listen_at("listen-metrics-urls", metrics.iter().filter(|url| url.is_https()).cloned().collect())?;
+    config.metrics_listen.extend(metrics);
     config.api_listen.retain(|own| !urls.contains(own));
     config.api_listen.splice(..0, urls);
     if given.get("advertise-client-urls").is_some() {
         config.api_advertise = given.urls("advertise-client-urls")?;
         // The port that the system chooses is told instead.
-        config.api_advertise.retain(|url| url.port() != 0);
+        config.api_advertise.retain(|url| url.address.port() != 0);
     }
     config.etcd = Some(EtcdConfig {
-        http_listen: given.urls("listen-client-http-urls")?,
-        metrics_listen: given.urls("listen-metrics-urls")?,
+        http_listen,
         has_gateway: given.parsed("enable-grpc-gateway", go::boolean)?,
         hosts: given.list("host-whitelist").filter(|host| *host != "*").map(str::to_owned).collect(),
     });

@@ -2,7 +2,8 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use quorate::{NodeConfig, Storage};
+use quorate::inside::tls::ClientCerts;
+use quorate::{NodeConfig, PeerMode, Storage, TlsFiles};
 use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::Timing;
 use quorate_kv::Retention;
@@ -143,6 +144,42 @@ fn what_is_advertised() {
 }
 
 #[test]
+fn the_flags_of_kubeadm() {
+    let config = parse(
+        "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --client-cert-auth=true --data-dir=/var/lib/etcd \
+         --feature-gates=InitialCorruptCheck=true --initial-advertise-peer-urls=https://10.0.0.1:2380 \
+         --initial-cluster=cp=https://10.0.0.1:2380 --key-file=s.key --name=cp --peer-cert-file=p.crt \
+         --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379 --listen-metrics-urls=http://127.0.0.1:2381 \
+         --listen-peer-urls=https://10.0.0.1:2380 --peer-client-cert-auth=true --peer-key-file=p.key \
+         --peer-trusted-ca-file=ca.crt --snapshot-count=10000 --trusted-ca-file=ca.crt --watch-progress-notify-interval=5s",
+    );
+    let config = config.expect("valid");
+    assert_eq!(unused(&config), ["--feature-gates", "--snapshot-count"]);
+    let node = config.node_config(config.api_listen());
+    assert_eq!([node.api_addrs, node.peer_addrs], [["https://10.0.0.1:2379"], ["10.0.0.1:2380"]]);
+    assert_eq!(
+        (node.peer_tls, node.peer_mode),
+        (Some(TlsFiles::new("p.crt", "p.key").trust("ca.crt")), PeerMode::Require)
+    );
+    let clients = config.security.clients.expect("it has TLS");
+    assert_eq!((clients.certificates, clients.names_users), (ClientCerts::Required, true));
+}
+
+#[test]
+fn the_scheme_decides_and_a_file_of_cas_makes_certificates_required() {
+    let text = "listen-client-urls: http://a:1,https://a:2\n\
+                client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a}\n\
+                peer-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a, client-cert-auth: true}";
+    let config = with_file("tls", text, "").expect("valid");
+    assert_eq!(unused(&config), ["the check of certificates at http://a:1", "the check of peers' certificates"]);
+    let node = config.node_config(config.api_listen());
+    assert_eq!((node.api_addrs.join(" ").as_str(), node.peer_mode), ("a:1 https://a:2", PeerMode::Accept));
+    let clients = config.security.clients.expect("it has TLS");
+    assert_eq!((clients.certificates, clients.names_users), (ClientCerts::Required, false));
+    assert_eq!(unused(&parse("--cert-file c --key-file k").expect("valid")), ["TLS for clients"]);
+}
+
+#[test]
 fn a_new_member_knows_nobody_to_ask_and_has_no_token() {
     let list = "--name b --initial-cluster a=http://a:1,b=http://b:1,=http://c:1 --initial-cluster-token t";
     let (first, later) = (node(list), node(&format!("{list} --initial-cluster-state existing")));
@@ -155,8 +192,16 @@ fn a_new_member_knows_nobody_to_ask_and_has_no_token() {
 fn what_is_wrong_is_one_line() {
     for (line, part) in [
         ("--nme x --auto-tls -foo=1 stray", "unknown: --nme, --foo, \"stray\" (quorate --dialect etcd --help"),
-        ("--nme x --auto-tls ETCD_LISTEN_PEER_URLS=https://a:1", "refused: --auto-tls, ETCD_LISTEN_PEER_URLS"),
-        ("--config-file f --client-cert-auth", "refused: --client-cert-auth"),
+        ("--nme x --client-crl-file a ETCD_PEER_CRL_FILE=a", "refused: --client-crl-file, ETCD_PEER_CRL_FILE"),
+        ("ETCD_LISTEN_PEER_URLS=https://a:1", "ETCD_LISTEN_PEER_URLS with https:// needs --peer-cert-file"),
+        ("--listen-metrics-urls https://a:1", "--listen-metrics-urls https://a:1 needs --cert-file"),
+        ("--auto-tls --listen-client-urls http://a:1,https://a:1", "two ports"),
+        ("--client-cert-auth", "--trusted-ca-file"),
+        ("--auto-tls --client-cert-allowed-hostname a", "--trusted-ca-file"),
+        ("--tls-min-version TLS1.1", "TLS1.2 or TLS1.3"),
+        ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "below"),
+        ("--cipher-suites AES", "TLS_ECDHE"),
+        ("--config-file f --peer-auto-tls", "refused: --peer-auto-tls"),
         ("--force-new-cluster false", "\"false\" without ="),
         ("--force-new-cluster=no", "true or false"),
         ("--name", "--name needs a value"),
@@ -191,7 +236,7 @@ fn a_file_counts_alone() {
 #[test]
 fn what_is_wrong_with_a_file_is_one_line() {
     for (text, part) in [
-        ("client-transport-security:\n  cert-file: c", "refused: client-transport-security.cert-file"),
+        ("client-transport-security:\n  cert-file: c", "--cert-file needs --key-file"),
         ("peer-transport-security: {allowed-cn: [a]}", "refused: peer-transport-security.allowed-cn"),
         ("nme: a\nfoo: {b: 1}", "unknown: nme in --config-file, foo in"),
         ("ETCD_NAME=a", "key: value"),

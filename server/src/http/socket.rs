@@ -1,0 +1,117 @@
+//! The bytes of a client, with TLS or without.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
+
+/// See the [module](self). What is written may wait in it until it is flushed.
+#[derive(Debug)]
+pub(super) struct Socket {
+    layer: Layer,
+    /// Bytes that were looked at, and are still to be read.
+    ahead: Vec<u8>,
+}
+
+#[derive(Debug)]
+enum Layer {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl Socket {
+    pub(super) fn plain(stream: TcpStream) -> Self {
+        Self { layer: Layer::Plain(stream), ahead: Vec::new() }
+    }
+
+    pub(super) fn tls(stream: TlsStream<TcpStream>) -> Self {
+        Self { layer: Layer::Tls(Box::new(stream)), ahead: Vec::new() }
+    }
+
+    /// What is below TLS.
+    pub(super) fn tcp(&mut self) -> &mut TcpStream {
+        match &mut self.layer {
+            Layer::Plain(stream) => stream,
+            Layer::Tls(stream) => stream.get_mut().0,
+        }
+    }
+
+    /// Whether the client begins with these bytes. It waits only as long as that is open, and what it reads is read again.
+    pub(super) async fn begins_with<const N: usize>(&mut self, bytes: &[u8; N]) -> io::Result<bool> {
+        let (mut first, mut len) = ([0; N], 0);
+        while len < N && bytes.starts_with(&first[..len]) {
+            match self.read(&mut first[len..]).await? {
+                0 => break,
+                more => len += more,
+            }
+        }
+        self.ahead = first[..len].to_vec();
+        Ok(self.ahead == bytes)
+    }
+
+    fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
+        match &mut self.layer {
+            Layer::Plain(stream) => Pin::new(stream),
+            Layer::Tls(stream) => Pin::new(&mut **stream),
+        }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let ahead = self.ahead.len().min(buf.remaining());
+        if ahead > 0 {
+            buf.put_slice(self.ahead.drain(..ahead).as_slice());
+            if buf.remaining() == 0 {
+                return Poll::Ready(Ok(()));
+            }
+        }
+        let polled = match &mut self.layer {
+            Layer::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
+            Layer::Tls(stream) => Pin::new(&mut **stream).poll_read(cx, buf),
+        };
+        match polled {
+            Poll::Pending if ahead > 0 => Poll::Ready(Ok(())),
+            // Many clients close their side without telling TLS, and wait for the answer. HTTP itself shows whether a request is whole.
+            Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            polled => polled,
+        }
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.writer().poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.writer().poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &self.layer {
+            Layer::Tls(stream) if stream.get_ref().1.wants_write() => self.writer().poll_flush(cx),
+            _ => Poll::Ready(Ok(())),
+        }
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.as_mut().poll_flush(cx))?;
+        match self.writer().poll_shutdown(cx) {
+            // Only the last word of TLS has no room. It is not worth waiting for a client that does not read.
+            Poll::Pending => Pin::new(self.tcp()).poll_shutdown(cx),
+            ended => ended,
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! When the certificates of the members expire.
+
+use super::facts::Facts;
+use super::shown::{Finding, ShownCertificate, Verdict};
+use crate::service::host::Validity;
+use crate::units::{age, date};
+
+const DAY_S: u64 = 86_400;
+/// A verdict, from so many seconds before the end on. A certificate that lives briefly, and is renewed by a machine, gets it only in the last
+/// one of so many parts of its life.
+const NOTICES: [(Verdict, u64, u64); 2] = [(Verdict::AtRisk, 3 * DAY_S, 20), (Verdict::Degraded, 14 * DAY_S, 5)];
+
+/// The first to expire first.
+pub(super) fn shown(facts: &Facts) -> Vec<ShownCertificate> {
+    let mut all: Vec<_> = all(facts).collect();
+    all.sort_by_key(|(_, certificate)| certificate.until_s);
+    let show = |(node, certificate): (&str, &Validity)| ShownCertificate {
+        node: node.to_owned(),
+        kind: certificate.kind.clone(),
+        subject: certificate.subject.clone(),
+        expires: date(certificate.until_s),
+        seconds_left: certificate.until_s.saturating_sub(facts.now_s.unwrap_or(0)),
+    };
+    all.into_iter().map(show).collect()
+}
+
+pub(super) fn findings(facts: &Facts) -> impl Iterator<Item = Finding> {
+    all(facts).filter_map(|(node, certificate)| finding(node, certificate, facts.now_s?))
+}
+
+fn all(facts: &Facts) -> impl Iterator<Item = (&str, &Validity)> {
+    facts.members.iter().flat_map(|member| member.certificates.iter().map(|one| (member.name.as_str(), one)))
+}
+
+fn finding(node: &str, Validity { kind, from_s, until_s, problem, .. }: &Validity, now_s: u64) -> Option<Finding> {
+    let (left_s, life_s) = (until_s.saturating_sub(now_s), until_s.saturating_sub(*from_s));
+    let notice = NOTICES.into_iter().find(|(_, before_s, parts)| left_s <= (life_s / parts).min(*before_s));
+    let (what, step) = match kind.strip_suffix("-ca") {
+        Some(kind) => {
+            (format!("The CA that {node} trusts for {kind}s"), "Add a new CA to its file, and issue new certificates")
+        }
+        None => (format!("The {kind} certificate of {node}"), "Renew it, and replace its files"),
+    };
+    let (verdict, reason) = match (notice, problem) {
+        (Some((verdict, ..)), _) if left_s == 0 => (verdict, format!("{what} expired on {}.", date(*until_s))),
+        (Some((verdict, ..)), _) => (verdict, format!("{what} expires in {}, on {}.", age(left_s), date(*until_s))),
+        (None, Some(problem)) => {
+            (Verdict::Degraded, format!("{what} has a bad file, with which it would not start: {problem}."))
+        }
+        (None, None) => return None,
+    };
+    Some(Finding { verdict, reason, next_step: format!("{step}. No restart is needed. Check with `quorate status`.") })
+}
