@@ -1,0 +1,83 @@
+//! A CA for a test, and a node with its certificates.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use e2e::{Cluster, DEADLINE, eventually, free_port, http};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+
+pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+/// A certificate and its key, as PEM.
+pub struct Identity {
+    pub cert: String,
+    pub key: String,
+}
+
+impl Authority {
+    pub fn new(name: &str) -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA"))
+    }
+
+    pub fn pem(&self) -> String {
+        self.0.pem()
+    }
+
+    /// For this name and 127.0.0.1, until that year begins.
+    pub fn issue(&self, name: &str, year: i32) -> Identity {
+        let mut params = CertificateParams::new([name.to_owned(), "127.0.0.1".to_owned()]).expect("hosts");
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = date_time_ymd(year, 1, 1);
+        let key = KeyPair::generate().expect("a key");
+        Identity { cert: params.signed_by(&key, &self.0).expect("a certificate").pem(), key: key.serialize_pem() }
+    }
+}
+
+impl Identity {
+    /// Returns the paths of the certificate and of the key.
+    pub fn write(&self, dir: &Path, name: &str) -> [String; 2] {
+        [(".pem", &self.cert), ("-key.pem", &self.key)].map(|(end, text)| {
+            let path = dir.join(format!("{name}{end}"));
+            fs::write(&path, text).expect("the directory is writable");
+            path.display().to_string()
+        })
+    }
+}
+
+/// One node with `--tls-dir`.
+pub struct Secured {
+    pub cluster: Cluster,
+    pub authority: Authority,
+    pub dir: PathBuf,
+    pub port: u16,
+    pub metrics_port: u16,
+}
+
+impl Secured {
+    pub fn start(test: &str, flags: &[&str]) -> Self {
+        let (mut cluster, authority, metrics_port) = (Cluster::new(test, 1), Authority::new("first"), free_port());
+        let dir = cluster.directory().path().to_owned();
+        fs::write(dir.join("ca.pem"), authority.pem()).expect("the directory is writable");
+        authority.issue("n1", 2999).write(&dir, "n1");
+        cluster.flags =
+            vec![format!("--tls-dir={}", dir.display()), format!("--metrics-addr=127.0.0.1:{metrics_port}")];
+        cluster.flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
+        cluster.start(0);
+        wait_ready(metrics_port);
+        Self { port: cluster.nodes[0].api_port, cluster, authority, dir, metrics_port }
+    }
+
+    pub fn log(&mut self) -> String {
+        self.cluster.nodes[0].process().log()
+    }
+}
+
+pub fn wait_ready(port: u16) {
+    eventually("it is ready", DEADLINE, || match http::get(port, "/readyz")? {
+        answer if answer.status == 200 => Ok(()),
+        answer => Err(answer.text().to_owned()),
+    });
+}

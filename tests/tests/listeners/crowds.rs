@@ -1,0 +1,214 @@
+//! A good client at one address is served whatever a crowd at another one does. Each test prints how long its requests took, and
+//! the memory of the node. The figures in the manual come from:
+//!
+//! ```text
+//! E2E_QUORATE=$PWD/target/release/quorate cargo test --workspace --test listeners -- crowds --include-ignored --nocapture --test-threads 1
+//! ```
+
+use std::io::{BufReader, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use e2e::http::Response;
+use e2e::{Cluster, DEADLINE, eventually, pause};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustls::ClientConfig;
+
+use crate::authority::Secured;
+use crate::client::{Stream, ask, config, connect, document, session, tcp};
+
+const MIB: usize = 1 << 20;
+/// The last parts of their addresses.
+const CROWD: u8 = 1;
+const GOOD: u8 = 2;
+const ROUNDS: usize = 100;
+
+/// A node, and how clients reach it.
+struct Scene {
+    cluster: Cluster,
+    port: u16,
+    tls: Option<Arc<ClientConfig>>,
+    before_mib: u64,
+}
+
+impl Scene {
+    fn plain_and_secured(test: &str) -> impl Iterator<Item = Self> {
+        [false, true].into_iter().map(move |has_tls| Self::new(test, has_tls))
+    }
+
+    fn new(test: &str, has_tls: bool) -> Self {
+        let most = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).expect("that is allowed");
+        let (mut cluster, tls) = if has_tls {
+            let Secured { cluster, authority, .. } = Secured::start(test, &[]);
+            (cluster, Some(config(&authority.pem(), None)))
+        } else {
+            (Cluster::started(test, 1), None)
+        };
+        let before_mib = cluster.nodes[0].process().peak_mib();
+        Self { port: cluster.nodes[0].api_port, cluster, tls, before_mib }
+    }
+
+    fn connect(&self, host: u8) -> Box<dyn Stream> {
+        connect(host, self.port, self.tls.as_ref()).expect("it listens")
+    }
+
+    /// Each sends these bytes, and then nothing.
+    fn crowd(&self, count: usize, bytes: &[u8]) -> Vec<Box<dyn Stream>> {
+        let one = |_| {
+            // The node may displace it at any time.
+            let mut client = connect(CROWD, self.port, self.tls.as_ref()).ok()?;
+            let _ = client.write_all(bytes);
+            Some(client)
+        };
+        (0..count).filter_map(one).collect()
+    }
+
+    /// The times of the good client: for a small write on a connection that it keeps, and for a write of 100 KiB on a new one.
+    fn serve_good(&self, kept: &mut Box<dyn Stream>) -> [Vec<Duration>; 2] {
+        let (mut times, large) = ([Vec::new(), Vec::new()], document(100 << 10));
+        for _ in 0..ROUNDS {
+            let begun = Instant::now();
+            assert_eq!(ask(kept, "PUT", "/kv/small", Some(b"1")).expect("an answer").status, 200);
+            times[0].push(begun.elapsed());
+            let begun = Instant::now();
+            assert_eq!(ask(&mut self.connect(GOOD), "PUT", "/kv/large", Some(&large)).expect("an answer").status, 200);
+            times[1].push(begun.elapsed());
+        }
+        times
+    }
+
+    /// Prints the figures, and returns by how many MiB the node has grown.
+    fn report(&mut self, load: &str, times: [Vec<Duration>; 2]) -> u64 {
+        let [kept, new] = times.map(|mut times| {
+            times.sort();
+            format!("median {:.1?}, longest {:.1?}", times[times.len() / 2], times[times.len() - 1])
+        });
+        let (peak, tls) =
+            (self.cluster.nodes[0].process().peak_mib(), if self.tls.is_some() { "TLS" } else { "plain" });
+        println!(
+            "{load}, {tls}: small write {kept}; 100 KiB on a new connection {new}; memory {} to {peak} MiB",
+            self.before_mib
+        );
+        peak - self.before_mib
+    }
+}
+
+fn upload_head(bytes: usize) -> Vec<u8> {
+    format!("PUT /kv/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: {bytes}\r\n\r\n").into_bytes()
+}
+
+#[test]
+#[ignore = "it only measures, for comparison"]
+fn nobody() {
+    for mut scene in Scene::plain_and_secured("crowd-none") {
+        let times = scene.serve_good(&mut scene.connect(GOOD));
+        scene.report("no load", times);
+    }
+}
+
+#[test]
+fn one_address_takes_neither_all_memory_nor_all_places() {
+    let mut cluster = Cluster::new("crowd-small", 1);
+    // That is 150 places.
+    cluster.start_with_files(0, 600);
+    cluster.nodes[0].wait_ready();
+    let scene = Scene { port: cluster.nodes[0].api_port, cluster, tls: None, before_mib: 0 };
+    // They have waited longest, and have asked nothing.
+    let mut modest: Vec<_> = (0..20).map(|_| scene.connect(GOOD)).collect();
+    let (value, upload) = (document(MIB), [upload_head(MIB), vec![b'1']].concat());
+    let mut uploads = scene.crowd(60, &upload);
+    eventually("the crowd has used up its memory", DEADLINE, || {
+        uploads.extend(scene.crowd(5, &upload));
+        let answer = ask(&mut scene.connect(CROWD), "PUT", "/kv/a", Some(&value)).expect("an answer");
+        if answer.problem().as_deref() == Some("overloaded") { Ok(()) } else { Err(answer.text().to_owned()) }
+    });
+    assert_eq!(ask(&mut scene.connect(GOOD), "PUT", "/kv/a", Some(&value)).expect("an answer").status, 200);
+    let _crowd = scene.crowd(400, &upload);
+    modest.push(scene.connect(GOOD));
+    for client in &mut modest {
+        assert_eq!(ask(client, "GET", "/livez", None).expect("it has kept its place").status, 200);
+    }
+}
+
+#[test]
+fn handshakes_that_stall_keep_no_other_address_out() {
+    let scene = Scene::new("crowd-stalled", true);
+    let stall = |_| tcp(CROWD, scene.port).and_then(|mut client| client.write_all(&[0x16, 3, 1]).map(|()| client));
+    let crowd: Vec<_> = (0..1100).map(stall).collect::<Result<_, _>>().expect("it listens");
+    assert_eq!(ask(&mut scene.connect(GOOD), "GET", "/livez", None).expect("an answer").status, 200);
+    let mut first = &crowd[0];
+    first.set_nonblocking(true).expect("it is a socket");
+    assert!(first.read(&mut [0]).is_err(), "the good client had to wait until a handshake of the crowd was given up");
+}
+
+#[test]
+#[ignore = "it sends 2 GiB"]
+fn a_thousand_stalled_uploads() {
+    for mut scene in Scene::plain_and_secured("crowd-uploads") {
+        let mut kept = scene.connect(GOOD);
+        let _crowd = scene.crowd(1000, &[upload_head(MIB), vec![b'1'; MIB - 1]].concat());
+        let times = scene.serve_good(&mut kept);
+        assert!(scene.report("1,000 stalled uploads of 1 MiB", times) < 400);
+    }
+}
+
+#[test]
+#[ignore = "it needs 11,000 open files, and makes as many handshakes"]
+fn ten_thousand_idle_connections() {
+    for mut scene in Scene::plain_and_secured("crowd-idle") {
+        let mut kept = scene.connect(GOOD);
+        // A few more than there are places.
+        let crowd = scene.crowd(10_200, b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        assert!(crowd.len() >= 10_000);
+        let times = scene.serve_good(&mut kept);
+        assert!(scene.report("10,000 idle connections", times) < 600);
+    }
+}
+
+#[test]
+#[ignore = "it keeps the processors busy for seconds"]
+fn a_flood_of_handshakes() {
+    let mut scene = Scene::new("crowd-handshakes", true);
+    let (mut hello, mut kept, port) = (Vec::new(), scene.connect(GOOD), scene.port);
+    // The same hello each time: it costs the crowd nothing, and the node a signature.
+    session(scene.tls.as_ref().expect("it has TLS")).write_tls(&mut hello).expect("there is room");
+    let (is_over, answered, begun) = (AtomicBool::new(false), AtomicU64::new(0), Instant::now());
+    let flood = || {
+        while !is_over.load(Relaxed) && begun.elapsed() < 2 * DEADLINE {
+            let greet = |_| tcp(CROWD, port).and_then(|mut client| client.write_all(&hello).map(|()| client)).ok();
+            for mut client in (0..250).filter_map(greet).collect::<Vec<_>>() {
+                answered.fetch_add(client.read(&mut [0]).unwrap_or(0) as u64, Relaxed);
+            }
+        }
+    };
+    let times = thread::scope(|scope| {
+        (0..4).for_each(|_| drop(scope.spawn(flood)));
+        pause(Duration::from_secs(1));
+        let times = scene.serve_good(&mut kept);
+        is_over.store(true, Relaxed);
+        times
+    });
+    let rate = answered.into_inner() as f64 / begun.elapsed().as_secs_f64();
+    assert!(scene.report(&format!("1,000 handshakes at once, {rate:.0} a second"), times) < 200);
+}
+
+#[test]
+#[ignore = "it sends 2 GiB"]
+fn a_body_of_a_gibibyte() {
+    for mut scene in Scene::plain_and_secured("crowd-body") {
+        let (mut kept, mut sender) = (scene.connect(GOOD), scene.connect(CROWD));
+        let times = thread::scope(|scope| {
+            scope.spawn(move || {
+                let piece = vec![b'1'; MIB];
+                sender.write_all(&upload_head(1024 * MIB)).expect("it is connected");
+                (0..1024).try_for_each(|_| sender.write_all(&piece)).expect("the node listens to the end");
+                assert_eq!(Response::read(&mut BufReader::new(sender)).expect("an answer").status, 413);
+            });
+            scene.serve_good(&mut kept)
+        });
+        assert!(scene.report("a body of 1 GiB", times) < 100);
+    }
+}

@@ -1,0 +1,223 @@
+//! TLS as curl and rustls see it.
+
+use std::fs;
+use std::io::{BufReader, Read, Write};
+use std::net::Shutdown;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::thread;
+use std::time::Instant;
+
+use e2e::http::{self, Response};
+use e2e::{DEADLINE, Directory, Process, Signal, eventually, free_port, output, quorate};
+
+use crate::authority::{Authority, Secured, wait_ready};
+use crate::client::{ask, config, connect, document, secure, tcp};
+
+/// What curl prints, or else its complaint. Paths are relative to `dir`.
+fn curl(dir: &Path, port: u16, path: &str, flags: &str) -> Result<String, String> {
+    let mut command = Command::new("curl");
+    command.current_dir(dir).args(["-sS", "--noproxy", "*", "--cacert", "ca.pem"]).args(flags.split_whitespace());
+    command.arg(format!("https://127.0.0.1:{port}{path}"));
+    let ended = output(command);
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if ended.status.success() { Ok(text(&ended.stdout)) } else { Err(text(&ended.stderr)) }
+}
+
+#[test]
+fn every_version_of_tls_and_http_carries_large_values() {
+    let Secured { dir, port, cluster: _cluster, .. } = Secured::start("tls-versions", &[]);
+    fs::write(dir.join("value"), document(1 << 20)).expect("the directory is writable");
+    for tls in ["--tlsv1.3", "--tls-max 1.2"] {
+        for (http, version) in [("--http1.1", "1.1"), ("--http2", "2"), ("--no-alpn", "1.1")] {
+            let flags = format!("{tls} {http} -o answer -w %{{http_version}}:%{{http_code}}");
+            let expected = Ok(format!("{version}:200"));
+            assert_eq!(curl(&dir, port, "/kv/a", &format!("{flags} -T value")), expected, "{flags}");
+            assert_eq!(curl(&dir, port, "/kv/a", &flags), expected, "{flags}");
+            assert!(fs::metadata(dir.join("answer")).expect("it was written").len() >= 1 << 20, "{flags}");
+        }
+    }
+    fs::write(dir.join("empty"), [0; 5]).expect("the directory is writable");
+    let grpc = "--http2 -i -H content-type:application/grpc --data-binary @empty";
+    let members = curl(&dir, port, "/etcdserverpb.Cluster/MemberList", grpc).expect("an answer");
+    assert!(members.contains("grpc-status: 0") && members.matches("https://127.0.0.1:").count() == 2, "{members}");
+}
+
+#[test]
+fn a_node_tells_where_tls_is_and_when_it_expires() {
+    let mut node = Secured::start("tls-told", &[]);
+    let (port, url) = (node.port, format!("https://127.0.0.1:{}", node.port));
+    for _ in 0..3 {
+        let answer = http::get(port, "/livez").expect("an answer");
+        assert_eq!((answer.status, answer.text()), (400, "this port speaks TLS: use https://\n"));
+    }
+    let mut client = connect(1, port, Some(&config(&node.authority.pem(), None))).expect("a handshake");
+    let mut get = |path| ask(&mut client, "GET", path, None).expect("an answer").json();
+    assert_eq!(get("/cluster/nodes")["nodes"][0]["api_addrs"][0], url);
+    let health = get("/cluster/health");
+    assert_eq!(health["members"][0]["api_url"], url);
+    assert_eq!(health["certificates"].as_array().map(Vec::len), Some(4), "{health}");
+    assert_eq!(health["certificates"][0]["expires"], "2999-01-01T00:00:00Z");
+    let page = http::get(node.metrics_port, "/metrics").expect("a page");
+    assert!(page.text().contains("quorate_certificate_expiry_timestamp_seconds{kind=\"peer\"} 32472144000\n"));
+    assert_eq!(http::get(node.metrics_port, "/kv").expect("an answer").status, 404);
+    let log = eventually("the line", DEADLINE, || {
+        Some(node.log()).filter(|log| log.contains("does not speak TLS")).ok_or_else(String::new)
+    });
+    assert!(log.matches("does not speak TLS").count() == 1 && log.contains(&format!("{url}/ui")), "{log}");
+}
+
+#[test]
+fn only_a_valid_certificate_gets_in_and_the_log_says_why() {
+    let mut node = Secured::start("tls-required", &["--client-cert-auth"]);
+    node.authority.issue("good", 2999).write(&node.dir, "good");
+    node.authority.issue("old", 2001).write(&node.dir, "old");
+    Authority::new("other").issue("strange", 2999).write(&node.dir, "strange");
+    for tls in ["--tlsv1.3", "--tls-max 1.2"] {
+        let with =
+            |name| curl(&node.dir, node.port, "/livez", &format!("{tls} --cert {name}.pem --key {name}-key.pem"));
+        assert_eq!(with("good"), Ok("ok".to_owned()));
+        assert!(with("old").is_err() && with("strange").is_err() && curl(&node.dir, node.port, "/livez", tls).is_err());
+    }
+    for why in ["expired on 2001-01-01", "another CA", "no certificate"] {
+        eventually(why, DEADLINE, || if node.log().contains(why) { Ok(()) } else { Err(node.log()) });
+    }
+}
+
+#[test]
+fn a_bad_file_ends_the_start() {
+    let (directory, authority) = (Directory::new("tls-bad"), Authority::new("first"));
+    let [cert, _] = authority.issue("a", 2999).write(directory.path(), "a");
+    let [old, old_key] = authority.issue("b", 2001).write(directory.path(), "b");
+    for (cert, why) in [(cert.as_str(), "does not match"), (&old, "expired on 2001"), ("missing", "cannot be read")] {
+        let mut command = quorate();
+        command.current_dir(directory.path()).args(["--cert-file", cert, "--key-file", &old_key]);
+        command.args(["--api-addr", "127.0.0.1:0", "--peer-url", &format!("127.0.0.1:{}", free_port())]);
+        let ended = output(command);
+        assert!(ended.status.code() == Some(1) && String::from_utf8_lossy(&ended.stderr).contains(why), "{ended:?}");
+    }
+}
+
+#[test]
+fn http_keeps_its_manners() {
+    let mut node = Secured::start("tls-manners", &[]);
+    let trust = config(&node.authority.pem(), None);
+    let open = || secure(tcp(1, node.port).expect("it listens"), &trust).expect("a handshake");
+    for tells_tls in [true, false] {
+        let mut client = open();
+        client.write_all(&http::request("PUT", "/kv/a", Some(&document(1 << 20)))).expect("it is connected");
+        if tells_tls {
+            client.conn.send_close_notify();
+        }
+        client.flush().and_then(|()| client.sock.shutdown(Shutdown::Write)).expect("it is connected");
+        assert_eq!(Response::read(&mut BufReader::new(client)).expect("an answer after the end").status, 200);
+    }
+    let answer = ask(&mut open(), "GET", "/a b", None).expect("an answer");
+    assert_eq!((answer.status, answer.problem().as_deref()), (400, Some("invalid-request")));
+    assert_eq!(ask(&mut open(), "PUT", "/kv/a", Some(&document(20 << 20))).expect("an answer").status, 413);
+
+    // HTTP/2 without ALPN: the first frame of the server has its settings.
+    let (mut client, mut frame) = (open(), [0; 9]);
+    for piece in [&b"PR"[..], b"I * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
+        client.write_all(piece).expect("it is connected");
+    }
+    client.read_exact(&mut frame).expect("a frame");
+    assert_eq!(frame[3], 4);
+
+    // More than the sockets hold, so that the end of an answer waits inside TLS.
+    let mut client = BufReader::new(open());
+    client.get_mut().write_all(&http::request("GET", "/kv/a", None).repeat(24)).expect("it is connected");
+    for _ in 0..24 {
+        assert!(Response::read(&mut client).expect("an answer").body.len() >= 1 << 20);
+    }
+
+    let (mut silent, mut uploading) = (tcp(1, node.port).expect("it listens"), open());
+    let request = http::request("PUT", "/kv/b", Some(b"12"));
+    uploading.write_all(&request[..request.len() - 1]).expect("it is connected");
+    assert_eq!(ask(&mut open(), "GET", "/livez", None).expect("an answer").status, 200);
+    node.cluster.nodes[0].process().signal(Signal::TERM);
+    assert_eq!(silent.read(&mut [0]).expect("an orderly end"), 0);
+    uploading.write_all(b"2").expect("it is connected");
+    let answer = Response::read(&mut BufReader::new(uploading)).expect("an answer");
+    assert_eq!((answer.status, answer.header("connection")), (200, Some("close")));
+    assert_eq!(node.cluster.nodes[0].ended().code(), Some(0));
+}
+
+#[test]
+fn the_ca_and_all_certificates_change_under_load_and_no_request_fails() {
+    let node = Secured::start("tls-change", &["--client-cert-auth"]);
+    let (dir, port, old, new) = (&node.dir, node.port, &node.authority, Authority::new("second"));
+    let both = old.pem() + &new.pem();
+    let of_old = config(&both, Some(&old.issue("a", 2999)));
+    let of_new = config(&both, Some(&new.issue("b", 2999)));
+    let only_new = config(&new.pem(), Some(&new.issue("c", 2999)));
+    let gets_in =
+        |config| connect(1, port, Some(config)).and_then(|mut client| ask(&mut client, "GET", "/livez", None));
+    let (has_moved, is_over, answered) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
+    let (begun, mut lasting) = (Instant::now(), connect(1, port, Some(&of_old)).expect("a handshake"));
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Relaxed) && begun.elapsed() < 2 * DEADLINE {
+                let config = if has_moved.load(Relaxed) { &of_new } else { &of_old };
+                for client in [&mut lasting, &mut connect(1, port, Some(config)).expect("a handshake")] {
+                    assert_eq!(ask(client, "PUT", "/kv/a", Some(b"1")).expect("an answer").status, 200);
+                    answered.fetch_add(1, Relaxed);
+                }
+            }
+        });
+        let wait = |what, config, is_in| {
+            eventually(what, DEADLINE, || if gets_in(config).is_ok() == is_in { Ok(()) } else { Err(String::new()) });
+            let before = answered.load(Relaxed);
+            eventually("the load goes on", DEADLINE, || {
+                (answered.load(Relaxed) > before + 4).then_some(()).ok_or_else(String::new)
+            });
+        };
+        assert!(gets_in(&of_new).is_err() && gets_in(&only_new).is_err());
+        fs::write(dir.join("ca.pem"), &both).expect("the directory is writable");
+        wait("both CAs are trusted", &of_new, true);
+        has_moved.store(true, Relaxed);
+        new.issue("n1", 2999).write(dir, "n1");
+        wait("the node has the new certificate", &only_new, true);
+        fs::write(dir.join("ca.pem"), new.pem()).expect("the directory is writable");
+        wait("the old CA is not trusted", &of_old, false);
+        is_over.store(true, Relaxed);
+    });
+    println!("{} requests, none failed", answered.into_inner());
+}
+
+#[test]
+fn etcds_flags_restrict_as_in_etcd() {
+    let (directory, authority) = (Directory::new("tls-etcd"), Authority::new("first"));
+    let dir = directory.path();
+    fs::write(dir.join("ca.pem"), authority.pem()).expect("the directory is writable");
+    for name in ["n1", "good", "other"] {
+        authority.issue(name, 2999).write(dir, name);
+    }
+    let start = |name: &str, flags: &str| {
+        let (mut command, plain, port) = (quorate(), free_port(), free_port());
+        command.current_dir(dir).args(["--dialect=etcd", "--name", name, "--listen-peer-urls=http://127.0.0.1:0"]);
+        command.arg(format!("--listen-client-urls=http://127.0.0.1:{plain},https://127.0.0.1:{port}"));
+        command.args(["--heartbeat-interval=20", "--election-timeout=200"]).args(flags.split_whitespace());
+        let process = Process::start(command, &dir.join(format!("{name}.log")));
+        wait_ready(plain);
+        (process, port)
+    };
+    let (_node, port) = start(
+        "a",
+        "--cert-file=n1.pem --key-file=n1-key.pem --trusted-ca-file=ca.pem --client-cert-allowed-hostname=good \
+         --cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA",
+    );
+    for (flags, gets_in) in [
+        ("--cert good.pem --key good-key.pem", true),
+        ("--cert good.pem --key good-key.pem --tls-max 1.2 --ciphers ECDHE-ECDSA-CHACHA20-POLY1305", true),
+        ("--cert good.pem --key good-key.pem --tls-max 1.2 --ciphers ECDHE-ECDSA-AES128-GCM-SHA256", false),
+        ("--cert other.pem --key other-key.pem", false),
+        ("", false),
+    ] {
+        assert_eq!(curl(dir, port, "/livez", flags).is_ok(), gets_in, "{flags}");
+    }
+    let (_node, port) = start("b", "--auto-tls --tls-min-version=TLS1.3");
+    assert_eq!(curl(dir, port, "/livez", "--cacert b.etcd/fixtures/client/cert.pem"), Ok("ok".to_owned()));
+    assert!(curl(dir, port, "/livez", "--insecure --tls-max 1.2").is_err());
+}
