@@ -4,8 +4,24 @@
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+
+/// What the other end of a stream has proved to hold: a certificate of a trusted CA.
+pub trait Credential: Debug + Send + Sync {
+    /// The name of its holder.
+    fn common_name(&self) -> Option<&str>;
+
+    /// Whether it is valid for this host, or for that of this `host:port`.
+    fn covers(&self, addr: &str) -> bool;
+
+    /// Whether every machine has the host of this `host:port`, so that it says little about the holder.
+    fn is_shared_host(&self, addr: &str) -> bool;
+
+    /// Whose it is, for a message.
+    fn describe(&self) -> String;
+}
 
 /// The receiving half of a stream.
 pub trait ReadHalf: Send + 'static {
@@ -15,6 +31,11 @@ pub trait ReadHalf: Send + 'static {
     /// # Errors
     /// The stream is broken; nothing more will come.
     fn read(&mut self, buf: &mut BytesMut) -> impl Future<Output = io::Result<usize>> + Send;
+
+    /// That of the other end, if the stream has TLS.
+    fn credential(&self) -> Option<Arc<dyn Credential>> {
+        None
+    }
 }
 
 /// The sending half of a stream. Dropping it closes the stream.
@@ -34,7 +55,7 @@ pub trait Listener: Send + 'static {
     /// The accepted stream's sending half.
     type Write: WriteHalf;
 
-    /// Waits for the next stream; the string is the peer's address, for logs only.
+    /// Waits for the next stream; the string is the peer's `host:port`, for logs and limits.
     ///
     /// # Errors
     /// A failure of this one attempt; the listener stays usable.
@@ -69,6 +90,39 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
     /// # Errors
     /// The peer cannot be reached.
     fn connect(&self, addr: &str) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send;
+
+    /// Whether peers are asked to prove who they are.
+    fn is_protected(&self) -> bool {
+        false
+    }
+
+    /// Protects a new stream of [`Net::connect`]. `name` is the `host:port` that was looked up. May take arbitrarily long: the
+    /// caller sets the deadline.
+    ///
+    /// # Errors
+    /// [`PermissionDenied`](io::ErrorKind::PermissionDenied), with the reason, if one end does not accept the other. The first read
+    /// may fail so, too. Otherwise the stream is broken.
+    fn protect_dialled(
+        &self,
+        name: &str,
+        read: Self::Read,
+        write: Self::Write,
+    ) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send {
+        let _ = name;
+        std::future::ready(Ok((read, write)))
+    }
+
+    /// The same for a stream of [`Listener::accept`]. It reads a bounded number of bytes.
+    ///
+    /// # Errors
+    /// As [`Net::protect_dialled`].
+    fn protect_accepted(
+        &self,
+        read: Self::Read,
+        write: Self::Write,
+    ) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send {
+        std::future::ready(Ok((read, write)))
+    }
 
     /// Listens at an address.
     ///

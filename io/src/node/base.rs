@@ -11,11 +11,11 @@ use quorate_core::{LogId, Member, NodeId};
 use super::{NodeConfig, StopError, Storage};
 use crate::jobs::{Jobs, lock};
 use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
-use crate::raft::consensus::Consensus;
+use crate::raft::consensus::{Consensus, Members};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::reserve::{Reserve, replace_spending};
-use crate::transport::{Identity, Peers, Server, Target};
+use crate::transport::{Bindings, Identity, Known, Peers, Server, Target};
 
 /// See the [module](self).
 pub(crate) struct Base<P: Platform> {
@@ -53,6 +53,29 @@ impl<P: Platform> Base<P> {
     /// Where this node listens for peers.
     pub(crate) fn peer_addr(&self) -> String {
         lock(&self.server).as_ref().map_or_else(String::new, |server| server.local_addr().to_owned())
+    }
+
+    /// With TLS, binds these members to their certificates; while there are none, the nodes of the initial cluster.
+    pub(crate) fn bind_certificates(&self, members: &Members) {
+        if self.config.peer_tls.is_none() {
+            return;
+        }
+        let list = &self.config.initial_cluster.members;
+        let mut bindings = Bindings::default();
+        for (id, member) in members.all() {
+            // The list may be newer than the membership: an operator has moved the member.
+            let moved = list.get(&member.name).into_iter().flatten().filter(|addr| !member.peer_addrs.contains(addr));
+            let addrs = member.peer_addrs.iter().chain(moved).cloned().collect();
+            bindings.members.insert(id, Known { name: member.name.clone(), addrs });
+        }
+        if bindings.members.is_empty() {
+            bindings.listed =
+                list.iter().map(|(name, addrs)| Known { name: name.clone(), addrs: addrs.clone() }).collect();
+        }
+        self.identity.bind(bindings);
+        if let Some(server) = &*lock(&self.server) {
+            server.check_bindings();
+        }
     }
 
     /// Makes a small file of the data directory durable; does nothing in memory mode.

@@ -11,6 +11,8 @@ use quorate_core::StateMachine;
 pub(crate) use crate::tokio::RealDisk;
 pub(crate) use crate::tokio::{BoundListener, TokioPlatform};
 
+use crate::tokio::{Protection, warn_if_open};
+
 use super::backup::restore_on;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
 
@@ -76,8 +78,25 @@ fn start(
             config.bound_to(bound.addr());
             config.listener = Some(bound);
         }
-        let platform = TokioPlatform::listening(config.listener.take());
+        let platform = TokioPlatform::listening(config.listener.take(), protection(&config)?);
+        if let Some(dir) = config.storage.dir() {
+            warn_if_open(dir);
+        }
         let node = Node::start_on(platform, config, machine).await?;
         Ok(node.owned())
     })
+}
+
+fn protection(config: &NodeConfig) -> Result<Protection, StartError> {
+    let protection = Protection::new(config.peer_tls.as_ref(), config.peer_token.clone(), config.peer_mode);
+    let protection = protection.map_err(|error| StartError::Config(format!("TLS between peers: {error}")))?;
+    if let (Some(files), Err(why)) = (&config.peer_tls, protection.check_addresses(&config.peer_addrs)) {
+        let why = format!("TLS between peers: {}: {why}", files.cert.display());
+        // A node that is alone may stay so.
+        if config.listed_peers().chain(config.join_peers()).next().is_some() {
+            return Err(StartError::Config(why));
+        }
+        tracing::warn!("{why}");
+    }
+    Ok(protection)
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use openraft_rt::AsyncRuntime;
@@ -167,6 +167,37 @@ impl File for RealFile {
     }
 }
 
+/// Warns of a data directory that is open to every user of the machine. It is not changed: it may be a mount, or another user's. Rights
+/// of the group are left to the operator: Kubernetes gives them to a volume with `fsGroup`.
+pub(crate) fn warn_if_open(dir: &Path) {
+    const OF_OTHERS: u32 = 0o007;
+    if let Some(mode) = fs::metadata(dir).ok().map(|found| found.mode() & 0o777).filter(|mode| mode & OF_OTHERS != 0) {
+        let dir = dir.display();
+        tracing::warn!(
+            "other users of this machine have access to the data directory (mode {mode:04o}): chmod 700 {dir}"
+        );
+    }
+}
+
+/// Gives a file the rights that a umask has taken from its owner.
+fn undo_umask(file: fs::File) -> fs::File {
+    if file.metadata().is_ok_and(|found| found.mode() & FILE_MODE != FILE_MODE) {
+        // Some file systems have no modes.
+        let _ = file.set_permissions(fs::Permissions::from_mode(FILE_MODE));
+    }
+    file
+}
+
+/// Makes one directory, whatever the umask is.
+fn make_dir(dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir)?;
+    if fs::metadata(dir)?.mode() & DIR_MODE != DIR_MODE {
+        // Some file systems have no modes.
+        let _ = fs::set_permissions(dir, fs::Permissions::from_mode(DIR_MODE));
+    }
+    Ok(())
+}
+
 fn is_missing(path: &Path) -> bool {
     !path.as_os_str().is_empty() && fs::metadata(path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound)
 }
@@ -199,7 +230,8 @@ impl Disk for RealDisk {
             }
         }
         let file = options.open(path)?;
-        Ok(RealFile(file))
+        let may_be_new = matches!(mode, OpenMode::CreateNew | OpenMode::Create);
+        Ok(RealFile(if may_be_new { undo_umask(file) } else { file }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -214,6 +246,8 @@ impl Disk for RealDisk {
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let made: Vec<&Path> = dir.ancestors().take_while(|dir| is_missing(dir)).collect();
+        made.iter().rev().try_for_each(|dir| make_dir(dir))?;
+        // An error if something else has its name.
         fs::DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir)?;
         // All the way up: a kill may have come between an earlier creation and its sync.
         for dir in dir.ancestors().filter(|dir| !dir.as_os_str().is_empty()) {
@@ -255,7 +289,7 @@ impl Disk for RealDisk {
             Err(e) if matches!(e.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) => {
                 fs::File::open(&path).map_err(|_| e)?
             }
-            opened => opened?,
+            opened => undo_umask(opened?),
         };
         match file.try_lock() {
             Ok(()) => Ok(RealLock { dir: own, file, path, token: None }),

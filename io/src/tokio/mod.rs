@@ -7,7 +7,9 @@
 
 mod disk;
 mod net;
+mod protect;
 mod runtime;
+mod stream;
 pub mod tls;
 mod token_file;
 mod worker;
@@ -15,6 +17,10 @@ mod worker;
 pub use disk::{RealDisk, RealFile};
 pub use net::{BoundListener, TcpListener, TcpNet, connect, listen};
 pub use runtime::TokioRuntime;
+pub use stream::{PeerRead, PeerWrite};
+
+pub(crate) use disk::warn_if_open;
+pub(crate) use protect::Protection;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,8 +41,8 @@ pub struct TokioPlatform {
 
 impl TokioPlatform {
     /// For a node whose listener may be open already.
-    pub(crate) fn listening(listener: Option<BoundListener>) -> Self {
-        Self { net: TcpNet::listening(listener), ..Self::default() }
+    pub(crate) fn listening(listener: Option<BoundListener>, protection: Protection) -> Self {
+        Self { net: TcpNet::listening(listener, protection), ..Self::default() }
     }
 }
 

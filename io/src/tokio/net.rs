@@ -7,24 +7,16 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
 use futures_channel::oneshot;
 use futures_util::future::{select_ok, try_join_all};
 use socket2::{Domain, Socket, Type};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
+use super::protect::Protection;
+use super::stream::{self, PeerRead, PeerWrite, plain_halves};
 use super::thread;
 use crate::jobs::lock;
-use crate::net::{Listener, Net, ReadHalf, WriteHalf};
-
-/// Pieces are copied together up to this many bytes, so that a burst of small frames is one system call. Also the size of a
-/// buffer to read into.
-const COALESCE_BYTES: usize = 64 << 10;
-/// A buffer with less room than this is replaced by a new one. Entries that are kept are slices of their buffer: one
-/// buffer for each small read would take many times the space of its entries.
-const READ_BYTES_MIN: usize = 4 << 10;
+use crate::net::{Listener, Net};
 
 /// After this long another address is tried as well (RFC 8305 §5).
 const STAGGER: Duration = Duration::from_millis(250);
@@ -37,11 +29,23 @@ const BACKLOG: i32 = 1024;
 #[derive(Clone, Debug, Default)]
 pub struct TcpNet {
     bound: Option<BoundListener>,
+    protection: Protection,
 }
 
 impl TcpNet {
-    pub(super) fn listening(bound: Option<BoundListener>) -> Self {
-        Self { bound }
+    pub(super) fn listening(bound: Option<BoundListener>, protection: Protection) -> Self {
+        Self { bound, protection }
+    }
+
+    fn warn_if_open(&self, listener: &TcpListener) {
+        let mut addrs = listener.0.iter().filter_map(|one| one.local_addr().ok());
+        if let Some(addr) = addrs.find(|addr| !addr.ip().to_canonical().is_loopback())
+            && let Some(gap) = self.protection.gap()
+        {
+            tracing::warn!(
+                "ANYONE WHO REACHES {addr} CAN READ AND CHANGE ALL DATA: this node listens there for peers {gap}"
+            );
+        }
     }
 }
 
@@ -79,50 +83,15 @@ impl BoundListener {
 #[derive(Debug)]
 pub struct TcpListener(Vec<tokio::net::TcpListener>);
 
-impl ReadHalf for OwnedReadHalf {
-    async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
-        if buf.capacity() - buf.len() < READ_BYTES_MIN {
-            buf.reserve(COALESCE_BYTES);
-        }
-        self.read_buf(buf).await
-    }
-}
-
-impl WriteHalf for OwnedWriteHalf {
-    async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
-        if let [single] = data.as_slice() {
-            return self.write_all(single).await;
-        }
-        let mut together = BytesMut::new();
-        for piece in data {
-            if together.len() + piece.len() > COALESCE_BYTES && !together.is_empty() {
-                self.write_all(&together).await?;
-                together.clear();
-            }
-            if piece.len() > COALESCE_BYTES {
-                self.write_all(&piece).await?;
-            } else {
-                together.extend_from_slice(&piece);
-            }
-        }
-        self.write_all(&together).await
-    }
-}
-
-fn split(stream: TcpStream) -> io::Result<(OwnedReadHalf, OwnedWriteHalf)> {
-    stream.set_nodelay(true)?;
-    Ok(stream.into_split())
-}
-
 impl Listener for TcpListener {
-    type Read = OwnedReadHalf;
-    type Write = OwnedWriteHalf;
+    type Read = PeerRead;
+    type Write = PeerWrite;
 
-    async fn accept(&mut self) -> io::Result<(OwnedReadHalf, OwnedWriteHalf, String)> {
+    async fn accept(&mut self) -> io::Result<(PeerRead, PeerWrite, String)> {
         let next =
             poll_fn(|cx| self.0.iter().map(|one| one.poll_accept(cx)).find(Poll::is_ready).unwrap_or(Poll::Pending));
         let (stream, peer) = next.await?;
-        let (read, write) = split(stream)?;
+        let (read, write) = plain_halves(stream)?;
         // A socket that listens for both families reports IPv4 addresses as IPv6: turned back here.
         Ok((read, write, SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string()))
     }
@@ -133,23 +102,38 @@ impl Listener for TcpListener {
 }
 
 impl Net for TcpNet {
-    type Read = OwnedReadHalf;
-    type Write = OwnedWriteHalf;
+    type Read = PeerRead;
+    type Write = PeerWrite;
     type Listener = TcpListener;
 
     async fn look_up(&self, addr: &str) -> io::Result<Vec<String>> {
         Ok(by_turns(resolve(addr).await?).iter().map(SocketAddr::to_string).collect())
     }
 
-    async fn connect(&self, addr: &str) -> io::Result<(OwnedReadHalf, OwnedWriteHalf)> {
-        split(TcpStream::connect(addr).await?)
+    async fn connect(&self, addr: &str) -> io::Result<(PeerRead, PeerWrite)> {
+        plain_halves(TcpStream::connect(addr).await?)
+    }
+
+    fn is_protected(&self) -> bool {
+        self.protection.is_any()
+    }
+
+    // In memory of their own: a handshake of TLS takes kilobytes, which the task would keep for as long as its connection.
+    async fn protect_dialled(&self, name: &str, read: PeerRead, write: PeerWrite) -> io::Result<(PeerRead, PeerWrite)> {
+        Box::pin(self.protection.dialled(name, stream::Socket::join(read, write)?)).await
+    }
+
+    async fn protect_accepted(&self, read: PeerRead, write: PeerWrite) -> io::Result<(PeerRead, PeerWrite)> {
+        Box::pin(self.protection.accepted(stream::Socket::join(read, write)?)).await
     }
 
     async fn listen(&self, addr: &str) -> io::Result<TcpListener> {
-        if let Some(bound) = self.bound.as_ref().and_then(|bound| bound.take(addr)) {
-            return tokio::net::TcpListener::from_std(bound).map(|only| TcpListener(vec![only]));
-        }
-        try_join_all(addr.split(',').map(listen)).await.map(TcpListener)
+        let listener = TcpListener(match self.bound.as_ref().and_then(|bound| bound.take(addr)) {
+            Some(bound) => vec![tokio::net::TcpListener::from_std(bound)?],
+            None => try_join_all(addr.split(',').map(listen)).await?,
+        });
+        self.warn_if_open(&listener);
+        Ok(listener)
     }
 }
 

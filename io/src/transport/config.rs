@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct TransportConfig {
     /// How long connecting to one address may take, in milliseconds. Default 1000.
     pub connect_ms: u64,
-    /// How long a handshake may take, on either side, in milliseconds. Default 2000.
+    /// How long a handshake may take, with that of TLS or of the token, on either side, in milliseconds. Default 2000.
     pub handshake_ms: u64,
     /// After the first failed dial, how long calls fail at once before the next dial, in milliseconds. It doubles with
     /// every failure; up to half of it is taken off at random. Default 20.
@@ -36,7 +36,8 @@ pub struct TransportConfig {
     /// How many requests of one connection are worked on together; more are refused, unless they are Raft's. Default
     /// 8192, as many as a node takes from its own clients.
     pub requests_max: usize,
-    /// How many accepted connections may be in the handshake. Default 64.
+    /// How many accepted connections may be in the handshake. With TLS or a token one host has a quarter of them at most, and a
+    /// new one ends the oldest of the host that has most. Default 64.
     pub handshakes_max: usize,
     /// How many accepted connections there may be. Default 1024.
     pub connections_max: usize,

@@ -16,6 +16,7 @@ use super::config::{TransportConfig, ms};
 use super::handshake::{Dialled, Identity, shake_hands};
 use super::names::Names;
 use super::{NotSent, Target};
+use crate::net::Net;
 use crate::platform::Platform;
 
 /// After this long without a result the next address is tried, too (RFC 8305 §5).
@@ -37,20 +38,23 @@ struct Untried {
     /// Ordered by whether it is avoided, by the position of its name on the list, and by its position among the addresses of the
     /// name.
     order: BTreeMap<(bool, usize, usize), String>,
-    seen: BTreeSet<String>,
+    /// An address is tried once; with TLS once for each name, since the certificate may have only one of them.
+    seen: BTreeSet<(String, Option<usize>)>,
+    is_protected: bool,
 }
 
 impl Untried {
     fn add(&mut self, name: usize, found: Vec<String>, avoided: &BTreeSet<String>) {
         for (place, addr) in found.into_iter().enumerate() {
-            if self.seen.insert(addr.clone()) {
+            if self.seen.insert((addr.clone(), self.is_protected.then_some(name))) {
                 self.order.insert((avoided.contains(&addr), name, place), addr);
             }
         }
     }
 
-    fn next(&mut self) -> Option<String> {
-        self.order.pop_first().map(|(_, addr)| addr)
+    /// With the position of its name.
+    fn next(&mut self) -> Option<(usize, String)> {
+        self.order.pop_first().map(|((_, name, _), addr)| (name, addr))
     }
 }
 
@@ -69,12 +73,12 @@ impl<P: Platform> Dialler<P> {
         };
         let mut look_ups: FuturesUnordered<_> = to.addrs.iter().enumerate().map(look_up).collect();
         let mut attempts: FuturesUnordered<BoxFuture<'_, DialOutcome<P>>> = FuturesUnordered::new();
-        let mut waiting = Untried::default();
+        let mut waiting = Untried { is_protected: self.net.is_protected(), ..Untried::default() };
         let mut failed = Failed(None);
         let mut is_due = true;
         loop {
-            if is_due && let Some(addr) = waiting.next() {
-                attempts.push(self.attempt(addr, to, purpose).boxed());
+            if is_due && let Some((name, addr)) = waiting.next() {
+                attempts.push(self.attempt(&to.addrs[name], addr, to, purpose).boxed());
                 is_due = false;
             }
             if attempts.is_empty() && look_ups.is_empty() {
@@ -103,10 +107,10 @@ impl<P: Platform> Dialler<P> {
         }
     }
 
-    async fn attempt(&self, addr: String, to: &Target, purpose: Purpose) -> DialOutcome<P> {
+    async fn attempt(&self, name: &str, addr: String, to: &Target, purpose: Purpose) -> DialOutcome<P> {
         let Self { net, identity, config, .. } = self;
         let whom = (to.node, identity.wanted(to.node, &to.addrs));
-        let dialled = shake_hands::<P::Runtime, P::Net>(net, identity, config, &addr, whom, purpose).await;
+        let dialled = shake_hands::<P::Runtime, P::Net>(net, identity, config, (name, &addr), whom, purpose).await;
         (addr, dialled)
     }
 }
@@ -137,7 +141,7 @@ impl Failed {
     fn note(&mut self, error: NotSent) {
         let weight = |error: &NotSent| match error {
             NotSent::Refused(refusal) if is_of_another(refusal) => 0,
-            NotSent::Refused(_) | NotSent::Distrusted(_) => 2,
+            NotSent::Refused(_) | NotSent::Distrusted(_) | NotSent::Unproven(_) => 2,
             _ => 1,
         };
         if self.0.as_ref().is_none_or(|before| weight(&error) > weight(before)) {

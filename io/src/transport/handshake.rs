@@ -14,12 +14,13 @@ use quorate_core::wire::{
 use quorate_core::{ClusterId, LogId, NodeId};
 
 use super::NotSent;
+use super::binding::Bindings;
 use super::config::{TransportConfig, ms};
 use super::known::{KnownPeers, Presence};
 use super::queue::Signal;
 use super::traffic::{Metered, Traffic};
 use crate::jobs::lock;
-use crate::net::{Net, ReadHalf, WriteHalf};
+use crate::net::{Credential, Net, ReadHalf, WriteHalf};
 
 /// This node's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +50,7 @@ struct Shared {
     refused: Mutex<Option<Refusal>>,
     is_refused: Signal,
     wanted: Mutex<WantedPeers>,
+    bindings: Mutex<Bindings>,
 }
 
 /// Whom this node looks for.
@@ -64,7 +66,19 @@ impl Identity {
     pub fn new(identity: LocalIdentity) -> Self {
         let (local, refused) = (Mutex::new(identity), Mutex::default());
         let (known, is_refused, wanted) = (KnownPeers::default(), Signal::new(), Mutex::default());
-        Self(Arc::new(Shared { local, known, traffic: Traffic::default(), refused, is_refused, wanted }))
+        let (traffic, bindings) = (Traffic::default(), Mutex::default());
+        Self(Arc::new(Shared { local, known, traffic, refused, is_refused, wanted, bindings }))
+    }
+
+    /// Handshakes from now on take these nodes only with their own certificates.
+    pub(crate) fn bind(&self, bindings: Bindings) {
+        *lock(&self.0.bindings) = bindings;
+    }
+
+    /// Whether the other end of a connection may speak as this peer. Without TLS any may.
+    pub(super) fn check_binding(&self, peer: &PeerIdentity, credential: Option<&dyn Credential>) -> Result<(), String> {
+        let Some(credential) = credential else { return Ok(()) };
+        lock(&self.0.bindings).check(peer.node_id, &peer.name, peer.cluster_id, credential)
     }
 
     /// What handshakes say from now on about the node that is to be reached: a member, or the removed one that was at an address.
@@ -177,17 +191,17 @@ pub(super) struct Dialled<N: Net> {
     pub(super) presence: Presence,
 }
 
-/// Connects to an address and shakes hands. The node with the id that is expected is `wanted` there.
+/// Connects to an address that a name stands for, and shakes hands. The node with the id that is expected is `wanted` there.
 pub(super) async fn shake_hands<R: AsyncRuntime, N: Net>(
     net: &N,
     identity: &Identity,
     config: &TransportConfig,
-    addr: &str,
+    (host, addr): (&str, &str),
     (expect, wanted): (Option<NodeId>, Option<Wanted>),
     purpose: Purpose,
 ) -> Result<Dialled<N>, NotSent> {
     let unreachable = |e: &dyn std::fmt::Display| NotSent::Unreachable(format!("{addr}: {e}"));
-    let (mut read, mut write) = R::timeout(ms(config.connect_ms), net.connect(addr))
+    let (read, write) = R::timeout(ms(config.connect_ms), net.connect(addr))
         .await
         .map_err(|_| unreachable(&"timeout while connecting"))?
         .map_err(|e| unreachable(&e))?;
@@ -205,16 +219,20 @@ pub(super) async fn shake_hands<R: AsyncRuntime, N: Net>(
     };
     let said_wanted = wanted.is_some();
     let shake = async {
+        let (mut read, mut write) = net.protect_dialled(host, read, write).await?;
         let payload = hello.encode().into_iter().chain(wanted.map(|wanted| wanted.encode())).collect();
         write.write(small_frame(FrameKind::Hello, 0, 0, payload)).await?;
         let mut buf = BytesMut::new();
         let frame = read_handshake(&mut read, &mut buf).await?;
-        io::Result::Ok((frame, buf))
+        io::Result::Ok((read, write, frame, buf))
     };
-    let (frame, buf) = R::timeout(ms(config.handshake_ms), shake)
+    let (read, write, frame, buf) = R::timeout(ms(config.handshake_ms), shake)
         .await
         .map_err(|_| unreachable(&"timeout in the handshake"))?
-        .map_err(|e| unreachable(&e))?;
+        .map_err(|e| match e.kind() {
+            io::ErrorKind::PermissionDenied => NotSent::Unproven(format!("{host}: {e}")),
+            _ => unreachable(&e),
+        })?;
     let welcome = match frame.kind {
         FrameKind::Welcome => Welcome::decode(frame.payload).map_err(|e| unreachable(&e))?,
         FrameKind::Refused => {
@@ -234,6 +252,8 @@ pub(super) async fn shake_hands<R: AsyncRuntime, N: Net>(
         let text = format!("{addr} belongs to cluster {}, this node to {}", peer.cluster_id, hello.cluster_id);
         return Err(NotSent::Refused(Refusal::new(RefusalCode::OtherCluster, text)));
     }
+    let bound = identity.check_binding(&peer, read.credential().as_deref());
+    bound.map_err(|why| NotSent::Unproven(format!("{host}: {why}")))?;
     let presence = identity.known().admit(peer.node_id, &peer.process).map_err(NotSent::Distrusted)?;
     let (read, write) = identity.traffic().meter(peer.node_id, read, write);
     Ok(Dialled { read, write, buf, peer, local_cluster: hello.cluster_id, said_wanted, presence })

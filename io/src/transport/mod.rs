@@ -17,6 +17,7 @@
 //! that of all its requests that have no answer.
 
 mod append;
+mod binding;
 mod client;
 mod config;
 mod connection;
@@ -27,6 +28,7 @@ mod names;
 mod queue;
 mod server;
 mod snapshot;
+mod strangers;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -35,6 +37,7 @@ use quorate_core::wire::{Refusal, RefusalCode};
 
 pub use append::AppendStream;
 pub(crate) use append::check_answer;
+pub(crate) use binding::{Bindings, Known};
 pub use client::{Peers, Target};
 pub use config::TransportConfig;
 pub use handshake::{Identity, LocalIdentity, PeerIdentity};
@@ -68,6 +71,11 @@ impl CallError {
         self.refusal().is_some_and(|refusal| refusal.code == RefusalCode::Removed)
     }
 
+    /// Whether the peer is there, and one of the two does not accept the other.
+    pub fn is_rejection(&self) -> bool {
+        matches!(self, Self::NotSent(NotSent::Refused(_) | NotSent::Unproven(_)))
+    }
+
     /// Why the peer refuses to talk to this node, if it does.
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
@@ -89,6 +97,9 @@ pub enum NotSent {
     /// This node refuses to talk to the process that answers for the peer: see [`quorate_core::process`].
     #[error("the process that answers for the peer is {0}")]
     Distrusted(Refusal),
+    /// One of the two does not accept the certificate or the token of the other.
+    #[error("{0}")]
+    Unproven(String),
     /// There was no connection within the request's deadline.
     #[error("timeout while connecting")]
     Timeout,

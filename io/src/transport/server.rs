@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, unfold};
-use openraft_rt::{AsyncRuntime, Select2};
+use openraft_rt::{AsyncRuntime, Select2, Select3};
 use quorate_core::snapshot::ResumePoint;
 use quorate_core::wire::{
     Answer, AppendRequest, AppendResponse, Begun, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, Hello, PullRequest,
@@ -24,9 +24,10 @@ use super::connection::{Outbox, write_frames};
 use super::handshake::{Identity, PeerIdentity, clusters_differ, read_handshake, small_frame};
 use super::known::Presence;
 use super::queue::{PushError, Queue, Signal, detach};
+use super::strangers::{Places, RefusalLog};
 use crate::jobs::lock;
-use crate::net::{Listener, Net, ReadHalf, WriteHalf};
-use crate::platform::Platform;
+use crate::net::{Credential, Listener, Net, ReadHalf, WriteHalf};
+use crate::platform::{Moment, Platform};
 
 /// Longer payloads are not copied out of the buffer that they came in, since that is not much larger.
 const SMALL_BYTES_MAX: usize = 16 << 10;
@@ -95,7 +96,8 @@ pub struct Server {
 
 struct Shared {
     closed: Signal,
-    handshakes: AtomicUsize,
+    identity: Identity,
+    handshakes: Places,
     connections: Mutex<Connections>,
 }
 
@@ -132,9 +134,10 @@ impl Server {
         let listener = platform.net().listen(addr).await?;
         let addr = listener.local_addr()?;
         let connections = Mutex::default();
-        let shared = Arc::new(Shared { closed: Signal::new(), handshakes: AtomicUsize::new(0), connections });
+        let handshakes = Places::new(config.handshakes_max, platform.net().is_protected());
+        let shared = Arc::new(Shared { closed: Signal::new(), identity: identity.clone(), handshakes, connections });
         let context = Arc::new(Context { identity, config, service, shared: shared.clone() });
-        detach::<P::Runtime>(accept::<P, S>(listener, context));
+        detach::<P::Runtime>(accept::<P, S>(platform.net().clone(), listener, context));
         Ok(Self { addr, shared })
     }
 
@@ -148,6 +151,15 @@ impl Server {
         let connections = lock(&self.shared.connections);
         for (id, connection) in connections.open.values() {
             if *id == node {
+                connection.close();
+            }
+        }
+    }
+
+    /// Closes the connections of nodes that were not known when they dialled, and do not have the certificate that they are now bound to.
+    pub(crate) fn check_bindings(&self) {
+        for (_, connection) in lock(&self.shared.connections).open.values() {
+            if self.shared.identity.check_binding(&connection.peer, connection.credential.as_deref()).is_err() {
                 connection.close();
             }
         }
@@ -178,10 +190,15 @@ impl Drop for Counted<'_> {
     }
 }
 
-async fn accept<P: Platform, S: PeerService>(mut listener: <P::Net as Net>::Listener, context: Arc<Context<S>>) {
+async fn accept<P: Platform, S: PeerService>(
+    net: P::Net,
+    mut listener: <P::Net as Net>::Listener,
+    context: Arc<Context<S>>,
+) {
     /// Time for file descriptors to become free.
     const PAUSE_MS: u64 = 50;
     let mut closed = context.shared.closed.subscribe();
+    let refusals = Arc::new(RefusalLog::<Moment<P>>::new());
     loop {
         let (read, write, from) = match P::Runtime::select2(&mut closed, listener.accept()).await {
             Select2::First(_) => return,
@@ -194,25 +211,29 @@ async fn accept<P: Platform, S: PeerService>(mut listener: <P::Net as Net>::List
         };
         let shared = &context.shared;
         let full = lock(&shared.connections).open.len() >= context.config.connections_max;
-        if full || shared.handshakes.load(Ordering::SeqCst) >= context.config.handshakes_max {
-            tracing::warn!(from, "refused a connection to the peer address: too many are open");
+        let Some(mut place) = (!full).then(|| shared.handshakes.take(&from)).flatten() else {
+            refusals.tell(&from, "too many are open");
             continue;
-        }
-        shared.handshakes.fetch_add(1, Ordering::SeqCst);
-        let context = context.clone();
+        };
+        let (context, net, refusals) = (context.clone(), net.clone(), refusals.clone());
         detach::<P::Runtime>(async move {
-            let shared = context.shared.clone();
-            let handshake = Counted(&shared.handshakes);
-            let mut closed = shared.closed.subscribe();
-            let limit = ms(context.config.handshake_ms);
-            let welcome = P::Runtime::timeout(limit, welcome(&context, read, write));
-            let welcomed = match P::Runtime::select2(&mut closed, welcome).await {
-                Select2::First(_) => return,
-                Select2::Second(Ok(Ok(welcomed))) => welcomed,
-                Select2::Second(Ok(Err(e))) => return tracing::debug!(from, error = %e, "connection refused"),
-                Select2::Second(Err(_)) => return tracing::debug!(from, "no handshake in time"),
+            let mut closed = context.shared.closed.subscribe();
+            let shake = async {
+                let (read, write) = net.protect_accepted(read, write).await?;
+                welcome(&context, read, write).await
             };
-            drop(handshake);
+            let shake = P::Runtime::timeout(ms(context.config.handshake_ms), shake);
+            let welcomed = match P::Runtime::select3(&mut closed, place.lost(), shake).await {
+                Select3::First(_) => return,
+                Select3::Second(()) => return refusals.tell(&from, "too many handshakes are under way"),
+                Select3::Third(Ok(Ok(welcomed))) => welcomed,
+                Select3::Third(Ok(Err(e))) if e.kind() == io::ErrorKind::PermissionDenied => {
+                    return refusals.tell(&from, &e.to_string());
+                }
+                Select3::Third(Ok(Err(e))) => return tracing::debug!(from, error = %e, "connection refused"),
+                Select3::Third(Err(_)) => return tracing::debug!(from, "no handshake in time"),
+            };
+            drop(place);
             serve::<P::Runtime, S>(context, welcomed, from).await;
         });
     }
@@ -227,25 +248,31 @@ struct Welcomed<R, W> {
     presence: Presence,
 }
 
-/// Shakes hands.
+/// Shakes hands. A certificate that is not the peer's is [`PermissionDenied`](io::ErrorKind::PermissionDenied).
 async fn welcome<S: PeerService, R: ReadHalf, W: WriteHalf>(
     context: &Context<S>,
     mut read: R,
     mut write: W,
-) -> Result<Welcomed<R, W>, String> {
+) -> io::Result<Welcomed<R, W>> {
     let mut buf = BytesMut::new();
-    let frame = read_handshake(&mut read, &mut buf).await.map_err(|e| e.to_string())?;
+    let frame = read_handshake(&mut read, &mut buf).await?;
     if frame.kind != FrameKind::Hello {
-        return Err("not a handshake".to_owned());
+        return Err(io::Error::other("not a handshake"));
     }
-    let wanted = Wanted::decode(frame.payload.clone()).map_err(|e| e.to_string())?;
-    let hello = Hello::decode(frame.payload).map_err(|e| e.to_string())?;
+    let wanted = Wanted::decode(frame.payload.clone()).map_err(io::Error::other)?;
+    let hello = Hello::decode(frame.payload).map_err(io::Error::other)?;
+    let Hello { cluster_id, node_id, process, .. } = hello;
+    let peer = PeerIdentity { node_id, cluster_id, process, name: hello.name.clone() };
+    // First: judging a hello changes what this node believes of the peer.
+    if let Err(why) = context.identity.check_binding(&peer, read.credential().as_deref()) {
+        write.write(small_frame(FrameKind::Refused, 0, 0, Refusal::new(RefusalCode::Other, &why).encode())).await?;
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    }
     let (version, presence) = match judge(context, &hello, wanted.as_ref()) {
         Ok(judged) => judged,
         Err(refusal) => {
-            let frame = small_frame(FrameKind::Refused, 0, 0, refusal.encode());
-            write.write(frame).await.map_err(|e| e.to_string())?;
-            return Err(format!("node {} ({}): {refusal}", hello.node_id, hello.name));
+            write.write(small_frame(FrameKind::Refused, 0, 0, refusal.encode())).await?;
+            return Err(io::Error::other(format!("node {} ({}): {refusal}", hello.node_id, hello.name)));
         }
     };
     let local = context.identity.get();
@@ -256,9 +283,7 @@ async fn welcome<S: PeerService, R: ReadHalf, W: WriteHalf>(
         process: local.process,
         name: local.name,
     };
-    write.write(small_frame(FrameKind::Welcome, 0, 0, welcome.encode())).await.map_err(|e| e.to_string())?;
-    let Hello { cluster_id, node_id, process, name, .. } = hello;
-    let peer = PeerIdentity { node_id, cluster_id, process, name };
+    write.write(small_frame(FrameKind::Welcome, 0, 0, welcome.encode())).await?;
     Ok(Welcomed { read, write, buf, peer, presence })
 }
 
@@ -315,6 +340,8 @@ impl LaneIn {
 
 /// The accepting side of one connection.
 struct Accepted {
+    peer: PeerIdentity,
+    credential: Option<Arc<dyn Credential>>,
     outbox: Outbox,
     closed: Signal,
     /// Until it is closed.
@@ -399,8 +426,11 @@ async fn serve<R: AsyncRuntime, S: PeerService>(
     from: String,
 ) {
     let Welcomed { read, write, buf, peer, presence } = welcomed;
+    let credential = read.credential();
     let (read, write) = context.identity.traffic().meter(peer.node_id, read, write);
     let connection = Arc::new(Accepted {
+        peer: peer.clone(),
+        credential,
         // An answer for each request that is taken, and room for what streams answer.
         outbox: Queue::new(
             context.config.queue_frames_max.saturating_add(context.config.requests_max),

@@ -258,10 +258,12 @@ impl<P: Platform> MemberChanges<P> {
                 }
             }
             _ if from.cluster_id != cluster => return not_ready("not members of the same cluster"),
+            // Its record says which certificates are a member's.
+            MemberAction::Moved { id, .. } if id != from.node_id => {
+                return invalid("only a member itself says that it has moved");
+            }
             action => {
-                if let MemberAction::Moved { id, peer_addrs, .. } = &action
-                    && *id == from.node_id
-                {
+                if let MemberAction::Moved { id, peer_addrs, .. } = &action {
                     // Also if this node does not lead: there may be no leader before it has asked that node for its vote.
                     self.base.transport.hint(Some(*id), peer_addrs);
                 }
@@ -291,6 +293,7 @@ impl<P: Platform> MemberChanges<P> {
         let mut before: Option<Members> = None;
         loop {
             let roles = watch.newest();
+            self.base.bind_certificates(&roles.members);
             for (id, member) in roles.others() {
                 // Only as further addresses: names are no identities. But the list may be newer than the membership.
                 let listed = listed.get(&member.name).into_iter().flatten();

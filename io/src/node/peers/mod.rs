@@ -147,7 +147,7 @@ impl<P: Platform> PeerWatch<P> {
             }
             Err(error) => {
                 peer.misses();
-                let level = if error.refusal().is_some() { Level::WARN } else { Level::INFO };
+                let level = if error.is_rejection() { Level::WARN } else { Level::INFO };
                 peer.missing.miss(MissingPeer { name, peer_addrs: target.addrs.clone(), why: why(error) }, Some(level))
             }
         };

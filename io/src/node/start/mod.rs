@@ -302,6 +302,7 @@ impl<P: Platform> Node<P> {
 async fn listen<P: Platform>(node: &Node<P>, quiet: Option<Duration>) -> Result<(), StartError> {
     let inner = &node.inner;
     let addr = inner.base.config.peer_listen.clone().unwrap_or_default();
+    inner.base.bind_certificates(&inner.base.consensus.members());
     let service = Arc::new(Service::new(inner, quiet));
     let transport = inner.base.config.transport.clone();
     let server = Server::start(&inner.base.platform, &addr, inner.base.identity.clone(), transport, service).await;

@@ -42,6 +42,7 @@ pub fn check(files: &TlsFiles) -> Result<Certificate, TlsError> {
     Ok(own.certificate)
 }
 
+#[allow(deprecated, reason = "ring has no post-quantum key exchange; the provider that has one needs cmake")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -60,7 +60,11 @@ impl PeerTls {
         self.0.loaded().certificate
     }
 
-    pub(crate) fn explain(&self, error: &io::Error) -> String {
-        self.0.explain(error)
+    /// An error of TLS in plain words, as a denial; others as they are.
+    pub(crate) fn explained(&self, error: io::Error) -> io::Error {
+        match error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) {
+            true => io::Error::new(io::ErrorKind::PermissionDenied, self.0.explain(&error)),
+            false => error,
+        }
     }
 }

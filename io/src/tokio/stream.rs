@@ -1,0 +1,259 @@
+//! The halves of a connection between peers, with TLS or without.
+
+use std::io::{self, IoSlice};
+use std::net::{IpAddr, Shutdown};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::{Bytes, BytesMut};
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio_rustls::TlsStream;
+
+use super::tls::{Certificate, PeerTls, host_of};
+use crate::jobs::lock;
+use crate::net::{Credential, ReadHalf, WriteHalf};
+
+/// Pieces are copied together up to this many bytes, so that a burst of small frames is one system call. Also the size of a
+/// buffer to read into.
+const COALESCE_BYTES: usize = 64 << 10;
+/// A buffer with less room than this is replaced by a new one. Entries that are kept are slices of their buffer: one
+/// buffer for each small read would take many times the space of its entries.
+const READ_BYTES_MIN: usize = 4 << 10;
+/// After this many bytes nothing more is read of an end that has not proved who it is. A chain of certificates has a few KiB.
+const UNPROVEN_BYTES_MAX: usize = 64 << 10;
+
+/// The receiving half of a connection.
+#[derive(Debug)]
+pub struct PeerRead(Read);
+
+/// The sending half of a connection.
+#[derive(Debug)]
+pub struct PeerWrite(Write);
+
+#[derive(Debug)]
+enum Read {
+    Plain { put_back: Vec<u8>, half: OwnedReadHalf },
+    Secure { stream: Secure, certificate: Arc<Certificate>, tls: PeerTls },
+}
+
+#[derive(Debug)]
+enum Write {
+    Plain(OwnedWriteHalf),
+    Secure(Sending),
+}
+
+#[derive(Debug)]
+struct Sending(Secure);
+
+pub(super) fn plain_halves(stream: TcpStream) -> io::Result<(PeerRead, PeerWrite)> {
+    stream.set_nodelay(true)?;
+    let (read, write) = stream.into_split();
+    Ok(Socket::of(read, write).into_halves())
+}
+
+/// `certificate` is that of the other end.
+pub(super) fn secure_halves(
+    mut stream: TlsStream<Socket>,
+    certificate: Certificate,
+    tls: &PeerTls,
+) -> (PeerRead, PeerWrite) {
+    stream.get_mut().0.bytes_left = None;
+    let stream = Secure(Arc::new(Mutex::new(stream)));
+    let read = Read::Secure { stream: stream.clone(), certificate: Arc::new(certificate), tls: tls.clone() };
+    (PeerRead(read), PeerWrite(Write::Secure(Sending(stream))))
+}
+
+impl ReadHalf for PeerRead {
+    async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
+        if buf.capacity() - buf.len() < READ_BYTES_MIN {
+            buf.reserve(COALESCE_BYTES);
+        }
+        match &mut self.0 {
+            Read::Plain { put_back, half } if put_back.is_empty() => half.read_buf(buf).await,
+            Read::Plain { put_back, .. } => {
+                buf.extend_from_slice(put_back);
+                Ok(std::mem::take(put_back).len())
+            }
+            Read::Secure { stream, tls, .. } => match stream.read_buf(buf).await {
+                // A process that is killed does not end TLS. Frames have lengths, so none is taken for whole that is not.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
+                read => read.map_err(|error| tls.explained(error)),
+            },
+        }
+    }
+
+    fn credential(&self) -> Option<Arc<dyn Credential>> {
+        match &self.0 {
+            Read::Plain { .. } => None,
+            Read::Secure { certificate, .. } => Some(certificate.clone()),
+        }
+    }
+}
+
+impl WriteHalf for PeerWrite {
+    async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
+        match &mut self.0 {
+            Write::Plain(half) => write_together(half, data).await,
+            Write::Secure(Sending(stream)) => {
+                write_together(stream, data).await?;
+                stream.flush().await
+            }
+        }
+    }
+}
+
+async fn write_together(to: &mut (impl AsyncWrite + Unpin), data: Vec<Bytes>) -> io::Result<()> {
+    if let [single] = data.as_slice() {
+        return to.write_all(single).await;
+    }
+    let mut together = BytesMut::new();
+    for piece in data {
+        if together.len() + piece.len() > COALESCE_BYTES && !together.is_empty() {
+            to.write_all(&together).await?;
+            together.clear();
+        }
+        if piece.len() > COALESCE_BYTES {
+            to.write_all(&piece).await?;
+        } else {
+            together.extend_from_slice(&piece);
+        }
+    }
+    to.write_all(&together).await
+}
+
+impl Drop for Sending {
+    /// Ends this direction, as dropping a plain half does, although the receiving half keeps the socket.
+    fn drop(&mut self) {
+        let mut stream = lock(&self.0.0);
+        if Pin::new(&mut *stream).poll_shutdown(&mut Context::from_waker(Waker::noop())).is_pending() {
+            // An error only says that it is closed already.
+            let _ = SockRef::from(stream.get_ref().0.write.as_ref()).shutdown(Shutdown::Write);
+        }
+    }
+}
+
+impl Credential for Certificate {
+    fn common_name(&self) -> Option<&str> {
+        self.common_name.as_deref()
+    }
+
+    fn covers(&self, addr: &str) -> bool {
+        self.is_valid_for(host_of(addr))
+    }
+
+    fn is_shared_host(&self, addr: &str) -> bool {
+        let host = host_of(addr);
+        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+
+    fn describe(&self) -> String {
+        format!("{:?}, valid for {}", self.subject, self.listed_names())
+    }
+}
+
+/// A connection before it is protected, and below TLS.
+#[derive(Debug)]
+pub(super) struct Socket {
+    /// Read already, and to be read again.
+    put_back: Vec<u8>,
+    read: OwnedReadHalf,
+    write: OwnedWriteHalf,
+    /// Until the other end has proved who it is.
+    bytes_left: Option<usize>,
+}
+
+impl Socket {
+    fn of(read: OwnedReadHalf, write: OwnedWriteHalf) -> Self {
+        Self { put_back: Vec::new(), read, write, bytes_left: Some(UNPROVEN_BYTES_MAX) }
+    }
+
+    /// Of the halves of a new connection.
+    pub(super) fn join(read: PeerRead, write: PeerWrite) -> io::Result<Self> {
+        match (read.0, write.0) {
+            (Read::Plain { put_back, half }, Write::Plain(write)) => Ok(Self { put_back, ..Self::of(half, write) }),
+            _ => Err(io::Error::other("this connection is protected already")),
+        }
+    }
+
+    pub(super) fn put_back(&mut self, bytes: &[u8]) {
+        self.put_back = [bytes, &self.put_back].concat();
+    }
+
+    pub(super) fn into_halves(self) -> (PeerRead, PeerWrite) {
+        (PeerRead(Read::Plain { put_back: self.put_back, half: self.read }), PeerWrite(Write::Plain(self.write)))
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.put_back.is_empty() {
+            let count = self.put_back.len().min(buf.remaining());
+            buf.put_slice(self.put_back.drain(..count).as_slice());
+            return Poll::Ready(Ok(()));
+        }
+        if self.bytes_left == Some(0) {
+            return Poll::Ready(Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                "its handshake is longer than 64 KiB",
+            )));
+        }
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut self.read).poll_read(cx, buf))?;
+        self.bytes_left = self.bytes_left.map(|left| left.saturating_sub(buf.filled().len() - before));
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.write).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.write).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.write.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.write).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.write).poll_shutdown(cx)
+    }
+}
+
+/// A TLS stream that its two halves share. Each locks it for one poll.
+#[derive(Clone, Debug)]
+struct Secure(Arc<Mutex<TlsStream<Socket>>>);
+
+impl AsyncRead for Secure {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *lock(&self.0)).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Secure {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *lock(&self.0)).poll_write(cx, buf)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *lock(&self.0)).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *lock(&self.0)).poll_shutdown(cx)
+    }
+}
