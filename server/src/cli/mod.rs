@@ -21,7 +21,7 @@ use crate::client::Endpoints;
 use crate::config::{ConfigError, ServerConfig};
 use crate::task::backup_series::Series;
 use crate::task::bench::Bench;
-use crate::task::frame::ApiFlag;
+use crate::task::frame::{ApiFlag, PASSWORD_VARIABLE};
 use crate::task::request::{Operation, Request};
 
 /// What the program can do besides running a node.
@@ -205,7 +205,8 @@ fn dialect_of(args: &[OsString]) -> Option<DialectName> {
 /// Logs a warning for every environment variable that begins with `QUORATE_` and is unknown.
 pub fn warn_of_unknown_variables() {
     let set = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
-    for (name, nearest) in environment::unknown(set, &environment::known_to(&Cli::command())) {
+    let known = [environment::known_to(&Cli::command()), vec![PASSWORD_VARIABLE.to_owned()]].concat();
+    for (name, nearest) in environment::unknown(set, &known) {
         tracing::warn!(name, nearest, "this environment variable is unknown and has no effect: is it misspelt?");
     }
 }
@@ -299,6 +300,14 @@ mod tests {
             ("get k --prefix", "found; tip: `quorate list"),
             ("ready --api nowhere", "--api"),
             ("restore b --peer-url nowhere", "--peer-url"),
+            ("get k --user root:secret", "use --password-file"),
+            ("get k --password secret", "--password-file"),
+            ("get k --cert c.pem", "--key"),
+            ("tls init --node ca", "another name"),
+            ("tls init --node n1=a/b", "a/b"),
+            ("tls renew --new-ca --drop-old-ca", "--drop-old-ca"),
+            ("role grant r read", "<KEY>"),
+            ("role grant r all k", "readwrite"),
             ("bench --clients 0", "--clients"),
             ("bench --reads 101", "--reads"),
             ("member list --api nowhere", "--api"),

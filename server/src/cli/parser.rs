@@ -57,6 +57,7 @@ fn tip(error: &clap::Error, program: &str, late_task: Option<&str>) -> Option<St
         ("quorate", "help") => "use `quorate --help`",
         ("quorate get", "--prefix") => "`quorate list PREFIX` prints all keys with a prefix",
         ("quorate lock", word) if !word.starts_with('-') => "put -- before the command: `quorate lock NAME -- COMMAND`",
+        (_, "--password") => "others can read a command line: use --password-file, or the variable QUORATE_PASSWORD",
         (_, flag) if flag.starts_with('-') => {
             return late_task.map(|task| format!("flags follow the command: `quorate {task} {flag} ...`"));
         }

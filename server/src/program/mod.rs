@@ -12,7 +12,7 @@ use self::task::{fail, print, printing};
 use crate::cli::Command;
 use crate::config::ConfigError;
 use crate::task::admin::ready;
-use crate::task::backup::{BackupError, back_up, restore_from};
+use crate::task::backup::{BackupError, restore_from, save};
 use crate::task::frame::{AdminError, Console, code};
 
 /// All of the program `quorate` but its allocator: reads the command line of this process, and runs a node or a command.
@@ -22,9 +22,9 @@ pub fn main() -> ExitCode {
         Ok(Command::Serve(config)) => node::serve(&config),
         Ok(Command::Inspect { dir, records }) => inspect(&dir, records),
         Ok(Command::Admin(request)) => task::run(request.on_signal(), request.run_on(&mut Console::stdout())),
-        Ok(Command::Backup { file, api, stale }) => printing(back_up(&api, &file, stale), with_code),
+        Ok(Command::Backup { file, api, stale }) => printing(save(&api, &file, stale), AdminError::from),
         Ok(Command::Ready { api }) => printing(ready(&api), AdminError::new),
-        Ok(Command::Bench(bench)) => printing(bench.run(), AdminError::new),
+        Ok(Command::Bench(bench)) => printing(bench.measure(), AdminError::from),
         Ok(Command::Restore { file, config }) => printing(restore_from(&file, &config), with_code),
         Err(ConfigError::Information(text)) => print(&text, code::OK),
         Err(error) => fail(&error, code::USAGE),

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::frame::{self, AdminError, ApiFlag, Cluster, Console, Ended, Format, code};
 use super::joining;
 use crate::address::Address;
-use crate::client::{self, ClientError, Endpoints};
+use crate::client::{self, ClientError, Endpoints, Question};
 use crate::list::{List, items};
 use crate::percent;
 
@@ -100,9 +100,11 @@ const FOLLOW_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl MemberTask {
     pub(super) async fn run(self, console: &mut Console) -> Ended {
-        console.write(Call::from(self.clone()).run().await?)?;
-        if let Self::Add { name, learner, wait: true, api, .. } = self {
-            console.write(joining::wait(Cluster::new(&api.into(), FOLLOW_TIMEOUT), &name, learner).await?)?;
+        let call = Call::from(self.clone());
+        let cluster = Cluster::new(&call.api, FOLLOW_TIMEOUT);
+        console.write(call.run().await?)?;
+        if let Self::Add { name, learner, wait: true, .. } = self {
+            console.write(joining::wait(cluster, &name, learner).await?)?;
         }
         Ok(code::OK)
     }
@@ -113,8 +115,12 @@ impl MemberTask {
 /// # Errors
 /// The node is not ready, or does not answer.
 pub async fn ready(api: &Endpoints) -> Result<String, AdminError> {
-    let answer = client::send(&api.reach().await, Method::GET, "/readyz", None).await;
-    let answer = answer.map_err(|error| AdminError::new(format!("{error}; set --api to the API of the node")))?;
+    let answer = client::ask(&api.reach().await, &Question::get("/readyz").anonymous(), client::TIMEOUT).await;
+    // A health check of Docker may end with 0 or 1 only.
+    let answer = answer.map_err(|error| match AdminError::of_access(&error) {
+        Some(_) => AdminError::new(error),
+        None => AdminError::new(format!("{error}; set --api to the API of the node")),
+    })?;
     match answer.is_success() {
         true => Ok("ready\n".to_owned()),
         false => Err(AdminError::new(format!("not ready: {}", answer.complaint()))),
@@ -159,7 +165,7 @@ impl From<LeaderTask> for Call {
 }
 
 /// A name as one segment of a path.
-fn segment(who: &str) -> String {
+pub(super) fn segment(who: &str) -> String {
     percent::encode(who.as_bytes()).replace('/', "%2F")
 }
 
@@ -176,8 +182,12 @@ impl Call {
             ClientError::Lost(..) | ClientError::Timeout(..) if changes => {
                 AdminError::new(format!("{error}; {PERHAPS_DONE}"))
             }
-            _ => AdminError::new(format!("{error}; set --api to the API of a running node")),
+            _ => AdminError::of_access(&error)
+                .unwrap_or_else(|| AdminError::new(format!("{error}; set --api to the API of a running node"))),
         })?;
+        if let Some(denial) = AdminError::of_denial(&answer) {
+            return Err(denial);
+        }
         if !answer.is_success() {
             let advice = match answer.status {
                 _ if answer.is_unknown() => format!("; {PERHAPS_DONE}"),

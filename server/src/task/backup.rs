@@ -12,10 +12,10 @@ use quorate::{RestoreError, Storage, exit_code};
 use quorate_core::snapshot::{BackupVerifier, SnapshotError};
 
 use super::etcd_files;
-use super::frame::{Progress, counted, part_of};
+use super::frame::{AdminError, Coded, Progress, counted, part_of};
 use super::new_file::NewFile;
 use crate::address::Address;
-use crate::client::{self, Endpoints};
+use crate::client::{self, Endpoint, Endpoints};
 use crate::config::ServerConfig;
 use crate::{terminal, units};
 
@@ -63,11 +63,16 @@ impl BackupError {
 /// # Errors
 /// See [`BackupError`].
 pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, BackupError> {
+    save(api, to, stale).await.map_err(|coded| coded.error)
+}
+
+/// [`back_up`], with an exit code.
+pub(crate) async fn save(api: &Endpoints, to: &Path, stale: bool) -> Result<String, Coded<BackupError>> {
     let api = &api.reach().await;
     let failed = |error| BackupError::File { path: to.to_owned(), error };
     if to == Path::new("-") {
         if io::stdout().is_terminal() {
-            return Err(failed(io::Error::other(terminal::TAKES_NO_BACKUP)));
+            return Err(failed(io::Error::other(terminal::TAKES_NO_BACKUP)).into());
         }
         let taken = take(api, stale, &mut io::stdout(), failed).await?;
         io::stdout().flush().map_err(failed)?;
@@ -76,7 +81,7 @@ pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, 
         return Ok(String::new());
     }
     if to.is_dir() {
-        return Err(failed(io::Error::other("this is a directory; add --keep N, or name a file")));
+        return Err(failed(io::Error::other("this is a directory; add --keep N, or name a file")).into());
     }
     let mut new = NewFile::create(to).map_err(failed)?;
     let taken = take(api, stale, &mut new.file, failed).await?;
@@ -86,14 +91,16 @@ pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, 
 
 /// Writes a backup as it arrives, and returns a description of it. After an error, what was written is not a complete backup.
 async fn take(
-    api: &Address,
+    api: &Endpoint,
     stale: bool,
     file: &mut impl Write,
     failed: impl Fn(io::Error) -> BackupError,
-) -> Result<String, BackupError> {
+) -> Result<String, Coded<BackupError>> {
+    // No line of progress may overwrite the question for a password.
+    api.authorization().await.map_err(without_answer)?;
     let not_whole = |error: SnapshotError| match error {
         SnapshotError::UnknownVersion { .. } => BackupError::Refused(format!("the backup that {api} sent: {error}")),
-        _ => BackupError::NotWhole(api.clone(), error.to_string()),
+        _ => BackupError::NotWhole(api.address().clone(), error.to_string()),
     };
     let (mut count, len, mut bad) = (KeyCount::default(), AtomicU64::new(0), None);
     let target = if stale { "/cluster/snapshot?consistency=stale" } else { "/cluster/snapshot" };
@@ -108,20 +115,30 @@ async fn take(
     };
     let taken = Progress::during(taken, line).await;
     if let Some(error) = bad {
-        return Err(not_whole(error));
+        return Err(not_whole(error).into());
     }
     match taken {
         Ok(None) => {}
         Ok(Some(refusal)) => {
+            if let Some(denial) = AdminError::of_denial(&refusal) {
+                return Err(Coded::of(&denial, BackupError::Refused));
+            }
             let advice =
                 if refusal.lacks_quorum() { "; --stale saves what one node has, without a quorum" } else { "" };
-            return Err(BackupError::Refused(format!("{} ({}){advice}", refusal.complaint(), refusal.status)));
+            return Err(BackupError::Refused(format!("{} ({}){advice}", refusal.complaint(), refusal.status)).into());
         }
-        Err(client::ClientError::Taken(error)) => return Err(failed(error)),
-        Err(error) => return Err(BackupError::NoAnswer(error.to_string())),
+        Err(client::ClientError::Taken(error)) => return Err(failed(error).into()),
+        Err(error) => return Err(without_answer(error)),
     }
     count.verifier.finish().map_err(not_whole)?;
     Ok(format!("{}, {} bytes", count.in_words(), len.into_inner()))
+}
+
+fn without_answer(error: client::ClientError) -> Coded<BackupError> {
+    match AdminError::of_access(&error) {
+        Some(denial) => Coded::of(&denial, BackupError::Refused),
+        None => BackupError::NoAnswer(error.to_string()).into(),
+    }
 }
 
 /// Counts the keys of clients in a backup. Its other pairs are the history, leases, and the store's own.

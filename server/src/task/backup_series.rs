@@ -6,7 +6,8 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::backup::{BackupError, back_up};
+use super::backup::{BackupError, save};
+use super::frame::Coded;
 use crate::client::Endpoints;
 use crate::units::date;
 
@@ -26,12 +27,13 @@ pub(crate) struct Series {
 
 impl Series {
     /// Adds a backup. Old ones are removed only when it is complete and durable. Returns what to print.
-    pub(crate) async fn add(&self) -> Result<String, BackupError> {
+    pub(crate) async fn add(&self) -> Result<String, Coded<BackupError>> {
         let failed = |error| BackupError::File { path: self.dir.clone(), error };
         if !self.dir.is_dir() {
             return Err(failed(io::Error::other(
                 "with --keep this must be a directory; create it, or mount its volume",
-            )));
+            ))
+            .into());
         }
         // First, since they may have filled the disk.
         remove_abandoned(&self.dir).map_err(failed)?;
@@ -39,7 +41,7 @@ impl Series {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         let name = name_now();
-        let mut said = back_up(&self.api, &self.dir.join(&name), self.stale).await?;
+        let mut said = save(&self.api, &self.dir.join(&name), self.stale).await?;
         for old in surplus(names_in(&self.dir).map_err(failed)?, &name, self.keep) {
             let path = self.dir.join(old);
             remove(&path).map_err(|error| {

@@ -5,18 +5,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{Method, Request};
+use axum::http::{HeaderValue, Method, Request};
 use clap::{Args, ValueEnum, value_parser};
 use hdrhistogram::Histogram;
-use http_body_util::BodyExt;
-use hyper::client::conn::http1::SendRequest;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use crate::address::Address;
-use crate::client::{self, ClientError, Endpoints};
+use super::frame::{AccessFlags, AdminError, Coded};
+use crate::client::{ClientError, Connection, Endpoint, Endpoints, Url};
 use crate::list::{List, items};
 
 /// How long to wait for an answer: longer than any node takes.
@@ -32,8 +30,8 @@ const PREFIX: &str = "bench-";
 #[derive(Clone, Debug, Args)]
 pub struct Bench {
     /// Addresses of the REST API, separated by commas; the clients are spread over them
-    #[arg(long, env = "QUORATE_API", value_name = "ADDR,…", default_value = "http://127.0.0.1:8080")]
-    api: Vec<List<Address>>,
+    #[arg(long, env = "QUORATE_API", value_name = "ADDR,…", default_value = "127.0.0.1:8080")]
+    api: Vec<List<Url>>,
     /// Clients: each has a connection of its own, and one request under way
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=10_000))]
     clients: u32,
@@ -61,6 +59,8 @@ pub struct Bench {
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    access: AccessFlags,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -173,41 +173,40 @@ fn lock(tallies: &Mutex<Tallies>) -> MutexGuard<'_, Tallies> {
 
 /// One client's connection.
 struct BenchClient {
-    to: Address,
-    sender: SendRequest<Body>,
+    to: Endpoint,
+    connection: Connection,
+    authorization: Option<HeaderValue>,
 }
 
 impl BenchClient {
-    async fn open(to: &Address) -> Result<Self, ClientError> {
-        let (sender, connection) = client::connect(to).await?;
-        // It ends when the sender is dropped. The next request reports any error of the connection.
-        tokio::spawn(async move { drop(connection.await) });
-        Ok(Self { to: to.clone(), sender })
+    async fn open(to: &Endpoint) -> Result<Self, ClientError> {
+        let authorization = to.authorization().await?;
+        Ok(Self { to: to.clone(), connection: Connection::open(to).await?, authorization })
     }
 
     /// Sends a request, and reads the whole answer.
-    async fn exchange(&mut self, method: &Method, target: &str, body: Option<&str>) -> Result<(), String> {
+    async fn exchange(&mut self, method: &Method, target: &str, body: Option<&str>) -> Result<(), AdminError> {
         let body = body.map_or_else(Body::empty, |body| Body::from(body.to_owned()));
         let request = Request::builder().method(method).uri(target).header("host", self.to.to_string());
-        let request = request.header("content-type", "application/json").body(body).map_err(|e| e.to_string())?;
-        let answered = async {
-            self.sender.ready().await?;
-            let (head, body) = self.sender.send_request(request).await?.into_parts();
-            Ok::<_, hyper::Error>((head.status, body.collect().await?.to_bytes()))
-        };
-        match tokio::time::timeout(PATIENCE, answered).await {
-            Err(_) => Err(format!("{} gave no answer within {} s", self.to, PATIENCE.as_secs())),
-            Ok(Err(error)) => Err(format!("{}: {error}", self.to)),
-            Ok(Ok((status, _))) if status.is_success() => Ok(()),
-            Ok(Ok((status, body))) => {
-                let answer = client::Answer::new(status.as_u16(), body);
-                Err(format!("{}: {} ({status})", self.to, answer.complaint()))
-            }
+        let request = self.authorization.iter().fold(request, |request, value| request.header("authorization", value));
+        let request = request.header("content-type", "application/json").body(body).map_err(AdminError::new)?;
+        match tokio::time::timeout(PATIENCE, self.connection.exchange(request, false)).await {
+            Err(_) => Err(AdminError::new(format!("{} gave no answer within {} s", self.to, PATIENCE.as_secs()))),
+            Ok(Err(error)) => Err(AdminError::of_access(&error).unwrap_or_else(|| AdminError::new(error))),
+            Ok(Ok(answer)) if answer.is_success() => Ok(()),
+            Ok(Ok(answer)) => Err(AdminError::of_denial(&answer).unwrap_or_else(|| {
+                AdminError::new(format!("{}: {} ({})", self.to, answer.complaint(), answer.status))
+            })),
         }
     }
 
     /// Like `exchange`, but opens a new connection after an error.
-    async fn exchange_or_reopen(&mut self, method: &Method, target: &str, body: Option<&str>) -> Result<(), String> {
+    async fn exchange_or_reopen(
+        &mut self,
+        method: &Method,
+        target: &str,
+        body: Option<&str>,
+    ) -> Result<(), AdminError> {
         let outcome = self.exchange(method, target, body).await;
         if outcome.is_err() {
             tokio::time::sleep(RECONNECT).await;
@@ -225,12 +224,27 @@ impl Bench {
     /// # Errors
     /// See [`BenchError`].
     pub async fn run(self) -> Result<String, BenchError> {
-        let api = Endpoints::new(items(self.api.clone())).expect("no list is empty").reachable().await;
+        self.measure().await.map_err(|coded| coded.error)
+    }
+
+    /// [`Self::run`], with an exit code.
+    pub(crate) async fn measure(self) -> Result<String, Coded<BenchError>> {
+        let api = Endpoints::new(items(self.api.clone()), self.access.credentials());
+        let api = api.expect("no list is empty").reachable().await;
         let bench = Arc::new(self);
         let mut connections = Vec::new();
         for client in 0..bench.clients as usize {
             let opened = BenchClient::open(&api[client % api.len()]).await;
-            connections.push(opened.map_err(|error| BenchError::Unreachable(error.to_string()))?);
+            let mut opened = opened.map_err(|error| match AdminError::of_access(&error) {
+                Some(denial) => Coded::of(&denial, BenchError::Nothing),
+                None => BenchError::Unreachable(error.to_string()).into(),
+            })?;
+            // Each node checks the password once, and not for all clients at the same time.
+            if client < api.len() && opened.authorization.is_some() {
+                let denial = opened.exchange(&Method::GET, "/auth/me", None).await.err().filter(AdminError::is_denial);
+                denial.map_or(Ok(()), |denial| Err(Coded::of(&denial, BenchError::Nothing)))?;
+            }
+            connections.push(opened);
         }
         if bench.reads > 0 {
             note(format_args!("writing {} keys", bench.keys));
@@ -244,14 +258,22 @@ impl Bench {
             clients.spawn(bench.clone().work(number, connection, tallies.clone(), counts_from, ends));
         }
         let told = tokio::spawn(progress(tallies.clone(), bench.warm_up, bench.seconds));
-        clients.join_all().await;
+        let mut denial = None;
+        while denial.is_none()
+            && let Some(ended) = clients.join_next().await
+        {
+            denial = ended.expect("no client panics").err();
+        }
         told.abort();
         let elapsed = counts_from.elapsed();
-        bench.outcome(&lock(&tallies), elapsed)
+        match denial {
+            Some(denial) => Err(Coded::of(&denial, BenchError::Nothing)),
+            None => bench.outcome(&lock(&tallies), elapsed).map_err(Coded::from),
+        }
     }
 
     /// Writes every key once.
-    async fn fill(self: Arc<Self>, connections: Vec<BenchClient>) -> Result<Vec<BenchClient>, BenchError> {
+    async fn fill(self: Arc<Self>, connections: Vec<BenchClient>) -> Result<Vec<BenchClient>, Coded<BenchError>> {
         let (mut clients, value) = (JoinSet::new(), self.value());
         for (number, mut connection) in (0..).zip(connections) {
             let (bench, value) = (self.clone(), value.clone());
@@ -262,10 +284,11 @@ impl Bench {
                 Ok(connection)
             });
         }
-        let connections: Result<Vec<_>, String> = clients.join_all().await.into_iter().collect();
-        connections.map_err(BenchError::Nothing)
+        let connections: Result<Vec<_>, AdminError> = clients.join_all().await.into_iter().collect();
+        connections.map_err(|error| Coded::of(&error, BenchError::Nothing))
     }
 
+    /// Fails if the client is not let in: measuring that is of no use.
     async fn work(
         self: Arc<Self>,
         number: u64,
@@ -273,21 +296,24 @@ impl Bench {
         tallies: Arc<Mutex<Tallies>>,
         counts_from: Instant,
         ends: Instant,
-    ) {
+    ) -> Result<(), AdminError> {
         let (mut rng, value) = (SmallRng::seed_from_u64(number), self.value());
         loop {
             let operation = if rng.random_range(0..100) < self.reads { Operation::Get } else { Operation::Put };
             let target = self.target(operation, rng.random_range(0..self.keys));
             let begun = Instant::now();
             if begun >= ends {
-                return;
+                return Ok(());
             }
             let outcome = match operation {
                 Operation::Put => connection.exchange_or_reopen(&Method::PUT, &target, Some(&value)).await,
                 Operation::Get => connection.exchange_or_reopen(&Method::GET, &target, None).await,
             };
+            if outcome.as_ref().is_err_and(AdminError::is_denial) {
+                return outcome;
+            }
             if begun >= counts_from {
-                lock(&tallies).note(operation, begun.elapsed(), outcome);
+                lock(&tallies).note(operation, begun.elapsed(), outcome.map_err(|error| error.to_string()));
             }
         }
     }

@@ -15,5 +15,7 @@ mod lock;
 mod manual;
 mod new_file;
 pub(crate) mod request;
+mod rights;
 mod status;
+mod tls;
 mod verify;

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// The file is removed when this is dropped before [`NewFile::complete`].
@@ -18,6 +18,18 @@ impl NewFile {
             return Err(io::Error::other("the file exists already; remove it, or choose another name"));
         }
         Self::beside(name)
+    }
+
+    /// A file that takes the place of this one, if there is one, with its owner. A link stays, and what it leads to is replaced.
+    pub(super) fn replacing(name: &Path) -> io::Result<Self> {
+        let Ok(old) = name.metadata() else { return Self::beside(name) };
+        if !old.is_file() {
+            return Err(io::Error::other("this is no regular file; choose another name"));
+        }
+        let new = Self::beside(&name.canonicalize()?)?;
+        // Only root can give a file away.
+        let _ = fchown(&new.file, Some(old.uid()), Some(old.gid()));
+        Ok(new)
     }
 
     /// A file without a name, in the directory of this one. It is gone with the process, however that ends.

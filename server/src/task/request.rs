@@ -13,7 +13,9 @@ use super::import::ImportTask;
 use super::insight::InsightTask;
 use super::lock::{Guard, Lock};
 use super::manual::{Completions, Definition, ManPages};
+use super::rights::RightsTask;
 use super::status::Status;
+use super::tls::{self, TlsTask};
 use super::verify::Verify;
 
 /// A request of an operator, as the command line gave it.
@@ -43,6 +45,11 @@ pub(crate) enum Operation {
     Leader(LeaderTask),
     #[command(flatten)]
     Insight(InsightTask),
+    /// Make, renew or show certificates for nodes and clients
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = tls::EXAMPLES)]
+    Tls(TlsTask),
+    #[command(flatten)]
+    Rights(RightsTask),
     /// Write the keys and leases of a running etcd to a new file, which `quorate restore` takes
     Import(ImportTask),
     /// `quorate backup --keep`
@@ -91,9 +98,13 @@ impl Request {
             Operation::Status(task) => return task.run(console).await,
             Operation::Member(task) => return task.run(console).await,
             Operation::Leader(task) => Call::from(task).run().await?,
-            Operation::Import(task) => task.run().await.map_err(AdminError::new)?,
-            Operation::Series(series) => series.add().await.map_err(AdminError::new)?,
+            Operation::Import(task) => {
+                task.run().await.map_err(|error| AdminError::new(&error).with_code(error.exit_code()))?
+            }
+            Operation::Series(series) => series.add().await?,
             Operation::Insight(task) => return task.run(console).await,
+            Operation::Tls(task) => return task.run(console),
+            Operation::Rights(task) => return task.run(console).await,
             Operation::Completions(task) => return task.run((self.program)(), console),
             Operation::Man(task) => return task.run((self.program)(), console),
         };

@@ -9,8 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
 use super::frame::{AdminError, Ask, Colour, Console, Ended, Format, code, table};
-use crate::address::Address;
-use crate::client::{self, ClientError, Endpoints, Question};
+use crate::client::{self, ClientError, Endpoint, Endpoints, Question};
 use crate::service::{Health, Safety, ShownBackup, ShownMember, Verdict};
 use crate::units::{age, bytes};
 
@@ -62,13 +61,17 @@ fn exit_code(verdict: Verdict) -> u8 {
 /// Asks all nodes at once, so that one that hangs delays nothing.
 async fn best_answer(api: &Endpoints, within: Duration) -> Result<(Health, Bytes), AdminError> {
     let mut asked: FuturesUnordered<_> = api.addresses().iter().map(|node| ask_one(node, within)).collect();
-    let mut failures = Vec::new();
+    let mut failures: Vec<AdminError> = Vec::new();
     let mut down = loop {
         match asked.next().await {
             Some(Ok(answer)) if answer.0.verdict == Verdict::Down => break answer,
             Some(Ok(answer)) => return Ok(answer),
             Some(Err(failure)) => failures.push(failure),
             None => {
+                // A node that does not let us in is not down, and may know better.
+                if let Some(at) = failures.iter().position(|it| it.is_denial() || it.exit_code() == code::USAGE) {
+                    return Err(failures.swap_remove(at));
+                }
                 let code = failures.iter().map(AdminError::exit_code).min().unwrap_or(code::FAILED);
                 let lines: Vec<_> = failures.iter().map(AdminError::to_string).collect();
                 let line = format!("{}; start the nodes, or set --api to one that runs", lines.join("; "));
@@ -92,13 +95,16 @@ fn is_of_member(health: &Health) -> bool {
     health.members.iter().any(|member| member.name == health.node)
 }
 
-async fn ask_one(node: &Address, within: Duration) -> Result<(Health, Bytes), AdminError> {
+async fn ask_one(node: &Endpoint, within: Duration) -> Result<(Health, Bytes), AdminError> {
     let down = |line: String| AdminError::new(line).with_code(exit_code(Verdict::Down));
     let answer = client::ask(node, &Question::get("/cluster/health"), within).await;
     let answer = answer.map_err(|error| match error {
         ClientError::Lost(..) => down(format!("{error} ({})", client::PERHAPS_PEER_PORT)),
-        _ => down(error.to_string()),
+        _ => AdminError::of_access(&error).unwrap_or_else(|| down(error.to_string())),
     })?;
+    if let Some(denial) = AdminError::of_denial(&answer) {
+        return Err(denial);
+    }
     match answer.status {
         200 => match serde_json::from_slice(&answer.body) {
             Ok(health) => Ok((health, answer.body)),

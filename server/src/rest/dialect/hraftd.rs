@@ -62,11 +62,12 @@ async fn status<P: Platform>(State(api): State<Api<P>>) -> Response {
 pub(crate) async fn ask_to_join(to: Address, request: String) {
     let mut last = String::new();
     loop {
-        let why = match client::send(&to, Method::POST, "/join", Some(request.clone().into_bytes())).await {
-            Ok(answer) if answer.is_success() => return tracing::info!(%to, "joined the cluster"),
-            Ok(answer) => format!("{} ({})", answer.complaint(), answer.status),
-            Err(error) => error.to_string(),
-        };
+        let why =
+            match client::send(&to.clone().into(), Method::POST, "/join", Some(request.clone().into_bytes())).await {
+                Ok(answer) if answer.is_success() => return tracing::info!(%to, "joined the cluster"),
+                Ok(answer) => format!("{} ({})", answer.complaint(), answer.status),
+                Err(error) => error.to_string(),
+            };
         if why != last {
             tracing::warn!(%to, %why, "the cluster has not admitted this node yet; asking again every second");
             last = why;

@@ -96,6 +96,12 @@ impl Changes {
                         let detail = problem["detail"].as_str().unwrap_or_default();
                         return Err(AdminError::new(detail).with_code(code::COMPACTED));
                     }
+                    Mark { problem: Some(problem), .. } if problem["type"] == "urn:quorate:problem:forbidden" => {
+                        let detail = problem["detail"].as_str().unwrap_or_default();
+                        return Err(
+                            AdminError::new(format!("the watch has ended: {detail}")).with_code(code::FORBIDDEN)
+                        );
+                    }
                     // If the problem lasts, the next node refuses the request.
                     Mark { problem: Some(problem), .. } => problem["detail"].as_str().unwrap_or_default().to_owned(),
                     mark if self.position.advance(&mark) => return Ok(line),
@@ -131,6 +137,7 @@ impl Changes {
                 Ok(answer) if answer.is_success() => break answer,
                 // A node that is behind does not have the revision yet.
                 Ok(answer) if answer.kind() != "future-revision" => return Err(AdminError::from(&answer)),
+                Err(error) if !error.is_passing() => return Err(error),
                 _ => {}
             }
         };

@@ -10,7 +10,7 @@ use super::input;
 use super::item::{Item, key_bytes, key_text, one_line};
 use super::resume::Changes;
 use crate::task::family::Family;
-use crate::task::frame::{AdminError, Ask, Colour, Console, Ended, Format, code};
+use crate::task::frame::{AccessFlags, AdminError, Ask, Colour, Console, Ended, Format, code};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = r#"Examples:
@@ -23,11 +23,13 @@ Variables of the command:
   QUORATE_EVENT_TYPE      put or delete
   QUORATE_EVENT_KEY       the key
   QUORATE_EVENT_REVISION  the revision of the change
+  the variables of the flags for TLS and login, but not QUORATE_PASSWORD
 
 Exit codes:
    0  after --count changes, or a signal
    1  the command of --exec has failed
-  24  the history no longer has the next change"#)]
+  24  the history no longer has the next change
+  27  the user has no right to the keys, or has lost it"#)]
 pub(crate) struct Watch {
     /// The key [default: all keys]
     #[arg(value_parser = input::key())]
@@ -61,8 +63,8 @@ impl Watch {
             let json = changes.next().await?;
             let change: Item = cluster.parse(&json)?;
             match (&self.exec, self.ask.output) {
-                (Some(script), Format::Json) => exec(script, &change, json.into()).await?,
-                (Some(script), _) => exec(script, &change, change.value()).await?,
+                (Some(script), Format::Json) => exec(script, &self.ask.api.access, &change, json.into()).await?,
+                (Some(script), _) => exec(script, &self.ask.api.access, &change, change.value()).await?,
                 (None, Format::Text) => console.line(text(&change, console))?,
                 (None, Format::Json) => console.json(&json)?,
                 (None, Format::Raw) => console.line(change.value())?,
@@ -86,13 +88,14 @@ fn text(change: &Item, console: &Console) -> String {
     format!("{} {kind} {key}{value}{}", change.mod_revision, was.unwrap_or_default())
 }
 
-async fn exec(script: &OsStr, change: &Item, input: Vec<u8>) -> Result<(), AdminError> {
+async fn exec(script: &OsStr, access: &AccessFlags, change: &Item, input: Vec<u8>) -> Result<(), AdminError> {
     let (key, revision) = (key_bytes(&change.key), change.mod_revision);
     // No variable can hold a zero byte.
     let key = if key.contains(&0) { change.key.clone().into_bytes() } else { key };
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(script).env("QUORATE_EVENT_TYPE", &change.r#type);
     shell.env("QUORATE_EVENT_KEY", OsStr::from_bytes(&key)).env("QUORATE_EVENT_REVISION", revision.to_string());
+    access.hand_to(&mut shell);
     let family = Family::start(shell, Some(input));
     match family.map_err(|error| AdminError::new(format!("cannot run sh for --exec: {error}")))?.wait().await {
         0 => Ok(()),

@@ -1,6 +1,7 @@
 //! Sends a request to the nodes of a cluster, one after another, until one of them serves it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind::{ConnectionAborted, TimedOut};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -8,8 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
 use super::failure::{AdminError, code};
-use crate::address::Address;
-use crate::client::{self, Answer, ClientError, Endpoints, Question};
+use crate::client::{self, Answer, ClientError, Endpoint, Endpoints, Question};
 
 /// How long a node has to answer before the next one is asked, too. Its answer still counts, so that a slow cluster gets its time.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -17,10 +17,12 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
+const PERHAPS_MADE: &str = "the change may have been made, or may still be made";
+
 /// The nodes that a command knows. It stays with the one that has answered last.
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
-    nodes: Vec<Address>,
+    nodes: Vec<Endpoint>,
     at: usize,
     timeout: Duration,
 }
@@ -36,6 +38,9 @@ struct Failures {
     /// Whether some connection has ended without an answer, and whether some node has answered.
     has_hung_up: bool,
     has_answered: bool,
+    /// Whether TLS has failed at some node, and whether some node has put off the login.
+    has_no_tls: bool,
+    is_slowed: bool,
     count: usize,
 }
 
@@ -55,12 +60,12 @@ impl Cluster {
         self.at = copy.at;
     }
 
-    pub(crate) fn nodes(&self) -> &[Address] {
+    pub(crate) fn nodes(&self) -> &[Endpoint] {
         &self.nodes
     }
 
     /// The node that has answered last, and is asked first.
-    pub(crate) fn node(&self) -> &Address {
+    pub(crate) fn node(&self) -> &Endpoint {
         &self.nodes[self.at]
     }
 
@@ -81,6 +86,7 @@ impl Cluster {
 
     /// The first answer that another node would give, too: a success or a refusal.
     pub(crate) async fn send(&mut self, question: &Question) -> Result<Answer, AdminError> {
+        question.authorization(self.node()).await.map_err(|error| AdminError::new(error).with_code(code::USAGE))?;
         let (deadline, count) = (Instant::now() + self.timeout, self.nodes.len());
         let (mut under_way, mut asked) = (FuturesUnordered::new(), BTreeSet::new());
         let (mut failures, mut next, mut due) = (Failures::default(), self.at, Instant::now());
@@ -94,11 +100,19 @@ impl Cluster {
                     let is_final = |status| status < 500 || status == 507 && asked.is_empty() && !failures.may_be_applied;
                     let result: Result<Answer, ClientError> = result;
                     match result {
-                        Ok(answer) if is_final(answer.status) => {
+                        Ok(answer) if is_final(answer.status) && !answer.is_slowed() => {
                             self.at = at;
-                            return Ok(answer);
+                            // That this attempt is not let in says nothing about an earlier one.
+                            let is_open = question.is_write() && (failures.may_be_applied || !asked.is_empty());
+                            return match AdminError::of_denial(&answer).filter(|_| is_open) {
+                                Some(denial) => Err(AdminError::new(format!("{denial}; {PERHAPS_MADE}")).with_code(code::UNKNOWN)),
+                                None => Ok(answer),
+                            };
                         }
                         Err(error @ ClientError::Unsendable(_)) => return Err(AdminError::new(error)),
+                        Err(error @ ClientError::Credentials(_)) if !failures.may_be_applied && asked.is_empty() => {
+                            return Err(AdminError::new(error).with_code(code::USAGE));
+                        }
                         failed => failures.add(at, &self.nodes[at], failed),
                     }
                     // A wrong address is told at once.
@@ -137,12 +151,16 @@ impl Failures {
         PAUSE_MAX.min(FIRST_PAUSE * (1_u32 << doublings.min(8))).mul_f64(0.5 + rand::random::<f64>())
     }
 
-    fn add(&mut self, at: usize, node: &Address, failed: Result<Answer, ClientError>) {
+    fn add(&mut self, at: usize, node: &Endpoint, failed: Result<Answer, ClientError>) {
         self.count += 1;
-        let is_sent = !matches!(failed, Err(ClientError::Connect(..)));
-        self.is_running |=
-            !matches!(&failed, Err(ClientError::Connect(_, why)) if why.kind() != std::io::ErrorKind::TimedOut);
-        self.may_be_applied |= failed.as_ref().map_or(is_sent, |answer| !answer.is_not_applied());
+        let is_sent =
+            !matches!(failed, Err(ClientError::Connect(..) | ClientError::Tls(..) | ClientError::Credentials(_)));
+        self.is_running |= is_sent
+            || matches!(&failed, Err(ClientError::Connect(_, why)) if matches!(why.kind(), TimedOut | ConnectionAborted));
+        self.may_be_applied |=
+            failed.as_ref().map_or(is_sent, |answer| !answer.is_not_applied() && !answer.is_slowed());
+        self.has_no_tls |= matches!(failed, Err(ClientError::Tls(..)));
+        self.is_slowed |= failed.as_ref().is_ok_and(Answer::is_slowed);
         self.has_hung_up |= matches!(failed, Err(ClientError::Lost(..)));
         self.has_answered |= failed.is_ok();
         match failed {
@@ -154,11 +172,16 @@ impl Failures {
     }
 
     fn into_error(self, question: &Question) -> AdminError {
+        if self.has_no_tls && !self.is_running {
+            // Mostly all nodes fail for one reason, which is long.
+            let mut lines: Vec<_> = self.lines.into_values().collect();
+            lines.dedup_by_key(|line| line.split_once(": ").map(|(_, why)| why.to_owned()));
+            return AdminError::new(lines.join("; ")).with_code(code::TLS);
+        }
         let (code, advice) = match (self.is_running, question.is_write()) {
             (false, _) => (code::UNAVAILABLE, "set --api to the API of a running node"),
-            (true, true) if self.may_be_applied => {
-                (code::UNKNOWN, "the change may have been made, or may still be made")
-            }
+            (true, true) if self.may_be_applied => (code::UNKNOWN, PERHAPS_MADE),
+            _ if self.is_slowed => (code::UNAVAILABLE, "check the password, and try again later"),
             (true, true) => (code::UNAVAILABLE, "nothing was changed; `quorate status` tells more"),
             (true, false) => (code::UNAVAILABLE, "`quorate status` tells more"),
         };
@@ -170,6 +193,9 @@ impl Failures {
 
 impl From<&Answer> for AdminError {
     fn from(refusal: &Answer) -> Self {
+        if let Some(denial) = Self::of_denial(refusal) {
+            return denial;
+        }
         let code = match refusal.kind().as_str() {
             "key-not-found" | "lease-not-found" | "member-not-found" => code::NOT_FOUND,
             "precondition-failed" | "locked" => code::CONFLICT,

@@ -19,7 +19,7 @@ pub(crate) mod code {
     pub(crate) const OK: u8 = 0;
     pub(crate) const FAILED: u8 = quorate::exit_code::FAILED;
     pub(crate) const USAGE: u8 = 2;
-    /// There is no such key, lease or member.
+    /// There is no such key, lease, member, user or role.
     pub(crate) const NOT_FOUND: u8 = 20;
     /// A condition does not hold. Nothing was changed.
     pub(crate) const CONFLICT: u8 = 21;
@@ -31,6 +31,12 @@ pub(crate) mod code {
     pub(crate) const COMPACTED: u8 = 24;
     /// The lock that a write was fenced by is no longer held. Nothing was changed.
     pub(crate) const FENCED: u8 = 25;
+    /// The cluster demands a login, or refuses this one. Nothing was changed.
+    pub(crate) const UNAUTHENTICATED: u8 = 26;
+    /// The user has no right to this. Nothing was changed.
+    pub(crate) const FORBIDDEN: u8 = 27;
+    /// A node and the command do not agree on TLS, or on a certificate. Nothing was changed.
+    pub(crate) const TLS: u8 = 28;
 }
 
 /// Why a request of an operator failed: one line, and an exit code.
@@ -55,6 +61,11 @@ impl AdminError {
     /// Whether the same request may succeed later.
     pub(crate) fn is_passing(&self) -> bool {
         [code::UNAVAILABLE, code::UNKNOWN].contains(&self.code)
+    }
+
+    /// Whether the command is not let in. That stays so until somebody acts.
+    pub(crate) fn is_denial(&self) -> bool {
+        [code::UNAUTHENTICATED, code::FORBIDDEN, code::TLS].contains(&self.code)
     }
 
     /// The exit code for the process.

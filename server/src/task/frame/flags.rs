@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
+use super::access::{self, AccessFlags};
 use super::cluster::Cluster;
 use crate::address::Address;
-use crate::client::Endpoints;
+use crate::client::{Endpoints, Url};
 use crate::list::{List, items};
 
 /// No flag needs a longer time, and the clock can add this one.
@@ -15,17 +16,29 @@ const TIME_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// Which node is asked.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ApiFlag {
-    /// Address of the REST API of any node; of several, separated by commas, the first that answers is used
-    /// [default: the port of QUORATE_API_ADDR on this host, or http://127.0.0.1:8080]
+    /// Address of the REST API of any node; of several, separated by commas, the first that answers is used. Without a scheme it is
+    /// https:// if a file for TLS is given [default: the port of QUORATE_API_ADDR on this host, or 127.0.0.1:8080]
     #[arg(long, alias = "endpoints", env = "QUORATE_API", value_name = "ADDR,…")]
-    api: Vec<List<Address>>,
+    api: Vec<List<Url>>,
+    #[command(flatten)]
+    pub(crate) access: AccessFlags,
 }
 
 impl From<ApiFlag> for Endpoints {
-    fn from(ApiFlag { api }: ApiFlag) -> Self {
-        // In the environment of a node, for instance in its container, the default is that node.
-        let own = || std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse().ok());
-        Self::new(items(api)).unwrap_or_else(|| own().unwrap_or(Address::loopback(8080)).into())
+    fn from(ApiFlag { api, access }: ApiFlag) -> Self {
+        let (mut urls, mut credentials) = (items(api), access.credentials());
+        if urls.is_empty() {
+            // In the environment of a node, for instance in its container, the default is that node.
+            let own = std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse::<Url>().ok());
+            let mut url = own.unwrap_or(Url { address: Address::loopback(8080), is_tls: None });
+            if let Some(node) = access::of_own_node() {
+                url.is_tls = url.is_tls.or(Some(true));
+                credentials.cacert = credentials.cacert.or(node.cacert);
+                credentials.certificate = credentials.certificate.or(node.certificate);
+            }
+            urls.push(url);
+        }
+        Self::new(urls, credentials).expect("there is an address")
     }
 }
 

@@ -6,10 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_kv::NotImported;
 
 use crate::address::Address;
-
-/// The way around TLS and users.
-pub(super) const BY_A_COPY: &str =
-    "import from a temporary copy of that etcd (`etcdctl snapshot save`, then `etcdutl snapshot restore`)";
+use crate::task::frame::code;
 
 /// One line, with the way out.
 #[derive(Debug, thiserror::Error)]
@@ -20,10 +17,18 @@ pub(crate) enum ImportError {
     Scratch(io::Error),
     #[error("cannot connect to {0}: {1}; set --from to the client address of a running etcd")]
     Connect(Address, io::Error),
-    #[error("no answer of etcd from {0}: {1}; check that etcd serves clients there. If it demands TLS, {BY_A_COPY}")]
+    #[error(
+        "no answer of etcd from {0}: {1}; check that etcd serves clients there. If it demands TLS, add --cacert, and perhaps --cert and --key"
+    )]
     NoAnswer(Address, String),
-    #[error("{0} demands a user, which is not supported; {BY_A_COPY}, after `etcdctl auth disable` on that copy")]
-    NeedsUser(Address),
+    #[error("{0} demands a user and its password: {1}; check --user and --password-file")]
+    NeedsUser(Address, String),
+    #[error("{0} does not let this user read all keys and leases; set --user to one with the role root")]
+    Forbidden(Address),
+    #[error("{0}")]
+    Tls(String),
+    #[error("{0}")]
+    Credentials(String),
     #[error("{0} refuses: {1}; set --from to a voting member of a healthy cluster")]
     Refused(Address, String),
     #[error("the source has compacted the revision that was being read; stop its clients, and try again")]
@@ -37,6 +42,16 @@ pub(crate) enum ImportError {
 }
 
 impl ImportError {
+    pub(crate) fn exit_code(&self) -> u8 {
+        match self {
+            Self::NeedsUser(..) => code::UNAUTHENTICATED,
+            Self::Forbidden(_) => code::FORBIDDEN,
+            Self::Tls(_) => code::TLS,
+            Self::Credentials(_) => code::USAGE,
+            _ => code::FAILED,
+        }
+    }
+
     pub(super) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::File(path.to_owned(), error)
     }

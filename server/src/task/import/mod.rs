@@ -26,15 +26,15 @@ use quorate_core::{FEATURE_LEVEL, NodeId, StateMachine, StoredMembership, state_
 use quorate_kv::api::ResponseHeader;
 use quorate_kv::{Import, Kv, TTL_S_MIN};
 
-use self::error::{BY_A_COPY, ImportError};
+use self::error::ImportError;
 use self::pages::Pages;
 use self::report::Report;
 use self::sorter::Sorter;
 use self::source::Source;
 use super::etcd_files;
-use super::frame::{Progress, tell};
+use super::frame::{Progress, UserName, tell};
 use super::new_file::NewFile;
-use crate::address::{Address, AddressError};
+use crate::client::{Access, Credentials, Endpoint, Pair, Password, Url};
 use crate::{terminal, units};
 
 /// So many bytes of rows are sorted in memory.
@@ -43,13 +43,31 @@ const RUN_BYTES: usize = 16 << 20;
 const LEASES_AT_ONCE: usize = 32;
 
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Examples:\n  quorate import etcd.backup --from 10.0.0.1:2379")]
+#[command(after_help = "Examples:\n  quorate import etcd.backup --from 10.0.0.1:2379
+  quorate import etcd.backup --from https://10.0.0.1:2379 --cacert ca.crt --cert client.crt --key client.key
+  quorate import etcd.backup --from 10.0.0.1:2379 --user root")]
 pub(crate) struct ImportTask {
     /// The file to create; - is the standard output
     file: PathBuf,
-    /// Client address of one member of the etcd cluster, without TLS and users. It is only read
+    /// Client address of one member of the etcd cluster. It is only read; its users and roles are not imported
     #[arg(long, value_name = "ADDR", value_parser = source_address)]
-    from: Address,
+    from: Url,
+    // These have no variables: what is set for a cluster of Quorate must not be sent to another system.
+    /// The CAs that may have signed etcd's certificate [default: those of the system]
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// A client certificate for etcd
+    #[arg(long, value_name = "FILE", requires = "key")]
+    cert: Option<PathBuf>,
+    /// The private key of --cert
+    #[arg(long, alias = "key-file", value_name = "FILE", requires = "cert")]
+    key: Option<PathBuf>,
+    /// Log in as this user of etcd, who must be allowed to read all keys
+    #[arg(long, value_name = "NAME", value_parser = UserName)]
+    user: Option<String>,
+    /// A file whose first line is the password of --user [default: ask for it]
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
 }
 
 impl ImportTask {
@@ -71,19 +89,28 @@ impl ImportTask {
 
     async fn write(&self, to: &mut impl Write, scratch: &Path) -> Result<Report, ImportError> {
         let mut rows = Sorter::new(NewFile::scratch(scratch).map_err(ImportError::file(scratch))?, RUN_BYTES);
-        let source = Source::connect(&self.from).await?;
+        let source = self.source().await?;
         let report = read(&source, source.now().await?, &mut rows).await?;
         write_backup(rows, to).await.map_err(ImportError::file(&self.file))?;
         report.warnings().iter().for_each(|warning| tell(&format!("warning: {warning}")));
         Ok(report)
     }
+
+    async fn source(&self) -> Result<Source, ImportError> {
+        let certificate = self.cert.clone().zip(self.key.clone()).map(|(cert, key)| Pair { cert, key });
+        let access = Access::new(Credentials { cacert: self.cacert.clone(), certificate, login: None });
+        let from = Endpoint::new(self.from.clone(), access);
+        let Some(user) = &self.user else { return Source::connect(&from).await };
+        let password = self.password_file.clone().map_or(Password::Asked, Password::File);
+        let password = password.of(user).await.map_err(ImportError::Credentials)?;
+        Source::connect(&from).await?.logged_in(user, &password).await
+    }
 }
 
-fn source_address(text: &str) -> Result<Address, String> {
-    text.parse().map_err(|error| match error {
-        AddressError::Scheme(scheme) if scheme == "https" => format!("TLS is not supported; {BY_A_COPY}"),
-        _ if text.contains(',') => "name only one member: each has all keys".to_owned(),
-        _ => etcd_files::advice(Path::new(text)).unwrap_or_else(|| error.to_string()),
+fn source_address(text: &str) -> Result<Url, String> {
+    text.parse::<Url>().map_err(|error| match text.contains(',') {
+        true => "name only one member: each has all keys".to_owned(),
+        false => etcd_files::advice(Path::new(text)).unwrap_or_else(|| error.to_string()),
     })
 }
 

@@ -14,6 +14,7 @@ use tokio::net::TcpListener;
 use tower::ServiceExt;
 
 use super::*;
+use crate::address::Address;
 use crate::{Command, ServerConfig};
 
 struct Dir(PathBuf);
@@ -83,7 +84,7 @@ impl Served {
                 tokio::spawn(server.serve_connection(TokioIo::new(stream), service.clone()));
             }
         });
-        let client = Source::connect(&address).await.expect("it listens");
+        let client = Source::connect(&address.clone().into()).await.expect("it listens");
         client.now().await.expect("it answers");
         Self { node, address: address.to_string(), client }
     }

@@ -36,7 +36,7 @@ impl Level {
     pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
         let mut result = Ok(());
         for address in Endpoints::from(self.ask.api.clone()).addresses() {
-            if let Err(error) = self.at(Cluster::new(&address.clone().into(), self.ask.timeout), console).await
+            if let Err(error) = self.at(Cluster::new(&Endpoints::only(address), self.ask.timeout), console).await
                 && let Err(earlier) = std::mem::replace(&mut result, Err(error))
             {
                 tell(&format!("quorate: {earlier}"));

@@ -128,7 +128,7 @@ impl Queue {
             };
             match answer {
                 Ok(answer) if answer.is_success() => return self.cluster.parse(&answer.body),
-                Ok(answer) if answer.status < 500 => return Err(AdminError::from(&answer)),
+                Ok(answer) if answer.status < 500 && !answer.is_slowed() => return Err(AdminError::from(&answer)),
                 _ => self.cluster.next_node(),
             }
             sleep(PAUSE).await;
@@ -204,6 +204,8 @@ impl Held {
             match proof {
                 Ok(Ok(())) => next = self.proved_at + self.queue.every(),
                 Ok(Err(error)) if error.exit_code() == code::NOT_FOUND => return error.to_string(),
+                // The certificates of the nodes may be mended in time. A right that was taken away is meant to be gone.
+                Ok(Err(error)) if error.is_denial() && error.exit_code() != code::TLS => return error.to_string(),
                 Ok(Err(error)) if Instant::now() < self.doubt_at() => {
                     (next, why) = (Instant::now() + PAUSE, error.to_string())
                 }

@@ -27,6 +27,7 @@ use super::data::item::{key_text, one_line};
 use super::data::{input, lease};
 use super::family::{self, Family};
 use super::frame::{AdminError, Ask, Console, Ended, Format, OnSignal, code, time};
+use crate::client::Endpoint;
 
 /// The exit codes of `quorate lock` itself. They are those of `timeout` and of shells, which commands avoid.
 const LOST: u8 = 123;
@@ -46,6 +47,7 @@ Variables of the command:
   QUORATE_LOCK_FENCE  both, for `put --fence` and `del --fence`
   QUORATE_LOCK_LEASE  the lease, for keys that shall go with the lock
   QUORATE_API         the nodes of --api
+  the variables of the flags for TLS and login, but not QUORATE_PASSWORD
 
 Exit codes:
   that of the command, or 128 and the number of the signal that has ended it
@@ -165,11 +167,12 @@ impl Lock {
 
     fn guarded(&self, held: &Held) -> Command {
         let (fence, cluster) = (held.fence(), self.ask.cluster());
-        let api: Vec<_> = cluster.nodes().iter().map(ToString::to_string).collect();
+        let api: Vec<_> = cluster.nodes().iter().map(Endpoint::written).collect();
         let mut command = Guard::command(&self.command);
         command.env("QUORATE_LOCK_TOKEN", fence.token.to_string()).env("QUORATE_LOCK_KEY", &fence.key);
         command.env("QUORATE_LOCK_FENCE", fence.to_string()).env("QUORATE_LOCK_LEASE", held.lease());
         command.env("QUORATE_API", api.join(","));
+        self.ask.api.access.hand_to(&mut command);
         command
     }
 

@@ -1,24 +1,37 @@
 //! A client for the REST API of running nodes.
 
+mod access;
+mod endpoint;
+mod error;
+mod handshake;
+mod secret;
+
 use std::io;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Method, Request, Response, header};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
+pub(crate) use self::access::{Access, Credentials, Login, Pair, Password};
+pub(crate) use self::endpoint::Endpoint;
+pub(crate) use self::error::ClientError;
+pub(crate) use self::secret::Secret;
 use crate::address::Address;
+pub(crate) use crate::url::Url;
 
 /// How long to wait for an answer: longer than a node takes for any request except a snapshot.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the start of a snapshot. The node has to make its state durable before.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long the task of a connection that has failed may take to end.
+const ENDS_WITHIN: Duration = Duration::from_millis(100);
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// How long a node has to answer before the next one is tried.
@@ -29,25 +42,30 @@ pub(crate) const PERHAPS_PEER_PORT: &str = "is this the peer port? --api needs t
 
 /// The addresses of the REST API of some nodes of one cluster, at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoints(Vec<Address>);
+pub struct Endpoints(Vec<Endpoint>);
 
 impl From<Address> for Endpoints {
     fn from(address: Address) -> Self {
-        Self(vec![address])
+        Self(vec![address.into()])
     }
 }
 
 impl Endpoints {
-    pub(crate) fn new(addresses: Vec<Address>) -> Option<Self> {
-        (!addresses.is_empty()).then_some(Self(addresses))
+    pub(crate) fn new(urls: Vec<Url>, credentials: Credentials) -> Option<Self> {
+        let access = Access::new(credentials);
+        (!urls.is_empty()).then(|| Self(urls.into_iter().map(|url| Endpoint::new(url, access.clone())).collect()))
     }
 
-    pub(crate) fn addresses(&self) -> &[Address] {
+    pub(crate) fn only(node: &Endpoint) -> Self {
+        Self(vec![node.clone()])
+    }
+
+    pub(crate) fn addresses(&self) -> &[Endpoint] {
         &self.0
     }
 
     /// The first address that answers. If none does, the first of all: a request to it then returns the error.
-    pub(crate) async fn reach(&self) -> Address {
+    pub(crate) async fn reach(&self) -> Endpoint {
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
             if answers(address).await {
                 return address.clone();
@@ -57,7 +75,7 @@ impl Endpoints {
     }
 
     /// All addresses that answer. If none does, all addresses.
-    pub(crate) async fn reachable(&self) -> Vec<Address> {
+    pub(crate) async fn reachable(&self) -> Vec<Endpoint> {
         let mut reached = Vec::new();
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
             if answers(address).await {
@@ -69,13 +87,12 @@ impl Endpoints {
 }
 
 /// Whether a node answers. A connection is not enough: a node that hangs still accepts them.
-async fn answers(address: &Address) -> bool {
-    let answer = send(address, Method::GET, "/livez", None);
-    matches!(timeout(REACH_WITHIN, answer).await, Ok(Ok(_)))
+async fn answers(address: &Endpoint) -> bool {
+    ask(address, &Question::get("/livez").anonymous(), REACH_WITHIN).await.is_ok()
 }
 
-/// A request that can be sent several times.
-#[derive(Clone, Debug)]
+/// A request that can be sent several times. It has no `Debug`: its body may be a password.
+#[derive(Clone)]
 pub(crate) struct Question {
     method: Method,
     target: String,
@@ -83,11 +100,14 @@ pub(crate) struct Question {
     body: Bytes,
     /// Whether the body of a successful answer is read piece by piece.
     is_streamed: bool,
+    is_anonymous: bool,
+    is_write: bool,
 }
 
 impl Question {
     pub(crate) fn new(method: Method, target: impl Into<String>) -> Self {
-        Self { method, target: target.into(), headers: Vec::new(), body: Bytes::new(), is_streamed: false }
+        let (headers, body, is_write) = (Vec::new(), Bytes::new(), !method.is_safe());
+        Self { method, target: target.into(), headers, body, is_streamed: false, is_anonymous: false, is_write }
     }
 
     pub(crate) fn get(target: impl Into<String>) -> Self {
@@ -116,8 +136,23 @@ impl Question {
         Self { is_streamed: true, ..self }
     }
 
+    /// For a route that needs no login: no password is asked for, and none is sent.
+    pub(crate) fn anonymous(self) -> Self {
+        Self { is_anonymous: true, ..self }
+    }
+
+    /// For a POST after which nobody needs to know whether it has arrived.
+    pub(crate) fn harmless(self) -> Self {
+        Self { is_write: false, ..self }
+    }
+
+    /// The header `Authorization`. Somebody may have to type a password first, so no time runs before this has returned once.
+    pub(crate) async fn authorization(&self, to: &Endpoint) -> Result<Option<HeaderValue>, ClientError> {
+        if self.is_anonymous { Ok(None) } else { to.authorization().await }
+    }
+
     pub(crate) fn is_write(&self) -> bool {
-        !self.method.is_safe()
+        self.is_write
     }
 }
 
@@ -131,10 +166,6 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    pub(crate) fn new(status: u16, body: Bytes) -> Self {
-        Self { status, headers: HeaderMap::new(), body, stream: None }
-    }
-
     pub(crate) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
@@ -147,6 +178,11 @@ impl Answer {
     /// Whether the node promises that the change was not made. A proxy in front of it promises nothing.
     pub(crate) fn is_not_applied(&self) -> bool {
         self.problem()["outcome"] == "not-applied"
+    }
+
+    /// Whether the node has not looked at the request, because of failed logins. They may be those of others.
+    pub(crate) fn is_slowed(&self) -> bool {
+        self.kind() == "too-many-logins"
     }
 
     /// Whether the request failed as it does without a quorum.
@@ -179,26 +215,9 @@ impl Answer {
     }
 }
 
-/// Why there is no answer. Except after `Unsendable` and `Connect`, the request may have been carried out.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ClientError {
-    /// No other node would get it either.
-    #[error("the request cannot be sent: {0}; a key can have {max} bytes at most", max = quorate_kv::KEY_BYTES_MAX)]
-    Unsendable(axum::http::Error),
-    #[error("cannot connect to {0}: {1}")]
-    Connect(Address, io::Error),
-    #[error("no answer from {0}: {1}")]
-    Lost(Address, String),
-    #[error("no answer from {0} within {seconds} s", seconds = tenths(.1))]
-    Timeout(Address, Duration),
-    /// The caller failed to take the body of the answer, for instance to write it to a file.
-    #[error("{0}")]
-    Taken(io::Error),
-}
-
 /// Sends one request with a JSON body, or with none, on a connection of its own.
 pub(crate) async fn send(
-    to: &Address,
+    to: &Endpoint,
     method: Method,
     target: &str,
     body: Option<Vec<u8>>,
@@ -207,26 +226,23 @@ pub(crate) async fn send(
 }
 
 /// Sends one request on a connection of its own. The time is for all of the answer that is not streamed.
-pub(crate) async fn ask(to: &Address, question: &Question, within: Duration) -> Result<Answer, ClientError> {
+pub(crate) async fn ask(to: &Endpoint, question: &Question, within: Duration) -> Result<Answer, ClientError> {
     let head = Request::builder().method(&question.method).uri(&question.target).header(header::HOST, to.to_string());
     let head = head.header(header::USER_AGENT, concat!("quorate/", env!("CARGO_PKG_VERSION")));
     let head = question.headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
+    let authorization = question.authorization(to).await?;
+    let head = authorization.into_iter().fold(head, |head, value| head.header(header::AUTHORIZATION, value));
     let request = head.body(Body::from(question.body.clone())).map_err(ClientError::Unsendable)?;
     let deadline = Instant::now() + within;
-    let unconnected = |_| ClientError::Connect(to.clone(), io::ErrorKind::TimedOut.into());
-    let (mut sender, connection) = timeout_at(deadline, connect(to)).await.map_err(unconnected)??;
-    // It ends when the answer is read or dropped.
-    tokio::spawn(connection);
-    let answered = async {
-        let response = sender.send_request(request).await.map_err(|e| lost(to, &e))?;
-        read(to, response, question.is_streamed).await
-    };
-    timeout_at(deadline, answered).await.map_err(|_| ClientError::Timeout(to.clone(), within))?
+    let unconnected = |_| ClientError::Connect(to.address().clone(), io::ErrorKind::TimedOut.into());
+    let mut connection = timeout_at(deadline, Connection::open(to)).await.map_err(unconnected)??;
+    let answered = connection.exchange(request, question.is_streamed);
+    timeout_at(deadline, answered).await.map_err(|_| ClientError::Timeout(to.address().clone(), within))?
 }
 
 /// Gets a large body, and calls `take` with each piece of it. Returns `Some` if the node answers with an error.
 pub(crate) async fn download(
-    to: &Address,
+    to: &Endpoint,
     target: &str,
     mut take: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<Option<Answer>, ClientError> {
@@ -235,10 +251,6 @@ pub(crate) async fn download(
         take(&piece).map_err(ClientError::Taken)?;
     }
     Ok((!answer.is_success()).then_some(answer))
-}
-
-fn tenths(time: &Duration) -> f64 {
-    (time.as_secs_f64() * 10.0).round() / 10.0
 }
 
 fn lost(to: &Address, error: &dyn std::fmt::Display) -> ClientError {
@@ -254,16 +266,46 @@ async fn read(from: &Address, response: Response<Incoming>, is_streamed: bool) -
     Ok(Answer { status: head.status.as_u16(), headers: head.headers, body, stream })
 }
 
-/// Connects. The second result is the connection, which has to be polled to send and receive.
-pub(crate) async fn connect(
-    to: &Address,
-) -> Result<(SendRequest<Body>, http1::Connection<TokioIo<TcpStream>, Body>), ClientError> {
-    let opened = async {
-        let stream = quorate::inside::tokio::connect(&to.dialled().to_string()).await;
-        let stream = stream.map_err(|error| ClientError::Connect(to.clone(), error))?;
-        // Requests are small, and there is only one at a time.
-        stream.set_nodelay(true).map_err(|error| ClientError::Connect(to.clone(), error))?;
-        http1::handshake(TokioIo::new(stream)).await.map_err(|e| lost(to, &e))
-    };
-    timeout(TIMEOUT, opened).await.map_err(|_| ClientError::Timeout(to.clone(), TIMEOUT))?
+/// A connection for one request after another. It ends when this is dropped, and the last answer is read or dropped.
+pub(crate) struct Connection {
+    to: Endpoint,
+    sender: SendRequest<Body>,
+    /// What sends and receives. `None` when its end has been seen.
+    task: Option<JoinHandle<hyper::Result<()>>>,
+}
+
+impl Connection {
+    pub(crate) async fn open(to: &Endpoint) -> Result<Self, ClientError> {
+        let stream = timeout(TIMEOUT, to.open(b"http/1.1")).await;
+        let stream = stream.map_err(|_| ClientError::Timeout(to.address().clone(), TIMEOUT))??;
+        let (sender, work) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| lost(to.address(), &e))?;
+        Ok(Self { to: to.clone(), sender, task: Some(tokio::spawn(work)) })
+    }
+
+    pub(crate) async fn exchange(&mut self, request: Request<Body>, is_streamed: bool) -> Result<Answer, ClientError> {
+        let sent = async {
+            self.sender.ready().await?;
+            self.sender.send_request(request).await
+        };
+        let answer = match sent.await {
+            Ok(response) => read(self.to.address(), response, is_streamed).await?,
+            Err(error) => return Err(self.explain(&error).await),
+        };
+        // So a node answers a request without TLS, and so do Go's server and nginx.
+        let asks_for_tls = || answer.status == 400 && answer.complaint().to_ascii_lowercase().contains("https");
+        match !self.to.is_tls() && answer.kind().is_empty() && asks_for_tls() {
+            true => Err(self.to.without_tls(handshake::SPEAKS_TLS)),
+            false => Ok(answer),
+        }
+    }
+
+    /// What has ended the connection before the request was written is an error of the task, and not of the request.
+    async fn explain(&mut self, error: &hyper::Error) -> ClientError {
+        let ended = match self.task.take() {
+            Some(task) => timeout(ENDS_WITHIN, task).await.ok().and_then(|ended| ended.ok()?.err()),
+            None => None,
+        };
+        let refusal = std::iter::once(error).chain(&ended).find_map(|error| self.to.refusal(error));
+        refusal.unwrap_or_else(|| lost(self.to.address(), error))
+    }
 }

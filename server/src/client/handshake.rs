@@ -1,0 +1,98 @@
+//! Failures of TLS, each with the flag or the command that mends it.
+
+use std::error::Error;
+use std::io;
+
+use quorate::inside::tls::date;
+use rustls::pki_types::UnixTime;
+use rustls::{AlertDescription as Alert, CertificateError as Bad, Error as Tls};
+
+use super::access::Credentials;
+
+pub(super) const SPEAKS_TLS: &str =
+    "this port speaks TLS; write https:// before the address, and add --cacert or --tls-dir";
+pub(super) const SPEAKS_NO_TLS: &str =
+    "this port speaks no TLS; write http:// before the address, or give the node a certificate";
+
+/// The error of TLS that has caused this one, if any.
+pub(super) fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Tls> {
+    let mut causes = std::iter::successors(Some(error), |error: &&'a (dyn Error + 'static)| (*error).source());
+    causes.find_map(|error| error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())
+}
+
+/// Whether the node refuses our certificate, or the lack of one. In TLS 1.3 a client learns this in place of the first answer.
+pub(super) fn is_refusal(error: &Tls) -> bool {
+    use Alert::*;
+    matches!(
+        error,
+        Tls::AlertReceived(
+            CertificateRequired
+                | BadCertificate
+                | UnknownCA
+                | CertificateExpired
+                | CertificateRevoked
+                | CertificateUnknown
+                | UnsupportedCertificate
+                | DecryptError
+                | HandshakeFailure
+                | AccessDenied
+        )
+    )
+}
+
+pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
+    let own = credentials.certificate.as_ref().map(|pair| pair.cert.display());
+    match (error, own) {
+        (Tls::InvalidCertificate(bad), _) => of_theirs(bad, credentials),
+        (Tls::InvalidMessage(_), _) => SPEAKS_NO_TLS.to_owned(),
+        (Tls::AlertReceived(Alert::CertificateRequired | Alert::BadCertificate), None) => {
+            "it demands a client certificate; add --cert and --key, or --tls-dir".to_owned()
+        }
+        (Tls::AlertReceived(Alert::CertificateExpired), Some(own)) => {
+            format!("it says that the certificate {own} has expired; run `quorate tls renew`, or check the clocks")
+        }
+        (Tls::AlertReceived(Alert::UnknownCA | Alert::DecryptError), Some(own)) => {
+            format!(
+                "it does not trust the CA that has signed {own}; use a certificate of the CA in its --trusted-ca-file"
+            )
+        }
+        (Tls::AlertReceived(alert), Some(own)) if is_refusal(error) => {
+            format!("it refuses the certificate {own} ({alert:?}); `quorate tls show {own}` says what that is good for")
+        }
+        _ => format!("TLS has failed: {error}; the log of the node may tell more"),
+    }
+}
+
+fn of_theirs(bad: &Bad, credentials: &Credentials) -> String {
+    let when = |time: &UnixTime| date(time.as_secs().try_into().unwrap_or(i64::MAX));
+    match (bad, &credentials.cacert) {
+        (Bad::UnknownIssuer | Bad::BadSignature, Some(cacert)) => format!(
+            "its certificate is signed by a CA that is not in {}; set --cacert to the CA of this cluster",
+            cacert.display()
+        ),
+        (Bad::UnknownIssuer | Bad::BadSignature, None) => {
+            "its certificate is signed by a CA that this system does not know; add --cacert or --tls-dir".to_owned()
+        }
+        (Bad::NotValidForNameContext { expected, presented }, _) => {
+            // They come as `DnsName("n1")` and `IpAddress(::1)`, and from a stranger.
+            let bare = |name: &String| {
+                let inner = name.split_once('(').map_or(name.as_str(), |(_, inner)| inner);
+                inner.trim_matches(['"', ')']).escape_debug().to_string()
+            };
+            let names = presented.iter().map(bare).collect::<Vec<_>>().join(", ");
+            format!(
+                "its certificate is not for {}, but for {}; use such a name in the address, or give the node a certificate \
+                 with this one",
+                expected.to_str(),
+                if names.is_empty() { "no host" } else { &names }
+            )
+        }
+        (Bad::ExpiredContext { not_after, .. }, _) => {
+            format!("its certificate expired on {}; run `quorate tls renew`, or check this clock", when(not_after))
+        }
+        (Bad::NotValidYetContext { not_before, .. }, _) => {
+            format!("its certificate is not valid before {}; check this clock", when(not_before))
+        }
+        _ => format!("its certificate is refused: {bad}; `quorate tls show` on that node says what it is good for"),
+    }
+}

@@ -1,0 +1,107 @@
+//! Passwords and tokens, from where people keep them: a file, a variable, or their head. Never from a command line, which others can read.
+
+use std::fmt;
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::path::Path;
+
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+
+/// More than any password or token has. It keeps a wrong file out of memory.
+const BYTES_MAX: u64 = 16 << 10;
+
+/// Text that `Debug` does not show.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Secret(String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+impl Secret {
+    pub(crate) fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// A variable that is empty counts as not set.
+    pub(crate) fn of_variable(name: &str) -> Option<Self> {
+        std::env::var(name).ok().filter(|text| !text.is_empty()).map(Self)
+    }
+
+    /// The first line of a file; `-` is the standard input. `what` it is goes into the error.
+    pub(crate) async fn read(what: &str, path: &Path) -> Result<Self, String> {
+        let (is_input, file) = (path == Path::new("-"), path.to_owned());
+        let read = blocking(move || if is_input { line(io::stdin()) } else { line(File::open(file)?) }).await;
+        let name = if is_input { "the standard input".to_owned() } else { path.display().to_string() };
+        read.map_err(|error| format!("cannot read the {what} from {name}: {error}"))
+    }
+
+    /// Asks at the terminal, which does not show what is typed. `None` if nobody is there to ask.
+    pub(crate) async fn prompt(question: &str) -> Result<Option<Self>, String> {
+        let terminal = io::stderr().is_terminal().then(|| OpenOptions::new().read(true).write(true).open("/dev/tty"));
+        let Some(Ok(terminal)) = terminal else { return Ok(None) };
+        let asked = async {
+            let mut quiet = Quiet::begin(terminal)?;
+            write!(quiet.terminal, "{question}: ")?;
+            let terminal = quiet.terminal.try_clone()?;
+            blocking(move || line(terminal)).await
+        };
+        asked.await.map(Some).map_err(|error| format!("cannot read the password: {error}"))
+    }
+}
+
+/// A terminal without its echo. Dropping this gives it back, also when a signal ends the command.
+struct Quiet {
+    terminal: File,
+    before: Termios,
+}
+
+impl Quiet {
+    fn begin(terminal: File) -> io::Result<Self> {
+        let before = tcgetattr(&terminal)?;
+        let mut quiet = before.clone();
+        quiet.local_modes.remove(LocalModes::ECHO);
+        tcsetattr(&terminal, OptionalActions::Now, &quiet)?;
+        Ok(Self { terminal, before })
+    }
+}
+
+impl Drop for Quiet {
+    fn drop(&mut self) {
+        let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.before);
+        let _ = writeln!(self.terminal);
+    }
+}
+
+/// On a thread of its own, so that a signal ends the wait.
+async fn blocking(read: impl FnOnce() -> io::Result<Secret> + Send + 'static) -> io::Result<Secret> {
+    tokio::task::spawn_blocking(read).await?
+}
+
+/// Blanks are part of a password. The end of the line is not.
+fn line(from: impl Read) -> io::Result<Secret> {
+    let mut line = String::new();
+    if BufReader::new(from.take(BYTES_MAX)).read_line(&mut line)? as u64 == BYTES_MAX {
+        return Err(io::Error::other("its first line has 16 KiB or more; is this the right file?"));
+    }
+    match line.trim_end_matches(['\n', '\r']) {
+        "" => Err(io::Error::other("it is empty")),
+        line => Ok(Secret(line.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_the_first_line_and_is_not_shown() {
+        for text in [" a b ", " a b \n", " a b \r\nnotes\n"] {
+            let secret = line(text.as_bytes()).expect("a line");
+            assert_eq!((secret.text(), format!("{secret:?}").as_str()), (" a b ", "Secret"));
+        }
+        assert!(line(&b"\nx"[..]).is_err() && line(&b"\xff"[..]).is_err() && line(io::repeat(b'x')).is_err());
+    }
+}
