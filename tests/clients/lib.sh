@@ -4,12 +4,13 @@
 #     . "$(dirname "$0")/../lib.sh"
 #     begin "$@"
 #
-# Needs curl, flock, ip, jq, ss and unshare.
+# Needs curl, flock, ip, jq, openssl, ss and unshare.
 set -euo pipefail
 
 script="$(realpath "$0")"
 here="$(dirname "$script")"
 declare -A pids api peer
+scheme=http curl_tls=()
 
 # begin <binary> <cache>: sets $binary and $cache, and goes to a new $directory.
 # When the script ends, all that it has started is killed. The directory is removed, unless KEEP is set.
@@ -156,6 +157,37 @@ free_port() {
     echo "$port" | tee -a "$directory/ports"
 }
 
+# ---- TLS
+
+# The next clusters use TLS between nodes, and with clients, which must have a certificate. Sets $scheme, $curl_tls (flags), and
+# $tls: a folder with ca.pem, NAME.pem and NAME-key.pem. openssl makes them, so they owe nothing to the program that is tested.
+use_tls() {
+    scheme=https tls="$directory/tls"
+    curl_tls=(--cacert "$tls/ca.pem" --cert "$tls/client.pem" --key "$tls/client-key.pem")
+    mkdir -p "$tls"
+    certify ca
+    certify client ca extendedKeyUsage=clientAuth
+}
+
+# certify <name> [<its CA> <extensions...>]: makes a certificate, unless it is there. Without a CA it is one.
+certify() {
+    [ ! -e "$tls/$1.pem" ] || return 0
+    local flags=() extension
+    [ "$#" = 1 ] || flags=(-CA "$tls/$2.pem" -CAkey "$tls/$2-key.pem" -addext basicConstraints=CA:FALSE)
+    for extension in "${@:3}"; do flags+=(-addext "$extension"); done
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 365 -subj "/CN=$1" "${flags[@]}" \
+        -keyout "$tls/$1-key.pem" -out "$tls/$1.pem" 2>"$directory/openssl.log" || fail "openssl makes a certificate for $1"
+}
+
+# tls_flags <name>: sets $tls_flags for a node, of Quorate or etcd. There are none without `use_tls`.
+tls_flags() {
+    tls_flags=()
+    [ "$scheme" = https ] || return 0
+    certify "$1" ca extendedKeyUsage=serverAuth,clientAuth subjectAltName=IP:127.0.0.1,DNS:localhost
+    tls_flags=(--{,peer-}cert-file="$tls/$1.pem" --{,peer-}key-file="$tls/$1-key.pem" --{,peer-}trusted-ca-file="$tls/ca.pem" --client-cert-auth)
+    if is_etcd; then tls_flags+=(--peer-client-cert-auth); fi
+}
+
 # ---- A cluster of $binary, which may also be etcd: that shows which tests fail there too
 
 is_etcd() {
@@ -169,8 +201,8 @@ start_cluster() {
     nodes=("$@") initial_cluster="" endpoints=""
     for node in "$@"; do
         give_addresses "$node"
-        initial_cluster+="${initial_cluster:+,}$node=http://${peer[$node]}"
-        endpoints+="${endpoints:+,}http://${api[$node]}"
+        initial_cluster+="${initial_cluster:+,}$node=$scheme://${peer[$node]}"
+        endpoints+="${endpoints:+,}$scheme://${api[$node]}"
     done
     for node in "$@"; do start_node "$node"; done
     eventually 60 are_ready "$@" || fail "the nodes $* are ready"
@@ -185,14 +217,15 @@ start_node() {
     local node="$1" timeout_ms="${ELECTION_TIMEOUT_MS:-1000}"
     local flags=(--name "$node" --data-dir "$directory/$node" --initial-cluster "$initial_cluster")
     if is_etcd; then
-        flags+=(--listen-client-urls "http://${api[$node]}" --advertise-client-urls "http://${api[$node]}"
-            --listen-peer-urls "http://${peer[$node]}" --initial-advertise-peer-urls "http://${peer[$node]}"
+        flags+=(--listen-client-urls "$scheme://${api[$node]}" --advertise-client-urls "$scheme://${api[$node]}"
+            --listen-peer-urls "$scheme://${peer[$node]}" --initial-advertise-peer-urls "$scheme://${peer[$node]}"
             --election-timeout "$timeout_ms")
     else
-        flags+=(--api-addr "${api[$node]}" --peer-url "http://${peer[$node]}" --log-format text
+        flags+=(--api-addr "${api[$node]}" --peer-url "$scheme://${peer[$node]}" --log-format text
             --heartbeat-ms 100 --election-timeout-min-ms "$timeout_ms" --election-timeout-max-ms $((2 * timeout_ms)))
     fi
-    start "$node" "$binary" "${flags[@]}" "${@:2}"
+    tls_flags "$node"
+    start "$node" "$binary" "${flags[@]}" "${tls_flags[@]}" "${@:2}"
 }
 
 # start_with_etcds_flags <name> [flags...]: as the user of etcd starts a node. It is alone, unless flags or variables name others.
@@ -206,7 +239,7 @@ start_with_etcds_flags() {
 
 are_ready() { # <names...>
     local node
-    for node in "$@"; do curl -sSf --max-time 5 "http://${api[$node]}/readyz" || return; done
+    for node in "$@"; do curl -sSf --max-time 5 "${curl_tls[@]}" "$scheme://${api[$node]}/readyz" || return; done
 }
 
 # Prints the name of the node that leads. Call need_etcd35 first.
