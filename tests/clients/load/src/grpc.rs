@@ -6,7 +6,7 @@ use h2::{RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, TE};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderValue, Request, Uri};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::Result;
 use crate::protobuf::{Answer, Message};
@@ -18,18 +18,21 @@ const WINDOW_BYTES: u32 = 16 << 20;
 
 #[derive(Clone)]
 pub(crate) struct Connection {
+    scheme: Scheme,
     authority: Authority,
     requests: SendRequest<Bytes>,
 }
 
 impl Connection {
-    pub(crate) async fn open(address: &str) -> Result<Self> {
-        let socket = TcpStream::connect(address).await.map_err(|error| format!("cannot reach {address}: {error}"))?;
-        socket.set_nodelay(true)?;
+    pub(crate) async fn over(
+        socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        scheme: Scheme,
+        authority: Authority,
+    ) -> Result<Self> {
         let (requests, driver) = Builder::new().initial_connection_window_size(WINDOW_BYTES).handshake(socket).await?;
         // Its errors show in the calls.
         tokio::spawn(driver);
-        Ok(Self { authority: address.parse()?, requests })
+        Ok(Self { scheme, authority, requests })
     }
 
     pub(crate) async fn call(&mut self, method: &'static str, request: &Message) -> Result<Answer> {
@@ -51,7 +54,7 @@ impl Connection {
     }
 
     async fn send_headers(&mut self, method: &'static str) -> Result<(ResponseFuture, SendStream<Bytes>)> {
-        let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.authority.clone());
+        let uri = Uri::builder().scheme(self.scheme.clone()).authority(self.authority.clone());
         let request = Request::post(uri.path_and_query(PathAndQuery::from_static(method)).build()?)
             .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
             .header(TE, HeaderValue::from_static("trailers"));

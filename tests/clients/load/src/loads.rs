@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
+use crate::endpoint::Endpoint;
 use crate::grpc::{Connection, Stream};
 use crate::{Result, etcd};
 
@@ -51,12 +52,12 @@ enum Work {
 }
 
 /// Connects the clients, and creates their keys, leases or watchers.
-pub(crate) async fn prepare(load: Load, count: u64, address: &str) -> Result<Vec<Client>> {
+pub(crate) async fn prepare(load: Load, count: u64, endpoint: &Endpoint<'_>) -> Result<Vec<Client>> {
     let (mut clients, mut watchers) = (Vec::new(), Vec::new());
-    let mut connection = Connection::open(address).await?;
+    let mut connection = endpoint.connect().await?;
     for number in 0..count {
         if number > 0 && number.is_multiple_of(CLIENTS_ON_A_CONNECTION) {
-            connection = Connection::open(address).await?;
+            connection = endpoint.connect().await?;
         }
         let work = match load {
             Load::Put => Work::Put { revision: 0 },
@@ -71,7 +72,7 @@ pub(crate) async fn prepare(load: Load, count: u64, address: &str) -> Result<Vec
         clients.push(Client { connection: connection.clone(), number, round: 0, work });
     }
     if load == Load::Watch {
-        let connection = Connection::open(address).await?;
+        let connection = endpoint.connect().await?;
         clients.push(Client { connection, number: 0, round: 0, work: Work::FanOut { watchers } });
     }
     Ok(clients)

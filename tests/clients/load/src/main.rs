@@ -3,6 +3,7 @@
 //! Prints four numbers: operations a second, the 99th percentile of their latency in ms, and the CPU for one of them in µs, first
 //! of all nodes and then its own.
 
+mod endpoint;
 mod etcd;
 mod grpc;
 mod loads;
@@ -15,12 +16,13 @@ use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::grpc::Connection;
+use crate::endpoint::Endpoint;
 use crate::measure::{Figures, measure};
 use crate::protobuf::Message;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
+const USAGE: &str = "usage: load LOAD CLIENTS SECONDS HOST:PORT,… PID,… [FOLDER WITH CERTIFICATES]";
 const WARM_UP: Duration = Duration::from_secs(1);
 /// How much longer than planned a run may take.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -40,19 +42,25 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &[String]) -> Result<Figures> {
-    let [load, clients, seconds, addresses, pids] = arguments else {
-        return Err("usage: load LOAD CLIENTS SECONDS HOST:PORT,… PID,…".into());
+    let [load, clients, seconds, addresses, pids, tls_dir @ ..] = arguments else {
+        return Err(USAGE.into());
     };
+    let tls = match tls_dir {
+        [] => None,
+        [dir] => Some(endpoint::tls(dir.as_ref())?),
+        _ => return Err(USAGE.into()),
+    };
+    let endpoints: Vec<_> = addresses.split(',').map(|address| Endpoint { address, tls: tls.as_ref() }).collect();
     let load = parse("a load", load)?;
     let clients: NonZeroU16 = parse("a number of clients", clients)?;
     let time = Duration::from_secs(parse::<NonZeroU16>("a number of seconds", seconds)?.get().into());
     let pids = pids.split(',').map(|pid| parse("the id of a process", pid)).collect::<Result<Vec<u32>>>()?;
     let point = async {
-        let leader = find_leader(addresses).await?;
-        let mut clients = loads::prepare(load, clients.get().into(), leader.address).await?;
+        let leader = find_leader(&endpoints).await?;
+        let mut clients = loads::prepare(load, clients.get().into(), &endpoints[leader.index]).await?;
         measure(&mut clients, WARM_UP, &pids).await?;
         let figures = measure(&mut clients, time, &pids).await?;
-        if find_leader(addresses).await? != leader {
+        if find_leader(&endpoints).await? != leader {
             return Err("there was an election meanwhile: measure again on a quiet machine".into());
         }
         Ok(figures)
@@ -63,19 +71,19 @@ fn run(arguments: &[String]) -> Result<Figures> {
 }
 
 #[derive(PartialEq)]
-struct Leader<'a> {
-    address: &'a str,
+struct Leader {
+    index: usize,
     term: u64,
 }
 
-async fn find_leader(addresses: &str) -> Result<Leader<'_>> {
-    for address in addresses.split(',') {
-        let status = Connection::open(address).await?.call(etcd::STATUS, &Message::default()).await?;
+async fn find_leader(endpoints: &[Endpoint<'_>]) -> Result<Leader> {
+    for (index, endpoint) in endpoints.iter().enumerate() {
+        let status = endpoint.connect().await?.call(etcd::STATUS, &Message::default()).await?;
         if status.number(etcd::STATUS_LEADER)? == status.number(etcd::HEADER_MEMBER)? {
-            return Ok(Leader { address, term: status.number(etcd::STATUS_TERM)? });
+            return Ok(Leader { index, term: status.number(etcd::STATUS_TERM)? });
         }
     }
-    Err(format!("none of {addresses} is the leader").into())
+    Err("none of the nodes is the leader".into())
 }
 
 fn parse<T: FromStr<Err: Display>>(what: &str, text: &str) -> Result<T> {
