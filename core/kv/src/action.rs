@@ -281,7 +281,8 @@ impl Answer {
 }
 
 /// The messages. A tag that was ever released must never be used for anything else. Tags 1 to 3 of an action, and 1 to 5 of an answer, are those of
-/// commands and their responses. Tag 15 of an action, and 16 to 19 of an answer, are those of [`Once`](crate::Once).
+/// commands and their responses. Tag 15 of an action, and 16 to 19 of an answer, are those of [`Once`](crate::Once); 20 and 21 of both are those of
+/// [`access`](crate::access).
 mod proto {
     use bytes::Bytes;
 

@@ -48,8 +48,9 @@
 //! [watched](events). `history.rs`, `retention.rs` and `lease.rs` have their rows. The history goes back as far as [`Retention`] says, or to where somebody
 //! has compacted it.
 //!
-//! A command or an action that is wrapped in a [`Once`] is applied only once, however often it is proposed.
+//! A command or an action that is wrapped in a [`Once`] is applied only once, however often it is proposed. Who may do what is in [`access`].
 
+pub mod access;
 mod action;
 pub mod api;
 mod backup;
@@ -162,19 +163,14 @@ const OLD_ROWS_AT_ONCE: usize = 1_000;
 
 impl StateMachine for Kv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-        if context.version < Once::VERSION || !Once::begins(command) {
-            return write(context, command, state);
+        if context.version < access::VERSION {
+            return write_once(context, command, state);
         }
-        match Once::from_command(command) {
-            Ok(once) => {
-                once.apply(context.time, state, |command, state| write(context, command, state)).into_response()
-            }
-            Err(malformed) => Response::invalid(revision(state), malformed.0).encode(),
-        }
+        access::apply(command, state, |command, state| write_once(context, command, state))
     }
 
     fn version(&self) -> u32 {
-        GUARDED
+        access::VERSION
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
@@ -189,6 +185,17 @@ impl StateMachine for Kv {
         if current.is_some_and(|current| limit_history(state, context.time, current, OLD_ROWS_AT_ONCE).is_some()) {
             expiry::expire(state, context.time);
         }
+    }
+}
+
+/// Applies a write that may have a name.
+fn write_once(context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+    if context.version < Once::VERSION || !Once::begins(command) {
+        return write(context, command, state);
+    }
+    match Once::from_command(command) {
+        Ok(once) => once.apply(context.time, state, |command, state| write(context, command, state)).into_response(),
+        Err(malformed) => Response::invalid(revision(state), malformed.0).encode(),
     }
 }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use files::golden;
 use quorate_core::{Context, LogId, StateMachine};
+use quorate_kv::access::{Barred, Caller, Edit, Edited, Pair, Password, Permission, Proof, RolePermission};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use quorate_kv::{
     Action, Alarm, Answer, Command, Condition, Document, Kv, LastBackup, Once, Outcome, Put, Reply, Response, Roll,
@@ -145,4 +146,43 @@ fn key_value_machine_with_receipts() {
         Reply::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("whole");
     }
     golden("kv-state-with-receipts-v2", &dump(&state));
+}
+
+/// What version 3 adds: every edit, every kind of caller, and both kinds of refusal.
+#[test]
+fn key_value_machine_with_users() {
+    let password = |name: &str| Password { name: name.to_owned(), hash: "h".to_owned(), secret: "s".into() };
+    let pair = |role: &str| Pair { user: "ann".to_owned(), role: role.to_owned() };
+    let permission = |key: &'static str| RolePermission {
+        role: "app".to_owned(),
+        permission: Some(Permission { access: 2, key: key.into(), range_end: "z".into() }),
+    };
+    let root = |proof| Caller::User { name: "root".to_owned(), proof };
+    let edits = [
+        (Caller::Anonymous, Edit::BeginWithRoot(password("root"))),
+        (Caller::Anonymous, Edit::Require(false)),
+        (root(Proof::Token(1)), Edit::AddUser(password("ann"))),
+        (root(Proof::Password(1)), Edit::AddRole("app".to_owned())),
+        (root(Proof::Certificate(())), Edit::GrantRole(pair("app"))),
+        (Caller::Node, Edit::GrantPermission(permission("a"))),
+        (Caller::Node, Edit::RevokePermission(permission("b"))),
+        (Caller::Node, Edit::RevokeRole(pair("other"))),
+        (Caller::Node, Edit::DeleteRole("other".to_owned())),
+        (Caller::Node, Edit::DeleteUser("root".to_owned())),
+        (Caller::Node, Edit::SetPassword(password("ann"))),
+        (Caller::Node, Edit::EndTokens(password("ann"))),
+        (Caller::Node, Edit::ResetRoot(password("root"))),
+        (root(Proof::Token(1)), Edit::Nothing(())),
+    ];
+    let (mut state, mut commands, mut answers) = (BTreeMap::new(), Vec::new(), Vec::new());
+    for (caller, edit) in edits {
+        let command = caller.sign(edit.into_command());
+        let answer = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(3), &command, &mut state);
+        assert_ne!(Barred::from_response(&answer).is_some(), Edited::from_response(&answer).is_ok());
+        commands.extend(command);
+        answers.extend(answer);
+    }
+    golden("kv-edits-v3", &commands);
+    golden("kv-edited-v3", &answers);
+    golden("kv-state-with-users-v3", &dump(&state));
 }

@@ -1,6 +1,7 @@
 //! The fields of the store's messages.
 
 use crate::Alarm;
+use crate::access::Permission;
 use crate::api::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, Event, KeyValue, Operand, PutRequest, PutResponse, RangeRequest,
     RangeResponse, Request, RequestOp, Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
@@ -45,5 +46,6 @@ crate::json_message! {
     TxnRequest { compare, success, failure }
     TxnResponse { header, succeeded, responses }
     Alarm { member "memberID", kind "alarm" ["NONE", "NOSPACE", "CORRUPT"] }
+    Permission { access "permType" ["READ", "WRITE", "READWRITE"], key, range_end }
     Event { r#type "type" ["PUT", "DELETE"], kv, prev_kv }
 }
