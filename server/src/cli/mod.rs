@@ -8,6 +8,7 @@ mod go;
 mod node;
 mod parser;
 mod security;
+mod users;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;

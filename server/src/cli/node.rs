@@ -12,6 +12,7 @@ use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::{Timing, TimingError};
 
 use super::security::{SecurityArgs, check_distinct, check_listeners};
+use super::users::UserArgs;
 use crate::address::{Address, is_host};
 use crate::config::{ConfigError, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name};
 use crate::list::{List, items};
@@ -155,6 +156,9 @@ pub(crate) struct CommonArgs {
 
     #[command(flatten)]
     pub(super) security: SecurityArgs,
+
+    #[command(flatten)]
+    users: UserArgs,
 }
 
 /// What differs between dialects. The code that creates it checks the names and addresses as [`ServerConfig`] promises.
@@ -213,6 +217,8 @@ impl CommonArgs {
             api_advertise: self.advertise_client_url.into_iter().collect(),
             metrics_listen: self.metrics_addr.into_iter().map(|address| Url { address, is_tls: None }).collect(),
             security,
+            root_password: self.users.root_password()?,
+            audit_log: self.users.audit_log,
             allowed_hosts,
             peer_listen: place.peer_listen,
             peer_advertise: place.peer_advertise,

@@ -18,7 +18,7 @@ pub use self::dialect::{Dialect, Settings};
 pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
 pub(crate) use self::security::{ListenerTls, Security};
 use crate::address::Address;
-use crate::service::Options;
+use crate::service::{Options, RootPassword};
 use crate::url::Url;
 
 /// A command is not this much longer than the request that it is made of.
@@ -84,6 +84,8 @@ pub struct ServerConfig {
     /// Where only `/metrics` and the probes are served; with TLS only if the URL says so.
     pub(crate) metrics_listen: Vec<Url>,
     pub(crate) security: Security,
+    pub(crate) root_password: Option<RootPassword>,
+    pub(crate) audit_log: Option<PathBuf>,
     pub(crate) allowed_hosts: Vec<String>,
     pub(crate) peer_listen: Vec<Address>,
     pub(crate) peer_advertise: Vec<Address>,

@@ -10,36 +10,46 @@ use super::messages::{
     ProclaimRequest, ResignRequest, UnlockRequest,
 };
 use super::routes::Routes;
-use crate::service::{Denial, Observer, Ticket};
+use crate::service::{Denial, Observer, Right, Ticket};
 
 pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
     routes
         .service("v3lockpb.Lock")
-        .unary("Lock", &["lock/lock"], |store, LockRequest { name, lease }| async move {
+        .unary("Lock", &["lock/lock"], Right::Permission, |store, LockRequest { name, lease }| async move {
             let (header, ticket) = store.queue_up(name, lease, Bytes::new()).await?.ok_or(Denial::SessionExpired)?;
             Ok(LockResponse { header: Some(header), key: ticket.key })
         })
-        .unary("Unlock", &["lock/unlock"], |store, UnlockRequest { key }| async move {
+        .unary("Unlock", &["lock/unlock"], Right::Permission, |store, UnlockRequest { key }| async move {
             let deleted = store.delete_range(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }).await?;
             Ok(HeaderOnly { header: deleted.header })
         })
         .service("v3electionpb.Election")
-        .unary("Campaign", &["election/campaign"], |store, CampaignRequest { name, lease, value }| async move {
-            let (header, ticket) = store.queue_up(name, lease, value).await?.ok_or(Denial::NotElected)?;
-            let Ticket { name, key, revision: rev, lease } = ticket;
-            Ok(CampaignResponse { header: Some(header), leader: Some(LeaderKey { name, key, rev, lease }) })
-        })
-        .unary("Proclaim", &["election/proclaim"], |store, ProclaimRequest { leader, value }| async move {
-            Ok(HeaderOnly { header: Some(store.proclaim(&ticket(leader)?, value).await?) })
-        })
-        .unary("Resign", &["election/resign"], |store, ResignRequest { leader }| async move {
+        .unary(
+            "Campaign",
+            &["election/campaign"],
+            Right::Permission,
+            |store, CampaignRequest { name, lease, value }| async move {
+                let (header, ticket) = store.queue_up(name, lease, value).await?.ok_or(Denial::NotElected)?;
+                let Ticket { name, key, revision: rev, lease } = ticket;
+                Ok(CampaignResponse { header: Some(header), leader: Some(LeaderKey { name, key, rev, lease }) })
+            },
+        )
+        .unary(
+            "Proclaim",
+            &["election/proclaim"],
+            Right::Permission,
+            |store, ProclaimRequest { leader, value }| async move {
+                Ok(HeaderOnly { header: Some(store.proclaim(&ticket(leader)?, value).await?) })
+            },
+        )
+        .unary("Resign", &["election/resign"], Right::Permission, |store, ResignRequest { leader }| async move {
             Ok(HeaderOnly { header: Some(store.resign(&ticket(leader)?).await?) })
         })
-        .unary("Leader", &["election/leader"], |store, LeaderRequest { name }| async move {
+        .unary("Leader", &["election/leader"], Right::Permission, |store, LeaderRequest { name }| async move {
             let (header, holder) = store.holder(&name).await?;
             Ok(LeaderResponse { header: Some(header), kv: Some(holder.ok_or(Denial::NobodyElected)?) })
         })
-        .answers("Observe", &["election/observe"], |store, LeaderRequest { name }| {
+        .answers("Observe", &["election/observe"], Right::Permission, |store, LeaderRequest { name }| {
             stream::try_unfold(Observer::new(store, name), |mut observer| async move {
                 let (header, holder) = observer.next().await?;
                 Ok(Some((LeaderResponse { header: Some(header), kv: Some(holder) }, observer)))

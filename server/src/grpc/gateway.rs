@@ -1,18 +1,20 @@
 //! Serves a method as JSON over HTTP, as etcd's gateway does. A stream of answers has one on each line.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use futures_channel::oneshot;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate::Bytes;
 use quorate_kv::json::{Objects, Value};
 use tonic::{Code, Status};
 
-use super::method::{Answer, Calls, Encoded, Messages, Metadata, Method};
+use super::method::{Answer, Calls, Encoded, Head, Messages, Method};
 
 pub(super) async fn serve(method: Arc<Method>, request: Request) -> Response {
     answer(&method, request).await.map_or_else(|status| refusal(&status), |body| json(StatusCode::OK, body))
@@ -24,24 +26,32 @@ pub(super) async fn unknown() -> Response {
 }
 
 async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
-    let metadata = Metadata::of(request.headers());
+    let (head, body) = request.into_parts();
+    let head = Head::of(&head);
     // base64 makes four bytes of three.
     let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 3);
-    let mut requests =
-        Requests { body: Some(request.into_body().into_data_stream()), objects: Objects::default(), bytes_max };
-    // An empty body is one request without fields.
-    let first = requests.next().await?.unwrap_or(Encoded::Json(Bytes::new()));
+    let mut requests = Requests { body: Some(body.into_data_stream()), objects: Objects::default(), bytes_max };
     match &method.calls {
         Calls::Unary(call) => {
-            // To its end, so that the connection can be used again.
-            while requests.read().await? {}
-            Ok(call(metadata, first).await?.to_json().into())
+            let request = async move {
+                let first = requests.first().await?;
+                // To its end, so that the connection can be used again.
+                while requests.read().await? {}
+                Ok(first)
+            };
+            Ok(call(head, Box::pin(request)).await?.to_json().into())
         }
         Calls::Streaming(call) => {
+            let (give, given) = oneshot::channel::<Messages<Encoded>>();
+            let answers =
+                call(head, stream::once(given).filter_map(|given| ready(given.ok())).flatten().boxed()).await?;
+            // If the first request cannot be read, the status of the answer says so.
+            let first = requests.first().await?;
             let others = stream::try_unfold(requests, |mut requests| async move {
                 Ok(requests.next().await?.map(|request| (request, requests)))
             });
-            Ok(lines(call(metadata, stream::iter([Ok(first)]).chain(others).boxed()).await?))
+            drop(give.send(stream::iter([Ok(first)]).chain(others).boxed()));
+            Ok(lines(answers))
         }
     }
 }
@@ -54,6 +64,11 @@ struct Requests {
 }
 
 impl Requests {
+    /// An empty body is one request without fields.
+    async fn first(&mut self) -> Result<Encoded, Status> {
+        Ok(self.next().await?.unwrap_or(Encoded::Json(Bytes::new())))
+    }
+
     async fn next(&mut self) -> Result<Option<Encoded>, Status> {
         loop {
             if let Some(object) = self.objects.pop() {

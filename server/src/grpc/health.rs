@@ -14,7 +14,7 @@ use serde_json::json;
 use super::gateway;
 use super::messages::{HealthRequest, HealthResponse};
 use super::routes::Routes;
-use crate::service::{Denial, Store};
+use crate::service::{Denial, Right, Store};
 
 const SERVING: i32 = 1;
 const NOT_SERVING: i32 = 2;
@@ -24,13 +24,13 @@ const LOOKS_EVERY: Duration = Duration::from_secs(1);
 pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
     routes
         .service("grpc.health.v1.Health")
-        .unary("Check", &[], |store, HealthRequest { service }| async move {
+        .unary("Check", &[], Right::Open, |store, HealthRequest { service }| async move {
             match serves(&store, &service) {
                 SERVICE_UNKNOWN => Err(Denial::UnknownService.into()),
                 status => Ok(HealthResponse { status }),
             }
         })
-        .answers("Watch", &[], |store, HealthRequest { service }| {
+        .answers("Watch", &[], Right::Open, |store, HealthRequest { service }| {
             stream::unfold((store, service, None), |(store, service, told)| async move {
                 while told == Some(serves(&store, &service)) {
                     P::Runtime::sleep(LOOKS_EVERY).await;

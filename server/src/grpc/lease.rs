@@ -10,7 +10,7 @@ use super::messages::{
 };
 use super::method::{Messages, Metadata};
 use super::routes::Routes;
-use crate::service::{Error, Store};
+use crate::service::{Error, Right, Store};
 
 /// So many renewals become one write at most.
 const TOGETHER_MAX: usize = 1_000;
@@ -18,20 +18,23 @@ const TOGETHER_MAX: usize = 1_000;
 pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
     routes
         .service("etcdserverpb.Lease")
-        .unary("LeaseGrant", &["lease/grant"], |store, LeaseGrantRequest { ttl, id }| async move {
+        .unary("LeaseGrant", &["lease/grant"], Right::Permission, |store, LeaseGrantRequest { ttl, id }| async move {
             let (header, id, ttl) = store.grant(id, ttl).await?;
             Ok(LeaseGrantResponse { header: Some(header), id, ttl, error: String::new() })
         })
-        .unary("LeaseRevoke", &["lease/revoke", "kv/lease/revoke"], |store, LeaseId { id }| async move {
-            Ok(HeaderOnly { header: Some(store.revoke(id).await?) })
-        })
-        .unary("LeaseLeases", &["lease/leases", "kv/lease/leases"], |store, Empty {}| async move {
+        .unary(
+            "LeaseRevoke",
+            &["lease/revoke", "kv/lease/revoke"],
+            Right::Permission,
+            |store, LeaseId { id }| async move { Ok(HeaderOnly { header: Some(store.revoke(id).await?) }) },
+        )
+        .unary("LeaseLeases", &["lease/leases", "kv/lease/leases"], Right::Permission, |store, Empty {}| async move {
             let (header, ids) = store.leases().await?;
             let leases = ids.into_iter().map(|id| LeaseId { id }).collect();
             Ok(LeaseLeasesResponse { header: Some(header), leases })
         })
-        .unary("LeaseTimeToLive", &["lease/timetolive", "kv/lease/timetolive"], time_to_live)
-        .streaming("LeaseKeepAlive", &["lease/keepalive"], keep_alive)
+        .unary("LeaseTimeToLive", &["lease/timetolive", "kv/lease/timetolive"], Right::Permission, time_to_live)
+        .streaming("LeaseKeepAlive", &["lease/keepalive"], Right::Permission, keep_alive)
 }
 
 async fn time_to_live<P: Platform>(

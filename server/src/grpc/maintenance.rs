@@ -10,7 +10,7 @@ use super::messages::{
 use super::routes::Routes;
 use super::{STORAGE_VERSION, snapshot};
 use crate::config::ETCD_VERSION;
-use crate::service::{Error, Roster, Store};
+use crate::service::{Check, Error, Right, Roster, Store};
 
 const ACTIVATE: i32 = 1;
 const DEACTIVATE: i32 = 2;
@@ -18,23 +18,23 @@ const DEACTIVATE: i32 = 2;
 pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
     routes
         .service("etcdserverpb.Maintenance")
-        .unary("Status", &["maintenance/status"], status)
-        .unary("Alarm", &["maintenance/alarm"], alarm)
-        .unary("HashKV", &["maintenance/hashkv"], hash)
-        .unary("Hash", &["maintenance/hash"], |store, Empty {}| async move {
+        .unary("Status", &["maintenance/status"], Right::Login, status)
+        .unary("Alarm", &["maintenance/alarm"], Right::Login, alarm)
+        .unary("HashKV", &["maintenance/hashkv"], Right::Root(Check::Service), hash)
+        .unary("Hash", &["maintenance/hash"], Right::Root(Check::Service), |store, Empty {}| async move {
             Ok(HashResponse { compact_revision: 0, hash_revision: 0, ..hash(store, HashRequest::default()).await? })
         })
-        .answers("Snapshot", &["maintenance/snapshot"], snapshot::send)
-        .unary("MoveLeader", &["maintenance/transfer-leadership"], |store, MoveLeaderRequest { target }| async move {
+        .answers("Snapshot", &["maintenance/snapshot"], Right::Root(Check::Service), snapshot::send)
+        .unary("MoveLeader", &["maintenance/transfer-leadership"], Right::Root(Check::Service), |store, MoveLeaderRequest { target }| async move {
             store.move_leader(target).await.map(|()| Empty {})
         })
-        .unary("Defragment", &["maintenance/defragment"], |store, Empty {}| async move {
+        .unary("Defragment", &["maintenance/defragment"], Right::Root(Check::Node), |store, Empty {}| async move {
             // Scripts compact, defragment, and then expect the space.
             store.wait_until_compacted().await;
             tracing::info!("asked to defragment: there is nothing to do, since free space is used again and counts against no quota");
             Ok(Empty {})
         })
-        .unary("Downgrade", &["maintenance/downgrade"], |_, Empty {}| async {
+        .unary("Downgrade", &["maintenance/downgrade"], Right::Root(Check::Node), |_, Empty {}| async {
             Err::<Empty, _>(Error::Unsupported("Quorate has no downgrade through this API: see the page on upgrades"))
         })
 }
@@ -65,9 +65,11 @@ async fn status<P: Platform>(store: Store<P>, _: Empty) -> Result<StatusResponse
 
 async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<AlarmResponse, Error> {
     let AlarmRequest { action, member, alarm: kind } = request;
+    let alarm = Alarm { member, kind };
+    let audit = |action| store.audit_begin(action, &format!("{} member={member:x}", alarm.name()));
     let alarms = match action {
-        ACTIVATE => Vec::from_iter(store.raise(Alarm { member, kind }).await?),
-        DEACTIVATE => Vec::from_iter(store.disarm(Alarm { member, kind }).await?),
+        ACTIVATE => Vec::from_iter(audit("alarm raise").around(store.raise(alarm)).await?),
+        DEACTIVATE => Vec::from_iter(audit("alarm disarm").around(store.disarm(alarm)).await?),
         _ => store
             .alarms(&store.best_view().await?)?
             .into_iter()

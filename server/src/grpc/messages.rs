@@ -1,6 +1,7 @@
 //! The messages of etcd's API that only this interface has; those of the store are in [`quorate_kv::api`].
 
 use quorate::Bytes;
+use quorate_kv::access::Permission;
 use quorate_kv::api::{Event, KeyValue, ResponseHeader};
 use quorate_kv::{Alarm, json_message};
 
@@ -207,12 +208,71 @@ messages! {
         #[prost(message, optional, tag = "2")] kv: Option<KeyValue>,
     }
 
-    // Auth and Health
+    // Auth
     AuthStatusResponse {
         #[prost(message, optional, tag = "1")] header: Option<ResponseHeader>,
         #[prost(bool, tag = "2")] enabled: bool,
         #[prost(uint64, tag = "3")] auth_revision "authRevision": u64,
     }
+    NameAndPassword {
+        #[prost(string, tag = "1")] name: String,
+        #[prost(string, tag = "2")] password: String,
+    }
+    AuthenticateResponse {
+        #[prost(message, optional, tag = "1")] header: Option<ResponseHeader>,
+        #[prost(string, tag = "2")] token: String,
+    }
+    UserAddOptions {
+        #[prost(bool, tag = "1")] no_password: bool,
+    }
+    UserAddRequest {
+        #[prost(string, tag = "1")] name: String,
+        #[prost(string, tag = "2")] password: String,
+        #[prost(message, optional, tag = "3")] options: Option<UserAddOptions>,
+        #[prost(string, tag = "4")] hashed "hashedPassword": String,
+    }
+    UserChangePasswordRequest {
+        #[prost(string, tag = "1")] name: String,
+        #[prost(string, tag = "2")] password: String,
+        #[prost(string, tag = "3")] hashed "hashedPassword": String,
+    }
+    Name {
+        #[prost(string, tag = "1")] name: String,
+    }
+    RoleName {
+        #[prost(string, tag = "1")] role: String,
+    }
+    UserGrantRoleRequest {
+        #[prost(string, tag = "1")] user: String,
+        #[prost(string, tag = "2")] role: String,
+    }
+    UserRevokeRoleRequest {
+        #[prost(string, tag = "1")] name: String,
+        #[prost(string, tag = "2")] role: String,
+    }
+    RoleGrantPermissionRequest {
+        #[prost(string, tag = "1")] name: String,
+        #[prost(message, optional, tag = "2")] perm: Option<Permission>,
+    }
+    RoleRevokePermissionRequest {
+        #[prost(string, tag = "1")] role: String,
+        #[prost(bytes = "bytes", tag = "2")] key: Bytes,
+        #[prost(bytes = "bytes", tag = "3")] range_end: Bytes,
+    }
+    UserNames {
+        #[prost(message, optional, tag = "1")] header: Option<ResponseHeader>,
+        #[prost(string, repeated, tag = "2")] users: Vec<String>,
+    }
+    RoleNames {
+        #[prost(message, optional, tag = "1")] header: Option<ResponseHeader>,
+        #[prost(string, repeated, tag = "2")] roles: Vec<String>,
+    }
+    RoleGetResponse {
+        #[prost(message, optional, tag = "1")] header: Option<ResponseHeader>,
+        #[prost(message, repeated, tag = "2")] perm: Vec<Permission>,
+    }
+
+    // Health
     HealthRequest {
         #[prost(string, tag = "1")] service: String,
     }

@@ -1,7 +1,7 @@
 //! A method of etcd's API, without its types and without an encoding: [protobuf](super::protobuf) and the [gateway](super::gateway) serve the same
 //! ones.
 
-use axum::http::HeaderMap;
+use axum::http::request::Parts;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use prost::Message;
@@ -9,7 +9,8 @@ use quorate::Bytes;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
-use crate::service::{Denial, Error};
+use crate::origin::Origin;
+use crate::service::{Credentials, Denial, Error};
 
 /// One request as it came.
 pub(super) enum Encoded {
@@ -59,8 +60,22 @@ pub(super) struct Metadata {
     is_older: bool,
 }
 
+/// What decides whether a call is admitted.
+pub(super) struct Head {
+    pub(super) metadata: Metadata,
+    pub(super) credentials: Option<Credentials>,
+    pub(super) origin: Origin,
+}
+
+impl Head {
+    pub(super) fn of(head: &Parts) -> Self {
+        let origin = head.extensions.get().cloned().unwrap_or_default();
+        Self { metadata: Metadata::of(head), credentials: Credentials::of(&head.headers), origin }
+    }
+}
+
 impl Metadata {
-    pub(super) fn of(headers: &HeaderMap) -> Self {
+    fn of(Parts { headers, .. }: &Parts) -> Self {
         let wanted = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
         let is_older = headers.get("client-api-version").is_some_and(|version| version == "3.4" || version == "3.5");
         Self { needs_leader: wanted.is_some_and(|wanted| wanted == "true"), is_older }
@@ -77,10 +92,13 @@ impl Metadata {
 }
 
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
-type Call<Q, A> = Box<dyn Fn(Metadata, Q) -> BoxFuture<'static, Result<A, Status>> + Send + Sync>;
+/// Reads the one request of a call. Nothing is read before it is polled.
+pub(super) type Unread = BoxFuture<'static, Result<Encoded, Status>>;
+type Call<Q, A> = Box<dyn Fn(Head, Q) -> BoxFuture<'static, Result<A, Status>> + Send + Sync>;
 
+/// A call is admitted before any of its requests is read.
 pub(super) enum Calls {
-    Unary(Call<Encoded, Box<dyn Answer>>),
+    Unary(Call<Unread, Box<dyn Answer>>),
     Streaming(Call<Messages<Encoded>, Messages<Box<dyn Answer>>>),
 }
 

@@ -16,7 +16,7 @@ use hyper::body::Frame;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
-use super::method::{Answer, Calls, Encoded, Messages, Metadata, Method};
+use super::method::{Answer, Calls, Encoded, Head, Messages, Method};
 
 /// Answers that are ready are sent together, up to about so many bytes.
 const TOGETHER_BYTES: usize = 32 << 10;
@@ -43,18 +43,21 @@ async fn call(method: &Method, request: Request) -> Result<Answers, Status> {
     if request.headers().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
         return Err(Status::unimplemented("grpc: requests cannot be compressed"));
     }
-    let metadata = Metadata::of(request.headers());
-    let mut requests =
-        Streaming::new_request(Undecoded, request.into_body(), None, Some(method.bytes_max)).map_err(as_in_go);
+    let (head, body) = request.into_parts();
+    let head = Head::of(&head);
+    let mut requests = Streaming::new_request(Undecoded, body, None, Some(method.bytes_max)).map_err(as_in_go);
     let mut answers = Answers { ready: Vec::new(), others: None, end: Some(Ok(())) };
     match &method.calls {
         Calls::Unary(call) => {
-            let (Some(request), None) = (requests.try_next().await?, requests.try_next().await?) else {
-                return Err(Status::internal("grpc: this method takes exactly one request"));
+            let request = async move {
+                match (requests.try_next().await?, requests.try_next().await?) {
+                    (Some(request), None) => Ok(request),
+                    _ => Err(Status::internal("grpc: this method takes exactly one request")),
+                }
             };
-            call(metadata, request).await?.append_protobuf(&mut answers.ready)?;
+            call(head, Box::pin(request)).await?.append_protobuf(&mut answers.ready)?;
         }
-        Calls::Streaming(call) => answers.others = Some(call(metadata, requests.boxed()).await?),
+        Calls::Streaming(call) => answers.others = Some(call(head, requests.boxed()).await?),
     }
     Ok(answers)
 }

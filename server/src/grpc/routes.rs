@@ -10,16 +10,18 @@ use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 use quorate::inside::Platform;
-use quorate_kv::json::Json;
+use quorate_kv::json::{self, Json};
 use tonic::Status;
 
-use super::method::{Answer, Calls, Encoded, Messages, Metadata, Method};
+use super::method::{Answer, Calls, Encoded, Head, Messages, Metadata, Method, Unread};
 use super::status::no_leader;
 use super::{gateway, protobuf};
-use crate::service::{Error, Part, Store};
+use crate::service::{Error, Part, Right, Store};
 
 /// So much longer than the longest write a request may be: as etcd has it.
 const OVERHEAD_BYTES: usize = 512 << 10;
+/// The longest request of those who need not log in.
+const OPEN_BYTES_MAX: usize = 8 << 10;
 /// So long a client that needs a leader waits for one to be elected.
 const ELECTED_WITHIN: Duration = Duration::from_secs(2);
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
@@ -38,7 +40,7 @@ pub(super) trait Typed: Message + Json + Default + 'static {}
 
 impl<T: Message + Json + Default + 'static> Typed for T {}
 
-/// The routes so far. Each method has a `name` in the service that was begun last, and `paths` below `/v3/`.
+/// The routes so far. Each method has a `name` in the service that was begun last, `paths` below `/v3/`, and the `right` that it needs.
 pub(super) struct Routes<P: Platform> {
     store: Store<P>,
     service: &'static str,
@@ -55,28 +57,46 @@ impl<P: Platform> Routes<P> {
     }
 
     /// A method with one request and one answer.
-    pub(super) fn unary<Q: Typed, A: Typed, F>(self, name: &str, paths: &[&str], answer: fn(Store<P>, Q) -> F) -> Self
+    pub(super) fn unary<Q: Typed, A: Typed, F>(
+        self,
+        name: &str,
+        paths: &[&str],
+        right: Right,
+        answer: fn(Store<P>, Q) -> F,
+    ) -> Self
     where
         F: Future<Output = Result<A, Error>> + Send + 'static,
     {
-        let gate = self.gate(name);
-        let call = move |metadata, request: Encoded| {
-            let gate = gate.clone();
+        let gate = self.gate(name, right);
+        let call = move |head: Head, request: Unread| {
+            let (gate, metadata) = (gate.clone(), head.metadata);
             let answered = async move {
-                let store = gate.pass(metadata).await?;
-                answer(store, request.decode()?).await.map(untyped).map_err(|error| metadata.status(error))
+                let store = gate.pass(head).await?;
+                let request: Q = request.await?.decode()?;
+                let entry = gate.is_audited().then(|| store.audit_begin(&gate.name, &json::text(&request)));
+                let answered = answer(store, request).await;
+                if let Some(entry) = entry {
+                    entry.end(answered.as_ref().err().map(ToString::to_string));
+                }
+                answered.map(untyped).map_err(|error| metadata.status(error))
             };
             answered.boxed()
         };
-        self.add(name, paths, Calls::Unary(Box::new(call)))
+        self.add(name, paths, right, Calls::Unary(Box::new(call)))
     }
 
     /// A method with one request and a stream of answers.
-    pub(super) fn answers<Q: Typed, A: Typed, S>(self, name: &str, paths: &[&str], answer: fn(Store<P>, Q) -> S) -> Self
+    pub(super) fn answers<Q: Typed, A: Typed, S>(
+        self,
+        name: &str,
+        paths: &[&str],
+        right: Right,
+        answer: fn(Store<P>, Q) -> S,
+    ) -> Self
     where
         S: Stream<Item = Result<A, Status>> + Send + 'static,
     {
-        self.streaming(name, paths, move |store, _, mut requests: Messages<Q>| {
+        self.streaming(name, paths, right, move |store, _, mut requests: Messages<Q>| {
             let answers = async move { Ok::<_, Status>(answer(store, requests.try_next().await?.unwrap_or_default())) };
             stream::once(answers).try_flatten()
         })
@@ -87,29 +107,41 @@ impl<P: Platform> Routes<P> {
         self,
         name: &str,
         paths: &[&str],
+        right: Right,
         answer: impl Fn(Store<P>, Metadata, Messages<Q>) -> S + Copy + Send + Sync + 'static,
     ) -> Self
     where
         S: Stream<Item = Result<A, Status>> + Send + 'static,
     {
-        let gate = self.gate(name);
-        let call = move |metadata, requests: Messages<Encoded>| {
+        let gate = self.gate(name, right);
+        let call = move |head: Head, requests: Messages<Encoded>| {
             let (gate, requests) = (gate.clone(), requests.map(|request| request?.decode()).boxed());
-            async move { Ok(answer(gate.pass(metadata).await?, metadata, requests).map_ok(untyped).boxed()) }.boxed()
+            let answers = async move {
+                let (metadata, store) = (head.metadata, gate.pass(head).await?);
+                if gate.is_audited() {
+                    store.audit_begin(&gate.name, "").end(None);
+                }
+                Ok(answer(store, metadata, requests).map_ok(untyped).boxed())
+            };
+            answers.boxed()
         };
-        self.add(name, paths, Calls::Streaming(Box::new(call)))
+        self.add(name, paths, right, Calls::Streaming(Box::new(call)))
     }
 
     pub(super) fn finish(self) -> Router {
         self.router
     }
 
-    fn gate(&self, name: &str) -> Gate<P> {
-        Gate { store: self.store.clone(), is_of_learners: OF_LEARNERS.contains(&&*format!("{}/{name}", self.service)) }
+    fn gate(&self, name: &str, right: Right) -> Arc<Gate<P>> {
+        let name = format!("{}/{name}", self.service);
+        Arc::new(Gate { store: self.store.clone(), is_of_learners: OF_LEARNERS.contains(&&*name), name, right })
     }
 
-    fn add(self, name: &str, paths: &[&str], calls: Calls) -> Self {
-        let bytes_max = self.store.options().request_bytes_max.saturating_add(OVERHEAD_BYTES);
+    fn add(self, name: &str, paths: &[&str], right: Right, calls: Calls) -> Self {
+        let bytes_max = match right {
+            Right::Open => OPEN_BYTES_MAX,
+            _ => self.store.options().request_bytes_max.saturating_add(OVERHEAD_BYTES),
+        };
         Self {
             router: route(self.router, &format!("/{}/{name}", self.service), paths, Method { calls, bytes_max }),
             ..self
@@ -132,14 +164,15 @@ fn untyped(answer: impl Typed) -> Box<dyn Answer> {
 }
 
 /// What every call has to pass.
-#[derive(Clone)]
 struct Gate<P: Platform> {
     store: Store<P>,
+    name: String,
+    right: Right,
     is_of_learners: bool,
 }
 
 impl<P: Platform> Gate<P> {
-    async fn pass(self, metadata: Metadata) -> Result<Store<P>, Status> {
+    async fn pass(&self, Head { metadata, credentials, origin }: Head) -> Result<Store<P>, Status> {
         let node = self.store.node();
         if metadata.needs_leader && !node.is_led() {
             let _timer = self.store.timer(Part::Leader);
@@ -150,9 +183,15 @@ impl<P: Platform> Gate<P> {
             };
             P::Runtime::timeout(ELECTED_WITHIN, led).await.map_err(|_| no_leader())?;
         }
+        let store = self.store.admit(self.right, &self.name, credentials, origin).await?;
         if !self.is_of_learners {
-            self.store.check_not_learner().await.map_err(|error| metadata.status(error))?;
+            store.check_not_learner().await.map_err(|error| metadata.status(error))?;
         }
-        Ok(self.store)
+        Ok(store)
+    }
+
+    /// The requests of `Auth` have passwords. The service notes what they change.
+    fn is_audited(&self) -> bool {
+        matches!(self.right, Right::Root(_)) && self.store.is_audited() && !self.name.starts_with("etcdserverpb.Auth/")
     }
 }

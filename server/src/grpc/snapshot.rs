@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::STORAGE_VERSION;
 use super::messages::{Empty, SnapshotResponse};
-use crate::service::{Error, Store};
+use crate::service::Store;
 
 const BLOCK_BYTES: usize = 512;
 const BLOB_BYTES_MAX: usize = 256 << 10;
@@ -19,7 +19,7 @@ pub(super) fn send<P: Platform>(
 ) -> impl Stream<Item = Result<SnapshotResponse, Status>> + Send {
     let answers = async move {
         let header = Some(store.header_of(&store.best_view().await?)?);
-        let (parts, note) = store.backup(Consistency::Stale).await.map_err(Error::from)?;
+        let (parts, note) = store.backup(Consistency::Stale).await?;
         let mut blobs = Blobs { parts: Some(parts), ready: Bytes::new(), sent_bytes: 0, hash: Some(Sha256::new()) };
         let answers = std::iter::from_fn(move || {
             let blob = blobs.next().map_err(|error| Status::internal(format!("etcdserver: {error}"))).transpose()?;

@@ -2,6 +2,7 @@
 
 use quorate::Reason;
 use quorate_kv::Refusal;
+use quorate_kv::access::{Barred, Rejection};
 use tonic::{Code, Status};
 
 use crate::service::{Denial, Error};
@@ -12,6 +13,8 @@ impl From<Error> for Status {
             Error::Refused(refusal) => (code(*refusal), refusal.to_string()),
             Error::Compacted { .. } => (code(Refusal::Compacted), error.to_string()),
             Error::Repeat(repeat) => (Code::FailedPrecondition, repeat.to_string()),
+            Error::Barred(why) => (code_of_barred(*why), why.to_string()),
+            Error::Rejected(why) => (code_of_rejection(*why), why.to_string()),
             Error::Denied(denial) => return Self::new(code_of(*denial), denial.to_string()),
             // The Go client sends a read again after these, and a write only if it was never sent.
             Error::NotApplied(Reason::NoLeader) => return no_leader(),
@@ -53,9 +56,26 @@ fn code(refusal: Refusal) -> Code {
     }
 }
 
+fn code_of_barred(why: Barred) -> Code {
+    match why {
+        Barred::Anonymous => Code::InvalidArgument,
+        Barred::Revoked => Code::Unauthenticated,
+        _ => Code::PermissionDenied,
+    }
+}
+
+fn code_of_rejection(why: Rejection) -> Code {
+    use Rejection::{BadName, BadPermission, EmptyRole, EmptyUser, NoPermission, RootIsNeeded};
+    match why {
+        RootIsNeeded | BadPermission | NoPermission | EmptyUser | EmptyRole | BadName => Code::InvalidArgument,
+        _ => Code::FailedPrecondition,
+    }
+}
+
 fn code_of(denial: Denial) -> Code {
     match denial {
-        Denial::BadUrls => Code::InvalidArgument,
+        Denial::BadUrls | Denial::WrongPassword | Denial::BadHash => Code::InvalidArgument,
+        Denial::TooManyLogins => Code::ResourceExhausted,
         Denial::MemberNotFound | Denial::UnknownService => Code::NotFound,
         Denial::Unhealthy => Code::Unavailable,
         Denial::SessionExpired | Denial::NotElected | Denial::NobodyElected | Denial::NoLeaderKey => Code::Unknown,

@@ -8,6 +8,7 @@ use openraft_rt::{AsyncRuntime, Instant, Select3};
 use prost::Message;
 use quorate::Bytes;
 use quorate::inside::Platform;
+use quorate_kv::access::Barred;
 use quorate_kv::api::{Event, ResponseHeader};
 use quorate_kv::{Refusal, Span};
 use tonic::Status;
@@ -16,7 +17,7 @@ use super::messages::{WatchCreate, WatchKind, WatchRequest, WatchResponse};
 use super::method::{Messages, Metadata};
 use super::routes::Routes;
 use super::status::no_leader;
-use crate::service::{Call, Progress, Store, Watch, Watched, Watcher};
+use crate::service::{Call, Error, Progress, Right, Store, Watch, Watched, Watcher};
 
 /// A stream checks no more often whether one of its clients has to hear that nothing happened.
 const LOOKS_EVERY_MIN: Duration = Duration::from_millis(10);
@@ -28,7 +29,7 @@ const FRAGMENT_BYTES: usize = 1536 << 10;
 const NO_WATCHER: i64 = -1;
 
 pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
-    routes.service("etcdserverpb.Watch").streaming("Watch", &["watch"], serve)
+    routes.service("etcdserverpb.Watch").streaming("Watch", &["watch"], Right::Permission, serve)
 }
 
 struct Session<P: Platform> {
@@ -122,6 +123,17 @@ impl<P: Platform> Session<P> {
                         ..WatchResponse::default()
                     });
                 }
+                Watched::Barred { id, why } => {
+                    self.forget(id);
+                    let (header, cancel_reason) = (Some(self.watch.header()), reason(why));
+                    self.ready.push_back(WatchResponse {
+                        header,
+                        watch_id: id,
+                        canceled: true,
+                        cancel_reason,
+                        ..WatchResponse::default()
+                    });
+                }
             }
         }
         Ok(())
@@ -149,16 +161,8 @@ impl<P: Platform> Session<P> {
             }
             _ => None,
         };
-        if let Some(cancel_reason) = refusal {
-            self.ready.push_back(WatchResponse {
-                header: Some(self.watch.now().await?),
-                watch_id: NO_WATCHER,
-                created: true,
-                canceled: true,
-                cancel_reason,
-                ..WatchResponse::default()
-            });
-            return Ok(());
+        if let Some(why) = refusal {
+            return self.refuse(why).await;
         }
         let watcher = Watcher {
             span,
@@ -168,7 +172,10 @@ impl<P: Platform> Session<P> {
             prev_kv: create.prev_kv,
         };
         let id = if create.watch_id == 0 { self.watch.new_id() } else { create.watch_id };
-        let header = Some(self.watch.add(id, watcher).await?);
+        let header = match self.watch.add(id, watcher).await {
+            Err(Error::Barred(why)) => return self.refuse(reason(why)).await,
+            added => Some(added?),
+        };
         if create.progress_notify {
             self.notified.insert(id, 0);
         }
@@ -176,6 +183,19 @@ impl<P: Platform> Session<P> {
             self.fragmented.push(id);
         }
         self.ready.push_back(WatchResponse { header, watch_id: id, created: true, ..WatchResponse::default() });
+        Ok(())
+    }
+
+    /// A watcher is not made. The stream goes on.
+    async fn refuse(&mut self, cancel_reason: String) -> Result<(), Status> {
+        self.ready.push_back(WatchResponse {
+            header: Some(self.watch.now().await?),
+            watch_id: NO_WATCHER,
+            created: true,
+            canceled: true,
+            cancel_reason,
+            ..WatchResponse::default()
+        });
         Ok(())
     }
 
@@ -207,6 +227,12 @@ impl<P: Platform> Session<P> {
         }
         Ok(())
     }
+}
+
+/// As Go prints a status. Its client compares this text, and logs in again.
+fn reason(why: Barred) -> String {
+    let status = Status::from(Error::from(why));
+    format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
 /// Cuts an answer into parts of about this many bytes; each but the last says that it is not complete.

@@ -62,6 +62,10 @@ impl<P: Platform> Metrics<P> {
         Self { sources, registry: Arc::new(registry) }
     }
 
+    pub(crate) fn store(&self) -> &Store<P> {
+        &self.sources.store
+    }
+
     /// Counts the requests of a router.
     pub(crate) fn layer(&self, paths: Paths) -> CountLayer<P::Runtime> {
         CountLayer::new(self.sources.requests.clone(), paths)

@@ -1,11 +1,12 @@
 //! The errors of the service as problems. They have an outcome only if it is unknown: a write adds the other with [`Problem::of_write`].
 
 use quorate::{ReadError, WriteError};
+use quorate_kv::access::{Barred, Rejection};
 use quorate_kv::{KEY_BYTES_MAX, Refusal, TTL_S_MAX};
 
 use super::item::lease_text;
 use super::problem::{Kind, Outcome, Problem, Type};
-use crate::service::{Error, Repeat};
+use crate::service::{Denial, Error, Repeat};
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
@@ -18,6 +19,17 @@ impl From<Error> for Problem {
             Error::Repeat(repeat @ Repeat::AnswerNotKept { revision, succeeded }) => {
                 Self::answer_not_kept(repeat.to_string(), revision, succeeded)
             }
+            Error::Barred(why) => why.into(),
+            Error::Rejected(why) => why.into(),
+            Error::Denied(Denial::WrongPassword) => {
+                Self::typed(Type::UNAUTHENTICATED, "the name or the password is wrong")
+            }
+            Error::Denied(why @ Denial::TooManyLogins) => Self::typed(Type::TOO_MANY_LOGINS, why.to_string()),
+            Error::Denied(why @ Denial::RootCannotLogIn) => Self::new(Kind::Conflict, why.to_string()),
+            Error::Denied(Denial::AuthNotEnabled) => Self::new(
+                Kind::Conflict,
+                "this cluster requires no login; send requests without one, or run `quorate auth enable`",
+            ),
             Error::Denied(denial) => Self::new(Kind::InvalidRequest, denial.to_string()),
             Error::NotReady(why) => Self::new(Kind::NotReady, why),
             Error::Unsupported(why) => Self::new(Kind::InvalidRequest, why),
@@ -65,6 +77,45 @@ impl From<Refusal> for Problem {
             Refusal::LeaseExists | Refusal::Outdated => Self::new(Kind::Conflict, refusal.to_string()),
             _ => invalid(&refusal.to_string()),
         }
+    }
+}
+
+impl From<Barred> for Problem {
+    fn from(why: Barred) -> Self {
+        let log_in = |detail| Self::typed(Type::UNAUTHENTICATED, detail);
+        match why {
+            Barred::Anonymous => log_in(
+                "this cluster requires a login: send a name and a password (Basic), a token of POST /auth/login (Bearer), or a certificate",
+            ),
+            Barred::Revoked => log_in("the token is not valid, or the token or the password has ended; log in again"),
+            _ => Self::new(
+                Kind::Forbidden,
+                "permission denied: the user lacks a permission for these keys or the role root, or the certificate names no user; \
+                 GET /auth/me shows the user's roles",
+            ),
+        }
+    }
+}
+
+impl From<Rejection> for Problem {
+    fn from(why: Rejection) -> Self {
+        let (kind, detail) = match why {
+            Rejection::RootIsNeeded => (
+                Kind::Conflict,
+                "while a login is required, the user root stays, with a password and with the role root",
+            ),
+            Rejection::BadPermission => (Kind::InvalidRequest, "the range has no keys; from must be less than to"),
+            Rejection::NoRootUser => (Kind::Conflict, "there is no user root; add root, and grant root the role root"),
+            Rejection::NoRootRole => (Kind::Conflict, "the user root lacks the role root; grant it first"),
+            Rejection::UserExists => (Kind::Conflict, "there is a user of this name already"),
+            Rejection::RoleExists => (Kind::Conflict, "there is a role of this name already"),
+            Rejection::UserNotFound => (Kind::NotFound, "there is no such user; GET /auth/users lists them"),
+            Rejection::RoleNotFound => (Kind::NotFound, "there is no such role; GET /auth/roles lists them"),
+            Rejection::RoleNotGranted => (Kind::NotFound, "the user does not have this role"),
+            Rejection::PermissionNotGranted => (Kind::NotFound, "the role has no permission for exactly this range"),
+            other => return Self::new(Kind::InvalidRequest, other.to_string()),
+        };
+        Self::new(kind, detail)
     }
 }
 

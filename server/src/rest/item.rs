@@ -6,6 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use quorate_kv::Span;
 use quorate_kv::api::KeyValue;
 use quorate_kv::{Document, KEY_BYTES_MAX};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -66,6 +67,12 @@ pub(crate) fn range_of(prefix: &Bytes) -> (Bytes, Bytes) {
     let unbounded = Bytes::from_static(b"\0");
     let end = prefix.iter().rposition(|byte| *byte < u8::MAX).map(|at| [&prefix[..at], &[prefix[at] + 1]].concat());
     (if prefix.is_empty() { &unbounded } else { prefix }.clone(), end.map_or(unbounded, Bytes::from))
+}
+
+/// All keys with a prefix.
+pub(crate) fn span_of(prefix: &Bytes) -> Span {
+    let (key, range_end) = range_of(prefix);
+    Span::new(&key, &range_end)
 }
 
 /// The bytes of the fields `value` and `value_base64`; `None` if there is neither.

@@ -18,7 +18,7 @@ use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_core::ClusterId;
 use quorate_kv::api::{DeleteRangeRequest, KeyValue};
-use quorate_kv::{self as kv, Command, Condition, Document, Put, Refusal, Stored};
+use quorate_kv::{self as kv, Command, Condition, Document, Put, Refusal, Span, Stored};
 use serde::Serialize;
 use serde_json::json;
 
@@ -65,15 +65,19 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, request: Request
     let if_match = precondition::if_match(headers, cluster)?;
     let if_none_match = precondition::if_none_match(headers, cluster)?;
     drop(request);
+    let span = Span::Key(key.clone());
     let (revision, found) = match at {
         None => {
-            let view = api.store.read_timed(consistency).await?;
+            let view = api.store.read_keys(consistency, &span).await?;
             let (revision, found) = store::query(&view, |state| (kv::revision(state), kv::stored(state, &key, None)))?;
             (revision, found?)
         }
         Some(revision) => {
             let key = key.clone();
-            (revision, Box::pin(api.store.read_history(consistency, move |state| kv::stored(state, &key, at))).await?.1)
+            (
+                revision,
+                Box::pin(api.store.read_history(consistency, &span, move |state| kv::stored(state, &key, at))).await?.1,
+            )
         }
     };
     let Some(Stored { kv: KeyValue { value, create_revision, mod_revision, version, lease, .. }, is_document }) = found

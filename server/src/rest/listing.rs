@@ -14,7 +14,7 @@ use quorate::inside::Platform;
 use quorate_kv::{self as kv, Listed, Listing};
 
 use super::api::Api;
-use super::item::Item;
+use super::item::{self, Item};
 use super::problem::{Kind, Problem};
 use super::query::Query;
 use super::read::seen;
@@ -71,7 +71,7 @@ async fn unpinned<P: Platform>(
     listing: &Listing,
     consistency: Consistency,
 ) -> Result<(u64, Listed), Problem> {
-    let view = api.store.read_timed(consistency).await?;
+    let view = api.store.read_keys(consistency, &item::span_of(&listing.prefix)).await?;
     // Values that a page leaves out are read too, and its limit of bytes does not count them.
     if (listing.keys_only || !listing.delimiter.is_empty()) && view.applied().is_some() {
         let copy = listing.clone();
@@ -88,7 +88,8 @@ async fn pinned<P: Platform>(
     consistency: Consistency,
 ) -> Result<(u64, Listed), Error> {
     let copy = listing.clone();
-    let (current, page) = store.read_history(consistency, move |state| copy.page(state)).await?;
+    let (current, page) =
+        store.read_history(consistency, &item::span_of(&listing.prefix), move |state| copy.page(state)).await?;
     Ok((listing.revision.unwrap_or(current), page))
 }
 

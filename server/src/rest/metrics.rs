@@ -1,6 +1,5 @@
 //! `GET /metrics`. Query parameters and `Accept` are ignored: every scraper reads this format.
 
-use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
@@ -9,7 +8,7 @@ use quorate::inside::Platform;
 use super::problem::{Kind, Problem};
 use crate::metrics::Metrics;
 
-pub(crate) async fn get<P: Platform>(State(metrics): State<Metrics<P>>) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(metrics: Metrics<P>) -> Result<Response, Problem> {
     let failed = |error| Problem::new(Kind::Internal, format!("the metrics could not be gathered: {error}"));
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], metrics.scrape().await.map_err(failed)?).into_response())
 }

@@ -31,17 +31,20 @@
 //! | `GET /watch?key=&prefix=&from_revision=&prev=` | changes, as they happen |
 //! | `GET`, `POST /leases`; `GET`, `DELETE /leases/{id}`; `POST /leases/{id}/renew` | leases |
 //! | `GET`, `POST /locks/{name}`; `DELETE /locks/{name}?token=` | locks |
+//! | `/auth`, and below it | the login, users and roles: see `auth/mod.rs` |
 //!
 //! Every error is a [`Problem`], and no answer may be cached. The router needs no runtime and no socket: it can be called as a
 //! `tower::Service`.
 
 mod api;
+mod auth;
 pub(crate) mod body;
 mod checks;
 mod cluster;
 pub mod dialect;
 mod error;
 mod etag;
+mod gate;
 mod health;
 mod history;
 mod insight;
@@ -72,7 +75,7 @@ use axum::extract::Request;
 use axum::http::{Method, Uri};
 use axum::middleware::from_fn;
 use axum::response::Response;
-use axum::routing::{delete, get, post};
+use axum::routing::{delete, get, post, put};
 use quorate::Node;
 use quorate::inside::Platform;
 use quorate_kv::Limits;
@@ -83,7 +86,7 @@ use self::api::Api;
 use self::problem::{Kind, Problem};
 use self::response::uncached;
 use crate::metrics::{Metrics, Paths};
-use crate::service::Store;
+use crate::service::{Check, Right, Store};
 
 /// The REST API over `node`, whose state machine is [`quorate_kv::Kv`]. It has no socket of its own, and can be a part of another router:
 ///
@@ -107,8 +110,10 @@ pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
 
 /// Adds `/metrics` to a router, and counts the requests of all routes that it has by now.
 pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &Metrics<P>) -> Router {
-    let page = get(metrics::get::<P>).fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
-    router.route("/metrics", page.with_state(metrics.clone())).layer(metrics.layer(Paths::Own))
+    let (api, scraped) = (Api::new(metrics.store().clone(), Limits::default()), metrics.clone());
+    let page = get(api.gate(Right::Login, move || metrics::get(scraped)));
+    let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
+    router.route("/metrics", page).layer(metrics.layer(Paths::Own)).with_state(())
 }
 
 /// The REST API and etcd's over a store that other routers may use, too.
@@ -117,8 +122,20 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
     store.report_health();
     let api = Api::new(store, limits);
     let etcd = crate::grpc::routes(api.store.clone());
-    let one_key = get(kv::get::<P>).put(kv::put::<P>).delete(kv::delete::<P>);
-    let one_lock = get(locks::get::<P>).post(locks::acquire::<P>).delete(locks::release::<P>);
+    open_routes(&api)
+        .merge(cluster_routes(&api))
+        .merge(auth::routes(&api))
+        .route_layer(from_fn(precondition::refuse))
+        .merge(key_routes(&api))
+        .fallback(not_found)
+        .method_not_allowed_fallback(method_not_allowed)
+        .layer(MapResponseLayer::new(uncached))
+        .with_state(())
+        .merge(etcd.method_not_allowed_fallback(method_not_allowed))
+}
+
+fn open_routes<P: Platform>(api: &Api<P>) -> Router {
+    let (live, ready) = (get(api.gate(Right::Open, checks::live::<P>)), get(api.gate(Right::Open, checks::ready::<P>)));
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
@@ -126,43 +143,57 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .route("/ui/", get(ui::file))
         .route("/ui/{file}", get(ui::file))
         .route("/openapi.json", get(openapi::get))
-        .route("/healthz", get(health::live::<P>))
-        .route("/livez", get(checks::live::<P>))
-        .route("/livez/{check}", get(checks::live::<P>))
-        .route("/readyz", get(checks::ready::<P>))
-        .route("/readyz/{check}", get(checks::ready::<P>))
-        .route("/cluster/health", get(status::get::<P>))
-        .route("/cluster/nodes", get(cluster::nodes::<P>).post(cluster::add::<P>))
-        .route("/cluster/nodes/{name}", delete(cluster::remove::<P>))
-        .route("/cluster/nodes/{name}/promote", post(cluster::promote::<P>))
-        .route("/cluster/leader", post(cluster::transfer::<P>))
-        .route("/cluster/history", get(history::get::<P>).put(history::put::<P>))
-        .route("/cluster/limits", get(limits::get::<P>).put(limits::put::<P>))
-        .route("/cluster/snapshot", get(snapshot::get::<P>))
-        .route("/cluster/slow", get(insight::slow::<P>))
-        .route("/cluster/clients", get(insight::clients::<P>))
-        .route("/cluster/usage", get(insight::usage::<P>))
-        .route("/cluster/writers", get(insight::writers::<P>))
-        .route("/cluster/log-level", get(insight::log_level::<P>).put(insight::set_log_level::<P>))
-        .route_layer(from_fn(precondition::refuse))
-        .route("/txn", post(txn::post::<P>))
-        .route("/watch", get(watch::get::<P>))
-        .route("/leases", get(leases::list::<P>).post(leases::grant::<P>))
-        .route("/leases/{id}", get(leases::get::<P>).delete(leases::revoke::<P>))
-        .route("/leases/{id}/renew", post(leases::renew::<P>))
+        .route("/healthz", get(api.gate(Right::Open, health::live::<P>)))
+        .route("/livez", live.clone())
+        .route("/livez/{check}", live)
+        .route("/readyz", ready.clone())
+        .route("/readyz/{check}", ready)
+}
+
+fn cluster_routes<P: Platform>(api: &Api<P>) -> Router {
+    let user = Right::Login;
+    let [root, root_here, root_of_all, root_of_members] =
+        [Check::Service, Check::Node, Check::Leader, Check::Quorum].map(Right::Root);
+    Router::new()
+        .route("/cluster/health", get(api.gate(user, status::get::<P>)))
+        .route("/cluster/nodes", get(api.gate(user, cluster::nodes::<P>)))
+        .route("/cluster/nodes", post(api.gate(root_of_members, cluster::add::<P>)))
+        .route("/cluster/nodes/{name}", delete(api.gate(root_of_members, cluster::remove::<P>)))
+        .route("/cluster/nodes/{name}/promote", post(api.gate(root_of_members, cluster::promote::<P>)))
+        .route("/cluster/leader", post(api.gate(root_of_members, cluster::transfer::<P>)))
+        .route("/cluster/history", get(api.gate(user, history::get::<P>)).put(api.gate(root, history::put::<P>)))
+        .route("/cluster/limits", get(api.gate(user, limits::get::<P>)).put(api.gate(root, limits::put::<P>)))
+        .route("/cluster/snapshot", get(api.gate(root, snapshot::get::<P>)))
+        .route("/cluster/slow", get(api.gate(root_of_all, insight::slow::<P>)))
+        .route("/cluster/clients", get(api.gate(root_of_all, insight::clients::<P>)))
+        .route("/cluster/usage", get(api.gate(root, insight::usage::<P>)))
+        .route("/cluster/writers", get(api.gate(root_of_all, insight::writers::<P>)))
+        .route("/cluster/log-level", get(api.gate(root_here, insight::log_level::<P>)))
+        .route("/cluster/log-level", put(api.gate(root_here, insight::set_log_level::<P>)))
+}
+
+fn key_routes<P: Platform>(api: &Api<P>) -> Router {
+    let right = Right::Permission;
+    let one_key =
+        get(api.gate(right, kv::get::<P>)).put(api.gate(right, kv::put::<P>)).delete(api.gate(right, kv::delete::<P>));
+    let one_lock = get(api.gate(right, locks::get::<P>))
+        .post(api.gate(right, locks::acquire::<P>))
+        .delete(api.gate(right, locks::release::<P>));
+    let versions = get(api.gate(right, versions::get::<P>));
+    Router::new()
+        .route("/txn", post(api.gate(right, txn::post::<P>)))
+        .route("/watch", get(api.gate(right, watch::get::<P>)))
+        .route("/leases", get(api.gate(right, leases::list::<P>)).post(api.gate(right, leases::grant::<P>)))
+        .route("/leases/{id}", get(api.gate(right, leases::get::<P>)).delete(api.gate(right, leases::revoke::<P>)))
+        .route("/leases/{id}/renew", post(api.gate(right, leases::renew::<P>)))
         .route("/locks/", one_lock.clone())
         .route("/locks/{*name}", one_lock)
-        .route("/history/", get(versions::get::<P>))
-        .route("/history/{*key}", get(versions::get::<P>))
-        .route("/kv", get(listing::get::<P>).delete(kv::delete_all::<P>))
+        .route("/history/", versions.clone())
+        .route("/history/{*key}", versions)
+        .route("/kv", get(api.gate(right, listing::get::<P>)).delete(api.gate(right, kv::delete_all::<P>)))
         // The wildcard does not match an empty key, which deserves a better answer than "no such path".
         .route("/kv/", one_key.clone())
         .route("/kv/{*key}", one_key)
-        .fallback(not_found)
-        .method_not_allowed_fallback(method_not_allowed)
-        .layer(MapResponseLayer::new(uncached))
-        .with_state(api)
-        .merge(etcd.method_not_allowed_fallback(method_not_allowed))
 }
 
 async fn index(request: Request) -> Response {

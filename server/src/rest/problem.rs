@@ -6,14 +6,16 @@
 //!
 //! | type | status | when | `Retry-After` |
 //! |---|---|---|---|
-//! | `not-found` | 404 | no such path | |
+//! | `not-found` | 404 | no such path, user, role or permission | |
 //! | `method-not-allowed` | 405 | the path has other methods, listed in `Allow` | |
 //! | `key-not-found` | 404 | the key does not exist at the revision that was read | |
 //! | `invalid-key` | 400 | empty, or a bad percent-escape | |
 //! | `invalid-query` | 400 | an unknown, repeated or malformed query parameter | |
 //! | `invalid-json` | 400 | the body is not exactly one JSON value, or nests too deep; `line` and `column` say where | |
 //! | `invalid-request` | 400 | the body could not be read, the node refused the request, or a precondition is unknown | |
-//! | `forbidden` | 403 | a browser sends it for a page of another origin, or to an unknown host name; `detail` says how to allow it | |
+//! | `unauthenticated` | 401 | the store requires a login; the password is wrong, or the token has ended | |
+//! | `too-many-logins` | 429 | too many logins from this address have failed | 1 |
+//! | `forbidden` | 403 | the user lacks a right; or a browser sends it for a page of another origin, or to an unknown host name; `detail` says how to allow it | |
 //! | `precondition-failed` | 412 | the condition does not hold at `revision`; `ETag` is that of the key, if it exists | |
 //! | `too-large` | 413 | the key or the value is over its limit, `bytes_max` | |
 //! | `uri-too-long`, `headers-too-large` | 414, 431 | the head of the request is over its limit | |
@@ -34,7 +36,7 @@
 //! | `idempotency-key-reused` | 422 | the `Idempotency-Key` is that of another request | |
 //! | `answer-not-kept` | 409 | a repeat of a write that was applied at `revision`, and whose answer was too large to keep; it has no `outcome` | |
 //! | `member-not-found` | 404 | no member has this name or id | |
-//! | `conflict` | 409 | the change conflicts with the current members, or another change is under way | |
+//! | `conflict` | 409 | the change conflicts with the current members or users, or another change is under way | |
 //! | `would-lose-quorum` | 409 | after the change, the voters that can be reached would be no quorum | |
 //! | `outcome-unknown` | 504 | a write failed after it was sent on; `detail` says why | |
 //! | `storage` | 500 | the node's storage failed; the node stops itself, another one may answer | |
@@ -101,7 +103,7 @@ impl Kind {
                 StatusCode::PRECONDITION_FAILED,
                 "the key does not meet the request's condition",
             ),
-            Self::Forbidden => ("forbidden", StatusCode::FORBIDDEN, "browsers may not send this request"),
+            Self::Forbidden => ("forbidden", StatusCode::FORBIDDEN, "the request is not allowed"),
             Self::TooLarge => ("too-large", StatusCode::PAYLOAD_TOO_LARGE, "the key or the value is too large"),
             Self::NoLeader => ("no-leader", StatusCode::SERVICE_UNAVAILABLE, "no leader is known"),
             Self::LeaderChanged => ("leader-changed", StatusCode::SERVICE_UNAVAILABLE, "the leader changed"),
@@ -115,7 +117,7 @@ impl Kind {
             Self::NotLive => ("not-live", StatusCode::SERVICE_UNAVAILABLE, "the node is not live"),
             Self::NotReady => ("not-ready", StatusCode::SERVICE_UNAVAILABLE, "the node is not ready"),
             Self::MemberNotFound => ("member-not-found", StatusCode::NOT_FOUND, "there is no such member"),
-            Self::Conflict => ("conflict", StatusCode::CONFLICT, "the change conflicts with the current members"),
+            Self::Conflict => ("conflict", StatusCode::CONFLICT, "the change conflicts with the current state"),
             Self::WouldLoseQuorum => ("would-lose-quorum", StatusCode::CONFLICT, "the cluster would lose its quorum"),
             Self::OutcomeUnknown => {
                 ("outcome-unknown", StatusCode::GATEWAY_TIMEOUT, "the write may or may not be applied")
@@ -164,6 +166,10 @@ impl Type {
         Self::new("idempotency-key-reused", StatusCode::UNPROCESSABLE_ENTITY, "the key is that of another request");
     pub(crate) const ANSWER_NOT_KEPT: Self =
         Self::new("answer-not-kept", StatusCode::CONFLICT, "the write was applied, and its answer is not kept");
+    pub(crate) const UNAUTHENTICATED: Self =
+        Self::new("unauthenticated", StatusCode::UNAUTHORIZED, "a login is needed");
+    pub(crate) const TOO_MANY_LOGINS: Self =
+        Self::new("too-many-logins", StatusCode::TOO_MANY_REQUESTS, "too many logins have failed");
     pub(crate) const URI_TOO_LONG: Self =
         Self::new("uri-too-long", StatusCode::URI_TOO_LONG, "the path and the query are too long");
     pub(crate) const HEADERS_TOO_LARGE: Self =
@@ -415,8 +421,17 @@ impl IntoResponse for Problem {
         // Set here too, for responses that pass through no router.
         let headers = [(header::CONTENT_TYPE, "application/problem+json"), (header::CACHE_CONTROL, "no-store")];
         let mut response = (status, headers, body).into_response();
-        if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::INSUFFICIENT_STORAGE) {
+        if matches!(
+            status,
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::INSUFFICIENT_STORAGE | StatusCode::TOO_MANY_REQUESTS
+        ) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        if status == StatusCode::UNAUTHORIZED {
+            // Not Basic: a browser would ask for a password, and then send it by itself.
+            response
+                .headers_mut()
+                .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"quorate\""));
         }
         if let Some((mod_revision, cluster)) = fields.tag {
             response.headers_mut().insert(header::ETAG, etag::of(mod_revision, cluster));

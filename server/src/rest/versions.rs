@@ -5,7 +5,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use quorate::inside::Platform;
 use quorate_core::StateRef;
-use quorate_kv::{self as kv, Versions};
+use quorate_kv::{self as kv, Span, Versions};
 use serde::Serialize;
 
 use super::api::Api;
@@ -39,11 +39,12 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Res
     let (consistency, before) = (query.consistency()?, query.revision("before")?);
     let items_max = query.number("limit", 1..=api.limits.page_items_max)?.unwrap_or(api.limits.page_items_default);
     let limits = (items_max, api.limits.page_bytes_max);
+    let span = Span::Key(key.clone());
     let read = move |state: &dyn StateRef| {
         let upto = before.map(|before| (before - 1).min(kv::revision(state)));
         Ok((kv::compacted(state), kv::versions(state, &key, upto, limits)?))
     };
-    let (revision, (begins, Versions { changes, more })) = api.store.read_history(consistency, read).await?;
+    let (revision, (begins, Versions { changes, more })) = api.store.read_history(consistency, &span, read).await?;
     let next = changes.last().filter(|_| more).map(|last| last.mod_revision);
     let changes = changes.iter().map(|kv| match kv.version {
         0 => Change::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision },

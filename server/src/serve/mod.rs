@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::inside::Platform;
+use quorate::inside::tokio::TokioPlatform;
 use quorate::{Node, StartError, StopError};
 use quorate_kv::Limits;
 use tokio::task::JoinSet;
@@ -37,6 +38,7 @@ use crate::recorder::Recorder;
 use crate::rest::{dialect, router, with_metrics};
 use crate::service::Store;
 use crate::signals::Signals;
+use crate::telemetry::AuditLog;
 
 /// Longest time of an orderly stop. A supervisor may kill the process after half a minute.
 const STOPS_WITHIN: Duration = Duration::from_secs(19);
@@ -116,6 +118,8 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let settings = config.settings();
     foreign::check(&config.storage).map_err(|error| ServeError::Start { error, settings })?;
     let tls = tls::load(config).map_err(|error| ServeError::Start { error, settings })?;
+    let audit = config.audit_log.as_deref().map(AuditLog::open).transpose();
+    let audit = audit.map_err(|why| ServeError::Start { error: StartError::Config(why), settings })?;
     let listeners = bind_all(config, tls.as_ref()).await?;
     let mut signals = Signals::listen().map_err(ServeError::Signals)?;
     announce(config);
@@ -144,7 +148,11 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
             return failed.map_or(Ok(()), Err);
         }
     };
-    open(&mut servers, config, &node, machine, recorder, ThisHost::new(config, tls));
+    let store = Store::with(node.clone(), config.options);
+    store.set_witness(recorder);
+    store.run_on(ThisHost::new(config, tls));
+    audit.iter().for_each(|audit| store.audit_to(audit.auditor()));
+    open(&mut servers, config, store, machine);
 
     let ended = tokio::select! {
         biased;
@@ -172,17 +180,11 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
 }
 
 /// Lets clients in to a node that has started.
-fn open(
-    servers: &mut Servers,
-    config: &ServerConfig,
-    node: &Node,
-    machine: Arc<CountingKv>,
-    recorder: Arc<Recorder>,
-    host: ThisHost,
-) {
-    let (store, limits) = (Store::with(node.clone(), config.options), Limits::default());
-    store.set_witness(recorder);
-    store.run_on(host);
+fn open(servers: &mut Servers, config: &ServerConfig, store: Store<TokioPlatform>, machine: Arc<CountingKv>) {
+    let (node, limits) = (store.node().clone(), Limits::default());
+    if let Some(root) = config.root_password.clone() {
+        servers.run(store.begin_with_root(root));
+    }
     servers.run(store.clone().do_duties());
     servers.run(store.clone().sample_revisions());
     servers.run(catching_up::tell_progress(node.clone()));
@@ -195,7 +197,7 @@ fn open(
     if config.etcd.is_some() {
         servers.run(ready::tell_as_etcd(store, servers.api_urls()));
     } else if let Some(systemd) = Systemd::find() {
-        servers.run(ready::keep_telling(systemd, node.clone(), ready::begins_with_others(config)));
+        servers.run(ready::keep_telling(systemd, node, ready::begins_with_others(config)));
     }
     if let Some((address, request)) = config.front.as_ref().and_then(|front| front.join.clone()) {
         servers.run(dialect::ask_to_join(address, request));

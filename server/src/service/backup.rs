@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Consistency, ReadError, SnapshotParts};
+use quorate::{Consistency, SnapshotParts};
 use quorate_kv::{Action, LastBackup};
 
-use super::{Once, Store};
+use super::{Error, Once, Store};
 
 /// So long the end of a backup waits for its note, so that the next command of the client sees it.
 const NOTED_WITHIN: Duration = Duration::from_secs(1);
@@ -22,13 +22,16 @@ pub(crate) struct BackupNote<P: Platform> {
 
 impl<P: Platform> Store<P> {
     /// See [`Node::backup`](quorate::Node::backup).
-    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupNote<P>), ReadError> {
+    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupNote<P>), Error> {
         let mut backup = None;
         if let Some(host) = self.host() {
             let revision = self.node.read(consistency).await?.query(|state| quorate_kv::revision(state))?;
             backup = Some(LastBackup { time_s: host.now_s(), revision, node: self.node.name().to_owned() });
         }
-        Ok((self.node.backup(consistency).await?, BackupNote { store: self.clone(), backup }))
+        let parts = self.node.backup(consistency).await?;
+        // Afterwards, so that the rights are no older than the backup.
+        self.rights(&self.node.read(Consistency::Stale).await?)?.root()?;
+        Ok((parts, BackupNote { store: self.as_node(), backup }))
     }
 }
 

@@ -17,13 +17,18 @@ const COMPACTS_EVERY: Duration = Duration::from_secs(300);
 impl<P: Platform> Store<P> {
     /// Runs until the node stops.
     pub(crate) async fn do_duties(self) {
-        P::Runtime::select3(self.node.stopped(), self.keep_seats(), self.keep_revisions()).await;
+        let store = self.as_node();
+        P::Runtime::select3(store.node.stopped(), store.keep_seats(), store.keep_revisions()).await;
     }
 
     async fn keep_seats(&self) {
         let mut logged = BTreeSet::new();
         loop {
             P::Runtime::sleep(LOOKS_EVERY).await;
+            if let Ok(view) = self.node.read(Consistency::Stale).await {
+                // The gate learns from this whether a login is required.
+                drop(self.rights(&view));
+            }
             if self.node.leadership().current().is_local {
                 // What fails is tried again with the next look.
                 let obstacles = self.fill_seats().await.unwrap_or_default();
@@ -53,7 +58,7 @@ impl<P: Platform> Store<P> {
             tracing::warn!(%node, "removed a node whose member id was removed while it joined; to add it again, empty its data directory");
         }
         let tries = roster.reserved().map(|seat| async move {
-            let error = self.admit(seat).await.err()?;
+            let error = self.admit_node(seat).await.err()?;
             Some(format!("member {:x} is reserved, and its node cannot be added yet: {error}", seat.id))
         });
         Ok(join_all(tries).await.into_iter().flatten().collect())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Consistency, View};
+use quorate::{Consistency, Reason, View};
 use quorate_kv::{Action, Retention, Settings};
 
 use super::{Denial, Error, FirstSettings, Once, Part, Roster, Store};
@@ -20,7 +20,7 @@ impl<P: Platform> Store<P> {
         let mut view = self.read_timed(consistency).await?;
         if view.applied().is_some_and(|applied| applied.index < answered) {
             drop(view);
-            Box::pin(self.wait_for_own_write(answered)).await;
+            Box::pin(self.wait_for_own_write(answered)).await?;
             view = self.read_timed(consistency).await?;
         }
         if self.has_entered() || self.learn(&view)? {
@@ -32,13 +32,17 @@ impl<P: Platform> Store<P> {
 
     /// A follower passes on the leader's answer before it has applied the write. A member of etcd has applied it, and clients rely on that: a new
     /// watch must not tell them of their last write. A node that was cut off in between goes on without it.
-    async fn wait_for_own_write(&self, index: u64) {
+    pub(super) async fn wait_for_own_write(&self, index: u64) -> Result<(), Error> {
         let _timer = self.timer(Part::ReadIndex);
         let mut applied = self.node.applied();
-        let reached = async { while applied.changed().await.is_some_and(|last| last.index < index) {} };
-        if P::Runtime::timeout(APPLIED_WITHIN, reached).await.is_err() {
+        let reached = async {
+            while applied.changed().await.ok_or(Error::NotApplied(Reason::Stopping))?.index < index {}
+            Ok(())
+        };
+        P::Runtime::timeout(APPLIED_WITHIN, reached).await.unwrap_or_else(|_| {
             let _ = self.answered.compare_exchange(index, 0, Ordering::AcqRel, Ordering::Acquire);
-        }
+            Ok(())
+        })
     }
 
     /// Refuses a request if this node is a learner in etcd's sense. Clients then ask another one.
@@ -79,13 +83,11 @@ impl<P: Platform> Store<P> {
         }
         for action in self.lacks(&view)? {
             // The client's own request is not applied, whatever becomes of this one.
-            self.propose(&action, &Once::default(), 0).await.map_err(Error::of_preparation)?;
+            self.as_node().propose(&action, &Once::default(), 0).await.map_err(Error::of_preparation)?;
         }
         match self.learn(&self.read_timed(Consistency::Linearizable).await?)? {
             true => Ok(()),
-            false => {
-                Err(Error::NotApplied(quorate::Reason::NotReady("this node is no member of the cluster".to_owned())))
-            }
+            false => Err(Error::NotApplied(Reason::NotReady("this node is no member of the cluster".to_owned()))),
         }
     }
 

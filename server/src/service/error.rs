@@ -1,6 +1,7 @@
 //! Why an operation failed.
 
 use quorate::{MemberError, ReadError, Reason, WriteError};
+use quorate_kv::access::{Barred, Rejection};
 use quorate_kv::{Malformed, Refusal};
 
 /// See the module.
@@ -15,6 +16,12 @@ pub(crate) enum Error {
     /// Its name is that of an earlier write, whose answer it cannot get. Nothing was changed now.
     #[error(transparent)]
     Repeat(#[from] Repeat),
+    /// The caller may not do it. Nothing was changed.
+    #[error(transparent)]
+    Barred(#[from] Barred),
+    /// The users or roles are not as it needs them. Nothing was changed.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
     /// The service refused it.
     #[error(transparent)]
     Denied(#[from] Denial),
@@ -73,6 +80,16 @@ pub(crate) enum Denial {
     Learner,
     #[error("etcdserver: authentication is not enabled")]
     AuthNotEnabled,
+    #[error("etcdserver: authentication failed, invalid user ID or password")]
+    WrongPassword,
+    #[error("too many logins from this address have failed, or are under way; try again in some seconds")]
+    TooManyLogins,
+    #[error(
+        "root has no password, and could not log in; give root one, or send this with a certificate whose common name is root"
+    )]
+    RootCannotLogIn,
+    #[error("a hash must be a PHC string of argon2id with m up to 65536 and t up to 10; or send the password itself")]
+    BadHash,
     #[error("mutex: session is expired")]
     SessionExpired,
     #[error("election: not leader")]

@@ -3,7 +3,7 @@
 use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_core::StateRef;
-use quorate_kv::{Action, Command, Done, Outcome, Put, Refusal, Response};
+use quorate_kv::{Action, Command, Done, Outcome, Put, Refusal, Response, Span};
 
 use super::{Error, Once, Part, Store};
 
@@ -14,7 +14,7 @@ impl<P: Platform> Store<P> {
         if once.is_named() {
             Box::pin(self.check_version(quorate_kv::Once::VERSION)).await?;
         }
-        let written = self.write_timed(once.wrap(command.encode(), 0)).await?;
+        let written = self.write(once.wrap(command.encode(), 0, self.caller())).await?;
         let response = Response::decode(&once.unwrap_reply(written.response, 0)?.0)?;
         self.tell_response(command.key(), &response);
         Ok(response)
@@ -35,13 +35,15 @@ impl<P: Platform> Store<P> {
         Ok((Response { revision: header.revision.unsigned_abs(), outcome }, lease))
     }
 
-    /// Reads a state that keeps its history, on another thread. Returns its revision, too.
+    /// Reads keys of `span` in a state that keeps its history, on another thread. Returns its revision, too.
     pub(crate) async fn read_history<T: Send + 'static>(
         &self,
         consistency: Consistency,
+        span: &Span,
         read: impl FnOnce(&dyn StateRef) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<(u64, T), Error> {
         let view = self.view(consistency).await?;
+        self.rights(&view)?.read(span)?;
         self.scan(&view, |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
     }
 

@@ -19,6 +19,7 @@ impl<P: Platform> Store<P> {
     /// The first leases after an id, which is compared without a sign. Also whether there are more.
     pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<Living>, bool), Error> {
         let view = self.view(Consistency::Linearizable).await?;
+        self.rights(&view)?;
         let now = view.now();
         let read = move |state: &dyn StateRef| {
             let ids = quorate_kv::leases(state);

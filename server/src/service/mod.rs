@@ -6,6 +6,7 @@
 //! …    ─┘          watch  ─► events of this node's state
 //! ```
 
+mod access;
 mod alarms;
 mod backup;
 mod duties;
@@ -40,9 +41,10 @@ use quorate_kv::api::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp,
     Response, ResponseHeader, TxnRequest, TxnResponse,
 };
-use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Usage};
+use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Span, Usage};
 use rand::Rng;
 
+pub(crate) use self::access::{Auditor, Check, Credentials, Event, IDLE_MAX, NewPassword, Right, RootPassword};
 pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
 pub(crate) use self::host::{Host, Space, Validity};
@@ -58,6 +60,7 @@ pub(crate) use self::queue::{LOCK_TTL_S, Observer, Ticket};
 pub(crate) use self::sizes::Sizes;
 pub(crate) use self::watch::{Call, Feed, Position, Progress, Watch, Watched, Watcher, Watching};
 
+use self::access::{Guard, Visitor};
 use self::insight::Insight;
 use self::scans::Scans;
 use self::watch::Hub;
@@ -65,14 +68,18 @@ use self::watch::Hub;
 /// Between two looks whether a compaction is complete.
 const LOOKS_EVERY: Duration = Duration::from_millis(10);
 
-/// The store of a node. It is one pointer, since every request clones it.
+/// The store of a node, for one caller: see [`access`]. Every request clones it.
 #[derive(Clone)]
-pub(crate) struct Store<P: Platform>(Arc<Shared<P>>);
+pub(crate) struct Store<P: Platform> {
+    shared: Arc<Shared<P>>,
+    visitor: Visitor,
+}
 
 pub(crate) struct Shared<P: Platform> {
     node: Node<P>,
     options: Options,
     host: OnceLock<Box<dyn Host>>,
+    guard: Guard<P>,
     hub: Hub,
     scans: Scans,
     insight: Insight<P>,
@@ -90,7 +97,7 @@ impl<P: Platform> Deref for Store<P> {
     type Target = Shared<P>;
 
     fn deref(&self) -> &Shared<P> {
-        &self.0
+        &self.shared
     }
 }
 
@@ -116,8 +123,10 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let (host, hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
-        Self(Arc::new(Shared { node, options, host, hub, scans, insight, public_id, is_limited, settled, answered }))
+        let (host, guard, hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
+        let shared =
+            Shared { node, options, host, guard, hub, scans, insight, public_id, is_limited, settled, answered };
+        Self { shared: Arc::new(shared), visitor: Visitor::default() }
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -168,7 +177,7 @@ impl<P: Platform> Store<P> {
             let (bytes, bytes_max) = (command.len() as u64, self.options.request_bytes_max as u64);
             return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
-        let written = self.write_timed(once.wrap(command, choice)).await?;
+        let written = self.write(once.wrap(command, choice, self.caller())).await?;
         self.answered.fetch_max(written.log_id.index, Ordering::AcqRel);
         let (answer, choice) = once.unwrap_reply(written.response, choice)?;
         let Answer { revision, outcome } = Answer::decode(&answer)?;
@@ -201,6 +210,7 @@ impl<P: Platform> Store<P> {
         };
         let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
         let view = self.view(consistency).await?;
+        self.rights(&view)?.read(&request.span())?;
         let (revision, response) = if request.range_end.is_empty() {
             view.query(|state| answer(state, &request))?
         } else {
@@ -260,6 +270,7 @@ impl<P: Platform> Store<P> {
             let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
             let all_stale = !request.success.is_empty() && ranges.into_iter().all(is_stale);
             let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
+            self.check_txn(&view, &request)?;
             let read = move |state: &dyn StateRef| (quorate_kv::revision(state), quorate_kv::read_txn(state, &request));
             let _timer = self.timer(Part::Scan);
             let (revision, response) = self.scans.query(&self.node, &view, read).await?;
@@ -269,6 +280,11 @@ impl<P: Platform> Store<P> {
             (header, Done::Txn(response), _) => Ok(TxnResponse { header: Some(header), ..response }),
             _ => Err(Error::other_answer()),
         }
+    }
+
+    fn check_txn(&self, view: &View, txn: &TxnRequest) -> Result<(), Error> {
+        let rights = self.rights(view)?;
+        Ok(view.query(|state| rights.txn(state, txn))??)
     }
 
     pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader, Error> {
@@ -285,6 +301,7 @@ impl<P: Platform> Store<P> {
     /// The hash of this node's state at a revision, and the revision of the last compaction.
     pub(crate) async fn hash(&self, revision: i64) -> Result<(ResponseHeader, u32, i64), Error> {
         let view = self.best_view().await?;
+        self.rights(&view)?.root()?;
         let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
         let (hash, compacted) = self.scans.query(&self.node, &view, read).await?;
         Ok((self.header_of(&view)?, hash?, compacted))
@@ -356,19 +373,21 @@ impl<P: Platform> Store<P> {
 
     pub(crate) async fn remaining(&self, id: i64, with_keys: bool) -> Result<Remaining, Error> {
         let view = self.view(Consistency::Linearizable).await?;
-        let now = view.now();
+        let (now, rights) = (view.now(), self.rights(&view)?);
         let read = move |state: &dyn StateRef| {
             let keys = if with_keys { quorate_kv::attached(state, id) } else { Vec::new() };
             (quorate_kv::revision(state), quorate_kv::lease(state, id), keys)
         };
         let (revision, lease, keys) =
             if with_keys { self.scans.query(&self.node, &view, read).await? } else { view.query(read)? };
+        keys.iter().try_for_each(|key| rights.read(&Span::Key(key.clone())))?;
         let lease = lease.map(|lease| (lease, lease.expires.saturating_sub(now)));
         Ok(Remaining { header: self.header(revision), lease, keys })
     }
 
     pub(crate) async fn leases(&self) -> Result<(ResponseHeader, Vec<i64>), Error> {
         let view = self.view(Consistency::Linearizable).await?;
+        self.rights(&view)?;
         let read = |state: &dyn StateRef| (quorate_kv::revision(state), quorate_kv::leases(state));
         let (revision, ids) = self.scans.query(&self.node, &view, read).await?;
         Ok((self.header(revision), ids))

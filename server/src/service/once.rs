@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate::{Bytes, Reason};
+use quorate_kv::access::Caller;
 use quorate_kv::{Answer, Done, Kept, Reply};
 use sha2::{Digest, Sha256};
 
@@ -44,11 +45,11 @@ impl Once {
         self.0.as_ref().is_some_and(|named| named.is_replayed.load(Ordering::Relaxed))
     }
 
-    /// What to propose for a command or an action.
-    pub(super) fn wrap(&self, write: Bytes, choice: i64) -> Bytes {
+    /// What to propose for a command or an action. Each user has names of his own.
+    pub(super) fn wrap(&self, write: Bytes, choice: i64, caller: &Caller) -> Bytes {
         let Some(named) = &self.0 else { return write };
-        let (key, fingerprint) = (named.key.clone(), named.fingerprint.clone());
-        quorate_kv::Once { key, fingerprint, choice, write }.into_command()
+        let key = caller.name().map_or_else(|| named.key.clone(), |user| hash([&named.key, user.as_bytes()]));
+        quorate_kv::Once { key, fingerprint: named.fingerprint.clone(), choice, write }.into_command()
     }
 
     /// The answer and the choice of the first copy, from the machine's response to this one.

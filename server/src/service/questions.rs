@@ -31,10 +31,11 @@ impl<P: Platform> Store<P> {
         A: Serialize,
         F: Future<Output = A> + Send + 'static,
     {
-        let store = Arc::downgrade(&self.0);
+        let store = Arc::downgrade(&self.shared);
         self.node.answer_questions(topic, move |question| {
             let answer = store.upgrade().ok_or_else(|| "it is stopping".to_owned());
-            let answer = answer.and_then(|store| Ok(handler(Self(store), decode(&question)?)));
+            let answer =
+                answer.and_then(|shared| Ok(handler(Self { shared, visitor: Default::default() }, decode(&question)?)));
             async move { encode(&answer?.await) }
         });
     }

@@ -48,7 +48,7 @@ impl<P: Platform> Store<P> {
         if first.is_some_and(|first| first.key == ticket.key) {
             return Ok(Some((header, ticket)));
         }
-        let mut waiting = Waiting(Some((self.clone(), ticket.clone())));
+        let mut waiting = Waiting(Some((self.as_node(), ticket.clone())));
         let turn = self.wait_for_turn(&ticket).await?;
         waiting.0 = None;
         Ok(turn.map(|header| (header, ticket)))
@@ -204,8 +204,11 @@ async fn next_events<P: Platform>(watch: &mut Watch<P>) -> Result<Option<Vec<Eve
         }
         let mut all = Vec::new();
         for watched in watch.news().await? {
-            let Watched::Events { events, .. } = watched else { return Ok(None) };
-            all.extend(events);
+            match watched {
+                Watched::Events { events, .. } => all.extend(events),
+                Watched::Compacted { .. } => return Ok(None),
+                Watched::Barred { why, .. } => return Err(why.into()),
+            }
         }
         if !all.is_empty() {
             return Ok(Some(all));

@@ -16,17 +16,29 @@ const RUNNING_MAX: usize = 32;
 const LOOKS_EVERY: Duration = Duration::from_millis(250);
 
 /// The scans of a node. Cheap to clone.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Scans(Arc<Mutex<Line>>);
+
+impl Default for Scans {
+    fn default() -> Self {
+        Self::of(RUNNING_MAX)
+    }
+}
 
 #[derive(Default)]
 struct Line {
+    running_max: usize,
     running: usize,
     last_ticket: u64,
     waiting: BTreeMap<u64, Waker>,
 }
 
 impl Scans {
+    /// A line for other work that needs a thread and much memory.
+    pub(super) fn of(running_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(Line { running_max, ..Line::default() })))
+    }
+
     /// As [`Node::query`]. The turn lasts until the result is taken, or until the query ends if its caller has gone.
     pub(super) async fn query<P: Platform, T: Send + 'static>(
         &self,
@@ -48,7 +60,7 @@ impl Scans {
 
     fn join(&self) -> Turn {
         let mut line = self.lock();
-        let runs = line.running < RUNNING_MAX;
+        let runs = line.running < line.running_max;
         line.running += usize::from(runs);
         line.last_ticket += 1;
         Turn { scans: self.clone(), ticket: line.last_ticket, runs }
@@ -69,7 +81,7 @@ pub(super) struct Turn {
 impl Turn {
     fn poll_begin(&mut self, cx: &Context<'_>) -> Poll<()> {
         let mut line = self.scans.lock();
-        if line.running >= RUNNING_MAX {
+        if line.running >= line.running_max {
             line.waiting.insert(self.ticket, cx.waker().clone());
             return Poll::Pending;
         }
@@ -85,7 +97,7 @@ impl Drop for Turn {
         let mut line = self.scans.lock();
         line.waiting.remove(&self.ticket);
         line.running -= usize::from(self.runs);
-        if line.running < RUNNING_MAX
+        if line.running < line.running_max
             && let Some((_, next)) = line.waiting.pop_first()
         {
             drop(line);

@@ -14,6 +14,7 @@ impl<P: Platform> Store<P> {
             return self.txn_once(request, once).await;
         }
         let view = self.view(Consistency::Linearizable).await?;
+        self.check_txn(&view, &request)?;
         let read = move |state: &dyn StateRef| quorate_kv::read_short_txn(state, &request);
         let response = self.scans.query(&self.node, &view, read).await??;
         Ok(TxnResponse { header: Some(self.header_of(&view)?), ..response })

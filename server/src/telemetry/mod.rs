@@ -6,6 +6,7 @@
 //!
 //! The process never waits for the reader of its log: see [`Lines`].
 
+mod audit;
 mod level;
 mod lines;
 mod outputs;
@@ -18,6 +19,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, reload};
 
+pub(crate) use self::audit::AuditLog;
 pub(crate) use self::level::{level, name_of, set_level};
 pub use self::lines::Lines;
 use self::outputs::Outputs;

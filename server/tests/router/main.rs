@@ -10,8 +10,10 @@ mod members;
 mod openapi;
 mod preconditions;
 mod repeats;
+mod rights;
 mod status;
 mod ui;
+mod users;
 
 use axum::Router;
 use axum::body::Body;

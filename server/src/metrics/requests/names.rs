@@ -11,6 +11,8 @@ const RENEW: &str = "/leases/{id}/renew";
 const LOCK: &str = "/locks/{name}";
 const MEMBER: &str = "/cluster/nodes/{name}";
 const PROMOTE: &str = "/cluster/nodes/{name}/promote";
+const USER: &str = "/auth/users/{name}";
+const ROLE: &str = "/auth/roles/{name}";
 
 pub(super) const HTTP_METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", OTHER];
 
@@ -22,6 +24,7 @@ pub(super) const ROUTES: &[(&str, &[&str])] = &[
     ("", &["/txn", "/watch", "/leases", LEASE, RENEW, LOCK]),
     ("/cluster/", &["slow", "clients", "usage", "writers", "log-level"]),
     ("/cluster/", &["health", "nodes", "leader", "history", "limits", "snapshot"]),
+    ("", &["/auth", "/auth/login", "/auth/me", "/auth/users", "/auth/roles", USER, ROLE]),
     ("/v3/", &["watch"]),
     ("/v3/kv/", &["range", "put", "deleterange", "txn", "compaction"]),
     ("/v3/kv/lease/", &["revoke", "timetolive", "leases"]),
@@ -101,6 +104,12 @@ pub(super) fn pattern(path: &str) -> &str {
     }
     if let Some(rest) = path.strip_prefix("/cluster/nodes/") {
         return if rest.ends_with("/promote") { PROMOTE } else { MEMBER };
+    }
+    if path.starts_with("/auth/users/") {
+        return USER;
+    }
+    if path.starts_with("/auth/roles/") {
+        return ROLE;
     }
     if let Some(probe) = ["/livez/", "/readyz/", "/ui/"].into_iter().find(|probe| path.starts_with(probe)) {
         return probe.trim_end_matches('/');

@@ -21,13 +21,15 @@ use crate::rest::api::Api;
 use crate::rest::body::read_body;
 use crate::rest::problem::{Kind, Outcome, Problem};
 use crate::rest::response::json;
+use crate::service::{Check, Right};
 
 /// Time between two requests to join.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-pub(super) fn router<P: Platform>(api: Api<P>) -> Router {
-    let cluster = Router::new().route("/join", post(join::<P>)).route("/status", get(status::<P>));
-    keys::routes(api.clone(), Values::Strings).merge(cluster.with_state(api))
+pub(super) fn router<P: Platform>(api: &Api<P>) -> Router {
+    keys::routes(api, Values::Strings)
+        .route("/join", post(api.gate(Right::Root(Check::Quorum), join::<P>)))
+        .route("/status", get(api.gate(Right::Login, status::<P>)))
 }
 
 async fn join<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<(), Problem> {

@@ -24,6 +24,7 @@ use crate::rest::api::Api;
 use crate::rest::body::read_body;
 use crate::rest::problem::{Kind, Outcome, Problem};
 use crate::rest::store::checked_key;
+use crate::service::Right;
 
 /// A `POST` may be as long as so many of the longest values.
 const LONGEST_VALUES_MAX: usize = 16;
@@ -39,18 +40,15 @@ pub(super) enum Values {
     Any,
 }
 
-#[derive(Clone)]
-struct Keys<P: Platform> {
-    api: Api<P>,
-    values: Values,
-}
-
-pub(super) fn routes<P: Platform>(api: Api<P>, values: Values) -> Router {
+pub(super) fn routes<P: Platform>(api: &Api<P>, values: Values) -> Router {
+    let set = post(api.gate(Right::Permission, move |State(api), body| set::<P>(api, values, body)));
+    let without_key =
+        set.clone().get(api.gate(Right::Permission, no_key)).delete(api.gate(Right::Permission, nothing_removed));
+    let value = api.gate(Right::Permission, move |State(api), uri| value::<P>(api, values, uri));
     Router::new()
-        .route("/key", post(set::<P>).get(no_key).delete(nothing_removed))
-        .route("/key/", post(set::<P>).get(no_key).delete(nothing_removed))
-        .route("/key/{*key}", post(set::<P>).get(value::<P>).delete(remove::<P>))
-        .with_state(Keys { api, values })
+        .route("/key", without_key.clone())
+        .route("/key/", without_key)
+        .route("/key/{*key}", set.get(value).delete(api.gate(Right::Permission, remove::<P>)))
 }
 
 async fn no_key() -> Problem {
@@ -61,10 +59,10 @@ async fn nothing_removed() -> Problem {
     no_key().await.with_outcome(Outcome::NotApplied)
 }
 
-async fn value<P: Platform>(State(keys): State<Keys<P>>, uri: Uri) -> Result<Response, Problem> {
+async fn value<P: Platform>(api: Api<P>, values: Values, uri: Uri) -> Result<Response, Problem> {
     let key = path_key(&uri)?;
-    let found = read(&keys.api.store, key.as_bytes()).await?;
-    let absent = match keys.values {
+    let found = read(&api.store, key.as_bytes()).await?;
+    let absent = match values {
         Values::Strings => &b"\"\""[..],
         Values::Any => b"null",
     };
@@ -75,17 +73,17 @@ async fn value<P: Platform>(State(keys): State<Keys<P>>, uri: Uri) -> Result<Res
     Ok(untyped(body.into()))
 }
 
-async fn set<P: Platform>(State(keys): State<Keys<P>>, body: Body) -> Result<(), Problem> {
-    let commands = commands(body, &keys).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
+async fn set<P: Platform>(api: Api<P>, values: Values, body: Body) -> Result<(), Problem> {
+    let commands = commands(body, &api, values).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
     for (done, command) in commands.iter().enumerate() {
-        write(&keys.api.store, command).await.map_err(|problem| problem.behind(done, commands.len()))?;
+        write(&api.store, command).await.map_err(|problem| problem.behind(done, commands.len()))?;
     }
     Ok(())
 }
 
-async fn remove<P: Platform>(State(keys): State<Keys<P>>, uri: Uri) -> Result<(), Problem> {
+async fn remove<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<(), Problem> {
     let key = path_key(&uri).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
-    write(&keys.api.store, &Command::Delete { key: key.into(), condition: None }).await
+    write(&api.store, &Command::Delete { key: key.into(), condition: None }).await
 }
 
 fn path_key(uri: &Uri) -> Result<String, Problem> {
@@ -95,14 +93,14 @@ fn path_key(uri: &Uri) -> Result<String, Problem> {
     String::from_utf8(key).map_err(|_| invalid("the key is not text in UTF-8".to_owned()))
 }
 
-async fn commands<P: Platform>(body: Body, keys: &Keys<P>) -> Result<Vec<Command>, Problem> {
-    let value_bytes_max = keys.api.limits.value_bytes_max;
+async fn commands<P: Platform>(body: Body, api: &Api<P>, values: Values) -> Result<Vec<Command>, Problem> {
+    let value_bytes_max = api.limits.value_bytes_max;
     let body = read_body(body, value_bytes_max.saturating_mul(LONGEST_VALUES_MAX)).await?;
     let Entries(entries) = serde_json::from_slice(&body).map_err(|error| {
         Problem::new(Kind::InvalidRequest, format!("the body is not a JSON object of keys and values: {error}"))
     })?;
     let command = |(key, value): (String, Box<RawValue>)| {
-        if keys.values == Values::Strings && !value.get().starts_with('"') {
+        if values == Values::Strings && !value.get().starts_with('"') {
             let detail = format!("the value of {key:?} is not a string; all values must be strings");
             return Err(Problem::new(Kind::InvalidRequest, detail));
         }

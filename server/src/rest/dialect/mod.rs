@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use quorate::inside::Platform;
 use quorate::{Consistency, MemberError, NewMember, Node};
-use quorate_kv::{self as kv, Command, Limits};
+use quorate_kv::{self as kv, Command, Limits, Span};
 use tower::util::MapResponseLayer;
 
 use self::keys::Values;
@@ -38,9 +38,9 @@ pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Rout
 pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Limits) -> Router {
     let api = Api::new(store, limits);
     let router = match dialect {
-        Dialect::Raftstarter => keys::routes(api, Values::Any),
-        Dialect::Raftexample => raftexample::router(api),
-        Dialect::Hraftd => hraftd::router(api),
+        Dialect::Raftstarter => keys::routes(&api, Values::Any),
+        Dialect::Raftexample => raftexample::router(&api),
+        Dialect::Hraftd => hraftd::router(&api),
     };
     // These systems have no conditional writes: they would ignore the condition.
     router.layer(from_fn(precondition::refuse)).layer(MapResponseLayer::new(uncached))
@@ -58,7 +58,7 @@ fn untyped(body: Bytes) -> Response {
 
 /// The document at `key`, from a linearizable read.
 async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {
-    let view = from.read_timed(Consistency::Linearizable).await?;
+    let view = from.read_keys(Consistency::Linearizable, &Span::Key(Bytes::copy_from_slice(key))).await?;
     Ok(store::query(&view, |state| kv::get(state, key))?.map(|found| found.value))
 }
 

@@ -7,7 +7,8 @@ use std::fmt::Write as _;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Request, State};
+use axum::handler::Handler;
 use axum::http::{HeaderName, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -22,9 +23,14 @@ use crate::rest::api::Api;
 use crate::rest::body::read_body;
 use crate::rest::problem::{Outcome, Problem};
 use crate::rest::store::checked_key;
+use crate::service::{Check, Right};
 
-pub(super) fn router<P: Platform>(api: Api<P>) -> Router {
-    Router::new().fallback(handle::<P>).with_state(api)
+pub(super) fn router<P: Platform>(api: &Api<P>) -> Router {
+    let (keys, members) = (api.gate(Right::Permission, handle::<P>), api.gate(Right::Root(Check::Quorum), handle::<P>));
+    Router::new().fallback(move |request: Request| match *request.method() {
+        Method::POST | Method::DELETE => members.call(request, ()),
+        _ => keys.call(request, ()),
+    })
 }
 
 async fn handle<P: Platform>(

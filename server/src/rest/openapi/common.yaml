@@ -20,6 +20,7 @@ tags:
   - {name: coordination, description: "Transactions, watches, leases and locks."}
   - {name: cluster, description: "Health, members, settings and backups."}
   - {name: insight, description: How the store is used.}
+  - {name: users, description: "The login, users, roles and permissions."}
   - {name: node, description: "Probes, metrics and pages of the node that is asked."}
 
 components:

@@ -18,12 +18,13 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 use super::response;
 
-const PARTS: [&str; 7] = [
+const PARTS: [&str; 8] = [
     include_str!("common.yaml"),
     include_str!("keys.yaml"),
     include_str!("coordination.yaml"),
     include_str!("cluster.yaml"),
     include_str!("insight.yaml"),
+    include_str!("auth.yaml"),
     include_str!("node.yaml"),
     include_str!("problems.yaml"),
 ];

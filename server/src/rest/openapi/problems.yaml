@@ -6,13 +6,14 @@ problems:
     invalid-json: [400, the body is not exactly one JSON value, expected a value at line 1 column 6]
     invalid-request: [400, the request is not valid, "a write can have If-Match or If-None-Match, not both"]
     future-revision: [400, there is no such revision yet, the store has not reached this revision]
-    forbidden: [403, browsers may not send this request, a browser sent this request for a page of another site]
+    unauthenticated: [401, a login is needed, the name or the password is wrong]
+    forbidden: [403, the request is not allowed, the user lacks a permission for these keys]
     not-found: [404, no such path, there is nothing at /kvv]
     key-not-found: [404, the key does not exist, there is no key config/db at revision 42]
     lease-not-found: [404, there is no such lease, there is no lease 694d7f3b2a10c805]
     member-not-found: [404, there is no such member, no member is called n9]
     method-not-allowed: [405, the path does not have this method, /txn does not have GET]
-    conflict: [409, the change conflicts with the current members, another change is under way]
+    conflict: [409, the change conflicts with the current state, another change is under way]
     would-lose-quorum: [409, the cluster would lose its quorum, too few of the other voters answer]
     locked: [409, another client holds the lock, worker-1 holds the lock jobs]
     answer-not-kept: [409, "the write was applied, and its answer is not kept", the request was applied at revision 42]
@@ -21,6 +22,7 @@ problems:
     too-large: [413, the key or the value is too large, the value is larger than 1048576 bytes]
     uri-too-long: [414, the path and the query are too long, the path and the query are longer than 64 KiB]
     idempotency-key-reused: [422, the key is that of another request, this Idempotency-Key was sent with another request]
+    too-many-logins: [429, too many logins have failed, try again in some seconds]
     headers-too-large: [431, the headers are too large, the request has more than 100 headers]
     storage: [500, the node's storage failed, the store could not be read]
     internal: [500, the node failed, the Raft task has stopped]
@@ -38,7 +40,7 @@ problems:
     disk-full: [507, the disk is full, the store has reached its quota]
 
   groups:
-    any: [invalid-request, forbidden, uri-too-long, headers-too-large, overloaded, stopping, not-ready]
+    any: [invalid-request, unauthenticated, forbidden, too-many-logins, uri-too-long, headers-too-large, overloaded, stopping, not-ready]
     read: [no-leader, leader-changed, unreachable, timeout, removed, not-admitted, storage, internal]
     write: [read, too-large, outcome-unknown, disk-full]
     # A write that takes an Idempotency-Key.
@@ -48,6 +50,8 @@ problems:
 
   headers:
     412: {ETag: {$ref: headers/ETag}}
+    401: {WWW-Authenticate: {required: true, schema: {type: string}}}
+    429: {Retry-After: {$ref: headers/RetryAfter}}
     503: {Retry-After: {$ref: headers/RetryAfter}}
     507: {Retry-After: {$ref: headers/RetryAfter}}
 

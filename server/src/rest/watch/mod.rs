@@ -71,10 +71,7 @@ fn span(query: &Query) -> Result<Span, Problem> {
     match (query.get("key"), query.get("prefix")) {
         (Some(_), Some(_)) => Err(Problem::new(Kind::InvalidQuery, "give key or prefix, not both")),
         (Some(key), None) => Ok(Span::Key(checked_key(key.to_vec())?.into())),
-        (None, _) => {
-            let (key, range_end) = item::range_of(&query.bytes("prefix"));
-            Ok(Span::new(&key, &range_end))
-        }
+        (None, _) => Ok(item::span_of(&query.bytes("prefix"))),
     }
 }
 

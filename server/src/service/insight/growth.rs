@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::Platform;
-use quorate::{Consistency, ReadError, StateRef};
+use quorate::{Consistency, StateRef};
 use quorate_kv::Shares;
 
 use super::timed::Moment;
-use crate::service::Store;
+use crate::service::{Error, Store};
 
 /// Growth is that of this time, unless the process or the history is younger.
 const WINDOW: Duration = Duration::from_secs(3600);
@@ -80,8 +80,9 @@ impl<P: Platform> Store<P> {
     }
 
     /// Reads all keys below a prefix, and the whole history. It does not let a history begin.
-    pub(crate) async fn growth(&self, prefix: Vec<u8>, consistency: Consistency) -> Result<Growth, ReadError> {
+    pub(crate) async fn growth(&self, prefix: Vec<u8>, consistency: Consistency) -> Result<Growth, Error> {
         let view = self.node.read(consistency).await?;
+        self.rights(&view)?.root()?;
         let (revision, begins) = view.query(|state| {
             (quorate_kv::revision(state), quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)))
         })?;

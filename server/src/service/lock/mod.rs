@@ -15,8 +15,8 @@ use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate::inside::Platform;
 use quorate::{Bytes, Consistency, Reason};
 use quorate_core::StateRef;
-use quorate_kv::Refusal;
 use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
+use quorate_kv::{Refusal, Span};
 
 pub(crate) use self::line::Line;
 
@@ -91,6 +91,9 @@ impl<P: Platform> Store<P> {
     /// The queue of a lock now, as the place with this token sees it.
     pub(crate) async fn line(&self, name: &Bytes, token: i64) -> Result<Line, Error> {
         let (view, name) = (self.view(Consistency::Linearizable).await?, name.clone());
+        // '0' is the byte after '/'.
+        self.rights(&view)?
+            .read(&Span::Between([&name, &b"/"[..]].concat().into(), [&name, &b"0"[..]].concat().into()))?;
         Ok(self.scans.query(&self.node, &view, move |state: &dyn StateRef| Line::read(state, &name, token)).await?)
     }
 
@@ -98,7 +101,8 @@ impl<P: Platform> Store<P> {
     pub(crate) async fn unlock(&self, name: Bytes, token: i64, once: &Once) -> Result<TxnResponse, Error> {
         let holder = self.line(&name, 0).await?.holder.filter(|holder| holder.create_revision == token);
         // No key has a negative revision.
-        let (key, revision) = holder.map_or((name.clone(), -1), |holder| (holder.key, token));
+        let (key, revision) =
+            holder.map_or_else(|| (Ticket::new(name.clone(), 0).key, -1), |holder| (holder.key, token));
         let ticket = Ticket { name, key, revision, lease: 0 };
         self.txn_once(txn(ticket.is_there(), vec![ticket.delete()], vec![]), once).await
     }
@@ -291,10 +295,12 @@ impl<'a, P: Platform> Place<'a, P> {
     async fn leave(&self, is_lost: bool) -> Result<(), Error> {
         let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(self.written)));
         let leave = txn(Compare { target, operand, ..self.ticket.is_there() }, vec![self.ticket.delete()], vec![]);
-        let is_gone = is_lost || (self.may_leave && self.store.txn(leave).await?.succeeded);
+        // The client may have lost its right.
+        let store = self.store.as_node();
+        let is_gone = is_lost || (self.may_leave && store.txn(leave).await?.succeeded);
         // A repeat that finds no place makes another lease.
         if is_gone && self.owns_lease {
-            drop(self.store.revoke(self.ticket.lease).await);
+            drop(store.revoke(self.ticket.lease).await);
         }
         Ok(())
     }

@@ -22,10 +22,20 @@ impl Roster {
 
 impl<P: Platform> Store<P> {
     pub(crate) async fn roster(&self, consistency: Consistency) -> Result<Roster, Error> {
-        let view = self.view(consistency).await?;
+        self.roster_in(&self.view(consistency).await?)
+    }
+
+    /// The newest roster, if the caller may change it.
+    async fn roster_to_change(&self) -> Result<Roster, Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        self.rights(&view)?.root()?;
+        self.roster_in(&view)
+    }
+
+    fn roster_in(&self, view: &View) -> Result<Roster, Error> {
         // A node that joined by itself while its seat was reserved may have got that since.
-        self.learn(&view)?;
-        let mut roster = Roster::of(&view)?;
+        self.learn(view)?;
+        let mut roster = Roster::of(view)?;
         // Members tell each other where their clients reach them. The membership may lack that.
         for known in self.node.cluster().nodes {
             roster.membership.members.entry(known.id).and_modify(|member| member.api_addrs = known.member.api_addrs);
@@ -44,7 +54,7 @@ impl<P: Platform> Store<P> {
     /// Changes the newest roll. Returns what `change` says, once this node has applied it.
     pub(super) async fn enrol<T>(&self, change: impl Fn(&mut Roster) -> Result<T, Denial>) -> Result<T, Error> {
         for _ in 0..TRIES_MAX {
-            let mut roster = self.roster(Consistency::Linearizable).await?;
+            let mut roster = self.roster_to_change().await?;
             let before = roster.roll.clone();
             roster.tidy();
             let said = change(&mut roster)?;
@@ -101,7 +111,7 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn promote_member(&self, id: u64) -> Result<Vec<Listed>, Error> {
-        let roster = self.roster(Consistency::Linearizable).await?;
+        let roster = self.roster_to_change().await?;
         let learner = Some(roster.find(id)?).filter(|listed| listed.is_learner).ok_or(Denial::NotLearner)?;
         match self.node.promote_member(&learner.node.ok_or(Denial::LearnerNotReady)?.to_string()).await {
             Ok(_) => self.catch_up().await,
@@ -114,7 +124,7 @@ impl<P: Platform> Store<P> {
 
     /// Only the leader does it, as with etcd: scripts find the leader that way.
     pub(crate) async fn move_leader(&self, id: u64) -> Result<(), Error> {
-        let roster = self.roster(Consistency::Linearizable).await?;
+        let roster = self.roster_to_change().await?;
         if !self.node.leadership().current().is_local {
             return Err(Denial::NotLeader.into());
         }
@@ -129,7 +139,7 @@ impl<P: Platform> Store<P> {
 
     /// Adds the node that waits at the URLs of a reserved seat, if there is one. The seat names it first: so it has its id from the entry on
     /// that makes it a member.
-    pub(super) async fn admit(&self, seat: &Seat) -> Result<(), Error> {
+    pub(super) async fn admit_node(&self, seat: &Seat) -> Result<(), Error> {
         let peer_addrs = roster::addrs(&seat.peer_urls)?;
         let (node, name) = match self.node.newcomer_at(&peer_addrs).await {
             Err(MemberError::Unreachable(_)) => return Ok(()),

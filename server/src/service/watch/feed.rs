@@ -43,6 +43,7 @@ impl<P: Platform> Feed<P> {
     ) -> Result<(Self, u64), Error> {
         // A node that is behind would take a position from another node for one of the future.
         let view = store.view(Consistency::Linearizable).await?;
+        store.rights(&view)?.read(&span)?;
         let (current, begins) = view.query(|state| (quorate_kv::revision(state), quorate_kv::compacted(state)))?;
         let position = after.unwrap_or(Position { revision: current, events: 0 });
         if position.revision.saturating_add(u64::from(position.events > 0)) > current {
@@ -97,6 +98,7 @@ impl<P: Platform> Feed<P> {
             match watched {
                 Watched::Events { events, .. } => self.events.extend(events),
                 Watched::Compacted { begins, .. } => return Err(Error::Compacted { begins }),
+                Watched::Barred { why, .. } => return Err(why.into()),
             }
         }
         let Position { revision, events: seen } = self.position;

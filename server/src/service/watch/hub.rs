@@ -17,6 +17,7 @@ use std::time::Duration;
 use openraft_rt::{AsyncRuntime, Select2};
 use quorate::Consistency;
 use quorate::inside::Platform;
+use quorate_kv::access::Login;
 use quorate_kv::api::Event;
 use quorate_kv::{Events, Refusal, Span};
 
@@ -51,6 +52,8 @@ struct Ring {
     task: TaskState,
     /// Looks without a leader.
     leaderless: u32,
+    /// The revision of the users in the newest state that was read.
+    rights: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,6 +73,8 @@ struct Client {
     served: i64,
     /// How many watchers it has, with those that do not follow the ring.
     watchers: usize,
+    /// Whether rights have changed since it looked at its own.
+    is_in_doubt: bool,
     waker: Option<Waker>,
 }
 
@@ -94,7 +99,7 @@ pub(super) struct Marked {
 /// Why a client is woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Call {
-    /// There are events.
+    /// There are events, or rights have changed.
     Events,
     /// There has been no leader for some time.
     NoLeader,
@@ -124,10 +129,13 @@ impl Hub {
         loop {
             let view = store.node().read(Consistency::Stale).await?;
             let upto = self.lock().upto;
-            let (current, events) = view.query(|state| {
+            let (current, rights, events) = view.query(|state| {
                 let current = quorate_kv::revision(state);
-                (current, (current > upto).then(|| quorate_kv::events(state, upto + 1, READ_BYTES_MAX)))
+                let events = (current > upto).then(|| quorate_kv::events(state, upto + 1, READ_BYTES_MAX));
+                (current, Login::read(state).revision, events)
             })?;
+            // Before any event of this state can be taken.
+            self.lock().note_rights(rights);
             match events {
                 None => return Ok(()),
                 Some(Ok(events)) => self.lock().push(upto, events),
@@ -209,6 +217,11 @@ impl Hub {
         Some(Marked { id, since, batches })
     }
 
+    /// Whether rights have changed since the last call. Events that were taken before this call may be later than that change.
+    pub(super) fn takes_doubt(&self, client: u64) -> bool {
+        self.lock().clients.get_mut(&client).is_some_and(|client| std::mem::take(&mut client.is_in_doubt))
+    }
+
     /// The revision up to which the ring has everything; `None` if there is something for this client.
     pub(super) fn all_seen(&self, client: u64) -> Option<u64> {
         let ring = self.lock();
@@ -232,7 +245,7 @@ impl Hub {
             if needs_leader && is_leaderless {
                 return Poll::Ready(Call::NoLeader);
             }
-            if !client.marks.is_empty() {
+            if !client.marks.is_empty() || client.is_in_doubt {
                 return Poll::Ready(Call::Events);
             }
             client.waker = Some(context.waker().clone());
@@ -307,6 +320,14 @@ impl Ring {
         (self.bytes, self.after, self.upto) = (0, current, current);
         for (client, id) in self.index.all().copied().collect::<Vec<_>>() {
             self.mark(client, id, upto + 1);
+        }
+    }
+
+    fn note_rights(&mut self, revision: u64) {
+        if revision > self.rights {
+            self.rights = revision;
+            self.clients.values_mut().for_each(|client| client.is_in_doubt = true);
+            self.wake_all();
         }
     }
 

@@ -3,6 +3,8 @@
 //! A watcher is a place in the history, and no events wait for it. Usually it follows the [ring](hub) of new events that all clients share; one that
 //! is behind that reads the state of its node, as fast as its client takes what it finds. So a slow client costs nothing, and loses nothing as
 //! long as the history goes back to where it is.
+//!
+//! A watcher ends when its caller may no longer read its keys. It gets no event of a state in which that is so.
 
 mod feed;
 mod hub;
@@ -10,9 +12,10 @@ mod index;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate::Consistency;
 use quorate::inside::Platform;
+use quorate::{Consistency, View};
 use quorate_core::StateRef;
+use quorate_kv::access::Barred;
 use quorate_kv::api::{Event, EventType, ResponseHeader};
 use quorate_kv::{Refusal, Span};
 
@@ -41,6 +44,8 @@ pub(crate) enum Watched {
     Events { id: i64, header: ResponseHeader, events: Vec<Event> },
     /// The history begins at this revision, and the watcher was not that far: it has ended.
     Compacted { id: i64, begins: u64 },
+    /// The caller has lost the right to it: it has ended.
+    Barred { id: i64, why: Barred },
 }
 
 /// What can be said of the progress of all watchers of a client.
@@ -60,8 +65,8 @@ pub(crate) struct Watch<P: Platform> {
     /// The client's number in the hub.
     client: u64,
     watchers: BTreeMap<i64, Watcher>,
-    /// Watchers that a compaction has ended. As with etcd, their ids are in use until the client cancels them.
-    compacted: BTreeSet<i64>,
+    /// Watchers that the store has ended. As with etcd, their ids are in use until the client cancels them.
+    ended: BTreeSet<i64>,
     /// Where those begin that were made for a revision that had not come.
     starts: BTreeMap<i64, u64>,
     /// Watchers that read the history by themselves.
@@ -86,7 +91,7 @@ impl<P: Platform> Watch<P> {
             store,
             client,
             watchers: BTreeMap::new(),
-            compacted: BTreeSet::new(),
+            ended: BTreeSet::new(),
             starts: BTreeMap::new(),
             behind: BTreeSet::new(),
             read_last: 0,
@@ -102,6 +107,7 @@ impl<P: Platform> Watch<P> {
     /// Adds a watcher. Returns a revision after which it will see everything.
     pub(crate) async fn add(&mut self, id: i64, mut watcher: Watcher) -> Result<ResponseHeader, Error> {
         let view = self.store.view(Consistency::Stale).await?;
+        self.store.judge(&view, |rights| rights.read(&watcher.span)).await?;
         let (now, begins) = (self.store.header_of(&view)?, view.query(|state| quorate_kv::compacted(state))?);
         let revision = now.revision.unsigned_abs();
         self.store.hub().start(&self.store, revision);
@@ -128,7 +134,7 @@ impl<P: Platform> Watch<P> {
     /// Ends a watcher. Returns whether there was one.
     pub(crate) fn remove(&mut self, id: i64) -> bool {
         self.starts.remove(&id);
-        let Some(watcher) = self.watchers.remove(&id) else { return self.compacted.remove(&id) };
+        let Some(watcher) = self.watchers.remove(&id) else { return self.ended.remove(&id) };
         self.store.hub().note_watchers(self.client, self.watchers.len());
         if !self.behind.remove(&id) {
             self.store.hub().unfollow(self.client, id, &watcher.span);
@@ -138,7 +144,7 @@ impl<P: Platform> Watch<P> {
 
     /// Whether there is a watcher of this id.
     pub(crate) fn has(&self, id: i64) -> bool {
-        self.watchers.contains_key(&id) || self.compacted.contains(&id)
+        self.watchers.contains_key(&id) || self.ended.contains(&id)
     }
 
     /// An id that no watcher has. It is never given again: a client may still be about to cancel a watcher that has ended.
@@ -190,13 +196,38 @@ impl<P: Platform> Watch<P> {
                 news.push(Watched::Events { id, header: self.store.header(upto.unwrap_or(last)), events });
             }
         }
+        if self.store.hub().takes_doubt(self.client) {
+            let view = self.store.node().read(Consistency::Stale).await?;
+            let barred = self.end_barred(&view, self.watchers.keys().copied().collect())?;
+            news.retain(|watched| !matches!(watched, Watched::Events { id, .. } if !self.watchers.contains_key(id)));
+            news.extend(barred);
+        }
         Ok(news)
+    }
+
+    /// Ends those of these watchers whose keys the caller may not read in this state.
+    fn end_barred(&mut self, view: &View, ids: Vec<i64>) -> Result<Vec<Watched>, Error> {
+        let rights = match self.store.rights(view) {
+            Err(Error::Barred(why)) => Err(why),
+            rights => Ok(rights?),
+        };
+        let end = |id| {
+            let span = &self.watchers.get(&id)?.span;
+            let why = rights.as_ref().map_err(|why| *why).and_then(|rights| rights.read(span)).err()?;
+            self.remove(id);
+            self.ended.insert(id);
+            Some(Watched::Barred { id, why })
+        };
+        Ok(ids.into_iter().filter_map(end).collect())
     }
 
     /// Lets a watcher that is behind read a part of the history.
     async fn catch_up(&mut self, id: i64) -> Result<Option<Watched>, Error> {
-        let Some(watcher) = self.watchers.get_mut(&id) else { return Ok(None) };
         let view = self.store.node().read(Consistency::Stale).await?;
+        if let Some(barred) = self.end_barred(&view, vec![id])?.pop() {
+            return Ok(Some(barred));
+        }
+        let Some(watcher) = self.watchers.get_mut(&id) else { return Ok(None) };
         if watcher.next >= view.query(|state| quorate_kv::compacted(state))?
             && self.store.hub().follow(self.client, id, &watcher.span, watcher.next)
         {
@@ -217,7 +248,7 @@ impl<P: Platform> Watch<P> {
                 self.watchers.remove(&id);
                 self.store.hub().note_watchers(self.client, self.watchers.len());
                 self.behind.remove(&id);
-                self.compacted.insert(id);
+                self.ended.insert(id);
                 return Ok(Some(Watched::Compacted { id, begins }));
             }
             Err(refusal) => return Err(refusal.into()),

@@ -1,0 +1,114 @@
+//! `/auth/roles`. The role root is always shown, and may do everything whatever was granted to it.
+
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use bytes::Bytes;
+use quorate::inside::Platform;
+use quorate_kv::Span;
+use quorate_kv::access::{Access, Edit, Permission, ROOT, Rejection, Role, RolePermission};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{edit, failed, name_at, parse, parse_body};
+use crate::percent;
+use crate::rest::api::Api;
+use crate::rest::item::range_of;
+use crate::rest::problem::{Kind, Problem};
+use crate::rest::query::Query;
+use crate::rest::response::json;
+use crate::service::Error;
+
+const ACCESSES: [(&str, Access); 3] =
+    [("read", Access::Read), ("write", Access::Write), ("readwrite", Access::ReadWrite)];
+const GRANT: &str = r#"{"access": "read"}; or write, or readwrite"#;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewRole {
+    name: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Grant {
+    access: String,
+}
+
+pub(super) async fn list<P: Platform>(State(api): State<Api<P>>) -> Result<Response, Problem> {
+    let mut roles = api.store.roles().await?.1;
+    if let Err(at) = roles.binary_search_by(|(name, _)| name.as_str().cmp(ROOT)) {
+        roles.insert(at, (ROOT.to_owned(), Role::default()));
+    }
+    Ok(json(&json!({ "roles": Vec::from_iter(roles.iter().map(|(name, role)| shown(name, role))) })))
+}
+
+pub(super) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
+    let name = name_at(3, uri.path())?;
+    let role = match api.store.role(&name).await {
+        Err(Error::Rejected(Rejection::RoleNotFound)) if name == ROOT => Role::default(),
+        found => found?.1,
+    };
+    Ok(json(&shown(&name, &role)))
+}
+
+pub(super) async fn add<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<StatusCode, Problem> {
+    let NewRole { name } = parse(request, r#"{"name": "app"}"#).await?;
+    edit(&api, Ok(Edit::AddRole(name))).await.map(|_| StatusCode::CREATED)
+}
+
+pub(super) async fn delete<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, name_at(3, uri.path()).map(Edit::DeleteRole)).await
+}
+
+pub(super) async fn grant<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<StatusCode, Problem> {
+    let RolePermission { role, permission } = target(request.uri()).map_err(failed)?;
+    let Grant { access } = parse_body(request, GRANT).await?;
+    let Some((_, access)) = ACCESSES.into_iter().find(|(name, _)| *name == access) else {
+        return Err(failed(Problem::new(Kind::InvalidRequest, format!("the body must be {GRANT}"))));
+    };
+    let permission = permission.map(|range| Permission { access: access.into(), ..range });
+    edit(&api, Ok(Edit::GrantPermission(RolePermission { role, permission }))).await
+}
+
+pub(super) async fn revoke<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, target(&uri).map(Edit::RevokePermission)).await
+}
+
+/// The role and the range of keys that a URL names.
+fn target(uri: &Uri) -> Result<RolePermission, Problem> {
+    let query = Query::parse(uri, &["key", "prefix", "from", "to"])?;
+    let (key, range_end) = match ["key", "prefix", "from", "to"].map(|name| query.get(name)) {
+        [Some([_, ..]), None, None, None] => (query.bytes("key"), Bytes::new()),
+        [None, Some(_), None, None] => range_of(&query.bytes("prefix")),
+        [None, None, Some([_, ..]), None] => (query.bytes("from"), Bytes::from_static(b"\0")),
+        // etcd's end for "all further keys" is a single 0 byte.
+        [None, None, Some([_, ..]), Some(to @ [_, ..])] if to != [0] => (query.bytes("from"), query.bytes("to")),
+        _ => {
+            let detail = "name the keys by one of key=KEY, prefix=PREFIX, from=FIRST, or from=FIRST&to=END; an empty prefix is all keys";
+            return Err(Problem::new(Kind::InvalidQuery, detail));
+        }
+    };
+    Ok(RolePermission { role: name_at(3, uri.path())?, permission: Some(Permission { access: 0, key, range_end }) })
+}
+
+fn shown(name: &str, role: &Role) -> Value {
+    let all = || vec![json!({ "access": "readwrite", "prefix": "" })];
+    let permissions = if name == ROOT { all() } else { role.permissions.iter().map(shown_permission).collect() };
+    json!({ "name": name, "permissions": permissions })
+}
+
+fn shown_permission(permission: &Permission) -> Value {
+    let is_prefix = |prefix: &Bytes| range_of(prefix) == (permission.key.clone(), permission.range_end.clone());
+    let key = percent::encode(&permission.key);
+    let mut shown = match permission.span() {
+        Span::Key(_) => json!({ "key": key }),
+        _ if is_prefix(&Bytes::new()) => json!({ "prefix": "" }),
+        _ if is_prefix(&permission.key) => json!({ "prefix": key }),
+        Span::From(_) => json!({ "from": key }),
+        Span::Between(_, end) => json!({ "from": key, "to": percent::encode(&end) }),
+    };
+    shown["access"] =
+        json!(ACCESSES.into_iter().find(|(_, access)| *access == permission.access()).map(|(name, _)| name));
+    shown
+}

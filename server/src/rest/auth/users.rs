@@ -1,0 +1,102 @@
+//! `/auth/users`, and `/auth/me`.
+
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use quorate::inside::Platform;
+use quorate_kv::access::{Edit, Pair, User};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{edit, failed, name_at, parse};
+use crate::rest::api::Api;
+use crate::rest::problem::{Kind, Problem};
+use crate::rest::response::json;
+use crate::service::NewPassword;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewUser {
+    name: String,
+    password: Option<String>,
+    password_hash: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Password {
+    password: Option<String>,
+    password_hash: Option<String>,
+}
+
+pub(super) async fn me<P: Platform>(State(api): State<Api<P>>) -> Result<Response, Problem> {
+    let nobody = json!({ "name": null, "roles": [] });
+    Ok(json(&api.store.own_user().await?.map_or(nobody, |(name, user)| shown(name, &user))))
+}
+
+pub(super) async fn list<P: Platform>(State(api): State<Api<P>>) -> Result<Response, Problem> {
+    let users = api.store.users().await?.1;
+    Ok(json(&json!({ "users": Vec::from_iter(users.iter().map(|(name, user)| shown(name, user))) })))
+}
+
+pub(super) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
+    let name = name_at(3, uri.path())?;
+    Ok(json(&shown(&name, &api.store.user(&name).await?.1)))
+}
+
+pub(super) async fn add<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<StatusCode, Problem> {
+    let NewUser { name, password, password_hash } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
+    let password = Password { password, password_hash }.chosen()?.unwrap_or(NewPassword::None);
+    api.store.add_user(name, password).await.map(|_| StatusCode::CREATED).map_err(failed)
+}
+
+pub(super) async fn delete<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, name_at(3, uri.path()).map(Edit::DeleteUser)).await
+}
+
+pub(super) async fn set_password<P: Platform>(
+    State(api): State<Api<P>>,
+    request: Request,
+) -> Result<StatusCode, Problem> {
+    let name = name_at(3, request.uri().path()).map_err(failed)?;
+    let password = parse::<Password>(request, r#"{"password": "…"}"#).await?.chosen()?;
+    let password = password.ok_or_else(|| invalid("send a password, or a password_hash"))?;
+    api.store.set_password(name, password).await.map(|_| StatusCode::NO_CONTENT).map_err(failed)
+}
+
+pub(super) async fn end_tokens<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    let name = name_at(3, uri.path()).map_err(failed)?;
+    api.store.end_tokens(name).await.map(|_| StatusCode::NO_CONTENT).map_err(failed)
+}
+
+pub(super) async fn grant<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, pair(&uri).map(Edit::GrantRole)).await
+}
+
+pub(super) async fn revoke<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, pair(&uri).map(Edit::RevokeRole)).await
+}
+
+impl Password {
+    fn chosen(self) -> Result<Option<NewPassword>, Problem> {
+        match (self.password, self.password_hash) {
+            (Some(_), Some(_)) => Err(invalid("send a password or a password_hash, not both")),
+            (Some(plain), None) if plain.is_empty() => {
+                Err(invalid("the password is empty; for a user who only comes with a certificate, leave it out"))
+            }
+            (plain, hash) => Ok(plain.map(NewPassword::Plain).or(hash.map(NewPassword::Hashed))),
+        }
+    }
+}
+
+fn pair(uri: &Uri) -> Result<Pair, Problem> {
+    Ok(Pair { user: name_at(3, uri.path())?, role: name_at(5, uri.path())? })
+}
+
+fn shown(name: &str, user: &User) -> Value {
+    json!({ "name": name, "roles": user.roles, "has_password": !user.password_hash.is_empty() })
+}
+
+fn invalid(detail: &str) -> Problem {
+    failed(Problem::new(Kind::InvalidRequest, detail))
+}

@@ -1,0 +1,193 @@
+//! Logins, users and roles. `rights.rs` tries every route.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use super::*;
+
+/// The hash of `secret`, with the least parameters.
+pub(super) fn cheap_hash() -> String {
+    use argon2::password_hash::{PasswordHasher, phc::PasswordHash};
+    let argon2 = argon2::Argon2::from(argon2::Params::new(8, 1, 1, None).expect("they are valid"));
+    let hash: PasswordHash = argon2.hash_password_with_salt(b"secret", b"some salt").expect("it is long enough");
+    hash.to_string()
+}
+
+pub(super) fn basic(name: &str, password: &str) -> String {
+    format!("Basic {}", STANDARD.encode(format!("{name}:{password}")))
+}
+
+impl Server {
+    /// It requires a login. `ann` may read and write below `k`, and `bob` has no role. All have the password `secret`.
+    pub(super) async fn with_users() -> Self {
+        let server = Self::start().await;
+        for name in ["root", "ann", "bob"] {
+            let user = json!({ "name": name, "password_hash": cheap_hash() });
+            assert_eq!(server.post("/auth/users", user.to_string()).await.status, 201);
+        }
+        assert_eq!(server.post("/auth/roles", r#"{"name": "app"}"#).await.status, 201);
+        for uri in ["/auth/roles/app/permissions?prefix=k", "/auth/users/ann/roles/app", "/auth/users/root/roles/root"]
+        {
+            assert_eq!(server.put(uri, r#"{"access": "readwrite"}"#).await.status, 204);
+        }
+        server.put("/auth", r#"{"enabled": true}"#).await.ok();
+        server
+    }
+
+    async fn by(&self, authorization: &str, method: &str, uri: &str, body: &'static str) -> Answer {
+        self.send_with(method, uri, &[("authorization", authorization)], body).await
+    }
+
+    async fn bearer(&self, name: &str, password: &str) -> String {
+        let answer = self.post("/auth/login", json!({ "name": name, "password": password }).to_string()).await;
+        format!("Bearer {}", answer.ok().json()["token"].as_str().expect("a token"))
+    }
+
+    async fn stream(&self, authorization: &str, method: &str, uri: &str, body: Body) -> Body {
+        let request = Request::builder().method(method).uri(uri).header("authorization", authorization);
+        self.app.clone().oneshot(request.body(body).expect("a request")).await.expect("an answer").into_body()
+    }
+}
+
+async fn next(body: &mut Body) -> Option<String> {
+    let frame =
+        tokio::time::timeout(std::time::Duration::from_secs(60), body.frame()).await.expect("something comes")?;
+    Some(String::from_utf8_lossy(frame.expect("it is whole").data_ref()?).into_owned())
+}
+
+#[tokio::test]
+async fn the_login_is_not_switched_on_before_root_can_get_in() {
+    let server = Server::start().await;
+    let refused = async |why: &str| {
+        let problem = server.put("/auth", r#"{"enabled": true}"#).await.not_applied(409, "conflict");
+        assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains(why)), "{problem}");
+    };
+    refused("there is no user root").await;
+    server.post("/auth/users", r#"{"name": "root"}"#).await;
+    refused("root has no password").await;
+    server.put("/auth/users/root/password", r#"{"password": "é: x"}"#).await;
+    refused("lacks the role root").await;
+    server.put("/auth/users/root/roles/root", "").await;
+    server.by(&basic("of a", "proxy"), "PUT", "/kv/a", "1").await.ok();
+    server.put("/auth", r#"{"enabled": true}"#).await.ok();
+    assert_eq!(server.get("/kv/a").await.header("www-authenticate"), Some("Bearer realm=\"quorate\""));
+    let root = basic("root", "é: x");
+    assert_eq!(server.by(&root, "GET", "/kv/a", "").await.ok().text(), "1");
+    for uri in ["/auth/users/root", "/auth/users/root/roles/root"] {
+        server.by(&root, "DELETE", uri, "").await.not_applied(409, "conflict");
+    }
+    let backup = server.by(&root, "GET", "/cluster/snapshot", "").await.ok().body;
+    let backup = String::from_utf8_lossy(&backup);
+    assert!(backup.contains("$argon2id$v=19$m=19456,t=2,p=1$") && !backup.contains("é: x"));
+    assert_eq!(server.by(&root, "PUT", "/auth", r#"{"enabled": false}"#).await.ok().json()["enabled"], false);
+    server.get("/kv/a").await.ok();
+}
+
+#[tokio::test]
+async fn a_token_ends_with_its_user_or_password_and_with_nothing_else() {
+    let server = Server::with_users().await;
+    let (root, mut ann) = (server.bearer("root", "secret").await, server.bearer("ann", "secret").await);
+    // Another router has not seen it yet, as another node would not.
+    let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
+    server.by(&root, "DELETE", "/auth/users/bob", "").await;
+    other.by(&ann, "PUT", "/kv/k", "1").await.ok();
+    server.by(&format!("{}x", &ann[..ann.len() - 2]), "GET", "/kv/k", "").await.problem(401, "unauthenticated");
+    server.by(&ann, "PUT", "/auth/users/ann/password", r#"{"password": "stolen"}"#).await.not_applied(403, "forbidden");
+    for (method, uri, body) in
+        [("DELETE", "/auth/users/ann/tokens", ""), ("PUT", "/auth/users/ann/password", r#"{"password": "new"}"#)]
+    {
+        ann = server.bearer("ann", "secret").await;
+        other.by(&ann, "GET", "/kv/k", "").await.ok();
+        assert_eq!(server.by(&basic("ann", "secret"), method, uri, body).await.status, 204);
+        other.by(&ann, "GET", "/kv/k", "").await.problem(401, "unauthenticated");
+        server.by(&ann, "PUT", "/kv/k", "2").await.not_applied(401, "unauthenticated");
+    }
+    server.by(&basic("ann", "secret"), "GET", "/kv/k", "").await.problem(401, "unauthenticated");
+    assert_eq!(server.by(&basic("ann", "new"), "GET", "/kv/k", "").await.ok().text(), "1");
+}
+
+#[tokio::test]
+async fn a_watch_ends_with_its_right_and_one_key_opens_no_range() {
+    let server = Server::with_users().await;
+    let (root, ann) = (server.bearer("root", "secret").await, server.bearer("ann", "secret").await);
+    server.by(&root, "PUT", "/auth/roles/app/permissions?key=z", r#"{"access": "read"}"#).await;
+    // The keys k and z; and z with all after it.
+    let creates = r#"{"create_request": {"key": "aw=="}} {"create_request": {"key": "eg=="}}
+        {"create_request": {"key": "eg==", "range_end": "AA=="}}"#;
+    let mut etcd = server.stream(&ann, "POST", "/v3/watch", creates.into()).await;
+    for is_refused in [false, false, true] {
+        let answer = next(&mut etcd).await.expect("an answer");
+        assert_eq!(
+            answer.contains("code = PermissionDenied desc = etcdserver: permission denied"),
+            is_refused,
+            "{answer}"
+        );
+    }
+    let mut rest = server.stream(&ann, "GET", "/watch?prefix=k", Body::empty()).await;
+    next(&mut rest).await.expect("it has begun");
+    server.by(&root, "DELETE", "/auth/roles/app/permissions?prefix=k", "").await;
+    for key in ["/kv/k", "/kv/z"] {
+        server.by(&root, "PUT", key, "1").await.ok();
+    }
+    assert!(
+        next(&mut rest).await.is_some_and(|last| last.contains("problem:forbidden")) && next(&mut rest).await.is_none()
+    );
+    let told = [next(&mut etcd).await, next(&mut etcd).await].map(|line| line.expect("an answer")).concat();
+    assert!(told.contains("\"canceled\":true") && told.contains("eg==") && !told.contains("aw=="), "{told}");
+}
+
+#[tokio::test]
+async fn every_read_names_its_keys() {
+    let (server, ann) = (Server::with_users().await, basic("ann", "secret"));
+    server.by(&basic("root", "secret"), "PUT", "/kv/other?ttl=600", "1").await.ok();
+    let lease =
+        server.by(&ann, "GET", "/leases", "").await.ok().json()["leases"][0]["id"].as_str().expect("an id").to_owned();
+    for (method, uri) in [
+        ("GET", "/kv"),
+        ("GET", "/kv?limit=all&revision=now"),
+        ("GET", "/kv?keys_only=true&consistency=stale"),
+        ("GET", "/kv/other?revision=2"),
+        ("HEAD", "/kv/other"),
+        ("GET", "/watch"),
+        ("DELETE", "/kv?all=true"),
+        ("GET", &format!("/leases/{lease}")),
+        ("DELETE", &format!("/leases/{lease}")),
+        ("PUT", &format!("/kv/k?lease={lease}")),
+    ] {
+        assert_eq!(server.by(&ann, method, uri, "1").await.status, 403, "{method} {uri}");
+    }
+}
+
+#[tokio::test]
+async fn each_user_has_idempotency_keys_of_his_own() {
+    let server = Server::with_users().await;
+    for (name, is_replayed) in [("ann", false), ("root", false), ("ann", true)] {
+        let headers = [("authorization", &*basic(name, "secret")), ("idempotency-key", "1")];
+        let answer = server.send_with("PUT", "/kv/k", &headers, "1").await.ok();
+        assert_eq!(answer.header("idempotency-replayed").is_some(), is_replayed, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn permissions_are_shown_as_they_were_given() {
+    let server = Server::start().await;
+    server.post("/auth/roles", r#"{"name": "a/b"}"#).await;
+    for range in ["prefix=", "key=a%20b", "prefix=c/", "from=d", "from=e&to=g"] {
+        assert_eq!(
+            server.put(&format!("/auth/roles/a%2Fb/permissions?{range}"), r#"{"access": "write"}"#).await.status,
+            204
+        );
+    }
+    let mut all =
+        json!([{ "prefix": "" }, { "key": "a%20b" }, { "prefix": "c/" }, { "from": "d" }, { "from": "e", "to": "g" }]);
+    all.as_array_mut().into_iter().flatten().for_each(|one| one["access"] = json!("write"));
+    assert_eq!(server.get("/auth/roles/a%2Fb").await.ok().json()["permissions"], all);
+    for wrong in ["", "key=", "key=a&prefix=a", "to=a", "from=a&to=%00", "from=b&to=a"] {
+        assert_eq!(
+            server.put(&format!("/auth/roles/a%2Fb/permissions?{wrong}"), r#"{"access": "read"}"#).await.status,
+            400
+        );
+    }
+    let costly = json!({ "name": "ann", "password_hash": cheap_hash().replace("m=8", "m=4000000") });
+    server.post("/auth/users", costly.to_string()).await.not_applied(400, "invalid-request");
+}
