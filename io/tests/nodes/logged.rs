@@ -1,0 +1,55 @@
+//! The warnings and errors that the library logs.
+
+use std::fmt::{Debug, Write};
+use std::sync::{Mutex, Once};
+use std::thread::{self, ThreadId};
+
+use tracing::field::Field;
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Level, Metadata, Subscriber};
+
+static LINES: Mutex<Vec<(ThreadId, String)>> = Mutex::new(Vec::new());
+
+/// From now on they are kept.
+pub fn begin() {
+    static BEGUN: Once = Once::new();
+    BEGUN.call_once(|| {
+        tracing::subscriber::set_global_default(Keeper).unwrap();
+        tracing::callsite::rebuild_interest_cache();
+    });
+}
+
+/// Those with this text that the tasks of this test's nodes have logged.
+pub fn here(text: &str) -> Vec<String> {
+    let lines = LINES.lock().unwrap();
+    let own = lines.iter().filter(|(thread, line)| *thread == thread::current().id() && line.contains(text));
+    own.map(|(_, line)| line.clone()).collect()
+}
+
+/// How many have this text, of any thread.
+pub fn anywhere(text: &str) -> usize {
+    LINES.lock().unwrap().iter().filter(|(_, line)| line.contains(text)).count()
+}
+
+struct Keeper;
+
+impl Subscriber for Keeper {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event() && *metadata.level() <= Level::WARN && metadata.target().starts_with("quorate")
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut line = String::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| write!(line, "{field}={value:?} ").unwrap());
+        LINES.lock().unwrap().push((thread::current().id(), line));
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+    fn enter(&self, _: &Id) {}
+    fn exit(&self, _: &Id) {}
+}

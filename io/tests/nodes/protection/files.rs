@@ -1,0 +1,189 @@
+//! Loading files, and loading them again.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use quorate::inside::tls::{Certificate, ClientCerts, ClientTls, ServerTls, check, server_name};
+use quorate::{Node, NodeConfig, PeerToken, TlsFiles};
+use rcgen::date_time_ymd;
+use rustls::version::{TLS12, TLS13};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::fails_with;
+use super::pki::Ca;
+use crate::common::{Dir, Pairs, run, until};
+use crate::logged;
+
+#[test]
+fn a_start_says_what_is_wrong_with_a_file() {
+    let dir = Dir::new("tls-start");
+    let (ca, other) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let good = ca.node("n1");
+    let file = |name: &str, text: &str| {
+        fs::write(dir.0.join(name), text).unwrap();
+        dir.0.join(name)
+    };
+    let with_cert = |cert| TlsFiles::new(cert, &good.key).trust(&ca.path);
+    let with_key = |key| TlsFiles::new(&good.cert, key).trust(&ca.path);
+    let dated = |from, to| {
+        ca.issue("n1", &["127.0.0.1"], |it| {
+            (it.not_before, it.not_after) = (date_time_ymd(from, 1, 2), date_time_ymd(to, 3, 4))
+        })
+    };
+    let cases: [(TlsFiles, &[&str]); 14] = [
+        (dated(2001, 2002), &[".crt: the certificate expired on 2002-03-04 00:00:00 UTC", "renew"]),
+        (dated(3001, 3002), &["is not valid before 3001-01-02"]),
+        (with_key(ca.node("n1").key), &[".key: the key does not match", "ours.0.crt"]),
+        (with_key(file("locked", "-----BEGIN ENCRYPTED PRIVATE KEY-----\n")), &["locked: the key is encrypted"]),
+        (with_key(good.cert.clone()), &["swapped"]),
+        (with_key(file("cut-key", &fs::read_to_string(&good.key).unwrap()[..90])), &["cut-key: is not valid PEM"]),
+        (with_cert(file("text", "hello")), &["text: has no certificate in PEM format"]),
+        (
+            with_cert(file("junk", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")),
+            &["junk: not a valid"],
+        ),
+        (with_cert(dir.0.join("absent")), &["absent: cannot be read"]),
+        (other.node("n1").trust(&ca.path), &["CN=theirs", "another CA", "ours.pem"]),
+        (ca.client("n1"), &["lacks the usage serverAuth"]),
+        (ca.issue("n1", &["127.0.0.1"], |it| it.extended_key_usages.truncate(1)), &["lacks the usage clientAuth"]),
+        (ca.issue("n1", &["a.example", "::2"], |_| {}), &["valid for a.example, ::2", "dial this node at 127.0.0.1:"]),
+        (TlsFiles::new(&good.cert, &good.key), &["CAs to trust"]),
+    ];
+    run(async {
+        for (files, parts) in cases {
+            let config = NodeConfig::local_cluster(2).unwrap().remove(0).peer_tls(files);
+            fails_with(Node::start(config, Pairs).await.map(drop), parts);
+        }
+    });
+    assert_eq!(check(&ca.client("root")).unwrap().common_name.as_deref(), Some("root"));
+    fails_with(check(&other.client("root").trust(&ca.path)), &["another CA"]);
+    fails_with(PeerToken::from_file(file("short", "secret\n")), &["short: ", "at least 16 bytes"]);
+    let token = PeerToken::from_file(file("token", "0123456789abcdef\n")).unwrap();
+    assert!(format!("{:?}", NodeConfig::in_memory("n").peer_token(token)).contains("Some(PeerToken(..))"));
+}
+
+#[test]
+fn a_certificate_is_valid_for_its_hosts_only() {
+    let dir = Dir::new("tls-hosts");
+    let files = Ca::new(&dir.0, "ca").issue("cn", &["*.q.svc", "Node.example", "10.0.0.1", "::1"], |_| {});
+    let certificate = Certificate::read(&files.cert).unwrap().remove(0);
+    for host in ["a.q.svc", "node.EXAMPLE", "node.example.", "10.0.0.1", "[0::1]"] {
+        assert!(certificate.is_valid_for(host), "{host}");
+    }
+    for host in ["cn", "q.svc", ".q.svc", "a.b.q.svc", "10.0.0.2", ""] {
+        assert!(!certificate.is_valid_for(host), "{host}");
+    }
+    for (addr, host) in [("a.example:1", "a.example"), ("[::1]:1", "::1"), ("::1", "::1"), ("[fe80::1%2]:1", "fe80::1")]
+    {
+        assert_eq!(server_name(addr).unwrap().to_str(), host);
+    }
+}
+
+#[test]
+fn keys_in_the_older_formats_of_openssl_are_read() {
+    let dir = Dir::new("tls-formats");
+    let openssl = |args: &str| Command::new("openssl").args(args.split(' ')).current_dir(&dir.0).output();
+    for (make, label) in
+        [("genrsa -traditional -out key 2048", "RSA"), ("ecparam -name prime256v1 -genkey -out key", "EC")]
+    {
+        if !openssl(make).is_ok_and(|output| output.status.success()) {
+            return eprintln!("skipped: there is no OpenSSL 3");
+        }
+        assert!(fs::read_to_string(dir.0.join("key")).unwrap().contains(&format!("BEGIN {label} PRIVATE KEY")));
+        assert!(
+            openssl("req -x509 -key key -subj /CN=old -addext subjectAltName=DNS:a -out cert")
+                .unwrap()
+                .status
+                .success()
+        );
+        let files = TlsFiles::new(dir.0.join("cert"), dir.0.join("key"));
+        assert_eq!(check(&files).unwrap().names, ["a"]);
+        fails_with(check(&files.trust(dir.0.join("cert"))), &["is that of a CA"]);
+    }
+}
+
+/// What the server and the client say of one handshake.
+async fn shake(server: &ServerTls, client: &ClientTls, host: &str) -> (Result<(), String>, Result<(), String>) {
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let accepted = TlsAcceptor::from(server.config()).accept(far);
+    let (accepted, dialled) =
+        tokio::join!(accepted, TlsConnector::from(client.config()).connect(server_name(host).unwrap(), near));
+    (
+        accepted.map(drop).map_err(|error| server.explain(&error)),
+        dialled.map(drop).map_err(|error| client.explain(&error)),
+    )
+}
+
+#[test]
+fn a_listener_asks_for_client_certificates_as_it_is_told() {
+    let dir = Dir::new("tls-clients");
+    let (ca, other) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let server = |clients| ServerTls::load(&ca.issue("n1", &["n1", "10.0.0.1"], |_| {}), clients, &[b"h2"]).unwrap();
+    let client = |own: &TlsFiles| ClientTls::load(Some(&ca.path), Some((&own.cert, &own.key)), &[b"h2"]).unwrap();
+    let (known, foreign) = (client(&ca.client("root")), client(&other.client("root")));
+    let nameless = ClientTls::load(Some(&ca.path), None, &[]).unwrap();
+    let (none, optional, required) =
+        (server(ClientCerts::None), server(ClientCerts::Optional), server(ClientCerts::Required));
+    run(async {
+        for (server, client) in [(&none, &foreign), (&optional, &nameless), (&optional, &known), (&required, &known)] {
+            assert_eq!(shake(server, client, "n1").await, (Ok(()), Ok(())));
+        }
+        fails_with(shake(&optional, &foreign, "n1").await.0, &["another CA", "ours.pem"]);
+        fails_with(shake(&required, &nameless, "n1").await.0, &["no certificate"]);
+        let (accepted, dialled) = shake(&none, &nameless, "n2").await;
+        fails_with(dialled, &["not valid for n2, but for n1, 10.0.0.1:"]);
+        fails_with(accepted, &["it refuses the certificate", "valid for n1, 10.0.0.1"]);
+
+        for version in [&TLS12, &TLS13] {
+            let mut roots = rustls::RootCertStore::empty();
+            roots.add(rustls::pki_types::pem::PemObject::from_pem_file(&ca.path).unwrap()).unwrap();
+            let config = rustls::ClientConfig::builder_with_provider(none.config().crypto_provider().clone());
+            let config = config.with_protocol_versions(&[version]).unwrap().with_root_certificates(roots);
+            let resuming = TlsConnector::from(std::sync::Arc::new(config.with_no_client_auth()));
+            for _ in 0..2 {
+                let (near, far) = tokio::io::duplex(1 << 16);
+                let accepted = TlsAcceptor::from(none.config()).accept(far);
+                let (accepted, dialled) = tokio::join!(accepted, resuming.connect(server_name("n1").unwrap(), near));
+                drop(accepted.unwrap());
+                let mut dialled = dialled.unwrap();
+                // Tickets would come now.
+                let _ = tokio::io::AsyncReadExt::read_u8(&mut dialled).await;
+                assert_eq!(dialled.get_ref().1.protocol_version(), Some(version.version));
+                assert_eq!(dialled.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_bad_pair_leaves_the_last_good_one_and_does_not_delay_the_cas() {
+    logged::begin();
+    let dir = Dir::new("tls-reload");
+    let (ca, next_ca) = (Ca::new(&dir.0, "ca"), Ca::new(&dir.0, "next"));
+    let (files, next) = (ca.node("old"), next_ca.node("new"));
+    let tls = ServerTls::load(&files, ClientCerts::Required, &[]).unwrap();
+    let name = || tls.loaded().certificate.unwrap().common_name.unwrap();
+    assert_eq!(tls.reload(), Ok(false));
+    run(async {
+        fs::copy(&next.cert, &files.cert).unwrap();
+        fs::copy(&next_ca.path, &ca.path).unwrap();
+        until("the new CA", async || tls.loaded().trusted[0].common_name.as_deref() == Some("next")).await;
+        fails_with(tls.reload(), &["does not match"]);
+        fails_with(tls.reload(), &["does not match"]);
+        assert_eq!(name(), "old");
+        assert!(tls.loaded().problem.is_some());
+        assert_eq!(logged::anywhere(&format!("{}: the key does not match", files.key.display())), 1);
+        fs::copy(&next.key, &files.key).unwrap();
+        until("the new pair", async || name() == "new" && tls.loaded().problem.is_none()).await;
+    });
+    fs::write(&ca.path, &fs::read(&next_ca.path).unwrap()[..100]).unwrap();
+    fails_with(tls.reload(), &["cut off"]);
+    assert_eq!(tls.loaded().trusted.len(), 1);
+}
+
+/// With the seconds of its life that are left.
+pub fn short_lived(ca: &Ca, name: &str, seconds: u64) -> TlsFiles {
+    let end = std::time::UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(seconds);
+    ca.issue(name, &["127.0.0.1"], |it| it.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end.as_secs()))
+}

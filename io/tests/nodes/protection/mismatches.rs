@@ -1,0 +1,102 @@
+//! Two nodes whose settings differ: they get along, or both say why not.
+
+use quorate::inside::tls::{Certificate, date};
+use quorate::{Node, NodeConfig, PeerMode};
+
+use super::files::short_lived;
+use super::pki::Ca;
+use super::{cluster, start, stop, token};
+use crate::common::{Dir, run, until};
+use crate::logged;
+
+fn two() -> (NodeConfig, NodeConfig) {
+    let mut configs = NodeConfig::local_cluster(2).unwrap();
+    (configs.remove(0), configs.remove(0))
+}
+
+async fn until_it_says(node: &Node, text: &str) {
+    let why = || node.health().ready.unwrap_err();
+    for _ in 0..600 {
+        if why().contains(text) {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    panic!("{}\nnever had {text:?}", why());
+}
+
+#[test]
+fn both_ends_say_what_differs() {
+    logged::begin();
+    let dir = Dir::new("tls-differs");
+    let (ca, other) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let plain = |config: NodeConfig| config;
+    let tls = |config: NodeConfig| config.peer_tls(ca.node("any"));
+    let foreign = |config: NodeConfig| config.peer_tls(other.node("any"));
+    let secret = |config: NodeConfig| config.peer_token(token(0));
+    let wrong = |config: NodeConfig| config.peer_token(token(1));
+    let on_the_way = |config: NodeConfig| tls(secret(config)).peer_mode(PeerMode::Accept);
+    type Settings<'a> = &'a dyn Fn(NodeConfig) -> NodeConfig;
+    // With what each says of the other, and what is logged by an end that refuses.
+    let cases: [(Settings<'_>, Settings<'_>, [&str; 3]); 6] = [
+        (&tls, &plain, ["does not speak TLS", "requires TLS", "has no peer certificate"]),
+        (&tls, &foreign, ["another CA than those in", "theirs.pem", "does not trust its CA"]),
+        (&secret, &plain, ["the dialled one has none", "requires the peer token", "the dialled one has none"]),
+        (&secret, &wrong, ["different peer tokens"; 3]),
+        (&secret, &tls, ["requires TLS", "does not speak TLS", "requires TLS"]),
+        (&on_the_way, &plain, ["the dialled one has none", "requires the peer token", "requires the peer token"]),
+    ];
+    run(async {
+        for (first, second, [first_says, second_says, line]) in cases {
+            let (before, configs) = (logged::here(line).len(), two());
+            let nodes = vec![start(first(configs.0)).await, start(second(configs.1)).await];
+            until_it_says(&nodes[0], first_says).await;
+            until_it_says(&nodes[1], second_says).await;
+            until(line, async || logged::here(line).len() > before).await;
+            stop(nodes).await;
+        }
+    });
+}
+
+#[test]
+fn the_steps_from_a_token_to_tls_get_along() {
+    let dir = Dir::new("tls-steps");
+    let ca = Ca::new(&dir.0, "ca");
+    let at = |config: NodeConfig, step: Option<PeerMode>| match step {
+        None => config.peer_token(token(0)),
+        Some(PeerMode::Require) => config.peer_tls(ca.node("any")),
+        Some(mode) => config.peer_token(token(0)).peer_tls(ca.node("any")).peer_mode(mode),
+    };
+    run(async {
+        for steps in [None, Some(PeerMode::Accept), Some(PeerMode::Prefer), Some(PeerMode::Require)].windows(2) {
+            let configs = two();
+            stop(cluster([at(configs.0, steps[0]), at(configs.1, steps[1])]).await).await;
+        }
+    });
+}
+
+#[test]
+fn an_expired_certificate_is_refused_with_its_date() {
+    logged::begin();
+    let dir = Dir::new("tls-expired");
+    let ca = Ca::new(&dir.0, "ca");
+    run(async {
+        let (configs, files) = (two(), short_lived(&ca, "n1", 4));
+        let certificate = Certificate::read(&files.cert).unwrap().remove(0);
+        let expired = start(configs.0.peer_tls(files.clone())).await;
+        until("it has expired", async || certificate.check_time().is_err()).await;
+        let nodes = vec![expired, start(configs.1.peer_tls(ca.node("n2"))).await];
+        let when = format!("expired on {}", date(certificate.not_after));
+        until_it_says(&nodes[0], &format!("it refuses the certificate in {}: it {when}", files.cert.display())).await;
+        until_it_says(&nodes[1], &format!("its certificate {when}")).await;
+        until("the refusal", async || !logged::here(&format!("peer address: its certificate {when}")).is_empty()).await;
+        until("its own error", async || logged::anywhere(&format!("{} {when}", files.cert.display())) == 1).await;
+
+        // Renewed, it gets in without a restart.
+        let renewed = ca.node("n1");
+        std::fs::copy(&renewed.cert, &files.cert).unwrap();
+        std::fs::copy(&renewed.key, &files.key).unwrap();
+        nodes[0].ready().await.unwrap();
+        stop(nodes).await;
+    });
+}
