@@ -46,7 +46,7 @@ fn usage_errors() {
     let directory = Directory::new("bad-usage");
     for (args, parts) in [
         (&["--colour", "red"][..], &["--colour"][..]),
-        (&["-peer", "x"], &["--peer", "--peer-url"]),
+        (&["-peer-ur", "x"], &["--peer-ur", "--peer-url"]),
         (&["serve"], &["serve"]),
         (&["--name"], &["--name", "value"]),
         (&["--advertise-peer-url", "tcp://127.0.0.1:1"], &["--advertise-peer-url", "tcp", "http://host:port"]),
