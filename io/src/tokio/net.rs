@@ -22,8 +22,8 @@ use crate::net::{Listener, Net};
 const STAGGER: Duration = Duration::from_millis(250);
 /// How long an address may still be in use by a process that has just been killed.
 const TAKEN_MAX: Duration = Duration::from_secs(2);
-/// How many connections may wait to be accepted: tokio's value.
-const BACKLOG: i32 = 1024;
+/// How many connections may wait to be accepted: as many as Linux allows by default. One more costs its client a second.
+const BACKLOG: i32 = 4096;
 
 /// TCP.
 #[derive(Clone, Debug, Default)]
