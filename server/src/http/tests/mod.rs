@@ -1,5 +1,6 @@
 mod gateway;
 mod malformed;
+mod origins;
 mod rest;
 mod streams;
 

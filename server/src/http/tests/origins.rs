@@ -1,0 +1,34 @@
+//! What the router learns of a client, and what the head of a request may take.
+
+use axum::Extension;
+
+use super::*;
+
+#[tokio::test]
+async fn the_router_learns_the_address_over_both_versions() {
+    let told = async |Extension(origin): Extension<Origin>| format!("{:?} here", origin.address);
+    let server = serving_with(2, Router::new().route("/", get(told))).await;
+    let mut client = server.connect().await;
+    client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.expect("it is connected");
+    assert!(read_all(&mut client).await.ends_with("Some(127.0.0.1) here"));
+
+    let (client, connection) = h2::client::handshake(server.connect().await).await.expect("it speaks HTTP/2");
+    tokio::spawn(connection);
+    let request = Request::get("http://localhost/").body(()).expect("a request");
+    let (answer, _) = client.ready().await.expect("it is connected").send_request(request, true).expect("it is sent");
+    let body = answer.await.expect("an answer").into_body().data().await.expect("a body").expect("it is whole");
+    assert_eq!(body, "Some(127.0.0.1) here");
+}
+
+#[tokio::test]
+async fn a_long_head_counts_until_it_is_answered() {
+    let server = serving(1).await;
+    let held = || server.clients.places.held.bytes(Use::Exchange);
+    let mut client = server.connect().await;
+    let head = format!("GET / HTTP/1.0\r\nLong: {}", "x".repeat(40 << 10));
+    client.write_all(head.as_bytes()).await.expect("it is connected");
+    within(20, "it counts", || held() >= 40 << 10).await;
+    client.write_all(b"\r\n\r\n").await.expect("it is connected");
+    assert!(read_all(&mut client).await.ends_with("here"));
+    assert_eq!(held(), 0);
+}
