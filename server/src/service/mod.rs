@@ -44,7 +44,7 @@ use quorate_kv::api::{
 use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Span, Usage};
 use rand::Rng;
 
-pub(crate) use self::access::{Auditor, Check, Credentials, Event, IDLE_MAX, NewPassword, Right, RootPassword};
+pub(crate) use self::access::{Auditor, Check, Credentials, Event, NewPassword, Right, RootPassword};
 pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
 pub(crate) use self::host::{Host, Space, Validity};
@@ -123,7 +123,8 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let (host, guard, hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
+        let guard = Guard::new(options.token_idle);
+        let (host, hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
         let shared =
             Shared { node, options, host, guard, hub, scans, insight, public_id, is_limited, settled, answered };
         Self { shared: Arc::new(shared), visitor: Visitor::default() }

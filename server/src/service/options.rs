@@ -17,6 +17,8 @@ pub(crate) struct Options {
     pub(crate) guards_quorum: bool,
     /// While this node leads, it compacts all but so many revisions, every five minutes.
     pub(crate) revisions_kept: Option<u64>,
+    /// A token ends at a node that has not seen it for so long, once it is as old.
+    pub(crate) token_idle: Duration,
     /// What a cluster gets that has no such settings yet.
     pub(crate) first: Option<FirstSettings>,
 }
@@ -39,6 +41,7 @@ impl Default for Options {
             learners_max: 1,
             guards_quorum: true,
             revisions_kept: None,
+            token_idle: Duration::from_secs(300),
             first: None,
         }
     }

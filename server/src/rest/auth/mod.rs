@@ -20,7 +20,7 @@ use super::problem::{Kind, Problem};
 use super::query::Query;
 use super::response::json;
 use crate::percent;
-use crate::service::{Check, IDLE_MAX, Right};
+use crate::service::{Check, Right};
 
 /// A body here has a name and a password at most, and one of them is read before anybody has logged in.
 const BODY_BYTES_MAX: usize = 8 << 10;
@@ -67,7 +67,9 @@ async fn switch<P: Platform>(State(api): State<Api<P>>, request: Request) -> Res
 
 async fn log_in<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
     let NameAndPassword { name, password } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
-    Ok(json(&json!({ "token": api.store.log_in(&name, &password).await?, "idle_s": IDLE_MAX.as_secs() })))
+    Ok(json(
+        &json!({ "token": api.store.log_in(&name, &password).await?, "idle_s": api.store.options().token_idle.as_secs() }),
+    ))
 }
 
 async fn edit<P: Platform>(api: &Api<P>, edit: Result<Edit, Problem>) -> Result<StatusCode, Problem> {

@@ -11,7 +11,6 @@ use quorate::{Consistency, View};
 use quorate_kv::access::{Barred, Caller, Edit, Login, Proof, User};
 
 use super::Newest;
-use super::sessions::IDLE_MAX;
 use super::token::Token;
 use crate::service::{Denial, Error, Store};
 
@@ -100,7 +99,7 @@ impl<P: Platform> Store<P> {
             let user = view.query(|state| User::read(state, &token.name)).ok().flatten();
             user.is_some_and(|user| Token::verify(text, &user.secret, self.node.cluster_id()))
         };
-        let is_young = |token: &Token| view.now().saturating_sub(token.issued) < IDLE_MAX;
+        let is_young = |token: &Token| view.now().saturating_sub(token.issued) < self.options.token_idle;
         let Some(token) = Token::parse(text).filter(is_young).filter(is_signed) else {
             return match is_required(&view)? {
                 false => Ok(None),

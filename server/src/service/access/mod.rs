@@ -31,7 +31,6 @@ pub(crate) use self::audit::{Auditor, Event};
 pub(crate) use self::gate::{Check, Right};
 pub(crate) use self::identify::Credentials;
 pub(crate) use self::password::NewPassword;
-pub(crate) use self::sessions::IDLE_MAX;
 pub(crate) use self::users::RootPassword;
 
 use self::brakes::Brakes;
@@ -55,10 +54,10 @@ pub(super) struct Guard<P: Platform> {
     auditor: OnceLock<Box<dyn Auditor>>,
 }
 
-impl<P: Platform> Default for Guard<P> {
-    fn default() -> Self {
-        let (is_asked, awaits_root, sessions, brakes, hasher, auditor) = Default::default();
-        Self { is_asked, awaits_root, sessions, brakes, hasher, auditor }
+impl<P: Platform> Guard<P> {
+    pub(super) fn new(token_idle: Duration) -> Self {
+        let (is_asked, awaits_root, brakes, hasher, auditor) = Default::default();
+        Self { is_asked, awaits_root, sessions: Sessions::new(token_idle), brakes, hasher, auditor }
     }
 }
 

@@ -10,8 +10,6 @@ use quorate_kv::access::Caller;
 use rand::Rng;
 use sha2::{Digest, Sha256};
 
-/// A token ends at a node that has not seen it for so long, once it is as old: as etcd has it.
-pub(crate) const IDLE_MAX: Duration = Duration::from_secs(300);
 const SESSIONS_MAX: usize = 50_000;
 
 type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
@@ -19,6 +17,8 @@ type Key = [u8; 32];
 
 /// See the [module](self).
 pub(super) struct Sessions<P: Platform> {
+    /// A session ends after so long without a use.
+    idle_max: Duration,
     salt: OnceLock<u64>,
     all: Mutex<BTreeMap<Key, Session<P>>>,
 }
@@ -28,13 +28,11 @@ struct Session<P: Platform> {
     used: Moment<P>,
 }
 
-impl<P: Platform> Default for Sessions<P> {
-    fn default() -> Self {
-        Self { salt: OnceLock::new(), all: Mutex::default() }
-    }
-}
-
 impl<P: Platform> Sessions<P> {
+    pub(super) fn new(idle_max: Duration) -> Self {
+        Self { idle_max, salt: OnceLock::new(), all: Mutex::default() }
+    }
+
     /// Of a token, or of a name and a password.
     pub(super) fn key(&self, parts: &[&str]) -> Key {
         let mut hash =
@@ -49,7 +47,7 @@ impl<P: Platform> Sessions<P> {
     /// This counts as a use.
     pub(super) fn find(&self, key: &Key) -> Option<Arc<Caller>> {
         let (now, mut all) = (Moment::<P>::now(), self.lock());
-        let session = all.get_mut(key).filter(|session| now < session.used + IDLE_MAX)?;
+        let session = all.get_mut(key).filter(|session| now < session.used + self.idle_max)?;
         session.used = now;
         Some(session.caller.clone())
     }
@@ -58,7 +56,7 @@ impl<P: Platform> Sessions<P> {
     pub(super) fn add(&self, key: Key, caller: Arc<Caller>) {
         let (now, mut all) = (Moment::<P>::now(), self.lock());
         if all.len() >= SESSIONS_MAX {
-            all.retain(|_, session| now < session.used + IDLE_MAX);
+            all.retain(|_, session| now < session.used + self.idle_max);
         }
         if all.len() >= SESSIONS_MAX {
             let mut by_user: BTreeMap<_, Vec<_>> = BTreeMap::new();

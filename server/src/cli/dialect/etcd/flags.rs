@@ -56,7 +56,7 @@ const FLAGS: &[(Fate, &str)] = &[
          listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls
          initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster force-new-cluster=false
          heartbeat-interval=100 election-timeout=1000 strict-reconfig-check=true max-learners=1
-         quota-backend-bytes=0 max-txn-ops=128 max-request-bytes=1572864 watch-progress-notify-interval=10m
+         quota-backend-bytes=0 max-txn-ops=128 auth-token-ttl=300 max-request-bytes=1572864 watch-progress-notify-interval=10m
          auto-compaction-mode=periodic auto-compaction-retention=0 enable-grpc-gateway=true host-whitelist=*
          log-level=info log-format=json log-outputs=default debug=false warning-unary-request-duration=300ms
          cert-file key-file trusted-ca-file client-cert-auth=false client-cert-allowed-hostname auto-tls=false
@@ -113,8 +113,8 @@ const FLAGS: &[(Fate, &str)] = &[
     (Fate::Ignored("Quorate's gateway is no client of its own node"), "client-cert-file client-key-file"),
     (Fate::Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
     (
-        Fate::Ignored("Quorate has its own tokens, which end after 300 s without use, and hashes with argon2id"),
-        "auth-token auth-token-ttl bcrypt-cost",
+        Fate::Ignored("Quorate has its own tokens, and hashes with argon2id"),
+        "auth-token bcrypt-cost",
     ),
     (
         Fate::Refused("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),

@@ -38,6 +38,10 @@ pub(super) fn options(given: &mut Given) -> Result<Options, ConfigError> {
         learners_max: given.parsed("max-learners", go::integer)?,
         guards_quorum: given.parsed("strict-reconfig-check", go::boolean)?,
         revisions_kept: Some(revisions).filter(|kept| *kept > 0),
+        token_idle: match given.parsed("auth-token-ttl", go::integer::<u32>)? {
+            0 => Options::default().token_idle,
+            seconds => Duration::from_secs(seconds.into()),
+        },
         first: Some(first),
     })
 }
