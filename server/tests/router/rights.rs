@@ -33,18 +33,17 @@ const OPEN: [&str; 18] = [
 
 /// A query and a body that are about the key `k`, if the route is about keys; else anything that changes little.
 fn sample(path: &str) -> (&'static str, &'static [u8]) {
-    match path.trim_start_matches("/v3beta").trim_start_matches("/v3") {
-        "/kv" | "/watch" if !path.starts_with("/v3") => ("?prefix=k", b""),
+    let gateway = path.strip_prefix("/v3beta").or(path.strip_prefix("/v3")).filter(|method| method.starts_with('/'));
+    match gateway.unwrap_or(path) {
+        "/kv" | "/watch" if gateway.is_none() => ("?prefix=k", b""),
         "/kv/{*key}" | "/{key}" => ("", b"1"),
         "/txn" => ("", br#"{"then": [{"get": {"key": "k"}}]}"#),
-        "/locks/{*name}" => ("", b""),
         "/key" | "/key/{*key}" => ("", br#"{"k": "v"}"#),
         "/auth/users/{name}/password" => ("", br#"{"password": "x"}"#),
         "/watch" => ("", br#"{"create_request": {"key": "aw=="}}"#),
         "/kv/txn" => ("", br#"{"compare": [{"key": "aw=="}]}"#),
         "/election/proclaim" | "/election/resign" => ("", br#"{"leader": {"key": "aw=="}}"#),
-        "/auth/disable" | "/etcdserverpb.Auth/AuthDisable" => ("", b""),
-        _ if path.starts_with("/v3") => ("", br#"{"key": "aw==", "name": "aw=="}"#),
+        _ if gateway.is_some() => ("", br#"{"key": "aw==", "name": "aw=="}"#),
         "/etcdserverpb.Watch/Watch" => ("", b"\x0a\x03\x0a\x01k"),
         "/etcdserverpb.KV/Txn" => ("", b"\x0a\x03\x1a\x01k"),
         "/v3electionpb.Election/Proclaim" | "/v3electionpb.Election/Resign" => ("", b"\x0a\x03\x12\x01k"),
