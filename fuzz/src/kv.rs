@@ -30,6 +30,7 @@ pub fn kv_command(data: &[u8]) {
     while !input.is_empty() {
         apply(&mut input, &mut state);
     }
+    edits(data);
     let prefix = &data[..data.len().min(2)];
     let scan = Scan { prefix, after: data.get(1..3), items_max: 3, bytes_max: 100 };
     let page = kv::list(&state, scan);
@@ -102,4 +103,16 @@ fn apply(input: &mut Input<'_>, state: &mut Map) {
     };
     assert_eq!(response.revision, kv::revision(&before) + writes);
     assert_eq!(response.revision, kv::revision(state));
+}
+
+/// Signed commands and edits: nothing panics, and what is barred changes nothing.
+fn edits(data: &[u8]) {
+    let (mut input, mut state) = (Input(data), Map::default());
+    while !input.is_empty() {
+        let (tag, len) = (if input.u8().is_multiple_of(2) { 0xa2 } else { 0xaa }, usize::from(input.u8() % 32));
+        let message = input.bytes(len);
+        let (command, before) = (Bytes::from([&[tag, 1, message.len() as u8], message].concat()), state.clone());
+        let answer = Kv.apply(&Context::new(LogId::default()).as_version(kv::access::VERSION), &command, &mut state);
+        assert!(kv::access::Barred::from_response(&answer).is_none() || state == before);
+    }
 }

@@ -74,8 +74,34 @@ def members(address):
     call("removeMember", path_parameters=n2)
 
 
+def users():
+    walker, role = {"name": "walker"}, {"name": "walkers"}
+    call("addUser", 201, body=walker)
+    call("addRole", 201, body=role)
+    call("grantPermission", 204, path_parameters=role, query={"prefix": "walk/"}, body={"access": "read"})
+    call("grantRole", 204, path_parameters={**walker, "role": "walkers"})
+    call("getUser", path_parameters=walker)
+    call("getRole", path_parameters=role)
+    call("setPassword", 204, path_parameters=walker, body={"password": "walk"})
+    call("endTokens", 204, path_parameters=walker)
+    call("addUser", 201, body={"name": "root", "password": "walk"})
+    call("grantRole", 204, path_parameters={"name": "root", "role": "root"})
+    call("setAuth", body={"enabled": True})
+    call("listUsers", 401)
+    call("logIn", 401, body={"name": "root", "password": "run"})
+    for name, status in ("walker", 403), ("root", 200):
+        login = {"Authorization": "Bearer " + call("logIn", body={"name": name, "password": "walk"}).json()["token"]}
+        call("getOwnUser", headers=login)
+        call("setAuth", status, body={"enabled": False}, headers=login)
+    call("revokeRole", 204, path_parameters={**walker, "role": "walkers"})
+    call("revokePermission", 204, path_parameters=role, query={"prefix": "walk/"})
+    call("deleteRole", 204, path_parameters=role)
+    call("deleteUser", 204, path_parameters=walker)
+
+
 # Here all conditions are meant.
 hooks.TURNS = itertools.repeat(False)
 keys_and_leases()
 lock()
+users()
 members(sys.argv[1])
