@@ -2,19 +2,24 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::HeaderValue;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate::inside::tls::ClientTls;
 use tokio::sync::OnceCell;
+use tokio::time::sleep;
 
 use super::secret::Secret;
+
+/// A key and its certificate are replaced one after the other. In between they do not match.
+const RENEWAL_TAKES: Duration = Duration::from_millis(200);
 
 /// What the user has said. No file is read before a request needs it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Credentials {
-    /// Without it, the CAs of the system.
+    /// Without it, the CAs of the system: those in `SSL_CERT_FILE`, or at the usual places.
     pub(crate) cacert: Option<PathBuf>,
     pub(crate) certificate: Option<Pair>,
     pub(crate) login: Option<Login>,
@@ -71,7 +76,16 @@ impl Access {
     pub(super) async fn tls(&self, protocol: &[u8]) -> Result<&ClientTls, String> {
         let Credentials { cacert, certificate, .. } = &self.credentials;
         let own = certificate.as_ref().map(|pair| (pair.cert.as_path(), pair.key.as_path()));
-        let load = || async { ClientTls::load(cacert.as_deref(), own, &[protocol]).map_err(|error| error.to_string()) };
+        let of_system = || std::env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()).map(PathBuf::from);
+        let cacert = cacert.clone().or_else(of_system);
+        let attempt = || ClientTls::load(cacert.as_deref(), own, &[protocol]).map_err(|error| error.to_string());
+        let load = || async {
+            if let Ok(tls) = attempt() {
+                return Ok(tls);
+            }
+            sleep(RENEWAL_TAKES).await;
+            attempt()
+        };
         self.tls.get_or_init(load).await.as_ref().map_err(String::clone)
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
-use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::path::Path;
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
@@ -33,7 +33,9 @@ impl Secret {
     /// The first line of a file; `-` is the standard input. `what` it is goes into the error.
     pub(crate) async fn read(what: &str, path: &Path) -> Result<Self, String> {
         let (is_input, file) = (path == Path::new("-"), path.to_owned());
-        let read = blocking(move || if is_input { line(io::stdin()) } else { line(File::open(file)?) }).await;
+        let read =
+            blocking(move || if is_input { line(io::stdin().lock()) } else { line(BufReader::new(File::open(file)?)) })
+                .await;
         let name = if is_input { "the standard input".to_owned() } else { path.display().to_string() };
         read.map_err(|error| format!("cannot read the {what} from {name}: {error}"))
     }
@@ -46,7 +48,7 @@ impl Secret {
             let mut quiet = Quiet::begin(terminal)?;
             write!(quiet.terminal, "{question}: ")?;
             let terminal = quiet.terminal.try_clone()?;
-            blocking(move || line(terminal)).await
+            blocking(move || line(BufReader::new(terminal))).await
         };
         asked.await.map(Some).map_err(|error| format!("cannot read the password: {error}"))
     }
@@ -81,9 +83,9 @@ async fn blocking(read: impl FnOnce() -> io::Result<Secret> + Send + 'static) ->
 }
 
 /// Blanks are part of a password. The end of the line is not.
-fn line(from: impl Read) -> io::Result<Secret> {
+fn line(from: impl BufRead) -> io::Result<Secret> {
     let mut line = String::new();
-    if BufReader::new(from.take(BYTES_MAX)).read_line(&mut line)? as u64 == BYTES_MAX {
+    if from.take(BYTES_MAX).read_line(&mut line)? as u64 == BYTES_MAX {
         return Err(io::Error::other("its first line has 16 KiB or more; is this the right file?"));
     }
     match line.trim_end_matches(['\n', '\r']) {
@@ -102,6 +104,10 @@ mod tests {
             let secret = line(text.as_bytes()).expect("a line");
             assert_eq!((secret.text(), format!("{secret:?}").as_str()), (" a b ", "Secret"));
         }
-        assert!(line(&b"\nx"[..]).is_err() && line(&b"\xff"[..]).is_err() && line(io::repeat(b'x')).is_err());
+        assert!(
+            line(&b"\nx"[..]).is_err()
+                && line(&b"\xff"[..]).is_err()
+                && line(BufReader::new(io::repeat(b'x'))).is_err()
+        );
     }
 }

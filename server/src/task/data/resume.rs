@@ -97,10 +97,7 @@ impl Changes {
                         return Err(AdminError::new(detail).with_code(code::COMPACTED));
                     }
                     Mark { problem: Some(problem), .. } if problem["type"] == "urn:quorate:problem:forbidden" => {
-                        let detail = problem["detail"].as_str().unwrap_or_default();
-                        return Err(
-                            AdminError::new(format!("the watch has ended: {detail}")).with_code(code::FORBIDDEN)
-                        );
+                        return Err(AdminError::of_lost_right(problem["detail"].as_str().unwrap_or_default()));
                     }
                     // If the problem lasts, the next node refuses the request.
                     Mark { problem: Some(problem), .. } => problem["detail"].as_str().unwrap_or_default().to_owned(),

@@ -3,16 +3,31 @@
 use super::failure::{AdminError, code};
 use crate::client::{Answer, ClientError};
 
+const SEE_RIGHTS: &str = "`quorate auth whoami` shows your rights";
+
 impl AdminError {
     /// For an answer that demands a login, or a right.
     pub(crate) fn of_denial(answer: &Answer) -> Option<Self> {
         let (code, advice) = match answer.kind().as_str() {
-            "unauthenticated" => (code::UNAUTHENTICATED, "check --user and its password, --token-file, or --cert"),
+            "unauthenticated" => {
+                (code::UNAUTHENTICATED, "log in with --user and its password, --token-file, or --cert")
+            }
             "too-many-logins" => (code::UNAUTHENTICATED, "check the password, and try again later"),
-            "forbidden" => (code::FORBIDDEN, "`quorate auth whoami` shows your rights"),
+            "forbidden" => (code::FORBIDDEN, SEE_RIGHTS),
             _ => return None,
         };
-        Some(Self::new(format!("{}; {advice}", answer.complaint())).with_code(code))
+        Some(Self::denied(&answer.complaint(), advice, code))
+    }
+
+    /// For a watch that a node has ended with these words, because its right is gone.
+    pub(crate) fn of_lost_right(detail: &str) -> Self {
+        Self::denied(&format!("the watch has ended: {detail}"), SEE_RIGHTS, code::FORBIDDEN)
+    }
+
+    /// The node's own advice names headers and routes, so ours takes its place.
+    fn denied(detail: &str, advice: &str, code: u8) -> Self {
+        let end = [": send ", "; GET "].into_iter().filter_map(|start| detail.find(start)).min();
+        Self::new(format!("{}; {advice}", &detail[..end.unwrap_or(detail.len())])).with_code(code)
     }
 
     /// For a request that was not made because of TLS, or because a file with credentials cannot be read.

@@ -90,7 +90,10 @@ impl<'a> Session<'a> {
 
 fn refusal(answer: &Answer) -> AdminError {
     match (AdminError::from(answer), answer.status) {
-        (error, 404) if !answer.kind().is_empty() => error.with_code(code::NOT_FOUND),
+        (error, 404) if !answer.kind().is_empty() => {
+            let line = error.to_string().replace("GET /auth/users", "`quorate user list`");
+            AdminError::new(line.replace("GET /auth/roles", "`quorate role list`")).with_code(code::NOT_FOUND)
+        }
         (error, 409) => error.with_code(code::CONFLICT),
         (error, _) => error,
     }
