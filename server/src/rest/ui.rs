@@ -21,7 +21,7 @@ macro_rules! files {
 const FILES: &[(&str, &str)] = files! {
     "activity.js" "api.js" "app.js" "chart.js" "cluster.js" "diff.js" "dom.js" "editor.js"
     "follow.js" "format.js" "graphs.js" "health.js" "history.js" "icon.svg" "key.js" "keys.js"
-    "leases.js" "metrics.js" "poll.js" "style.css" "tree.js" "value.js" "watch.js" "writers.js"
+    "leases.js" "metrics.js" "poll.js" "session.js" "style.css" "tree.js" "value.js" "watch.js" "writers.js"
 };
 
 pub(crate) async fn page() -> Response {

@@ -7,6 +7,7 @@ import { followHealth } from './health.js';
 import { decode } from './key.js';
 import { keys } from './keys.js';
 import { leases } from './leases.js';
+import { followSession } from './session.js';
 import { watch } from './watch.js';
 
 /**
@@ -17,9 +18,10 @@ const VIEWS = { cluster, keys, history: keys, new: keys, watch, leases, graphs, 
 
 const main = document.getElementById('view');
 const tabs = [...document.querySelectorAll('nav a')];
-let current = null;
+let [current, isOpen] = [null, false];
 
 function route() {
+  if (!isOpen) return;
   const [name, ...rest] = location.hash.slice(1).split('/');
   const section = Object.hasOwn(VIEWS, name) ? name : 'cluster';
   const view = VIEWS[section];
@@ -69,5 +71,15 @@ function offerThemes() {
 addEventListener('hashchange', route);
 addEventListener('keydown', shortcut);
 offerThemes();
-followHealth();
-route();
+const askHealth = followHealth();
+const close = () => {
+  current?.life.abort();
+  [current, isOpen] = [null, false];
+};
+const open = () => {
+  close();
+  isOpen = true;
+  askHealth();
+  route();
+};
+followSession(main, { open, close });

@@ -1,9 +1,10 @@
 // The view of the cluster: the verdict, the members, and what an operator asks before touching one.
 
-import { url } from './api.js';
+import { download, url } from './api.js';
 import { badge, card, h, show, table } from './dom.js';
 import { bytes, count, plural, seconds, time } from './format.js';
 import { VERDICTS, consistency, onHealth, pageOf } from './health.js';
+import { isRoot } from './session.js';
 
 const ROLE_TONES = { leader: 'info', candidate: 'warn', unreachable: 'bad' };
 
@@ -17,7 +18,8 @@ export function cluster(main, signal) {
         figure('Revision', count(health.revision), `as ${health.node} has it`),
         quota(health.quota)),
       card('Members', members(health)),
-      h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', answer(health.upgrade, 'Yes', 'No')))));
+      h('div.columns', backup(health.last_backup), card('Can I upgrade now?', h('p', answer(health.upgrade, 'Yes', 'No')))),
+      health.certificates.length > 0 && card('Certificates', certificates(health.certificates)));
   });
 }
 
@@ -81,6 +83,15 @@ function disk(disk) {
   ];
 }
 
+/** The verdict says when an end is too near. */
+function certificates(all) {
+  const uses = { client: 'shown to clients', peer: 'shown to peers', 'client-ca': 'CA of clients', 'peer-ca': 'CA of peers' };
+  const rows = all.map(({ node, kind, subject, expires, seconds_left }) => ({
+    cells: [node, uses[kind] ?? kind, h('span.mono', subject), time(expires), seconds_left ? seconds(seconds_left) : badge('bad', 'expired')],
+  }));
+  return h('div', { id: 'certificates' }, table(['Node', 'Use', 'Subject', 'Valid until', '#Left'], rows));
+}
+
 function backup(last) {
   const file = `quorate-${new Date().toISOString().slice(0, 16).replace(':', '')}Z.backup`;
   const href = url('cluster/snapshot', { consistency: consistency() });
@@ -89,6 +100,6 @@ function backup(last) {
     h('p', { id: 'last-backup' }, last
       ? `The last one was made ${ago}at ${time(last.time)} by ${last.node}. It has revision ${count(last.revision)}.`
       : 'No backup is known.'),
-    consistency() && h('p.muted', 'Without a quorum you get the state of this node. It may lack the newest writes.'),
-    h('a.button', { id: 'backup', href, download: file }, 'Download a backup'));
+    isRoot() && consistency() && h('p.muted', 'Without a quorum you get the state of this node. It may lack the newest writes.'),
+    isRoot() ? h('a.button', { id: 'backup', href, download: file, onclick: download }, 'Download a backup') : h('p.muted', 'A user with the role root can download one.'));
 }

@@ -1,6 +1,6 @@
 // The value of one key. Every write has a condition, so it never replaces a version that the user has not seen.
 
-import { noAnswer, request, url } from './api.js';
+import { download, noAnswer, request, url } from './api.js';
 import { difference } from './diff.js';
 import { button, confirmed, field, form, h, keyInput, notice, show } from './dom.js';
 import { bytes as size, count, sentence } from './format.js';
@@ -144,7 +144,7 @@ class Editor {
     show(this.#actions,
       h('button.primary', { id: 'save', 'data-id': 'save' }, tag ? 'Save' : 'Create'),
       this.#format === 'json' && button('Indent', () => this.#attempt(() => this.#indent()), { id: 'indent', 'data-id': 'indent' }),
-      tag && h('a.button', { 'data-id': 'download', href: url(`kv/${inPath(key)}`, { consistency: consistency() }), download: label(key).split('/').pop() }, 'Download'),
+      tag && h('a.button', { 'data-id': 'download', href: url(`kv/${inPath(key)}`, { consistency: consistency() }), download: label(key).split('/').pop(), onclick: download }, 'Download'),
       tag && button('Delete', () => this.#delete(), { id: 'delete', 'data-id': 'delete', class: 'danger' }),
       this.#isEdited && button('Discard changes', () => this.#load(this.#newest), { id: 'discard', 'data-id': 'discard' }));
   }

@@ -25,6 +25,7 @@ export async function follow(prefix, position, signal, listener) {
       if (!document.hidden) await connect(prefix, position, signal, listener);
     } catch (error) {
       if (signal.aborted) return;
+      if (error.isDenied) return listener.state('none', 'These keys are not open to you.');
       if (error instanceof TooFast || error.kind === 'compacted') {
         [position.skipsFrom, position.next] = [position.skipsFrom ?? position.next, null];
       }

@@ -27,12 +27,13 @@ export const consistency = () => (health?.leader === null ? 'stale' : null);
 /** The page of another member. A member may announce any text as its URL. */
 export const pageOf = ({ api_url }) => (/^https?:\/\//.test(api_url ?? '') ? `${api_url.replace(/\/$/, '')}/ui` : null);
 
+/** Returns a function that asks at once. */
 export function followHealth() {
-  poll({ everyMs: 2000 }, async () => {
+  return poll({ everyMs: 2000 }, async () => {
     try {
       health = await (await request('cluster/health')).json();
     } catch (error) {
-      return showGone(error);
+      return error.kind === 'unauthenticated' || showGone(error);
     }
     heardAt = Date.now();
     showState(VERDICTS[health.verdict]);

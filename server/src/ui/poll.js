@@ -22,14 +22,15 @@ export function poll({ signal, everyMs, errors }, work) {
     while (!signal?.aborted) {
       const began = performance.now();
       isDue = false;
-      if (!document.hidden) await reporting(errors, work);
-      const pauseMs = Math.max(everyMs, Math.min(PAUSE_MAX_MS, PAUSE_PER_WORK * (performance.now() - began)));
+      const error = document.hidden ? null : await reporting(errors, work);
+      const pauseMs = Math.max(error?.isDenied ? PAUSE_MAX_MS : everyMs, Math.min(PAUSE_MAX_MS, PAUSE_PER_WORK * (performance.now() - began)));
       if (!isDue) await new Promise(resolve => setTimeout((endPause = resolve), pauseMs));
     }
   })();
   return again;
 }
 
+/** Returns the error, if there is one. */
 async function reporting(errors, work) {
   try {
     await work();
@@ -37,7 +38,10 @@ async function reporting(errors, work) {
   } catch (error) {
     // The banner at the top of the page says that the node is gone.
     if (errors) show(errors, error.kind !== 'no-answer' && failure(error));
+    return error;
   }
 }
 
-export const failure = error => notice('bad', sentence(error.message));
+/** That a user may not do everything is no alarm. */
+export const failure = error =>
+  (error.isDenied ? notice('info', 'This is not open to you. A user with the role root can change that.') : notice('bad', sentence(error.message)));

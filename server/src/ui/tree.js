@@ -8,6 +8,7 @@ import { form, h, keyInput, show } from './dom.js';
 import { consistency } from './health.js';
 import { decode, encode, label, link, typed } from './key.js';
 import { poll } from './poll.js';
+import { firstPrefix, ownKeys } from './session.js';
 
 const PAGE_KEYS = 100;
 
@@ -18,7 +19,7 @@ export class Tree {
   /** For each folder that was read, `{entries, hasMore}`. */
   #folders = new Map();
   #revision = null;
-  #root = '';
+  #root = firstPrefix();
   #selected = '';
   /** The id of the row that Tab reaches. */
   #focused = null;
@@ -33,8 +34,9 @@ export class Tree {
       this.#root = typed(prefix.value);
       this.refresh();
     };
-    const prefix = keyInput({ id: 'prefix', placeholder: 'Keys that begin with…', 'aria-label': 'Prefix', oninput });
-    this.element = h('section.card', form('form.bar', () => this.#focus(this.#rows[0]), prefix, this.#create), errors, this.#list);
+    const prefix = keyInput({ id: 'prefix', placeholder: 'Keys that begin with…', 'aria-label': 'Prefix', value: label(this.#root), oninput });
+    const own = ownKeys(chosen => oninput((prefix.value = label(chosen))));
+    this.element = h('section.card', form('form.bar', () => this.#focus(this.#rows[0]), prefix, this.#create), own, errors, this.#list);
     this.#readNow = poll({ signal, everyMs: 1000, errors }, () => this.#read());
   }
 
@@ -56,7 +58,11 @@ export class Tree {
   }
 
   async #read() {
-    const { revision } = await get('kv', { limit: 1, keys_only: true, consistency: consistency() });
+    const query = { prefix: encode(this.#root), limit: 1, keys_only: true, consistency: consistency() };
+    const { revision } = await get('kv', query).catch(error => {
+      if (error.isDenied) this.#clear();
+      throw error;
+    });
     if (revision === this.#revision) return;
     const folders = new Map();
     this.#revision = revision;
@@ -74,6 +80,11 @@ export class Tree {
     }
     this.#folders = folders;
     this.#draw();
+  }
+
+  #clear() {
+    [this.#folders, this.#rows, this.#revision] = [new Map(), [], null];
+    show(this.#list);
   }
 
   #rowsOf(parent, depth) {

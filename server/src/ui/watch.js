@@ -4,6 +4,7 @@ import { badge, button, form, h, keyInput, show, table } from './dom.js';
 import { follow } from './follow.js';
 import { count, time } from './format.js';
 import { decode, label, link, typed } from './key.js';
+import { firstPrefix, ownKeys } from './session.js';
 import { preview } from './value.js';
 
 const ROWS_MAX = 200;
@@ -13,7 +14,7 @@ const DRAW_EVERY_MS = 200;
 const kept = { prefix: '', hasStarted: false, isRunning: false, position: {}, rows: [], rowsMade: 0 };
 
 export function watch(main, signal) {
-  const prefix = keyInput({ id: 'prefix', placeholder: 'Keys that begin with… (empty: all keys)', 'aria-label': 'Prefix', value: label(kept.prefix) });
+  const prefix = keyInput({ id: 'prefix', placeholder: 'Keys that begin with… (empty: all keys)', 'aria-label': 'Prefix', value: label(kept.hasStarted ? kept.prefix : firstPrefix()) });
   const [controls, state, list] = [h('span.actions'), h('p.state', { id: 'watch-state', role: 'status' }), h('div', { id: 'changes' })];
   let [life, drawing] = [null, null];
 
@@ -46,7 +47,8 @@ export function watch(main, signal) {
     run(true);
   };
 
-  main.append(h('section.card', form('form.bar', start, prefix, controls), state, list));
+  const own = ownKeys(chosen => start((prefix.value = label(chosen))));
+  main.append(h('section.card', form('form.bar', start, prefix, controls), own, state, list));
   signal.addEventListener('abort', () => life?.abort());
   listener.state('none', 'Not started. A watch makes the cluster keep a history, if it keeps none yet.');
   if (kept.hasStarted) run(kept.isRunning);

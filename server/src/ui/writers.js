@@ -2,10 +2,11 @@
 
 import { get } from './api.js';
 import { time } from './format.js';
+import { isRoot } from './session.js';
 
 /** A map from revisions to texts such as "12:00:03 by 10.0.0.7 (curl/8.5.0) through n2". What is not known is missing. */
 export async function writers(revisions) {
-  if (!revisions.length) return new Map();
+  if (!revisions.length || !isRoot()) return new Map();
   const { writers } = await get('cluster/writers', { revisions: revisions.join(','), consistency: 'stale' }).catch(() => ({ writers: [] }));
   return new Map(writers.map(writer => [writer.revision, describe(writer)]));
 }

@@ -1,6 +1,7 @@
 //! The page at `/ui`, in a headless Chromium, on three real nodes. With `QUORATE_BLESS=1` the test takes the pictures of the book.
 
 mod keys;
+mod login;
 mod page;
 mod terminal;
 
@@ -43,9 +44,15 @@ fn the_page_works_in_chromium() {
     keys::a_watch_resumes_and_is_bounded(&page, &terminal);
     the_activity_is_shown(&page);
     the_graphs_follow_the_metrics(&page, &Terminal(cluster.nodes[0].api_port));
-    a_backup_can_be_restored(&page, &cluster);
+    page.go("cluster");
+    page.shows("last-backup", "No backup is known");
+    a_backup_can_be_restored(&page, &cluster, "downloads");
     nodes_die_and_return(&page, &mut cluster);
     assert_eq!(page.errors(), [""; 0]);
+    login::each_user_gets_a_page_of_their_own(&page, &cluster);
+    a_backup_can_be_restored(&page, &cluster, "downloads-of-root");
+    let is_refusal = |line: &String| line.contains("status of 401") || line.contains("status of 403");
+    assert_eq!(page.errors().into_iter().filter(|line| !is_refusal(line)).collect::<Vec<_>>(), [""; 0]);
 }
 
 fn a_narrow_screen_has_everything(page: &Page) {
@@ -111,11 +118,9 @@ fn the_graphs_follow_the_metrics(page: &Page, terminal: &Terminal) {
     assert_eq!(page.evaluate("metrics", &format!("{interval}.quantile(0.75, ['quorate_x'])")), 2);
 }
 
-fn a_backup_can_be_restored(page: &Page, cluster: &Cluster) {
-    let folder = cluster.directory().path().join("downloads");
+fn a_backup_can_be_restored(page: &Page, cluster: &Cluster, folder: &str) {
+    let folder = cluster.directory().path().join(folder);
     page.0.devtools("Browser.setDownloadBehavior", &json!({ "behavior": "allow", "downloadPath": folder }));
-    page.go("cluster");
-    page.shows("last-backup", "No backup is known");
     page.click("backup");
     let file = eventually("the backup is downloaded", DEADLINE, || {
         let mut files =

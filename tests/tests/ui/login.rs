@@ -1,0 +1,68 @@
+//! The page on a cluster that demands a login.
+
+use e2e::{Cluster, output, quorate};
+
+use crate::page::{ENTER, Page};
+
+/// Turns logins on while the page is open.
+pub fn each_user_gets_a_page_of_their_own(page: &Page, cluster: &Cluster) {
+    let root = |line: &str| {
+        let mut command = quorate();
+        command.args(line.split(' ')).env("QUORATE_API", format!("127.0.0.1:{}", cluster.nodes[0].api_port));
+        command
+            .env("QUORATE_USER", "root")
+            .env("QUORATE_PASSWORD", "top secret")
+            .current_dir(cluster.directory().path());
+        let ran = output(command);
+        assert!(ran.status.success(), "{line}: {}", String::from_utf8_lossy(&ran.stderr));
+    };
+    let log_in = |name: &str, password: &str| {
+        page.fill("login-name", name);
+        page.fill("login-password", &format!("{password}{ENTER}"));
+    };
+    std::fs::write(cluster.directory().path().join("password"), "wonderland").expect("the directory is writable");
+    page.go("keys");
+    root("auth enable");
+    for line in
+        ["role add shop", "role grant shop readwrite shop/ --prefix", "role grant shop read motd", "put shop/mode open"]
+    {
+        root(line);
+    }
+    root("user add alice --role shop --new-password-file password");
+
+    log_in("alice", "wrong");
+    page.shows("view", "The name or the password is wrong");
+    assert_eq!(page.text("login-password"), Ok(String::new()));
+    page.picture("login");
+    log_in("alice", "wonderland");
+    page.shows("who", "alice");
+    page.shows("own-keys", "motd");
+    page.click("tree [data-id='key shop/mode']");
+    page.shows("value", "open");
+    page.picture("user");
+    assert_eq!(page.0.run("return document.cookie + localStorage.getItem('quorate-token /')"), "null");
+    page.go("keys/config/checkout");
+    page.shows("detail", "This is not open to you");
+
+    page.go("watch");
+    page.click("own-keys button");
+    page.shows("watch-state", "Watching");
+    root("put shop/mode closed");
+    page.shows("changes", "closed");
+    root("user logout alice");
+    page.shows("view", "Your login has ended");
+    log_in("alice", "wonderland");
+    page.shows("watch-state", "Watching");
+    root("user revoke alice shop");
+    page.shows("watch-state", "not open to you");
+    page.go("cluster");
+    page.shows("view", "A user with the role root can download one");
+
+    page.click("logout");
+    page.shows("view", "This cluster asks who you are");
+    log_in("root", "top secret");
+    page.shows("who", "root");
+    // The login outlasts a page that is loaded again.
+    page.0.open(&format!("http://127.0.0.1:{}/ui?as-root#cluster", cluster.nodes[0].api_port));
+    page.shows("who", "root");
+}
