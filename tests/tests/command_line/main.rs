@@ -1,8 +1,10 @@
-//! The commands for keys, watches, leases and locks, as real processes against real nodes.
+//! The commands for keys, watches, leases, locks, certificates and users, as real processes against real nodes.
 
 mod counter;
 mod keys;
 mod lock;
 mod manners;
 mod shell;
+mod tls;
+mod users;
 mod watch;

@@ -22,6 +22,8 @@ pub fn three_nodes(test: &str) -> Cluster {
 pub struct Shell {
     dir: PathBuf,
     nodes: Vec<String>,
+    /// What runs before each line.
+    profile: String,
 }
 
 #[derive(Debug)]
@@ -35,7 +37,8 @@ impl Shell {
     pub fn of(cluster: &Cluster) -> Self {
         let dir = cluster.directory().path().to_owned();
         symlink(quorate().get_program(), dir.join("quorate")).expect("the test's directory is writable");
-        Self { dir, nodes: cluster.nodes.iter().map(|node| format!("127.0.0.1:{}", node.api_port)).collect() }
+        let nodes = cluster.nodes.iter().map(|node| format!("127.0.0.1:{}", node.api_port)).collect();
+        Self { dir, nodes, profile: String::new() }
     }
 
     /// The same shell, but this node is asked first.
@@ -43,6 +46,11 @@ impl Shell {
         let mut shell = self.clone();
         shell.nodes.rotate_left(node % self.nodes.len());
         shell
+    }
+
+    /// The same shell, which has run this line.
+    pub fn with(&self, line: &str) -> Self {
+        Self { profile: format!("{}{line}\n", self.profile), ..self.clone() }
     }
 
     pub fn run(&self, line: &str) -> Ran {
@@ -91,7 +99,7 @@ impl Shell {
     fn command(&self, line: &str) -> Command {
         let mut shell = Command::new("sh");
         let path = format!("{}:{}", self.dir.display(), std::env::var("PATH").unwrap_or_default());
-        shell.args(["-c", line]).current_dir(&self.dir).env_clear().env("PATH", path);
+        shell.args(["-c", &(self.profile.clone() + line)]).current_dir(&self.dir).env_clear().env("PATH", path);
         shell.env("QUORATE_API", self.nodes.join(",")).env("QUORATE_TIMEOUT", "25s");
         shell
     }

@@ -1,0 +1,145 @@
+//! `quorate auth`, `user` and `role`, and commands that log in.
+
+use e2e::Cluster;
+
+use crate::shell::Shell;
+
+/// A node with logins, and shells of nobody, of root, and of alice, who may read and write `shop/`.
+fn with_users(test: &str) -> (Cluster, [Shell; 3]) {
+    let cluster = Cluster::started(test, 1);
+    let nobody = Shell::of(&cluster);
+    nobody.ok("echo 'top secret' > root.password; quorate auth enable --password-file root.password");
+    let root = nobody.with("export QUORATE_USER=root QUORATE_PASSWORD_FILE=root.password");
+    root.ok("quorate role add shop && quorate role grant shop readwrite shop/ --prefix");
+    root.ok("echo 'wonder:land' | quorate user add alice --role shop --new-password-file -");
+    let alice = nobody.with("export QUORATE_USER=alice QUORATE_PASSWORD=wonder:land");
+    (cluster, [nobody, root, alice])
+}
+
+#[test]
+fn users_and_roles_are_managed() {
+    let (_cluster, [nobody, root, alice]) = with_users("cli-users");
+    assert_eq!(nobody.ok("quorate auth status -o raw; quorate ready"), "on\nready");
+    assert!(nobody.ok("quorate auth enable").contains("already"));
+    assert_eq!(root.ok("quorate user list"), "USER   PASSWORD  ROLES\nalice  yes       shop\nroot   yes       root");
+    root.ok("quorate role add 'a/b c' && quorate user grant alice 'a/b c'");
+    for (access, keys) in [("read", "'k &'"), ("write", "m --to o"), ("read", "x --from-key")] {
+        root.ok(&format!("quorate role grant 'a/b c' {access} {keys}"));
+    }
+    let rights = alice.ok("quorate auth whoami");
+    for part in
+        ["alice\n", "the key k &", "from m to before o", "from x on", "readwrite  the keys that begin with shop/"]
+    {
+        assert!(rights.contains(part), "{rights}");
+    }
+    assert_eq!(root.ok("quorate user show alice"), rights);
+    alice.ok("quorate put n 1");
+    root.ok("quorate role revoke 'a/b c' m --to o && quorate role revoke 'a/b c' x --from-key");
+    alice.fails("quorate put n 2", 27, "whoami");
+    assert_eq!(
+        root.ok("quorate role show 'a/b c' -o json"),
+        r#"{"name":"a/b c","permissions":[{"access":"read","key":"k%20%26"}]}"#
+    );
+    assert_eq!(root.ok("quorate role delete 'a/b c' -o raw; quorate role list -o raw"), "root\nshop");
+
+    root.fails("quorate user add alice", 21, "exists already");
+    root.fails("quorate role add shop", 21, "already");
+    root.fails("quorate user add bob --role none", 20, "no such role");
+    root.fails("quorate user add bob", 2, "--new-password-file");
+    root.fails("quorate user add bob --new-password-file /dev/null", 2, "empty");
+    root.fails("quorate user show bob", 20, "`quorate user list`");
+    root.fails("quorate role revoke shop other", 20, "no permission");
+    root.fails("quorate role grant shop read ''", 2, "--prefix");
+    root.fails("quorate user delete root", 21, "root");
+
+    alice.ok("echo new | quorate user passwd --new-password-file -");
+    alice.fails("quorate auth whoami", 26, "password");
+    assert_eq!(alice.ok("QUORATE_PASSWORD=new quorate auth whoami -o raw"), "alice");
+    assert_eq!(root.ok("quorate user delete alice -o json; quorate user list -o raw"), "{\"user\":\"alice\"}\nroot");
+    root.ok("quorate auth disable");
+    nobody.ok("quorate put a 1");
+    assert!(nobody.ok("quorate auth enable").contains("the password that it had"));
+    root.ok("quorate get a");
+}
+
+#[test]
+fn every_command_logs_in_and_says_why_it_cannot() {
+    let (_cluster, [nobody, root, alice]) = with_users("cli-login");
+    let bench = "bench --clients 2 --seconds 1 --warm-up 0";
+    for command in
+        ["put a 1", "list", "backup - > saved", "backup . --keep 1", "usage", "log-level", "user list", bench]
+    {
+        nobody.fails(&format!("quorate {command}"), 26, "--user");
+        alice.fails(&format!("quorate {command}"), 27, "whoami");
+        root.ok(&format!("quorate {command}"));
+    }
+    for command in ["status", "member list", "lease grant 5s"] {
+        nobody.fails(&format!("quorate {command}"), 26, "--user");
+        alice.ok(&format!("quorate {command}"));
+    }
+    let import = "quorate import copy --from $QUORATE_API";
+    root.fails(import, 26, "demands a user");
+    nobody.fails(&format!("echo wonder:land | {import} --user alice --password-file -"), 27, "role root");
+    nobody.ok(&format!("{import} --user root --password-file root.password"));
+    nobody.fails("quorate get a --user root", 2, "--password-file");
+    nobody.fails("quorate status --user root --password-file nowhere", 2, "nowhere");
+    assert!(!nobody.run("quorate get a --user root:hush").err.contains("hush"));
+
+    assert_eq!(alice.ok("umask 0; quorate auth login --token-file token -o raw; stat -c %a token"), "600");
+    nobody.ok("quorate put shop/a 1 --token-file token");
+    nobody.ok("quorate user logout --token-file token");
+    nobody.fails("quorate get shop/a --token-file token", 26, "--token-file");
+    assert_eq!(alice.ok("quorate auth login | QUORATE_USER= quorate get shop/a --token-file -"), "1");
+    nobody.fails("QUORATE_PASSWORD=wrong quorate auth login alice", 26, "password");
+}
+
+#[test]
+fn a_long_command_outlives_tokens_and_ends_with_its_right() {
+    let (_cluster, [_, root, alice]) = with_users("cli-rights");
+    let first = alice.ok("quorate put shop/a 1 --if-absent -o raw");
+    let echo = "echo $QUORATE_USER ${QUORATE_PASSWORD-none}";
+    assert_eq!(alice.ok(&format!("quorate lock shop/l -- sh -c '{echo}'")), "alice none");
+    let mut watch =
+        alice.start("watch", &format!("quorate watch shop/a --from-revision {first} --exec '{echo} >> seen'"));
+    let mut lock = alice.start("lock", "quorate lock shop/l");
+    let mut keep = alice.start("keep", "quorate lease keep $(quorate lease grant 4s -o raw)");
+    for file in ["seen", "lock", "keep"] {
+        alice.lines(file, 1);
+    }
+    root.ok("quorate user logout alice && quorate put shop/a 2");
+    assert_eq!(alice.lines("seen", 2), ["alice none"; 2]);
+    root.ok("quorate lock shop/l --show && quorate user revoke alice shop");
+    assert_eq!(watch.wait().code(), Some(27), "{}", watch.log());
+    assert_eq!(lock.wait().code(), Some(123), "{}", lock.log());
+    assert!(lock.log().contains("whoami"), "{}", lock.log());
+    root.ok("quorate user delete alice");
+    assert_eq!(keep.wait().code(), Some(26), "{}", keep.log());
+}
+
+#[test]
+fn a_password_is_asked_for_and_not_shown() {
+    let cluster = Cluster::started("cli-prompt", 1);
+    let sh = Shell::of(&cluster);
+    if sh.run("script --version").code != 0 {
+        println!("SKIPPED: `script` (Debian: bsdutils) is not installed");
+        return;
+    }
+    // Types each answer when its question is on the screen, and returns the screen.
+    let talk = |line: &str, answers: &[(&str, &str)]| {
+        let wait = |text| format!("for i in $(seq 500); do grep -q '{text}' screen && break; sleep 0.05; done;");
+        let typing = answers.iter().map(|(question, keys)| format!("{} printf '{keys}';", wait(*question)));
+        let typing = typing.collect::<String>() + &wait("speed");
+        sh.ok(&format!(": > screen; ({typing}) | script -qc 'trap : INT; {line}; echo code $?; stty -a' /dev/null > screen; cat screen"))
+    };
+    let screen = talk("quorate auth enable", &[("New password", "hush\\n"), ("again", "other\\n")]);
+    assert!(screen.contains("differ") && screen.contains("code 2"), "{screen}");
+    let screen = talk("quorate auth enable", &[("New password", "hush\\n"), ("again", "hush\\n")]);
+    assert!(screen.contains("code 0") && !screen.contains("hush"), "{screen}");
+    let screen = talk("quorate auth whoami --user root", &[("Password of root", "hush\\n")]);
+    assert!(
+        screen.contains("code 0") && screen.matches("Password").count() == 1 && !screen.contains("hush"),
+        "{screen}"
+    );
+    let screen = talk("quorate status --user root", &[("Password of root", "\\003")]);
+    assert!(screen.contains("code 1") && screen.contains(" echo "), "{screen}");
+}
