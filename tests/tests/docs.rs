@@ -252,3 +252,22 @@ fn the_commands_for_operators_do_what_the_book_says() {
     let backup = read("docs/src/operations/backup.md");
     run("docs-operations", &[three, &members, &backup]);
 }
+
+#[test]
+fn the_three_nodes_of_the_readme_get_tls_with_two_more_lines() {
+    let readme = read("README.md");
+    let between = |start: &str, end: &str| {
+        readme.split_once(start).and_then(|(_, rest)| rest.split_once(end)).unwrap_or_else(|| panic!("no {start:?}")).0
+    };
+    let three = between("## Three nodes", "### With TLS").replace(" localhost:", " https://localhost:");
+    let two = between("for each other:\n\n```text\n", "```");
+    assert_eq!(two.lines().count(), 2);
+    let login =
+        "QUORATE_PASSWORD=secret quorate auth enable --api localhost:8081\nquorate get color --api localhost:8082";
+    run("docs-readme-tls", &["```sh", two, "```", &three, "```sh", login, "```"]);
+}
+
+#[test]
+fn the_commands_for_certificates_do_what_the_book_says() {
+    run("docs-tls", &[&read("docs/src/operations/tls.md")]);
+}
