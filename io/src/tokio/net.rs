@@ -199,7 +199,9 @@ pub async fn listen(addr: &str) -> io::Result<tokio::net::TcpListener> {
             {
                 tokio::time::sleep(TAKEN_MAX / 20).await;
             }
-            listening => return listening,
+            Err(error) => return Err(error),
+            // tokio allows only 128. A second call changes that.
+            Ok(listener) => return socket2::SockRef::from(&listener).listen(BACKLOG).map(|()| listener),
         }
     }
 }
