@@ -116,6 +116,7 @@ fn the_flags_of_the_store() {
         progress_every: Duration::from_secs(5),
         learners_max: 3,
         guards_quorum: false,
+        token_idle: Duration::from_secs(300),
         revisions_kept: None,
         first: Some(FirstSettings { retention: Retention { seconds: 7200, bytes: 0 }, quota_bytes: 0, txn_ops_max: 9 }),
     };
