@@ -8,5 +8,6 @@ mod log_order;
 mod raft;
 mod random;
 mod revision_order;
+mod rights;
 mod store;
 mod support;
