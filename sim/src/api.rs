@@ -4,7 +4,7 @@
 use quorate_sim::plan::{Plan, PlanError};
 use quorate_sim::run::Stats;
 
-use crate::{etcd, kv, retries, services};
+use crate::{etcd, kv, retries, rights, services};
 
 /// An interface of the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -18,11 +18,13 @@ pub enum Api {
     Services,
     /// Quorate's own, with writes that are repeated under an `Idempotency-Key`.
     Retries,
+    /// Both APIs, with users whose rights change.
+    Rights,
 }
 
 impl Api {
     /// All interfaces.
-    pub const ALL: [Self; 4] = [Self::Rest, Self::Etcd, Self::Services, Self::Retries];
+    pub const ALL: [Self; 5] = [Self::Rest, Self::Etcd, Self::Services, Self::Retries, Self::Rights];
 
     /// The name in plans.
     fn name(self) -> &'static str {
@@ -31,6 +33,7 @@ impl Api {
             Self::Etcd => "etcd",
             Self::Services => "services",
             Self::Retries => "retries",
+            Self::Rights => "rights",
         }
     }
 
@@ -48,7 +51,7 @@ impl Api {
         let unknown = || PlanError::Field {
             field: "workload.api".to_owned(),
             what: format!(
-                "{:?} is no interface of the server: write \"etcd\", \"services\" or \"retries\", or leave it out",
+                "{:?} is no interface of the server: write \"etcd\", \"services\", \"retries\" or \"rights\", or leave it out",
                 plan.workload.api
             ),
         };
@@ -59,6 +62,9 @@ impl Api {
     pub fn draw(self, seed: u64) -> Plan {
         let mut plan = Plan::draw(seed);
         self.name().clone_into(&mut plan.workload.api);
+        if self == Self::Rights {
+            rights::limit(&mut plan.workload);
+        }
         plan
     }
 
@@ -76,7 +82,7 @@ impl Api {
     /// The interface that clients used in runs with these figures: every run counts all situations of its clients, also those that it did not meet.
     pub(crate) fn that_ran(stats: &Stats) -> Self {
         let ran = |api: &Self| api.reached().iter().any(|(what, _)| stats.reached.contains_key(what));
-        [Self::Etcd, Self::Services, Self::Retries].into_iter().find(ran).unwrap_or_default()
+        [Self::Etcd, Self::Services, Self::Retries, Self::Rights].into_iter().find(ran).unwrap_or_default()
     }
 
     /// How often clients must have met each situation in a thousand seeds.
@@ -86,6 +92,7 @@ impl Api {
             Self::Etcd => &etcd::REACHED,
             Self::Services => &services::REACHED,
             Self::Retries => &retries::REACHED,
+            Self::Rights => &rights::REACHED,
         }
     }
 }

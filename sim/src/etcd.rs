@@ -3,9 +3,7 @@
 
 mod client;
 mod draw;
-mod grpc;
 mod memory;
-mod messages;
 mod renewal;
 mod rules;
 mod translate;

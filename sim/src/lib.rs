@@ -6,6 +6,7 @@
 //!                    etcd: clients of etcd's API ask production's gRPC services, and have rules of their own
 //!                    services: clients of etcd's locks, elections, members and alarms ask production's JSON gateway
 //!                    retries: clients of the REST router repeat their writes under an Idempotency-Key
+//!                    rights: clients of both APIs log in, while an administrator changes what they may do
 //!                    replay: the command that runs a failure again
 //!
 //!  short histories ──crash_states──► every state that a power loss can leave on a disk, recovered
@@ -26,11 +27,14 @@
 pub mod api;
 pub mod crash_states;
 pub mod etcd;
+mod grpc;
 pub mod kv;
 pub mod memory;
+mod messages;
 mod percent;
 pub mod replay;
 pub mod retries;
+pub mod rights;
 pub mod run;
 pub mod services;
 pub mod sweep;

@@ -7,7 +7,7 @@ use quorate_sim::{Recorded, explain, timeline};
 
 use crate::api::Api;
 use crate::replay::commands;
-use crate::{etcd, kv, retries, services};
+use crate::{etcd, kv, retries, rights, services};
 
 /// A run through any interface, with the history as text.
 pub type Report = quorate_sim::run::Report<String>;
@@ -18,6 +18,7 @@ pub fn run(plan: &Plan, trace_keep: usize) -> Report {
         Ok(Api::Etcd) => etcd::run(plan, trace_keep).into_text(),
         Ok(Api::Services) => services::run(plan, trace_keep).into_text(),
         Ok(Api::Retries) => retries::run(plan, trace_keep).into_text(),
+        Ok(Api::Rights) => rights::run(plan, trace_keep).into_text(),
         _ => kv::run(plan, trace_keep).into_text(),
     }
 }
@@ -37,6 +38,10 @@ pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
             let (report, recorded) = retries::record(plan);
             (report.into_text(), recorded)
         }
+        Ok(Api::Rights) => {
+            let (report, recorded) = rights::record(plan);
+            (report.into_text(), recorded)
+        }
         _ => {
             let (report, recorded) = kv::record(plan);
             (report.into_text(), recorded)
@@ -50,6 +55,7 @@ pub fn failure(plan: &Plan) -> Option<Failure<String>> {
         Ok(Api::Etcd) => shrink::failure(&etcd::run(plan, 0)),
         Ok(Api::Services) => shrink::failure(&services::run(plan, 0)),
         Ok(Api::Retries) => shrink::failure(&retries::run(plan, 0)),
+        Ok(Api::Rights) => shrink::failure(&rights::run(plan, 0)),
         _ => shrink::failure(&kv::run(plan, 0)),
     }
 }
@@ -75,6 +81,12 @@ pub fn page(plan: &Plan, file: Option<String>) -> (Report, String) {
             let page = timeline::page::<retries::Retries>(&report, recorded, &commands(&report));
             (report.into_text(), page)
         }
+        Ok(Api::Rights) => {
+            let (report, recorded) = rights::record(plan);
+            let report = rights::Report { file, ..report };
+            let page = timeline::page::<rights::Rights>(&report, recorded, &commands(&report));
+            (report.into_text(), page)
+        }
         _ => {
             let (report, recorded) = kv::record(plan);
             let report = kv::Report { file, ..report };
@@ -95,6 +107,7 @@ pub fn explain(
         Ok(Api::Etcd) => explain::explain(&etcd::Etcd, plan, effort, commands, found),
         Ok(Api::Services) => explain::explain(&services::Services, plan, effort, commands, found),
         Ok(Api::Retries) => explain::explain(&retries::Retries, plan, effort, commands, found),
+        Ok(Api::Rights) => explain::explain(&rights::Rights, plan, effort, commands, found),
         _ => explain::explain(&kv::Kv, plan, effort, commands, found),
     }
 }

@@ -1,4 +1,5 @@
-//! Simulated clusters whose clients speak etcd's API, or repeat their writes. `sim sweep --api etcd`, `--api services` and `--api retries` run more of them.
+//! Simulated clusters whose clients speak etcd's API, repeat their writes, or log in. `sim sweep --api etcd` runs more of them; so do `services`, `retries`
+//! and `rights`.
 
 use quorate_sim::plan::Plan;
 use sim::api::Api;
@@ -24,6 +25,11 @@ fn nor_does_a_seed_of_the_other_services() {
 #[test]
 fn a_write_that_is_repeated_under_its_key_takes_effect_once() {
     sweep(Api::Retries);
+}
+
+#[test]
+fn nothing_is_served_after_the_change_that_took_its_right() {
+    sweep(Api::Rights);
 }
 
 #[test]

@@ -10,15 +10,13 @@ use quorate_kv::{self as kv, Action};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::subject;
 
-use super::grpc::{Code, Status, call};
-use super::messages::{CompactionRequest, HeaderOnly, LeaseGrantRequest, LeaseId, LeaseTtl};
 use super::translate::{
     answer, delete_request, did, did_delete, did_put, found, put_request, range_request, retain, revision, txn_request,
 };
 use super::{Services, renewal, watch};
+use crate::grpc::{Code, Status, call};
+use crate::messages::{CompactionRequest, HeaderOnly, LeaseGrantRequest, LeaseId, LeaseTtl};
 
-/// After these errors a write was not carried out, and never will be.
-const NOT_APPLIED: [&str; 3] = ["no leader", "leader changed", "server stopped"];
 /// A list has fewer pages than this.
 const PAGES_MAX: usize = 1_000;
 
@@ -50,12 +48,12 @@ async fn limit(node: &Node<SimPlatform>, seconds: u64) -> subject::Answer<Outcom
     subject::Answer { outcome, disk_full }
 }
 
-fn after_error(Status { code, text }: Status) -> subject::Answer<Outcome> {
-    let (outcome, disk_full) = match code {
-        Code::ResourceExhausted => (Outcome::NotApplied, text.ends_with("space exceeded")),
-        Code::Unavailable if NOT_APPLIED.contains(&text.as_str()) => (Outcome::NotApplied, false),
+fn after_error(status: Status) -> subject::Answer<Outcome> {
+    let (outcome, disk_full) = match status.code {
+        Code::ResourceExhausted => (Outcome::NotApplied, status.text.ends_with("space exceeded")),
+        Code::Unavailable if status.is_not_applied() => (Outcome::NotApplied, false),
         Code::Unavailable => (Outcome::Unknown, false),
-        Code::Other(_) => (Outcome::Refused(text), false),
+        Code::Other(_) => (Outcome::Refused(status.text), false),
     };
     subject::Answer { outcome, disk_full }
 }

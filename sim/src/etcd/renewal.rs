@@ -5,9 +5,9 @@ use axum::body::Body;
 use futures_util::stream;
 use quorate_check::etcd::request::{Answer, Done};
 
-use super::grpc::{Code, Status, frame, open};
-use super::messages::{LeaseId, LeaseTtl};
 use super::translate::revision;
+use crate::grpc::{Code, Status, frame, open};
+use crate::messages::{LeaseId, LeaseTtl};
 
 /// Renews leases, and closes the stream.
 pub(super) async fn renew(services: &Router, ids: &[i64]) -> Result<Answer, Status> {

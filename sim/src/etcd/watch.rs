@@ -12,9 +12,9 @@ use quorate_check::etcd::watches::{Message, Says, Until, Watch};
 use quorate_kv::api::RangeResponse;
 use quorate_sim::platform::{SimRuntime, global_now};
 
-use super::grpc::{Answers, call, frame, open};
-use super::messages::{WatchCancel, WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 use super::translate::{event, found, number, range_request, revision};
+use crate::grpc::{Answers, call, frame, open};
+use crate::messages::{WatchCancel, WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 
 /// The time between two questions how far the watch is.
 const ASKS_EVERY: Duration = Duration::from_millis(100);

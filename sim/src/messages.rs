@@ -5,52 +5,67 @@ use bytes::Bytes;
 use quorate_kv::api::{Event, ResponseHeader};
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct CompactionRequest {
+pub(crate) struct CompactionRequest {
     #[prost(int64, tag = "1")]
-    pub(super) revision: i64,
+    pub(crate) revision: i64,
 }
 
-/// The answer to a compaction or a revocation.
+/// The answer to a compaction or a revocation, and the beginning of every other one.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct HeaderOnly {
+pub(crate) struct HeaderOnly {
     #[prost(message, optional, tag = "1")]
-    pub(super) header: Option<ResponseHeader>,
+    pub(crate) header: Option<ResponseHeader>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct LeaseGrantRequest {
+pub(crate) struct LeaseGrantRequest {
     #[prost(int64, tag = "1")]
-    pub(super) ttl: i64,
+    pub(crate) ttl: i64,
     #[prost(int64, tag = "2")]
-    pub(super) id: i64,
+    pub(crate) id: i64,
 }
 
 /// To renew or revoke a lease.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct LeaseId {
+pub(crate) struct LeaseId {
     #[prost(int64, tag = "1")]
-    pub(super) id: i64,
+    pub(crate) id: i64,
 }
 
 /// The answer to a grant or a renewal.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct LeaseTtl {
+pub(crate) struct LeaseTtl {
     #[prost(message, optional, tag = "1")]
-    pub(super) header: Option<ResponseHeader>,
+    pub(crate) header: Option<ResponseHeader>,
     #[prost(int64, tag = "2")]
-    pub(super) id: i64,
+    pub(crate) id: i64,
     #[prost(int64, tag = "3")]
-    pub(super) ttl: i64,
+    pub(crate) ttl: i64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WatchRequest {
+pub(crate) struct LeaseTimeToLiveRequest {
+    #[prost(int64, tag = "1")]
+    pub(crate) id: i64,
+    #[prost(bool, tag = "2")]
+    pub(crate) keys: bool,
+}
+
+/// The answer to that.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LeaseKeys {
+    #[prost(string, repeated, tag = "5")]
+    pub(crate) keys: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct WatchRequest {
     #[prost(oneof = "WatchKind", tags = "1, 2, 3")]
-    pub(super) kind: Option<WatchKind>,
+    pub(crate) kind: Option<WatchKind>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub(super) enum WatchKind {
+pub(crate) enum WatchKind {
     #[prost(message, tag = "1")]
     Create(WatchCreate),
     #[prost(message, tag = "2")]
@@ -60,42 +75,42 @@ pub(super) enum WatchKind {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WatchCreate {
+pub(crate) struct WatchCreate {
     #[prost(bytes = "bytes", tag = "1")]
-    pub(super) key: Bytes,
+    pub(crate) key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
-    pub(super) range_end: Bytes,
+    pub(crate) range_end: Bytes,
     #[prost(int64, tag = "3")]
-    pub(super) start_revision: i64,
+    pub(crate) start_revision: i64,
     #[prost(bool, tag = "4")]
-    pub(super) progress_notify: bool,
+    pub(crate) progress_notify: bool,
     #[prost(bool, tag = "6")]
-    pub(super) prev_kv: bool,
+    pub(crate) prev_kv: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WatchCancel {
+pub(crate) struct WatchCancel {
     #[prost(int64, tag = "1")]
-    pub(super) watch_id: i64,
+    pub(crate) watch_id: i64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WatchProgress {}
+pub(crate) struct WatchProgress {}
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WatchResponse {
+pub(crate) struct WatchResponse {
     #[prost(message, optional, tag = "1")]
-    pub(super) header: Option<ResponseHeader>,
+    pub(crate) header: Option<ResponseHeader>,
     #[prost(int64, tag = "2")]
-    pub(super) watch_id: i64,
+    pub(crate) watch_id: i64,
     #[prost(bool, tag = "3")]
-    pub(super) created: bool,
+    pub(crate) created: bool,
     #[prost(bool, tag = "4")]
-    pub(super) canceled: bool,
+    pub(crate) canceled: bool,
     #[prost(int64, tag = "5")]
-    pub(super) compact_revision: i64,
+    pub(crate) compact_revision: i64,
     #[prost(string, tag = "6")]
-    pub(super) cancel_reason: String,
+    pub(crate) cancel_reason: String,
     #[prost(message, repeated, tag = "11")]
-    pub(super) events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
 }

@@ -15,23 +15,31 @@ const FRAME_BYTES: usize = 5;
 
 /// How a call ended that did not end well.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Status {
+pub(crate) struct Status {
     /// See the list in gRPC's documentation.
-    pub(super) code: Code,
+    pub(crate) code: Code,
     /// Without the name of the server that stands before it.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 /// The codes that clients of etcd tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Code {
+pub(crate) enum Code {
     ResourceExhausted,
     Unavailable,
     Other(u32),
 }
 
+impl Status {
+    /// Whether a write that has ended so was not carried out, and never will be.
+    pub(crate) fn is_not_applied(&self) -> bool {
+        self.code != Code::Unavailable
+            || ["no leader", "leader changed", "server stopped"].contains(&self.text.as_str())
+    }
+}
+
 /// The answers to a call, as they come.
-pub(super) struct Answers {
+pub(crate) struct Answers {
     body: Body,
     bytes: BytesMut,
     /// The headers, which have the status if there are no answers; then the trailers.
@@ -39,34 +47,49 @@ pub(super) struct Answers {
 }
 
 /// A message as it is sent.
-pub(super) fn frame(message: &impl Message) -> Bytes {
+pub(crate) fn frame(message: &impl Message) -> Bytes {
     let bytes = message.encode_to_vec();
     let len = u32::try_from(bytes.len()).expect("clients send short messages");
     [&[0][..], &len.to_be_bytes(), &bytes].concat().into()
 }
 
 /// Calls a method, and returns its only answer.
-pub(super) async fn call<A: Message + Default>(
+pub(crate) async fn call<A: Message + Default>(
     services: &Router,
     method: &str,
     request: &impl Message,
 ) -> Result<A, Status> {
-    let mut answers = open(services, method, Body::from(frame(request))).await;
-    let answer = answers.next().await?;
-    answer.ok_or_else(|| Status { code: Code::Other(0), text: "it ended without an answer".to_owned() })
+    open(services, method, Body::from(frame(request))).await.only().await
 }
 
 /// Calls a method with a stream of requests.
-pub(super) async fn open(services: &Router, method: &str, requests: Body) -> Answers {
+pub(crate) async fn open(services: &Router, method: &str, requests: Body) -> Answers {
+    open_with(services, method, None, requests).await
+}
+
+/// The same, with an entry in the metadata.
+pub(crate) async fn open_with(
+    services: &Router,
+    method: &str,
+    metadata: Option<(&str, String)>,
+    requests: Body,
+) -> Answers {
     let request = Request::post(format!("/etcdserverpb.{method}")).header("content-type", "application/grpc");
+    let request = metadata.into_iter().fold(request, |request, (name, value)| request.header(name, value));
     let request = request.header("te", "trailers").body(requests).expect("a well-formed request");
     let (head, body) = services.clone().oneshot(request).await.expect("the router does not fail").into_parts();
     Answers { body, bytes: BytesMut::new(), headers: head.headers }
 }
 
 impl Answers {
+    /// The answer of a method that has one.
+    pub(crate) async fn only<A: Message + Default>(mut self) -> Result<A, Status> {
+        let answer = self.next().await?;
+        answer.ok_or_else(|| Status { code: Code::Other(0), text: "it ended without an answer".to_owned() })
+    }
+
     /// The next answer; `None` at the end.
-    pub(super) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, Status> {
+    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, Status> {
         loop {
             if let Some(message) = self.take() {
                 return Ok(Some(A::decode(message).expect("the server sends messages that its clients know")));

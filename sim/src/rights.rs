@@ -1,0 +1,120 @@
+//! Clients of both APIs that come with tokens, passwords or nothing, while an administrator changes users, roles and permissions. The rules are in
+//! [`quorate_check::rights`].
+
+mod auth;
+mod client;
+mod draw;
+mod etcd;
+mod memory;
+mod op;
+mod people;
+mod rest;
+mod rules;
+mod watch;
+
+use std::sync::Arc;
+
+use axum::Router;
+use quorate::{Health, Node};
+use quorate_core::StateMachine;
+use quorate_kv::Limits;
+use quorate_sim::plan::{Plan, Workload};
+use quorate_sim::platform::SimPlatform;
+use quorate_sim::run::ReportOf;
+use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
+use quorate_sim::{Recorded, SplitMix};
+
+use memory::Memory;
+use op::{Op, Operation, Outcome};
+pub use rules::REACHED;
+
+const OPERATIONS_MAX: u32 = 300;
+
+/// These clients, as a [`Subject`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rights;
+
+/// A run, and its verdict.
+pub type Report = ReportOf<Rights>;
+
+/// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
+pub fn run(plan: &Plan, trace_keep: usize) -> Report {
+    quorate_sim::run::run(&Rights, plan, trace_keep)
+}
+
+/// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
+pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
+    quorate_sim::run::record(&Rights, plan)
+}
+
+/// Shortens the bursts of a long workload: an operation has several requests, and the rules compare each with all changes.
+pub(crate) fn limit(workload: &mut Workload) {
+    let bursts = workload.clients * workload.bursts_ms.len() as u32;
+    workload.burst_ops = workload.burst_ops.min((OPERATIONS_MAX / bursts.max(1)).max(1));
+}
+
+impl Subject for Rights {
+    type Service = Router;
+    type Op = Op;
+    type Outcome = Outcome;
+    type Memory = Memory;
+
+    const NOT_APPLIED: Outcome = Outcome::Failed;
+    const FIRST_VERSION: u32 = quorate_kv::access::VERSION;
+
+    fn machine(&self) -> Arc<dyn StateMachine> {
+        Arc::new(quorate_kv::Kv)
+    }
+
+    fn serve(&self, node: &Node<SimPlatform>) -> Router {
+        quorate_server::app(node.clone(), Limits::default())
+    }
+
+    fn draw(&self, _workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
+        draw::draw(rng, serials)
+    }
+
+    fn hang(&self, op: Op, memory: &Memory, _workload: &Workload, rng: &mut SplitMix) -> Op {
+        memory.complete(op, rng)
+    }
+
+    fn remember(&self, memory: &mut Memory, op: &Op, outcome: &Outcome) {
+        memory.remember(op, outcome);
+    }
+
+    fn again(&self, op: Op, _workload: &Workload, serials: &mut Serials) -> Op {
+        draw::again(op, serials)
+    }
+
+    fn probe_write(&self, rng: &mut SplitMix, serials: &mut Serials) -> Op {
+        draw::probe_write(rng, serials)
+    }
+
+    fn probe_read(&self, _rng: &mut SplitMix, _serials: &mut Serials) -> Option<Op> {
+        Some(draw::probe_read())
+    }
+
+    fn is_write(op: &Op) -> bool {
+        op.lanes.iter().flatten().any(|call| call.request.is_write())
+    }
+
+    fn fate(outcome: &Outcome) -> Fate {
+        match outcome {
+            Outcome::Answered(_) => Fate::Done,
+            Outcome::Failed => Fate::NotApplied,
+            Outcome::Unknown => Fate::Unknown,
+        }
+    }
+
+    async fn ask(app: Router, op: Op) -> Answer<Outcome> {
+        Answer { outcome: client::ask(&app, &op).await, disk_full: false }
+    }
+
+    async fn probe(app: Router) -> Option<Health> {
+        crate::kv::Kv::probe(app).await
+    }
+
+    fn judge(&self, history: &[Operation], _log: &Applied) -> Judgement {
+        rules::judge(history)
+    }
+}
