@@ -52,7 +52,7 @@ impl<P: Platform> Store<P> {
         credentials: Option<Credentials>,
         origin: Origin,
     ) -> Result<Self, Error> {
-        let mut store = self.serving(Visitor { caller: None, origin });
+        let mut store = self.serving(Visitor { origin, ..Visitor::default() });
         if right == Right::Open {
             return Ok(store);
         }

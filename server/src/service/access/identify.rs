@@ -70,17 +70,18 @@ impl<P: Platform> Store<P> {
     }
 
     /// A store that requires no login ignores what is wrong: a proxy may pass on credentials of its own.
-    pub(super) async fn identify(&self, credentials: Credentials) -> Result<Option<Arc<Caller>>, Error> {
+    pub(super) async fn identify(&mut self, credentials: Credentials) -> Result<Option<Arc<Caller>>, Error> {
         let (name, password) = match credentials {
             Credentials::Token(text) => return self.by_token(&text).await,
             Credentials::Password { name, password } => (name, password),
         };
-        let Ok(mut view) = self.node.read(Consistency::Stale).await else { return Ok(None) };
+        let Ok(mut view) = self.node.read(Consistency::Stale).await else { return Ok(self.ignore(false)) };
         if !is_required(&view)? {
-            view = self.newest().await?.view;
-            if !is_required(&view)? {
-                return Ok(None);
+            let newest = self.newest().await?;
+            if !is_required(&newest.view)? {
+                return Ok(self.ignore(newest.is_confirmed));
             }
+            view = newest.view;
         }
         match self.verify(&name, &password, view).await {
             Ok(Verified { user, .. }) => Ok(Some(user_of(&name, Proof::Password(user.password_revision)))),
@@ -89,12 +90,17 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    async fn by_token(&self, text: &str) -> Result<Option<Arc<Caller>>, Error> {
+    fn ignore(&mut self, is_confirmed: bool) -> Option<Arc<Caller>> {
+        self.visitor.is_unsure = !is_confirmed;
+        None
+    }
+
+    async fn by_token(&mut self, text: &str) -> Result<Option<Arc<Caller>>, Error> {
         let key = self.guard.sessions.key(&[text]);
         if let Some(caller) = self.guard.sessions.find(&key) {
             return Ok(Some(caller));
         }
-        let Ok(Newest { view, is_confirmed }) = self.newest().await else { return Ok(None) };
+        let Ok(Newest { view, is_confirmed }) = self.newest().await else { return Ok(self.ignore(false)) };
         let is_signed = |token: &Token| {
             let user = view.query(|state| User::read(state, &token.name)).ok().flatten();
             user.is_some_and(|user| Token::verify(text, &user.secret, self.node.cluster_id()))
@@ -102,7 +108,7 @@ impl<P: Platform> Store<P> {
         let is_young = |token: &Token| view.now().saturating_sub(token.issued) < self.options.token_idle;
         let Some(token) = Token::parse(text).filter(is_young).filter(is_signed) else {
             return match is_required(&view)? {
-                false => Ok(None),
+                false => Ok(self.ignore(is_confirmed)),
                 true => Err(if is_confirmed { Barred::Revoked.into() } else { unconfirmed() }),
             };
         };
@@ -136,7 +142,7 @@ impl<P: Platform> Store<P> {
         let Newest { view, is_confirmed } = self.newest().await?;
         if !is_required(&view)? {
             attempt.excuse();
-            return Err(Denial::AuthNotEnabled.into());
+            return Err(if is_confirmed { Denial::AuthNotEnabled.into() } else { unconfirmed() });
         }
         if let Some(verified) = known(&view) {
             attempt.excuse();
@@ -167,7 +173,7 @@ fn is_required(view: &View) -> Result<bool, Error> {
     Ok(view.query(|state| Login::read(state).is_required)?)
 }
 
-fn unconfirmed() -> Error {
+pub(super) fn unconfirmed() -> Error {
     let why = "this node does not accept the login, and cannot ask a leader whether it is newer than what it knows; check it, or \
                try another node";
     Error::NotReady(why.to_owned())

@@ -66,6 +66,8 @@ impl<P: Platform> Guard<P> {
 pub(super) struct Visitor {
     caller: Option<Arc<Caller>>,
     origin: Origin,
+    /// Whether credentials were ignored for a state that no leader had confirmed.
+    is_unsure: bool,
 }
 
 /// A view to judge by.
@@ -78,7 +80,7 @@ struct Newest {
 impl<P: Platform> Store<P> {
     /// The same store, for what this node does by itself.
     pub(crate) fn as_node(&self) -> Self {
-        self.serving(Visitor { caller: Some(Arc::new(Caller::Node)), origin: Origin::default() })
+        self.serving(Visitor { caller: Some(Arc::new(Caller::Node)), ..Visitor::default() })
     }
 
     fn serving(&self, visitor: Visitor) -> Self {
@@ -94,7 +96,12 @@ impl<P: Platform> Store<P> {
     pub(crate) fn rights(&self, view: &View) -> Result<Rights, Error> {
         let rights = view.query(|state| Rights::of(state, self.caller()))?;
         self.note_login(rights.as_ref().map_or(true, Rights::is_asked));
-        Ok(rights?)
+        rights.map_err(|why| self.refusal(why))
+    }
+
+    /// Credentials that this node has not looked at may well be right.
+    fn refusal(&self, why: Barred) -> Error {
+        if self.visitor.is_unsure { identify::unconfirmed() } else { why.into() }
     }
 
     /// A state in which the caller may read these keys. It may have no history.
@@ -113,7 +120,7 @@ impl<P: Platform> Store<P> {
             let Some(barred) = Barred::from_response(&written.response) else { return Ok(written) };
             self.note_login(true);
             if signs || *self.caller() == Caller::Anonymous {
-                return Err(barred.into());
+                return Err(self.refusal(barred));
             }
             signs = true;
         }
