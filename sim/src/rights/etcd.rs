@@ -16,6 +16,8 @@ use crate::messages::{HeaderOnly, LeaseGrantRequest, LeaseId, LeaseKeys, LeaseTi
 
 /// Longer than any run.
 const LEASE_TTL_S: i64 = 100_000;
+/// What a node without a leader says to a credential that it does not know.
+const UNCONFIRMED: &str = "does not accept the login";
 
 /// Sends what is no watch.
 pub(super) async fn ask(app: &Router, call: &Call) -> Answer {
@@ -47,7 +49,7 @@ pub(super) fn refusal(status: Status) -> Answer {
     match status.code {
         Code::Other(_) => refusal_in_words(status.text),
         Code::ResourceExhausted if !status.text.ends_with("space exceeded") => Answer::Rejected(status.text),
-        _ if status.is_not_applied() => Answer::Failed,
+        _ if status.is_not_applied() || status.text.contains(UNCONFIRMED) => Answer::Failed,
         _ => Answer::Unknown,
     }
 }

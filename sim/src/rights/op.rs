@@ -85,7 +85,8 @@ impl Entry<'_> {
     pub(super) fn answer(&self, answer: Answer) -> Answer {
         let exchange = &mut self.told.exchanges()[self.index];
         if exchange.answered_ns == u64::MAX {
-            let is_lost_read = answer == Answer::Unknown && !exchange.request.is_write();
+            let is_lost_read =
+                answer == Answer::Unknown && (!exchange.request.is_write() || exchange.request == Request::LogIn);
             (exchange.answer, exchange.answered_ns) =
                 (if is_lost_read { Answer::Failed } else { answer }, global_now());
         } else if matches!(answer, Answer::Forbidden | Answer::Unauthenticated) {
