@@ -31,9 +31,9 @@ impl Once {
     }
 
     /// A number that is the same for all repeats of the request, and differs from that of any other.
-    pub(super) fn identity(&self) -> Option<u64> {
+    pub(super) fn identity(&self, caller: &Caller) -> Option<u64> {
         let named = self.0.as_ref()?;
-        hash([&named.key[..], &named.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
+        hash([&named.key_of(caller)[..], &named.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
     }
 
     pub(crate) fn is_named(&self) -> bool {
@@ -45,10 +45,10 @@ impl Once {
         self.0.as_ref().is_some_and(|named| named.is_replayed.load(Ordering::Relaxed))
     }
 
-    /// What to propose for a command or an action. Each user has names of his own.
+    /// What to propose for a command or an action.
     pub(super) fn wrap(&self, write: Bytes, choice: i64, caller: &Caller) -> Bytes {
         let Some(named) = &self.0 else { return write };
-        let key = caller.name().map_or_else(|| named.key.clone(), |user| hash([&named.key, user.as_bytes()]));
+        let key = named.key_of(caller);
         quorate_kv::Once { key, fingerprint: named.fingerprint.clone(), choice, write }.into_command()
     }
 
@@ -69,6 +69,13 @@ impl Once {
                 Err(Repeat::AnswerNotKept { revision, succeeded }.into())
             }
         }
+    }
+}
+
+impl Named {
+    /// Each user has names of his own.
+    fn key_of(&self, caller: &Caller) -> Bytes {
+        caller.name().map_or_else(|| self.key.clone(), |user| hash([&self.key, user.as_bytes()]))
     }
 }
 

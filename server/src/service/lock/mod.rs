@@ -67,7 +67,7 @@ pub(crate) enum Waited {
 impl<P: Platform> Store<P> {
     /// Waits for a lock. If the caller stops waiting, the place is given up.
     pub(crate) async fn lock(&self, bid: Bid, once: &Once) -> Result<Waited, Error> {
-        let identity = once.identity();
+        let identity = once.identity(self.caller());
         if identity.is_some() {
             // It changes nothing, and is refused if the key is that of another request. The queue says what a repeat gets: the first answer would
             // promise a lock that may be lost by now.
