@@ -1,6 +1,6 @@
 //! Where a request comes from. The HTTP server puts this into the extensions of every request; a router that is called in another way has none.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 /// See the [module](self).
@@ -14,3 +14,11 @@ pub(crate) struct Origin {
 /// In the extensions of a request that has come to an address with only metrics and probes. It needs no login.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Monitoring;
+
+/// What counts as one address for limits: a host may use all addresses of a /64 of IPv6.
+pub(crate) fn network_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
+    }
+}

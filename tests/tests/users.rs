@@ -76,6 +76,36 @@ fn the_operator_always_gets_in_and_nobody_else() {
 }
 
 #[test]
+fn a_node_that_has_missed_the_login_learns_nothing_from_the_others_for_a_stranger() {
+    let mut cluster = Cluster::started("missed-login", 3);
+    cluster.nodes[2].kill();
+    for (request, body) in [
+        ("POST /auth/users", json!({ "name": "root", "password": FIRST })),
+        ("PUT /auth/users/root/roles/root", json!({})),
+        ("PUT /auth", json!({ "enabled": true })),
+    ] {
+        assert!(send(&cluster, 0, "", request, &body.to_string()).status < 300, "{request}");
+    }
+    assert_eq!(send(&cluster, 0, &basic(FIRST), "GET /cluster/clients", "").json()["missing"], json!(["n3"]));
+    // Only n2 has the whole log, and it never gets to lead.
+    cluster.nodes.iter_mut().take(2).for_each(|node| assert!(node.stop(Signal::TERM).success()));
+    let mut patient = cluster.command(1);
+    patient.args(["--election-timeout-min-ms=50000", "--election-timeout-max-ms=75000"]);
+    cluster.nodes[1].start(patient);
+    assert_eq!(send(&cluster, 1, "", "GET /cluster/clients", "").status, 401);
+    cluster.start(2);
+    eventually("n3 reaches n2", DEADLINE, || {
+        let nodes = send(&cluster, 2, "", "GET /cluster/nodes", "");
+        let is_reached = |node: &Value| node["name"] == "n2" && node["status"] != "unreachable";
+        let is_over =
+            nodes.status == 401 || nodes.json()["nodes"].as_array().is_some_and(|all| all.iter().any(is_reached));
+        if is_over { Ok(()) } else { Err(nodes.text().to_owned()) }
+    });
+    let told = send(&cluster, 2, "", "GET /cluster/clients", "");
+    assert!(told.status == 401 || told.json()["missing"] == json!(["n1", "n2"]), "{}", told.text());
+}
+
+#[test]
 fn the_audit_log_says_who_did_what_and_no_file_has_a_secret() {
     let mut cluster = Cluster::new("audit", 1);
     start(&mut cluster, 0, FIRST, &["--log-level=trace"]);
@@ -88,6 +118,7 @@ fn the_audit_log_says_who_did_what_and_no_file_has_a_secret() {
         (&token, "PUT /kv/a", json!(1), 200),
         (&token, "PUT /cluster/limits", json!({ "txn_ops_max": 9 }), 200),
         (&token, "POST /v3/kv/compaction", json!({ "revision": 1 }), 200),
+        (&ann, "PUT /auth/users/root/password", json!({ "password": SECOND }), 403),
         (&ann, "GET /cluster/snapshot", json!({}), 403),
     ] {
         assert_eq!(send(&cluster, 0, who, request, &body.to_string()).status, status, "{request}");
@@ -113,6 +144,7 @@ fn the_audit_log_says_who_did_what_and_no_file_has_a_secret() {
         r#"root: PUT /cluster/limits ({"txn_ops_max":9}) true"#,
         r#"root: etcdserverpb.KV/Compact ({"revision":"1"}) true"#,
         "ann: password accepted (-) true",
+        "ann: user passwd (root) false",
         "ann: GET /cluster/snapshot (-) false",
     ];
     assert_eq!(Vec::from_iter(told), expected);

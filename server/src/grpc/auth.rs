@@ -117,12 +117,15 @@ async fn edit<P: Platform>(store: Store<P>, edit: Edit) -> Result<HeaderOnly, Er
     store.edit(edit).await.map(done)
 }
 
-/// A hash is in base64.
+/// A hash is in base64. Nobody logs in with an empty password.
 fn new_password(plain: String, hashed: &str) -> NewPassword {
-    if hashed.is_empty() || !plain.is_empty() {
-        return NewPassword::Plain(plain);
+    match (plain.is_empty(), hashed.is_empty()) {
+        (false, _) => NewPassword::Plain(plain),
+        (true, true) => NewPassword::None,
+        (true, false) => {
+            NewPassword::Hashed(String::from_utf8_lossy(&STANDARD.decode(hashed).unwrap_or_default()).into())
+        }
     }
-    NewPassword::Hashed(String::from_utf8_lossy(&STANDARD.decode(hashed).unwrap_or_default()).into_owned())
 }
 
 fn names<T>(named: Vec<(String, T)>) -> Vec<String> {

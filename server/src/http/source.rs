@@ -1,13 +1,14 @@
 //! What all connections from one address have in common.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Semaphore;
 
 use super::account::Held;
+use crate::origin::network_of;
 
 /// So many handshakes of an address may be under way whatever the others do.
 const HANDSHAKES_GRANTED: usize = 8;
@@ -63,14 +64,6 @@ impl Sources {
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Arc<Source>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// One host may use all addresses of a /64 of IPv6.
-fn network_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
     }
 }
 

@@ -20,6 +20,7 @@ pub(crate) async fn live<P: Platform>(State(api): State<Api<P>>) -> Result<&'sta
 /// or of too many voters, is full. `/cluster/nodes` shows which nodes these are.
 pub(crate) async fn ready<P: Platform>(State(api): State<Api<P>>) -> Result<&'static str, Problem> {
     api.node.health().ready.map_err(|why| Problem::new(Kind::NotReady, why))?;
+    api.store.check_has_root()?;
     if !api.caught_up.load(Ordering::Acquire) {
         let read = api.node.read(Consistency::Linearizable).await;
         read.map_err(|error| Problem::new(Kind::NotReady, format!("this node has not caught up yet: {error}")))?;

@@ -152,8 +152,7 @@ fn open_routes<P: Platform>(api: &Api<P>) -> Router {
 
 fn cluster_routes<P: Platform>(api: &Api<P>) -> Router {
     let user = Right::Login;
-    let [root, root_here, root_of_all, root_of_members] =
-        [Check::Service, Check::Node, Check::Leader, Check::Quorum].map(Right::Root);
+    let [root, root_here, root_of_members] = [Check::Service, Check::Node, Check::Quorum].map(Right::Root);
     Router::new()
         .route("/cluster/health", get(api.gate(user, status::get::<P>)))
         .route("/cluster/nodes", get(api.gate(user, cluster::nodes::<P>)))
@@ -164,10 +163,10 @@ fn cluster_routes<P: Platform>(api: &Api<P>) -> Router {
         .route("/cluster/history", get(api.gate(user, history::get::<P>)).put(api.gate(root, history::put::<P>)))
         .route("/cluster/limits", get(api.gate(user, limits::get::<P>)).put(api.gate(root, limits::put::<P>)))
         .route("/cluster/snapshot", get(api.gate(root, snapshot::get::<P>)))
-        .route("/cluster/slow", get(api.gate(root_of_all, insight::slow::<P>)))
-        .route("/cluster/clients", get(api.gate(root_of_all, insight::clients::<P>)))
+        .route("/cluster/slow", get(api.gate(root_here, insight::slow::<P>)))
+        .route("/cluster/clients", get(api.gate(root_here, insight::clients::<P>)))
         .route("/cluster/usage", get(api.gate(root, insight::usage::<P>)))
-        .route("/cluster/writers", get(api.gate(root_of_all, insight::writers::<P>)))
+        .route("/cluster/writers", get(api.gate(root_here, insight::writers::<P>)))
         .route("/cluster/log-level", get(api.gate(root_here, insight::log_level::<P>)))
         .route("/cluster/log-level", put(api.gate(root_here, insight::set_log_level::<P>)))
 }

@@ -30,7 +30,7 @@ impl<P: Platform> Store<P> {
         }
         let parts = self.node.backup(consistency).await?;
         // Afterwards, so that the rights are no older than the backup.
-        self.rights(&self.node.read(Consistency::Stale).await?)?.root()?;
+        self.read_as_root(Consistency::Stale).await?;
         Ok((parts, BackupNote { store: self.as_node(), backup }))
     }
 }

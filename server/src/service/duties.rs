@@ -1,18 +1,21 @@
-//! What the leader does for the store without a request: it admits the nodes of reserved seats, and compacts by revisions.
+//! What the leader does for the store without a request: it admits the nodes of reserved seats, compacts by revisions, and lets tokens age.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use openraft_rt::AsyncRuntime;
+use openraft_rt::{AsyncRuntime, Instant};
 use quorate::Consistency;
 use quorate::inside::Platform;
+use quorate_kv::access::Edit;
 
 use super::{Error, Roster, Store};
 
 const LOOKS_EVERY: Duration = Duration::from_millis(200);
 /// As etcd has it.
 const COMPACTS_EVERY: Duration = Duration::from_secs(300);
+/// A new leader forgets the time that no command has told. With each one, a token can get younger by this much.
+const TELLS_TIME_EVERY: Duration = Duration::from_secs(30);
 
 impl<P: Platform> Store<P> {
     /// Runs until the node stops.
@@ -22,7 +25,7 @@ impl<P: Platform> Store<P> {
     }
 
     async fn keep_seats(&self) {
-        let mut logged = BTreeSet::new();
+        let (mut logged, mut told) = (BTreeSet::new(), <P::Runtime as AsyncRuntime>::Instant::now());
         loop {
             P::Runtime::sleep(LOOKS_EVERY).await;
             if let Ok(view) = self.node.read(Consistency::Stale).await {
@@ -34,6 +37,10 @@ impl<P: Platform> Store<P> {
                 let obstacles = self.fill_seats().await.unwrap_or_default();
                 obstacles.difference(&logged).for_each(|obstacle| tracing::warn!("{obstacle}"));
                 logged = obstacles;
+                if self.may_ask() && told.elapsed() >= TELLS_TIME_EVERY {
+                    told = Instant::now();
+                    drop(self.write(Edit::Nothing(()).into_command()).await);
+                }
             }
         }
     }

@@ -76,6 +76,8 @@ async fn the_login_is_not_switched_on_before_root_can_get_in() {
     for uri in ["/auth/users/root", "/auth/users/root/roles/root"] {
         server.by(&root, "DELETE", uri, "").await.not_applied(409, "conflict");
     }
+    let mut emptied = server.stream(&root, "POST", "/v3/auth/user/changepw", r#"{"name": "root"}"#.into()).await;
+    assert!(next(&mut emptied).await.is_some_and(|answer| answer.contains("invalid auth management")));
     let backup = server.by(&root, "GET", "/cluster/snapshot", "").await.ok().body;
     let backup = String::from_utf8_lossy(&backup);
     assert!(backup.contains("$argon2id$v=19$m=19456,t=2,p=1$") && !backup.contains("é: x"));
@@ -165,6 +167,10 @@ async fn each_user_has_idempotency_keys_of_his_own() {
         let headers = [("authorization", &*basic(name, "secret")), ("idempotency-key", "1")];
         let answer = server.send_with("PUT", "/kv/k", &headers, "1").await.ok();
         assert_eq!(answer.header("idempotency-replayed").is_some(), is_replayed, "{name}");
+    }
+    for (name, status) in [("ann", 200), ("root", 409)] {
+        let headers = [("authorization", &*basic(name, "secret")), ("idempotency-key", "2")];
+        assert_eq!(server.send_with("POST", "/locks/k", &headers, r#"{"wait": 0}"#).await.status, status, "{name}");
     }
 }
 

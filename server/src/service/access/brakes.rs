@@ -4,7 +4,7 @@
 //! it is excused, so it does not help to hang up.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::Platform;
 use quorate_kv::access::NAME_BYTES_MAX;
 
+use crate::origin::network_of;
 use crate::service::Denial;
 
 /// So many failures cost no time: for one name, and for all names at an address.
@@ -99,13 +100,8 @@ impl<P: Platform> Brakes<P> {
 }
 
 impl Key {
-    /// One host has all addresses of a /64.
     fn of(address: Option<IpAddr>, name: &str) -> Self {
-        let address = address.map(|address| match address.to_canonical() {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            address => address,
-        });
-        Self { address, name: Some(name.bytes().take(NAME_BYTES_MAX).collect()) }
+        Self { address: address.map(network_of), name: Some(name.bytes().take(NAME_BYTES_MAX).collect()) }
     }
 
     fn pause(&self, failures: u32) -> Duration {

@@ -10,6 +10,7 @@ use quorate_kv::access::Barred;
 
 use super::Visitor;
 use super::identify::Credentials;
+use super::token::Token;
 use crate::origin::Origin;
 use crate::service::{Error, Store};
 
@@ -35,10 +36,8 @@ pub(crate) enum Right {
 pub(crate) enum Check {
     /// The service, in the state that it reads or changes.
     Service,
-    /// The gate, by the newest state that this node can get soon: the route is about this node alone.
+    /// The gate, by the newest state that this node can get soon: the route also works without a quorum.
     Node,
-    /// The gate, by a confirmed state if there is a leader: a node that is behind must not ask the others for a stranger.
-    Leader,
     /// The gate, by a state that a quorum confirms.
     Quorum,
 }
@@ -56,14 +55,16 @@ impl<P: Platform> Store<P> {
         if right == Right::Open {
             return Ok(store);
         }
-        if self.guard.awaits_root.load(Ordering::Acquire) {
+        if self.check_has_root().is_err() {
             Box::pin(self.wait_for_root()).await?;
         }
-        store.visitor.caller = match credentials {
+        // A proxy may pass on a token of its own. That needs no look at the state.
+        let is_foreign = |it: &Credentials| matches!(it, Credentials::Token(text) if Token::parse(text).is_none());
+        store.visitor.caller = match credentials.filter(|it| self.may_ask() || !is_foreign(it)) {
             Some(credentials) => Box::pin(store.identify(credentials)).await?,
             None => store.by_certificate(),
         };
-        let may_be_asked = self.guard.is_asked.load(Ordering::Relaxed);
+        let may_be_asked = self.may_ask();
         if may_be_asked || !matches!(right, Right::Permission | Right::Root(Check::Service)) {
             let checked = Box::pin(store.check(right, may_be_asked)).await;
             if let (Right::Root(_), Err(refusal @ Error::Barred(Barred::NotPermitted))) = (right, &checked) {
@@ -79,12 +80,8 @@ impl<P: Platform> Store<P> {
             rights if matches!(right, Right::Root(_)) => Ok(rights.root()?),
             _ => Ok(()),
         };
-        if right == Right::Root(Check::Quorum) || (right == Right::Root(Check::Leader) && self.node.is_led()) {
-            match self.read_timed(Consistency::Linearizable).await {
-                Ok(view) => return judge(&view),
-                Err(error) if right == Right::Root(Check::Quorum) || self.node.is_led() => return Err(error.into()),
-                Err(_) => {}
-            }
+        if right == Right::Root(Check::Quorum) {
+            return judge(&self.read_timed(Consistency::Linearizable).await?);
         }
         let own = match self.node.read(Consistency::Stale).await {
             Ok(view) => judge(&view),
@@ -100,14 +97,20 @@ impl<P: Platform> Store<P> {
         if is_left_to_service { Ok(()) } else { judge(&newest.view) }
     }
 
+    /// Fails while this node is still to give root a password.
+    pub(crate) fn check_has_root(&self) -> Result<(), Error> {
+        let why =
+            "this node has --root-password-file, and serves nobody until its cluster has made root; its log says more";
+        if self.guard.awaits_root.load(Ordering::Acquire) { Err(Error::NotReady(why.to_owned())) } else { Ok(()) }
+    }
+
     async fn wait_for_root(&self) -> Result<(), Error> {
         let made = async {
-            while self.guard.awaits_root.load(Ordering::Acquire) {
+            while self.check_has_root().is_err() {
                 P::Runtime::sleep(LOOKS_EVERY).await;
             }
         };
-        let why =
-            "this node has --root-password-file, and serves nobody until its cluster has made root; its log says more";
-        P::Runtime::timeout(ROOT_WITHIN, made).await.map_err(|_| Error::NotReady(why.to_owned()))
+        drop(P::Runtime::timeout(ROOT_WITHIN, made).await);
+        self.check_has_root()
     }
 }

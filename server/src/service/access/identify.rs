@@ -8,14 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate::inside::Platform;
 use quorate::{Consistency, View};
-use quorate_kv::access::{Barred, Caller, Edit, Login, Proof, User};
+use quorate_kv::access::{Barred, Caller, Login, Proof, User};
 
 use super::Newest;
 use super::token::Token;
 use crate::service::{Denial, Error, Store};
-
-/// A new leader forgets the time that no command has told. A token lives longer by this much at most.
-const UNTOLD_MAX: Duration = Duration::from_secs(10);
 
 /// What a request brings to show who sends it. It has no `Debug`.
 pub(crate) enum Credentials {
@@ -27,8 +24,6 @@ pub(crate) enum Credentials {
 struct Verified {
     user: User,
     now: Duration,
-    /// How much of that time no command has told.
-    untold: Duration,
 }
 
 impl Credentials {
@@ -53,11 +48,7 @@ impl<P: Platform> Store<P> {
         if !is_required(&view)? {
             return Err(if is_confirmed { Denial::AuthNotEnabled.into() } else { unconfirmed() });
         }
-        let Verified { user, now, untold } = self.verify(name, password, view).await?;
-        if is_confirmed && untold > UNTOLD_MAX {
-            // A full disk must not keep the operator out.
-            drop(self.as_node().write(Edit::Nothing(()).into_command()).await);
-        }
+        let Verified { user, now } = self.verify(name, password, view).await?;
         let token = Token { name: name.to_owned(), revision: user.secret_revision, issued: now };
         let text = token.signed(&user.secret, self.node.cluster_id());
         self.guard.sessions.add(self.guard.sessions.key(&[&text]), user_of(name, Proof::Token(token.revision)));
@@ -124,8 +115,7 @@ impl<P: Platform> Store<P> {
     async fn verify(&self, name: &str, password: &str, view: View) -> Result<Verified, Error> {
         let (sessions, brakes, address) = (&self.guard.sessions, &self.guard.brakes, self.visitor.origin.address);
         let key = sessions.key(&[name, password]);
-        let verified =
-            |view: &View, user| Verified { user, now: view.now(), untold: view.now().saturating_sub(view.time()) };
+        let verified = |view: &View, user| Verified { user, now: view.now() };
         let known = |view: &View| {
             let (caller, user) = (sessions.find(&key)?, view.query(|state| User::read(state, name)).ok()??);
             matches!(*caller, Caller::User { proof: Proof::Password(at), .. } if at == user.password_revision)

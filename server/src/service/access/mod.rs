@@ -111,9 +111,21 @@ impl<P: Platform> Store<P> {
         Ok(view)
     }
 
+    /// A state in which the caller is root.
+    pub(super) async fn read_as_root(&self, consistency: Consistency) -> Result<View, Error> {
+        let view = self.node.read(consistency).await?;
+        self.rights(&view)?.root()?;
+        Ok(view)
+    }
+
+    /// A question to other members in the name of the caller, if the store asks for that.
+    pub(super) fn signed(&self, question: Bytes) -> Bytes {
+        if self.may_ask() { self.caller().sign(question) } else { question }
+    }
+
     /// Has a command committed in the name of the caller. It is signed only if the store asks: older programs know no signature.
     pub(super) async fn write(&self, command: Bytes) -> Result<Written, Error> {
-        let mut signs = self.guard.is_asked.load(Ordering::Relaxed);
+        let mut signs = self.may_ask();
         loop {
             let written =
                 self.write_timed(if signs { self.caller().sign(command.clone()) } else { command.clone() }).await?;
@@ -126,9 +138,14 @@ impl<P: Platform> Store<P> {
         }
     }
 
+    /// Whether a login was required at the last look.
+    pub(super) fn may_ask(&self) -> bool {
+        self.guard.is_asked.load(Ordering::Relaxed)
+    }
+
     pub(super) fn note_login(&self, is_asked: bool) {
         // All threads read this at each request.
-        if self.guard.is_asked.load(Ordering::Relaxed) != is_asked {
+        if self.may_ask() != is_asked {
             self.guard.is_asked.store(is_asked, Ordering::Relaxed);
         }
     }

@@ -85,14 +85,27 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn add_user(&self, name: String, password: NewPassword) -> Result<ResponseHeader, Error> {
-        self.look(Rights::root, |_| Ok(())).await?;
+        self.check_early("user add", &name, Rights::root).await?;
         self.edit(Edit::AddUser(self.secrets(name, password).await?)).await
     }
 
     pub(crate) async fn set_password(&self, name: String, password: NewPassword) -> Result<ResponseHeader, Error> {
-        // Who may not, shall not make the node hash.
-        self.look(|rights| rights.password_of(&name), |_| Ok(())).await?;
+        self.check_early("user passwd", &name, |rights| rights.password_of(&name)).await?;
         self.edit(Edit::SetPassword(self.secrets(name, password).await?)).await
+    }
+
+    /// Who may not, shall not make the node hash.
+    async fn check_early(
+        &self,
+        action: &str,
+        name: &str,
+        check: impl FnOnce(&Rights) -> Result<(), Barred>,
+    ) -> Result<(), Error> {
+        let checked = self.look(check, |_| Ok(())).await;
+        if let Err(refusal @ Error::Barred(Barred::NotPermitted)) = &checked {
+            self.audit(self.caller().name(), action, name, Some(&refusal.to_string()));
+        }
+        checked.map(drop)
     }
 
     pub(crate) async fn end_tokens(&self, name: String) -> Result<ResponseHeader, Error> {

@@ -81,8 +81,7 @@ impl<P: Platform> Store<P> {
 
     /// Reads all keys below a prefix, and the whole history. It does not let a history begin.
     pub(crate) async fn growth(&self, prefix: Vec<u8>, consistency: Consistency) -> Result<Growth, Error> {
-        let view = self.node.read(consistency).await?;
-        self.rights(&view)?.root()?;
+        let view = self.read_as_root(consistency).await?;
         let (revision, begins) = view.query(|state| {
             (quorate_kv::revision(state), quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)))
         })?;

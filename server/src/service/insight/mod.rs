@@ -47,7 +47,7 @@ impl<P: Platform> Store<P> {
     /// Lets this node answer the questions of all members.
     pub(crate) fn answer_insight(&self) {
         let clients = |store: Self, (): ()| async move { store.witness().map(Witness::clients).unwrap_or_default() };
-        self.answer(CLIENTS, clients);
+        self.answer_root(CLIENTS, clients);
         self.answer_slow();
         self.answer_writers();
     }

@@ -22,7 +22,7 @@ struct Slow {
 
 impl<P: Platform> Store<P> {
     pub(super) fn answer_slow(&self) {
-        self.answer(SLOW, |store: Self, (): ()| async move {
+        self.answer_root(SLOW, |store: Self, (): ()| async move {
             let forwarded = store.node.slow_forwarded().writes().into_iter();
             Slow {
                 requests: store.witness().map(Witness::slow_requests).unwrap_or_default(),

@@ -6,7 +6,7 @@ use quorate_kv::LastChange;
 use serde::{Deserialize, Serialize};
 
 use super::witness::{WRITERS_KEPT, Writer};
-use crate::service::Store;
+use crate::service::{Error, Store};
 
 const WRITERS: &str = "writers";
 
@@ -42,7 +42,7 @@ struct Memories {
 
 impl<P: Platform> Store<P> {
     pub(super) fn answer_writers(&self) {
-        self.answer(WRITERS, |store: Self, revisions: Vec<u64>| async move {
+        self.answer_root(WRITERS, |store: Self, revisions: Vec<u64>| async move {
             let begins_after = store.witness().map(|_| store.insight.samples.first().unwrap_or(u64::MAX));
             let writers = store.witness().map(|witness| witness.writers(&revisions)).unwrap_or_default();
             Memory { begins_after, writers }
@@ -50,12 +50,12 @@ impl<P: Platform> Store<P> {
     }
 
     /// `None` if the key is not there, and the history does not have its deletion.
-    pub(crate) async fn last_change(&self, key: &[u8], read: Consistency) -> Result<Option<LastChange>, ReadError> {
-        self.node.read(read).await?.query(|state| quorate_kv::last_change(state, key))
+    pub(crate) async fn last_change(&self, key: &[u8], read: Consistency) -> Result<Option<LastChange>, Error> {
+        Ok(self.read_as_root(read).await?.query(|state| quorate_kv::last_change(state, key))?)
     }
 
-    pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<Writers, ReadError> {
-        let (current, leases) = leases_deleted(self.node.read(read).await?, revisions)?;
+    pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<Writers, Error> {
+        let (current, leases) = leases_deleted(self.read_as_root(read).await?, revisions)?;
         let mut memories = Memories::default();
         for heard in self.ask_all::<Memory>(WRITERS, revisions).await {
             match heard.answer {
