@@ -7,7 +7,7 @@ hex='+([0-9a-f])' number='+([0-9])'
 # Asks $endpoints, or only the node $at.
 ctl() {
     local where="$endpoints"
-    [ -z "${at:-}" ] || where="http://${api[$at]}"
+    [ -z "${at:-}" ] || where="$scheme://${api[$at]}"
     timeout "${patience:-30}" "$etcdctl" --endpoints "$where" --dial-timeout 10s --command-timeout 20s "$@"
 }
 
