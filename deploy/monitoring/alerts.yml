@@ -139,6 +139,26 @@ groups:
           summary: "{{ $labels.job }} has no backup from the last 26 hours."
           action: Run `quorate backup` now. Then repair the job that should run it every day.
 
+  - name: quorate-certificates
+    rules:
+      - alert: QuorateCertificateExpires
+        expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 3 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          action: >-
+            Replace its files; the node needs no restart. `quorate tls renew` makes new ones, if `quorate tls init` made the old.
+
+      - alert: QuorateCertificateExpiresNow
+        expr: quorate_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} expires within 3 days, or has expired. New connections then fail."
+          action: >-
+            Replace its files at once; the node needs no restart. `quorate tls renew` makes new ones, if `quorate tls init` made the old.
+
   - name: quorate-capacity
     rules:
       - alert: QuorateMemberTooSlow

@@ -138,3 +138,19 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 28h, exp_samples: []}
       - {expr: *firing, eval_time: 30h, exp_samples: [{labels: '{alertname="QuorateBackupOld"}', value: 1}]}
+
+  - name: certificates have 15 days, 13 days, 2 days and nothing left
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate", instance="a", kind="peer"}', values: 1296000x19}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate", instance="b", kind="peer"}', values: 1123200x19}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate", instance="c", kind="client"}', values: 172800x19}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate", instance="d", kind="peer-ca"}', values: 0x19}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="QuorateCertificateExpires", instance="b"}', value: 1}
+          - {labels: '{alertname="QuorateCertificateExpiresNow", instance="c"}', value: 1}
+          - {labels: '{alertname="QuorateCertificateExpiresNow", instance="d"}', value: 1}
