@@ -2,10 +2,12 @@
 
     kubelet.py API_SERVER BINARY
 
-A pod named NAME-N gets the address 127.0.1.N+1, and a volume claim is a folder in ./volumes. A pod does not run while there is a file
-./broken/POD. The file ./events gets a line whenever a pod that runs is stopped on request: its name, and how many others were ready.
+A pod named NAME-N gets the address 127.0.1.N+1, and a volume claim or a secret is a folder in ./volumes. A pod does not run while there is a
+file ./broken/POD. The file ./events gets a line whenever a pod that runs is stopped on request: its name, and how many others were ready.
+./POD.env has the variables of a pod.
 """
 
+import base64
 import json
 import os
 import ssl
@@ -16,7 +18,7 @@ import urllib.request
 
 server, binary = sys.argv[1:]
 PODS = "/api/v1/namespaces/default/pods"
-# The API server of the test has signed its own certificate.
+# The API server of the test has signed its own certificate, and a kubelet checks none when it probes.
 opener = urllib.request.build_opener(
     urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
 )
@@ -34,13 +36,34 @@ def address(pod):
     return f"127.0.1.{int(pod['metadata']['name'].rsplit('-', 1)[1]) + 1}"
 
 
+def mount_secret(source):
+    """As a kubelet does: each file is a link through `..data`, and that link is replaced when the secret changes."""
+    secret = call("GET", f"/api/v1/namespaces/default/secrets/{source['secretName']}")
+    folder, version = f"volumes/{source['secretName']}", f"..{secret['metadata']['resourceVersion']}"
+    if not os.path.exists(f"{folder}/{version}"):
+        os.makedirs(f"{folder}/{version}")
+        for name, data in secret["data"].items():
+            with open(f"{folder}/{version}/{name}", "wb") as file:
+                file.write(base64.b64decode(data))
+                os.fchmod(file.fileno(), source["defaultMode"])
+            if not os.path.islink(f"{folder}/{name}"):
+                os.symlink(f"..data/{name}", f"{folder}/{name}")
+        os.symlink(version, f"{folder}/..new")
+        os.replace(f"{folder}/..new", f"{folder}/..data")
+
+
+def folder_of(volume):
+    name = volume["secret"]["secretName"] if "secret" in volume else volume["persistentVolumeClaim"]["claimName"]
+    return f"volumes/{name}"
+
+
 def start(pod):
     name, (container,) = pod["metadata"]["name"], pod["spec"]["containers"]
-    claims = {volume["name"]: volume["persistentVolumeClaim"]["claimName"] for volume in pod["spec"]["volumes"]}
+    folders = {volume["name"]: folder_of(volume) for volume in pod["spec"]["volumes"]}
 
     def here(value):
         for mount in container["volumeMounts"]:
-            folder = f"volumes/{claims[mount['name']]}"
+            folder = folders[mount["name"]]
             os.makedirs(folder, exist_ok=True)
             if value.startswith(mount["mountPath"]):
                 return folder + value.removeprefix(mount["mountPath"])
@@ -49,6 +72,8 @@ def start(pod):
     # The timeouts suit a busy machine.
     variables = {"QUORATE_ELECTION_TIMEOUT_MIN_MS": "1000", "QUORATE_ELECTION_TIMEOUT_MAX_MS": "2000"}
     variables |= {variable["name"]: here(variable.get("value", name)) for variable in container.get("env", [])}
+    with open(f"{name}.env", "w") as file:
+        file.writelines(f"{key}={value}\n" for key, value in variables.items())
     with open(f"{name}.log", "a") as log:
         return subprocess.Popen([binary, *map(here, container.get("args", []))], env=variables, stdout=log, stderr=log)
 
@@ -60,7 +85,7 @@ def is_ready(pod):
     probe = container["readinessProbe"]["httpGet"]
     (port,) = (port["containerPort"] for port in container["ports"] if port["name"] == probe["port"])
     try:
-        return opener.open(f"http://{address(pod)}:{port}{probe['path']}", timeout=2).status == 200
+        return opener.open(f"{probe['scheme'].lower()}://{address(pod)}:{port}{probe['path']}", timeout=2).status == 200
     except OSError:
         return False
 
@@ -89,6 +114,9 @@ def end(pod, pods):
 def tend(pod):
     name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
     process = processes.get(uid)
+    for volume in pod["spec"]["volumes"]:
+        if "secret" in volume:
+            mount_secret(volume["secret"])
     if "nodeName" not in pod["spec"]:
         call("POST", f"{PODS}/{name}/binding", {"metadata": {"name": name}, "target": {"name": "machine"}})
     elif os.path.exists(f"broken/{name}"):

@@ -11,12 +11,13 @@ make_root() {
 }
 
 # systemd needs the right to mount, for its own control groups and for the sandbox of the unit. The network has no way out.
+# Credentials need a shared /run, which systemd arranges by itself only outside of containers.
 start_host() { # <name>
     containers+=("$project-$1")
     docker run --detach --name "$project-$1" --hostname "$1" --network "$project" --network-alias "$1" --env container=docker \
         --cap-add SYS_ADMIN --security-opt apparmor=unconfined --cgroupns private --tmpfs /run --tmpfs /run/lock \
         --volume "$packages:/packages:ro" "$project-host" \
-        sh -c 'mount -t cgroup2 none /sys/fs/cgroup || mount -o remount,rw /sys/fs/cgroup; exec /lib/systemd/systemd'
+        sh -c 'mount -t cgroup2 none /sys/fs/cgroup || mount -o remount,rw /sys/fs/cgroup; mount --make-shared /run; exec /lib/systemd/systemd'
 }
 
 on() { # <host> <commands>
@@ -39,7 +40,7 @@ first_start() {
         eventually 60 on "$host" 'systemctl is-active multi-user.target' || fail "systemd runs on $host"
         must "$host installs the package" on "$host" 'dpkg -i /packages/quorate_*.deb'
         must "that starts nothing" is "$host" ActiveState inactive
-        on "$host" "sed -i -E -e '/STATE=/! s/^#QUORATE/QUORATE/; s/NAME=n1/NAME=$host/; s/10\.0\.0\./n/g' /etc/quorate.env"
+        on "$host" "sed -i -E -e '/(STATE|DIR|FILE)=/! s/^#QUORATE/QUORATE/; s/NAME=n1/NAME=$host/; s/10\.0\.0\./n/g' /etc/quorate.env"
         on "$host" 'printf "QUORATE_ELECTION_TIMEOUT_M%s\n" IN_MS=1000 AX_MS=2000 >>/etc/quorate.env'
     done
     must "systemd has no remark on the unit" on n1 'said=$(systemd-analyze verify --man=no quorate.service 2>&1); echo "$said"; [ -z "$said" ]'
@@ -85,6 +86,28 @@ life_of_the_package() {
         systemctl start quorate; quorate ready'
 }
 
+# A new cluster, as docs/src/operations/install.md says.
+with_tls_and_login() {
+    local host client='--api https://localhost:8080 --cacert /etc/quorate/tls/ca.pem'
+    on n1 'cd /root; quorate tls init --dir tls --node n1 --node n2 --node n3; echo "a password of the test" >tls/root-password' >/dev/null
+    docker exec "$project-n1" tar -cC /root tls >tls.tar
+    docker exec "$project-n1" cat /etc/quorate.env >quorate.env
+    for host in n1 n2 n3; do on "$host" 'systemctl stop quorate; rm -r /var/lib/quorate/data'; done
+    for host in n1 n2 n3; do
+        docker exec --interactive "$project-$host" tar -xC /root <tls.tar
+        sed -E "/(DIR|FILE)=/ s/^#//; s/NAME=n1/NAME=$host/" quorate.env | docker exec --interactive "$project-$host" tee /etc/quorate.env >/dev/null
+        must "$host starts with TLS and login" on "$host" "cd /root/tls
+            install -D -g quorate -m 640 -t /etc/quorate/tls ca.pem $host.pem $host-key.pem
+            install -m 600 root-password /etc/quorate/
+            mkdir -p /etc/systemd/system/quorate.service.d
+            { echo [Service]; grep -o 'LoadCredential=.*' /etc/quorate.env; } >/etc/systemd/system/quorate.service.d/override.conf
+            systemctl daemon-reload; systemctl start quorate || ! journalctl --unit quorate --lines 10"
+    done
+    for host in n1 n2 n3; do must "$host gets ready" eventually 60 is "$host" StatusText ready; done
+    must "root writes a key" eventually 60 on n2 "quorate put a 1 $client --user root --password-file /etc/quorate/root-password"
+    must "nobody reads it without a login" on n2 "quorate get a $client && exit 1; [ \$? = 26 ]"
+}
+
 step_systemd() {
     has_docker "the package under systemd" || return 0
     install_once host "Debian with systemd, which needs root and debootstrap" make_root
@@ -93,4 +116,5 @@ step_systemd() {
     first_start
     restarts
     life_of_the_package
+    with_tls_and_login
 }

@@ -24,6 +24,7 @@ fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
 
 const NODES: &str = "deploy/kubernetes/quorate.yaml";
 const BACKUP: &str = "deploy/kubernetes/backup.yaml";
+const WITH_TLS: &str = "deploy/kubernetes-tls/kustomization.yaml";
 
 /// The versions of Kubernetes to check: the oldest that has all fields, and the newest that the tool knows.
 const VERSIONS: [&str; 2] = ["1.30.0", "1.37.0"];
@@ -48,7 +49,7 @@ fn the_schemas_have_every_field() {
 
 #[test]
 fn its_variables_are_flags_of_ours() {
-    let manifest = read(NODES);
+    let manifest = read(NODES) + &read(WITH_TLS);
     let mut command = quorate();
     command.arg("--help");
     let help = String::from_utf8(output(command).stdout).expect("UTF-8");
