@@ -39,6 +39,9 @@ impl Use {
     }
 }
 
+/// An address that holds no more than this for [`Use::Exchange`] has twice the limit. So it takes about fifty others to keep it out, not five.
+const GRANTED_TO_ADDRESS_BYTES: usize = 2 << 20;
+
 /// Bytes for each use. Threads that claim at the same moment may each pass a limit by one claim.
 #[derive(Debug, Default)]
 pub(super) struct Held([AtomicUsize; 4]);
@@ -79,7 +82,9 @@ impl Account {
 
     /// Takes so many more bytes for [`Use::Exchange`], if all of them fit. They count until [`Account::release`].
     pub(super) fn reserve(&self, bytes: usize) -> bool {
-        let fits = self.load(Use::Exchange).saturating_add(bytes) <= Use::Exchange.bytes_max();
+        let is_modest = self.of_address.bytes(Use::Exchange).saturating_add(bytes) <= GRANTED_TO_ADDRESS_BYTES;
+        let bytes_max = Use::Exchange.bytes_max() * if is_modest { 2 } else { 1 };
+        let fits = self.load(Use::Exchange).saturating_add(bytes) <= bytes_max;
         if fits {
             self.add(Use::Exchange, bytes);
         }
@@ -157,11 +162,11 @@ mod tests {
     }
 
     #[test]
-    fn an_address_gets_two_thirds_of_what_the_others_leave() {
+    fn an_address_gets_two_thirds_of_what_the_others_leave_and_a_little_in_any_case() {
         let all = Arc::new(Held::default());
-        let accounts = [(); 4].map(|()| Account::new(all.clone(), Arc::default()));
+        let accounts = [(); 8].map(|()| Account::new(all.clone(), Arc::default()));
         let mib = accounts.each_ref().map(|account| (0..100).take_while(|_| account.reserve(1 << 20)).count());
-        assert_eq!(mib, [64, 21, 7, 2]);
+        assert_eq!(mib, [64, 21, 7, 2, 2, 2, 2, 2]);
         accounts.iter().for_each(|account| account.release());
         assert_eq!(all.bytes(Use::Exchange), 0);
     }
