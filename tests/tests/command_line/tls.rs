@@ -51,6 +51,14 @@ fn certificates_are_added_and_never_overwritten() {
     sh.fails("quorate tls show sums", 1, "sums");
     sh.ok("quorate tls init --dir other && cp other/default* tls");
     sh.fails("quorate tls renew", 21, "tls/default.pem was not made");
+    // A CA of the same name is another CA.
+    let subject = sh.ok("openssl x509 -in tls/ca.pem -noout -subject -nameopt compat | cut -d= -f2-");
+    sh.ok(&format!(
+        "openssl req -x509 -new -key other/ca-key.pem -subj '{subject}' -out twin.crt && \
+         openssl req -x509 -new -key tls/monkey-key.pem -subj /CN=monkey -CA twin.crt -CAkey other/ca-key.pem \
+         -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:n1 -out tls/monkey.pem"
+    ));
+    sh.fails("quorate tls renew monkey", 21, "tls/monkey.pem was not made");
     sh.fails("cp other/ca-key.pem tls; quorate tls init --client bob", 1, "is the key of no CA");
     sh.fails("rm tls/ca-key.pem; quorate tls init --client bob", 1, "tls/ca-key.pem is missing");
 }

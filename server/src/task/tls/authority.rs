@@ -1,5 +1,6 @@
 //! A CA: makes one, and signs with it. All keys are ECDSA on P-256, which every client and browser takes.
 
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
@@ -11,6 +12,7 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use x509_parser::parse_x509_certificate;
 
 use super::directory::{read_key, write_certificates, write_key};
 use super::holder::Holder;
@@ -85,6 +87,17 @@ impl Authority {
         params.extended_key_usages.extend(holder.is_node().then_some(ExtendedKeyUsagePurpose::ServerAuth));
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         Ok(params.signed_by(key, &self.issuer).map_err(failed)?.pem())
+    }
+
+    /// Whether a CA of the file has signed the first certificate at `path`, however long ago.
+    pub(super) fn has_signed(files: &Pair, path: &Path) -> Result<bool, AdminError> {
+        let der = CertificateDer::from_pem_file(path)
+            .map_err(|error| AdminError::new(format!("{}: {error}", path.display())))?;
+        let Ok((_, signed)) = parse_x509_certificate(&der) else { return Ok(false) };
+        let is_signer = |ca: &CertificateDer<'_>| {
+            parse_x509_certificate(ca).is_ok_and(|(_, ca)| signed.verify_signature(Some(ca.public_key())).is_ok())
+        };
+        Ok(bundle(files)?.iter().any(is_signer))
     }
 
     /// Makes this CA the only one that is trusted.

@@ -83,9 +83,9 @@ impl Renew {
                 return Err(AdminError::new(format!("there is no {file}; `quorate tls init` makes it"))
                     .with_code(code::NOT_FOUND));
             }
-            // Whoever can put a file here must not get it signed for another name than that of the file.
+            // Whoever can put a file here must not get it signed unless it was signed before, with the name of the file.
             let old = read_certificate(&pair.cert)?;
-            let is_ours = ca.others.iter().chain([&ca.certificate]).any(|ca| ca.subject == old.issuer);
+            let is_ours = Authority::has_signed(&dir.ca(), &pair.cert)?;
             if old.is_ca || !is_ours || old.common_name.as_ref() != Some(name) {
                 let line =
                     format!("{file} was not made by `quorate tls init` with this CA; move it away, or name the others");
