@@ -239,6 +239,10 @@ impl<P: Platform> MemberChanges<P> {
                 );
             }
             _ if cluster == ClusterId::NONE => return not_ready("this node belongs to no cluster itself"),
+            // Its certificate was checked for the name of its handshake.
+            MemberAction::Join { member, .. } if from.cluster_id == ClusterId::NONE && member.name != from.name => {
+                return invalid("a node joins under the name with which it greets");
+            }
             MemberAction::Join { id, member, listed_as }
                 if from.cluster_id == ClusterId::NONE && from.node_id == id && !self.lists(&member, &listed_as) =>
             {

@@ -89,12 +89,15 @@ async fn answer(socket: &mut Socket) -> io::Result<Word> {
     })
 }
 
-/// The text of the refusal that comes next, if one does.
+/// The text of the refusal that comes next, if one does. It is a stranger's, and goes into a line of the log.
 async fn reason(socket: &mut Socket) -> Option<String> {
     let mut buf = BytesMut::new();
     loop {
         if let Some(frame) = decode_frame(&mut buf, HANDSHAKE_BYTES_MAX).ok()? {
-            return Refusal::decode(frame.payload).ok().filter(|_| frame.kind == FrameKind::Refused).map(|it| it.text);
+            return Refusal::decode(frame.payload)
+                .ok()
+                .filter(|_| frame.kind == FrameKind::Refused)
+                .map(|it| it.text.replace(char::is_control, " "));
         }
         socket.read_buf(&mut buf).await.ok().filter(|count| *count > 0)?;
     }
