@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::wire::{
-    MemberAction, MemberDone, MemberRefusal, MemberRequest, Reason, RefusalKind, Response, WriteError,
+    MemberAction, MemberDone, MemberRefusal, MemberRequest, NAME_BYTES_MAX, Reason, RefusalKind, Response, WriteError,
 };
 use quorate_core::{ClusterId, LogId, Member, NodeId};
 
@@ -239,8 +239,12 @@ impl<P: Platform> MemberChanges<P> {
                 );
             }
             _ if cluster == ClusterId::NONE => return not_ready("this node belongs to no cluster itself"),
-            // Its certificate was checked for the name of its handshake.
-            MemberAction::Join { member, .. } if from.cluster_id == ClusterId::NONE && member.name != from.name => {
+            // Its certificate was checked for the name of its handshake, where a long one is cut.
+            MemberAction::Join { member, .. }
+                if from.cluster_id == ClusterId::NONE
+                    && member.name != from.name
+                    && member.name.len() <= NAME_BYTES_MAX =>
+            {
                 return invalid("a node joins under the name with which it greets");
             }
             MemberAction::Join { id, member, listed_as }
