@@ -99,8 +99,7 @@ impl<P: Platform> Store<P> {
 
     /// Fails while this node is still to give root a password.
     pub(crate) fn check_has_root(&self) -> Result<(), Error> {
-        let why =
-            "this node has --root-password-file, and serves nobody until its cluster has made root; its log says more";
+        let why = "this node has --root-password-file, and serves nobody until a quorum has given root that password; its log says more";
         if self.guard.awaits_root.load(Ordering::Acquire) { Err(Error::NotReady(why.to_owned())) } else { Ok(()) }
     }
 

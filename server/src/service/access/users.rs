@@ -124,6 +124,9 @@ impl<P: Platform> Store<P> {
     }
 
     async fn keep_trying(self, root: RootPassword) {
+        if root.resets {
+            tracing::warn!("--reset-root-password needs a quorum, and no client is served here until then");
+        }
         let mut told = None;
         while let Err(error) = self.try_with_root(&root).await {
             if matches!(error, Error::NotReady(_)) && told.as_ref() != Some(&error) {

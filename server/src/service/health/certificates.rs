@@ -39,7 +39,10 @@ fn finding(node: &str, Validity { kind, from_s, until_s, problem, .. }: &Validit
         Some(kind) => {
             (format!("The CA that {node} trusts for {kind}s"), "Add a new CA to its file, and issue new certificates")
         }
-        None => (format!("The {kind} certificate of {node}"), "Renew it, and replace its files"),
+        None => (
+            format!("The certificate that {node} shows to {kind}s"),
+            "Renew it (`quorate tls renew`), and replace its files",
+        ),
     };
     let (verdict, reason) = match (notice, problem) {
         (Some((verdict, ..)), _) if left_s == 0 => (verdict, format!("{what} expired on {}.", date(*until_s))),
