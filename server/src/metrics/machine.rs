@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate::{Bytes, Context, StateMachine, StateMut, StateRef};
 use quorate_kv::api::{Response, TxnResponse};
-use quorate_kv::{Answer, Done, Kv, Outcome};
+use quorate_kv::{Answer, Done, Kv, Outcome, Reply};
 
 use super::page::Page;
 
@@ -60,12 +60,17 @@ impl CountingKv {
     fn count(&self, answer: &Bytes) {
         let counter = match Answer::decode(answer) {
             Ok(Answer { outcome: Ok(Done::Txn(txn)), .. }) => (self.count_each(&txn) > 1).then_some(&self.txns),
+            Ok(Answer { outcome: Ok(Done::Put { .. }), .. }) => Some(&self.puts),
             Ok(_) => None,
             // The answer to a command of the REST API.
             Err(_) => match quorate_kv::Response::decode(answer).map(|response| response.outcome) {
                 Ok(Outcome::Put { .. }) => Some(&self.puts),
                 Ok(Outcome::Delete { .. }) => Some(&self.deletes),
-                _ => None,
+                Ok(_) => None,
+                Err(_) => match Reply::from_response(answer) {
+                    Ok(Reply::First(answer)) => return self.count(&answer),
+                    _ => None,
+                },
             },
         };
         if let Some(counter) = counter {
@@ -92,8 +97,8 @@ impl CountingKv {
 #[cfg(test)]
 mod tests {
     use quorate::{Node, NodeConfig};
-    use quorate_kv::Action;
     use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
+    use quorate_kv::{Action, Once, Put};
 
     use super::*;
 
@@ -115,6 +120,19 @@ mod tests {
             node.write(Action::Txn(txn(vec![op])).encode()).await.expect("it is applied");
             let counts = [&machine.puts, &machine.deletes, &machine.ranges, &machine.txns];
             assert_eq!(counts.map(|count| count.load(Relaxed)), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_put_of_bytes_counts_and_a_named_one_counts_once() {
+        let machine = std::sync::Arc::new(CountingKv::default());
+        let node = Node::start(NodeConfig::in_memory("n1"), machine.clone()).await.expect("it starts");
+        node.ready().await.expect("it leads");
+        let put = Action::Put(Put { key: "a".into(), value: "x".into(), condition: None, lease: 0, ttl_s: 0 }).encode();
+        let named = Once { key: "name".into(), write: put.clone(), ..Once::default() }.into_command();
+        for (command, expected) in [(put, 1), (named.clone(), 2), (named, 2)] {
+            node.write(command).await.expect("it is applied");
+            assert_eq!(machine.puts.load(Relaxed), expected);
         }
     }
 }
