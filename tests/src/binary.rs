@@ -37,6 +37,11 @@ fn build() {
         cargo.args(["--profile", profile]);
     }
     cargo.arg("--target-dir").arg(target_dir()).current_dir(env!("CARGO_MANIFEST_DIR"));
+    // Cargo has set these for this test. ring's build script watches them: it would be built again, and all that uses it.
+    let is_of_test = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_of_test(&name.to_string_lossy())) {
+        cargo.env_remove(name);
+    }
     let output = cargo.output().expect("cargo runs");
     let complaint = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "the binary under test cannot be built: {}\n{complaint}", output.status);
