@@ -54,7 +54,7 @@ pub(crate) fn limit(workload: &mut Workload) {
 }
 
 impl Subject for Rights {
-    type Service = Router;
+    type Service = (Node<SimPlatform>, Router);
     type Op = Op;
     type Outcome = Outcome;
     type Memory = Memory;
@@ -66,8 +66,8 @@ impl Subject for Rights {
         Arc::new(quorate_kv::Kv)
     }
 
-    fn serve(&self, node: &Node<SimPlatform>) -> Router {
-        quorate_server::app(node.clone(), Limits::default())
+    fn serve(&self, node: &Node<SimPlatform>) -> Self::Service {
+        (node.clone(), quorate_server::app(node.clone(), Limits::default()))
     }
 
     fn draw(&self, _workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
@@ -106,11 +106,11 @@ impl Subject for Rights {
         }
     }
 
-    async fn ask(app: Router, op: Op) -> Answer<Outcome> {
-        Answer { outcome: client::ask(&app, &op).await, disk_full: false }
+    async fn ask((node, app): Self::Service, op: Op) -> Answer<Outcome> {
+        Answer { outcome: client::ask(&node, &app, &op).await, disk_full: false }
     }
 
-    async fn probe(app: Router) -> Option<Health> {
+    async fn probe((_, app): Self::Service) -> Option<Health> {
         crate::kv::Kv::probe(app).await
     }
 
