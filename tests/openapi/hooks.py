@@ -75,7 +75,7 @@ class Replay:
 
 @schemathesis.hook
 def after_call(ctx, case, response):
-    if response.status_code == 200 and case.method.upper() == case.operation.method.upper():
+    if response.status_code in (200, 201, 204) and case.method.upper() == case.operation.method.upper():
         with open("succeeded", "a") as file:
             print(case.operation.label, file=file)
 
@@ -95,7 +95,10 @@ def problem_is_described(ctx, response, case):
         name = problem["type"].rpartition(":")[2]
         assert name in content["examples"], f"the operation does not list the problem {name}"
         assert problem["status"] == response.status_code, "the problem has another status than the answer"
-        assert ("outcome" in problem) == (case.method.upper() != "GET"), "problems of writes have an outcome, and no others"
+        if case.operation.label == "POST /auth/login":
+            assert problem.get("outcome") != "unknown", "a login changes nothing"
+        else:
+            assert ("outcome" in problem) == (case.method.upper() != "GET"), "problems of writes have an outcome, and no others"
 
 
 @schemathesis.check
