@@ -220,7 +220,7 @@ fn after(header: ResponseHeader, span: Span) -> Watcher {
     Watcher { span, next: header.revision.unsigned_abs() + 1, wants_puts: true, wants_deletes: true, prev_kv: false }
 }
 
-fn first_of(name: &[u8]) -> RangeRequest {
+pub(super) fn first_of(name: &[u8]) -> RangeRequest {
     // '0' is the byte after '/'.
     let (key, range_end) = ([name, b"/"].concat().into(), [name, b"0"].concat().into());
     RangeRequest { key, range_end, limit: 1, sort_target: SortTarget::Create.into(), ..RangeRequest::default() }

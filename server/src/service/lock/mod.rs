@@ -15,12 +15,12 @@ use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate::inside::Platform;
 use quorate::{Bytes, Consistency, Reason};
 use quorate_core::StateRef;
+use quorate_kv::Refusal;
 use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Request, TxnResponse};
-use quorate_kv::{Refusal, Span};
 
 pub(crate) use self::line::Line;
 
-use super::queue::{Ticket, found, txn};
+use super::queue::{Ticket, first_of, found, txn};
 use super::{Error, Once, Store};
 
 /// So long a place is kept for a client that has left, if it can come back with a repeat.
@@ -91,9 +91,7 @@ impl<P: Platform> Store<P> {
     /// The queue of a lock now, as the place with this token sees it.
     pub(crate) async fn line(&self, name: &Bytes, token: i64) -> Result<Line, Error> {
         let (view, name) = (self.view(Consistency::Linearizable).await?, name.clone());
-        // '0' is the byte after '/'.
-        self.rights(&view)?
-            .read(&Span::Between([&name, &b"/"[..]].concat().into(), [&name, &b"0"[..]].concat().into()))?;
+        self.rights(&view)?.read(&first_of(&name).span())?;
         Ok(self.scans.query(&self.node, &view, move |state: &dyn StateRef| Line::read(state, &name, token)).await?)
     }
 
