@@ -155,7 +155,7 @@ pub mod inside {
     pub use crate::jobs::{Jobs, JobsStopped};
     pub use crate::node::{NoAnswer, read_bootstrap};
     pub use crate::node::{SlowForwarded, Stopwatch, WriteTimes};
-    pub use crate::platform::Platform;
+    pub use crate::platform::{Moment, Platform};
     pub use crate::raft::config::raft_config;
     pub use crate::timings::Histogram;
 

@@ -7,7 +7,7 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use prost::Message;
 use quorate::Bytes;
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate_kv::access::Barred;
 use quorate_kv::api::{Event, ResponseHeader};
 use quorate_kv::{Refusal, Span};
@@ -44,11 +44,9 @@ struct Session<P: Platform> {
     fragmented: Vec<i64>,
     needs_leader: bool,
     /// When it looks for quiet watchers next.
-    looks_at: InstantOf<P>,
+    looks_at: Moment<P>,
     looks_every: Duration,
 }
-
-type InstantOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 
 fn serve<P: Platform>(
     store: Store<P>,
@@ -65,7 +63,7 @@ fn serve<P: Platform>(
         wants_progress: false,
         notified: BTreeMap::new(),
         fragmented: Vec::new(),
-        looks_at: InstantOf::<P>::now() + looks_every,
+        looks_at: Moment::<P>::now() + looks_every,
         looks_every,
     };
     stream::try_unfold(session, |mut session| async move { Ok(Some((session.next().await?, session))) })
@@ -94,7 +92,7 @@ impl<P: Platform> Session<P> {
                 // The client goes on at another node, from where it is.
                 Select3::Second(Call::Ended) => return Err(Status::unavailable("etcdserver: server stopped")),
                 Select3::Third(()) => {
-                    self.looks_at = InstantOf::<P>::now() + self.looks_every;
+                    self.looks_at = Moment::<P>::now() + self.looks_every;
                     self.tell_quiet_ones().await?;
                 }
             }

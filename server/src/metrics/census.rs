@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate::{Consistency, LogId, Node, StateRef, View};
 use quorate_kv::api::RangeRequest;
 
@@ -20,8 +20,6 @@ const SMALL_HAS: u64 = 100;
 const RESTS_TIMES: u32 = 500;
 /// So long a scrape waits for the pass over a store that is not known to be large.
 const WAITS: Duration = Duration::from_secs(1);
-
-type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 
 /// See the [module](self). Clones are the same.
 #[derive(Clone)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft_rt::{AsyncRuntime, Instant};
 use quorate::Consistency;
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate_kv::access::Edit;
 
 use super::{Error, Roster, Store};
@@ -25,7 +25,7 @@ impl<P: Platform> Store<P> {
     }
 
     async fn keep_seats(&self) {
-        let (mut logged, mut told) = (BTreeSet::new(), <P::Runtime as AsyncRuntime>::Instant::now());
+        let (mut logged, mut told) = (BTreeSet::new(), Moment::<P>::now());
         loop {
             P::Runtime::sleep(LOOKS_EVERY).await;
             if let Ok(view) = self.node.read(Consistency::Stale).await {

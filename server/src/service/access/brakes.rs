@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate_kv::access::NAME_BYTES_MAX;
 
 use crate::origin::network_of;
@@ -28,8 +28,6 @@ const WAITS_MAX: Duration = Duration::from_secs(5);
 const WAITING_MAX: usize = 1024;
 const LOOKS_EVERY: Duration = Duration::from_millis(10);
 const BRAKES_MAX: usize = 10_000;
-
-type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {

@@ -5,14 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate_kv::access::Caller;
 use rand::Rng;
 use sha2::{Digest, Sha256};
 
 const SESSIONS_MAX: usize = 50_000;
 
-type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 type Key = [u8; 32];
 
 /// See the [module](self).

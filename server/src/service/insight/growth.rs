@@ -5,11 +5,10 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate::{Consistency, StateRef};
 use quorate_kv::Shares;
 
-use super::timed::Moment;
 use crate::service::{Error, Store};
 
 /// Growth is that of this time, unless the process or the history is younger.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use openraft_rt::{AsyncRuntime, Instant};
-use quorate::inside::{Platform, Stopwatch};
+use openraft_rt::Instant;
+use quorate::inside::{Moment, Platform, Stopwatch};
 use quorate::{Bytes, Consistency, ReadError, View, WriteError, Written};
 use quorate_kv::api::{Request, Response, TxnRequest, TxnResponse};
 use quorate_kv::{self as kv, Action, Done, Outcome};
@@ -11,8 +11,6 @@ use quorate_kv::{self as kv, Action, Done, Outcome};
 use super::part::Part;
 use super::witness::{Change, Witness};
 use crate::service::Store;
-
-pub(super) type Moment<P> = <<P as Platform>::Runtime as AsyncRuntime>::Instant;
 
 impl<P: Platform> Store<P> {
     /// As [`Node::write`](quorate::Node::write).

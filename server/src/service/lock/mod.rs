@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate::{Bytes, Consistency, Reason};
 use quorate_core::StateRef;
 use quorate_kv::Refusal;
@@ -251,7 +251,7 @@ impl<'a, P: Platform> Place<'a, P> {
     }
 
     async fn wait(&mut self, limit: Option<Duration>) -> Result<Waited, Error> {
-        let began = <P::Runtime as AsyncRuntime>::Instant::now();
+        let began = Moment::<P>::now();
         let (store, is_repeat) = (self.store, self.written != self.ticket.revision);
         let mut is_fresh = !is_repeat;
         loop {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant, Select2};
-use quorate::inside::Platform;
+use quorate::inside::{Moment, Platform};
 use quorate::{Bytes, Consistency, Reason};
 use quorate_core::StateRef;
 use quorate_kv::api::{Event, RangeRequest};
@@ -81,7 +81,7 @@ impl<P: Platform> Feed<P> {
 
     /// Waits until there is an event to take, or until it is time to tell the position.
     pub(crate) async fn wait(&mut self) -> Result<(), Error> {
-        let until = <P::Runtime as AsyncRuntime>::Instant::now() + PROGRESS_EVERY;
+        let until = Moment::<P>::now() + PROGRESS_EVERY;
         while self.events.is_empty() {
             match P::Runtime::select2(P::Runtime::sleep_until(until), self.watch.called(true)).await {
                 Select2::First(()) => return self.note_progress().await,
