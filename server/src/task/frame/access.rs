@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::Args;
+use quorate_kv::access::ROOT;
 
 use crate::client::{Credentials, Login, Pair, Password, Secret};
 
 /// It has no flag: other users of a host can read its command lines.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
-/// The user, and the role, that may do everything.
-pub(crate) const ROOT: &str = "root";
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AccessFlags {

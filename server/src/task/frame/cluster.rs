@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
-const PERHAPS_MADE: &str = "the change may have been made, or may still be made";
+pub(crate) const PERHAPS_MADE: &str = "the change may have been made, or may still be made";
 
 /// The nodes that a command knows. It stays with the one that has answered last.
 #[derive(Clone, Debug)]

@@ -9,8 +9,8 @@ mod flags;
 mod progress;
 mod table;
 
-pub(crate) use self::access::{AccessFlags, CA_FILE, PASSWORD_VARIABLE, ROOT, UserName, pair_in};
-pub(crate) use self::cluster::Cluster;
+pub(crate) use self::access::{AccessFlags, CA_FILE, PASSWORD_VARIABLE, UserName, pair_in};
+pub(crate) use self::cluster::{Cluster, PERHAPS_MADE};
 pub(crate) use self::console::{Colour, Console, tell};
 pub(crate) use self::denial::Coded;
 pub use self::failure::AdminError;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use axum::http::Method;
 use clap::{Args, Subcommand};
+use quorate_kv::access::ROOT;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -12,7 +13,7 @@ use super::password::NewPassword;
 use super::session::{Session, shown, user_at};
 use super::user::{self, User};
 use crate::client::{Password, Question, Secret};
-use crate::task::frame::{AdminError, Ask, Console, ROOT, UserName, code};
+use crate::task::frame::{AdminError, Ask, Console, UserName, code};
 use crate::task::new_file::NewFile;
 
 pub(super) const EXAMPLES: &str = "Examples:

@@ -1,12 +1,13 @@
 //! The keys that a role may use.
 
 use clap::Args;
+use quorate_kv::access::ROOT;
 use serde::{Deserialize, Serialize};
 
 use super::session::shown;
 use crate::task::data::input;
 use crate::task::data::item::key_text;
-use crate::task::frame::{AdminError, ROOT, code};
+use crate::task::frame::{AdminError, code};
 
 /// Keys as the command line names them.
 #[derive(Clone, Debug, Args)]

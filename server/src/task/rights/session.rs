@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::client::{self, Answer, ClientError, Question};
 use crate::task::admin::segment;
 use crate::task::data::item::one_line;
-use crate::task::frame::{AdminError, Ask, Cluster, Console, Format, code};
+use crate::task::frame::{AdminError, Ask, Cluster, Console, Format, PERHAPS_MADE, code};
 
 pub(super) struct Session<'a> {
     cluster: Cluster,
@@ -56,10 +56,7 @@ impl<'a> Session<'a> {
     pub(super) async fn change(&mut self, method: Method, target: &str, body: Option<Value>) -> Result<(), AdminError> {
         self.state().await?;
         let question = body.into_iter().fold(Question::new(method, target), |it, body| it.json(body.to_string()));
-        let open = |line: String| {
-            AdminError::new(format!("{line}; the change may have been made, or may still be made"))
-                .with_code(code::UNKNOWN)
-        };
+        let open = |line: String| AdminError::new(format!("{line}; {PERHAPS_MADE}")).with_code(code::UNKNOWN);
         match client::ask(self.cluster.node(), &question, client::TIMEOUT).await {
             Ok(answer) if answer.is_success() => Ok(()),
             Ok(answer) if answer.status < 500 => Err(refusal(&answer)),

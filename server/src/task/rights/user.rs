@@ -3,6 +3,7 @@
 use axum::http::Method;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use quorate_kv::access::ROOT;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -11,7 +12,7 @@ use super::permission::Role;
 use super::session::{Session, role_at, shown, user_at};
 use crate::client::Secret;
 use crate::task::admin::segment;
-use crate::task::frame::{AdminError, Ask, Console, ROOT, UserName, code, table};
+use crate::task::frame::{AdminError, Ask, Console, UserName, code, table};
 
 pub(super) const EXAMPLES: &str = "Examples:
   quorate user add alice --role shop

@@ -3,9 +3,8 @@
 use std::net::IpAddr;
 
 use quorate::inside::tls::Certificate;
+use quorate_kv::access::ROOT;
 use rustls::pki_types::DnsName;
-
-use crate::task::frame::ROOT;
 
 /// The longest common name (RFC 5280, `ub-common-name`).
 const NAME_CHARS_MAX: usize = 64;

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_kv::access::ROOT;
 
 use super::authority::{Authority, new_key};
 use super::directory::{Directory, read_certificate, read_key, write_certificates, write_key};
 use super::holder::Holder;
 use super::report::{Output, Row, quoted};
 use crate::task::data::lease::ttl;
-use crate::task::frame::{AdminError, Console, Ended, ROOT, code};
+use crate::task::frame::{AdminError, Console, Ended, code};
 
 /// The name of a node that was given none.
 const DEFAULT_NODE: &str = "default";
