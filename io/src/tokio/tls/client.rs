@@ -11,7 +11,7 @@ use rustls::sign::SingleCertAndKey;
 
 use super::certificate::host_of;
 use super::error::TlsError;
-use super::material::{Loaded, Material, Usage, provider};
+use super::material::{Material, Usage, provider};
 use super::watched::{Paths, Watched};
 
 /// Where Debian and Alpine, Red Hat, and SUSE keep the public CAs.
@@ -38,19 +38,6 @@ impl ClientTls {
     /// For one connection. It reads no file.
     pub fn config(&self) -> Arc<ClientConfig> {
         self.0.get()
-    }
-
-    /// What is in use.
-    pub fn loaded(&self) -> Loaded {
-        self.0.loaded()
-    }
-
-    /// Reads the files now, and returns whether they have changed. Blocks.
-    ///
-    /// # Errors
-    /// What is wrong with a file, whose last good contents stay in use.
-    pub fn reload(&self) -> Result<bool, TlsError> {
-        self.0.reload()
     }
 
     /// An error of a connection in plain words. "It" is the server. In TLS 1.3 a server refuses a client's certificate after the
