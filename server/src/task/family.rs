@@ -23,6 +23,7 @@ pub(super) struct Family {
     first: Pid,
     /// As a shell tells it: 128 and the number of the signal, if one has ended the command.
     exit_code: Option<u8>,
+    was_killed: bool,
     child_ended: unix::Signal,
 }
 
@@ -41,7 +42,7 @@ impl Family {
             // The command need not read it.
             tokio::task::spawn_blocking(move || pipe.write_all(&input));
         }
-        Ok(Self { first: Pid::from_child(&child), exit_code: None, child_ended })
+        Ok(Self { first: Pid::from_child(&child), exit_code: None, was_killed: false, child_ended })
     }
 
     /// Waits for the end of the command itself, and returns its exit code.
@@ -53,6 +54,11 @@ impl Family {
             }
             self.child_ended.recv().await;
         }
+    }
+
+    /// Whether a signal has ended the command itself.
+    pub(super) fn was_killed(&self) -> bool {
+        self.was_killed
     }
 
     /// Sends the signal to the command and to all its descendants, as to a process group.
@@ -89,6 +95,7 @@ impl Family {
         loop {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) if pid == self.first => {
+                    self.was_killed = status.terminating_signal().is_some();
                     let code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal));
                     self.exit_code = Some(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX));
                 }

@@ -92,6 +92,18 @@ fn the_command_ends_when_its_lock_is_taken_away_or_its_holder_is_killed() {
 }
 
 #[test]
+fn the_command_does_not_outlive_its_guard() {
+    let cluster = Cluster::started("cli-guard", 1);
+    let sh = Shell::of(&cluster);
+    let mut holder = sh.start("holder", &format!("quorate lock l --ttl 8 -- {STUBBORN}"));
+    let pids = sh.lines("pids", 3);
+    // The parent of the command.
+    sh.ok(&format!("kill -9 $(cut -d ' ' -f 4 /proc/{}/stat)", pids[2]));
+    assert_eq!(holder.wait().code(), Some(137));
+    assert_eq!(living(&pids), [""; 0]);
+}
+
+#[test]
 fn signals_reach_the_command() {
     let cluster = Cluster::started("cli-signals", 1);
     let sh = Shell::of(&cluster);

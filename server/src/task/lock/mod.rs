@@ -215,7 +215,8 @@ async fn attend(family: &mut Family, relay: &mut Relay, grace: Duration) -> u8 {
             family.signal(signal);
         }
     };
-    if is_ending {
+    // The guard tells the end of its command by an exit code. If a signal has ended the guard itself, the command still runs.
+    if is_ending || family.was_killed() {
         family.end(Instant::now() + grace).await;
     }
     code
