@@ -1,5 +1,8 @@
 //! `get`, `put`, `del`, `list`, `history`, `txn` and `lease`.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
 use e2e::{Cluster, Signal};
 
 use crate::shell::{Shell, three_nodes};
@@ -83,6 +86,25 @@ fn a_key_lives_as_long_as_its_lease() {
     assert_eq!(keeper.wait().code(), Some(20));
     sh.fails("quorate get kept", 20, "no key");
     sh.fails(&format!("quorate put kept 1 --lease {id}"), 20, "lease");
+}
+
+#[test]
+fn a_lease_is_kept_through_a_full_disk() {
+    let (cluster, node) = (Cluster::new("cli-full", 1), TcpListener::bind("127.0.0.1:0").expect("there is a port"));
+    let api = node.local_addr().expect("it listens");
+    let answers = [
+        (200, r#"{"id": "1", "ttl": 3, "remaining": 3}"#),
+        (507, r#"{"type": "urn:quorate:problem:disk-full", "detail": "n1 is full", "outcome": "not-applied"}"#),
+        (404, r#"{"type": "urn:quorate:problem:lease-not-found", "detail": "it was revoked"}"#),
+    ];
+    std::thread::spawn(move || {
+        for ((status, body), client) in answers.into_iter().zip(node.incoming().flatten()) {
+            let _head =
+                BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).count();
+            write!(&client, "HTTP/1.1 {status} -\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("it reads");
+        }
+    });
+    Shell::of(&cluster).fails(&format!("quorate lease keep 1 --api {api}"), 20, "it was revoked");
 }
 
 #[test]

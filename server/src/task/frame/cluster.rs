@@ -96,7 +96,7 @@ impl Cluster {
                 biased;
                 Some((at, result)) = under_way.next() => {
                     asked.remove(&at);
-                    // A full disk or quota stays so until somebody acts.
+                    // A full disk or quota mostly stays so until somebody acts.
                     let is_final = |status| status < 500 || status == 507 && asked.is_empty() && !failures.may_be_applied;
                     let result: Result<Answer, ClientError> = result;
                     match result {
@@ -200,6 +200,7 @@ impl From<&Answer> for AdminError {
             "key-not-found" | "lease-not-found" | "member-not-found" => code::NOT_FOUND,
             "precondition-failed" | "locked" => code::CONFLICT,
             "compacted" => code::COMPACTED,
+            "disk-full" => return Self::for_room(refusal.complaint()),
             // The node's own words name a header.
             "future-revision" => {
                 return Self::new("the store has not reached this revision; `quorate status` shows the current one");

@@ -45,12 +45,13 @@ pub(crate) mod code {
 pub struct AdminError {
     line: String,
     code: u8,
+    is_for_room: bool,
 }
 
 impl AdminError {
     /// A failure that has no exit code of its own.
     pub(crate) fn new(line: impl ToString) -> Self {
-        Self { line: line.to_string(), code: code::FAILED }
+        Self { line: line.to_string(), code: code::FAILED, is_for_room: false }
     }
 
     #[must_use]
@@ -58,9 +59,14 @@ impl AdminError {
         Self { code, ..self }
     }
 
+    /// A disk is full, or the quota is reached. That may pass: a leader with a full disk hands over.
+    pub(super) fn for_room(line: String) -> Self {
+        Self { is_for_room: true, ..Self::new(line) }
+    }
+
     /// Whether the same request may succeed later.
     pub(crate) fn is_passing(&self) -> bool {
-        [code::UNAVAILABLE, code::UNKNOWN].contains(&self.code)
+        self.is_for_room || [code::UNAVAILABLE, code::UNKNOWN].contains(&self.code)
     }
 
     /// Whether the command is not let in. That stays so until somebody acts.
