@@ -1,6 +1,7 @@
 //! The signals that ask the process to end.
 
 use std::io;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -8,6 +9,17 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// One request to end may come as several signals: from the terminal to all of its processes, and from a supervisor that
 /// passes it on. They come within this time.
 const ONE_REQUEST: Duration = Duration::from_millis(250);
+
+/// Whether the process was started with this signal ignored, as `nohup` does it. Ask before any signal is handled.
+pub(crate) fn was_ignored(signal: rustix::process::Signal) -> bool {
+    // A handler takes its signal out of the mask, so that is read only once.
+    static MASK: LazyLock<u64> = LazyLock::new(|| {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+        mask.unwrap_or(0)
+    });
+    *MASK & (1 << (signal.as_raw() - 1)) != 0
+}
 
 /// The signals that a server is sent.
 #[derive(Debug)]
@@ -56,17 +68,19 @@ impl Signals {
     }
 }
 
-/// Waits for a signal that asks the process to end, and returns its name. This is for tasks, which SIGHUP ends, too.
+/// Waits for a signal that asks the process to end, and returns its name. This is for tasks, which SIGHUP ends, too, unless they run
+/// under `nohup`.
 ///
 /// # Errors
 /// The operating system does not let the process handle signals.
 pub async fn interrupted() -> io::Result<&'static str> {
+    let heeds_hang_up = !was_ignored(rustix::process::Signal::HUP);
     let mut signals = Signals::listen()?;
     Ok(tokio::select! {
         biased;
         _ = signals.interrupt.recv() => "SIGINT",
         _ = signals.terminate.recv() => "SIGTERM",
-        _ = signals.hang_up.recv() => "SIGHUP",
+        _ = signals.hang_up.recv(), if heeds_hang_up => "SIGHUP",
     })
 }
 

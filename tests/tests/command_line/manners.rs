@@ -1,6 +1,6 @@
 //! What all commands do alike, and the commands around backups and members.
 
-use e2e::{Cluster, Node, free_port, start_alone};
+use e2e::{Cluster, Node, Signal, free_port, start_alone};
 
 use crate::shell::Shell;
 
@@ -24,6 +24,22 @@ fn a_full_disk_fails_a_command_and_a_closed_pipe_does_not() {
     {
         sh.fails(&format!("quorate {command} > /dev/full"), 1, "No space left");
     }
+}
+
+#[test]
+fn a_closed_terminal_ends_a_command_unless_it_runs_under_nohup() {
+    let cluster = Cluster::started("cli-nohup", 1);
+    let sh = Shell::of(&cluster);
+    let watch = format!("quorate watch k --from-revision {}", sh.ok("quorate put k 1 --if-absent -o raw"));
+    let mut plain = sh.start("plain", &format!("env --default-signal=HUP {watch}"));
+    let mut kept = sh.start("kept", &format!("nohup {watch} < /dev/null"));
+    for (log, command) in [("plain", &mut plain), ("kept", &mut kept)] {
+        sh.lines(log, 1);
+        command.signal(Signal::HUP);
+    }
+    plain.wait();
+    sh.ok("quorate put k 2");
+    sh.lines("kept", 2);
 }
 
 #[test]

@@ -7,6 +7,8 @@ use std::task::Poll;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
+use crate::signals::was_ignored;
+
 const RELAYED: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 
 pub(super) struct Relay(Vec<(Signal, unix::Signal)>);
@@ -14,9 +16,7 @@ pub(super) struct Relay(Vec<(Signal, unix::Signal)>);
 impl Relay {
     /// From now on none of these signals ends the process. One that is ignored, as under `nohup`, stays so, also for the command.
     pub(super) fn listen() -> io::Result<Self> {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-        let heeded = RELAYED.into_iter().filter(|signal| mask.unwrap_or(0) & (1 << (signal.as_raw() - 1)) == 0);
+        let heeded = RELAYED.into_iter().filter(|signal| !was_ignored(*signal));
         let listen = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
         heeded.map(listen).collect::<io::Result<_>>().map(Self)
     }
