@@ -44,6 +44,13 @@ fn is_refused(parsed: Result<ServerConfig, ConfigError>, part: &str) {
 }
 
 #[test]
+fn a_switch_of_ours_takes_no_value() {
+    for line in ["--reset-root-password", "--reset-root-password --name a"] {
+        is_refused(parse(line), "needs --root-password-file");
+    }
+}
+
+#[test]
 fn etcds_limit_for_a_slow_request_is_ours() {
     let after = |line| parse(line).expect(line).slow_after.as_millis();
     assert_eq!([after(""), after("--warning-unary-request-duration=0s"), after("--slow-request-ms=0")], [300, 300, 0]);

@@ -45,14 +45,14 @@ pub(super) fn read_flags(given: &mut Given, args: &[OsString], own: &Command) ->
         let source = format!("--{}", name.escape_debug());
         let missing = || ConfigError::Usage(format!("--{name} needs a value ({HELP})"));
         let mut value = || joined.or_else(|| words.next()).ok_or_else(missing);
+        let ours = own.get_arguments().find(|arg| arg.get_long() == Some(name));
         match (name, Flag::named(name)) {
             ("h" | "help", _) => return Err(ConfigError::Information(help::usage(own))),
             ("version", _) => return Err(ConfigError::Information(help::version())),
             (_, Some(flag)) if flag.is_switch() => given.set(flag, source, joined.unwrap_or("true")),
             (_, Some(flag)) => given.set(flag, source, value()?),
-            _ if own.get_arguments().any(|arg| arg.get_long() == Some(name)) => {
-                passed_on.push(format!("{source}={}", value()?));
-            }
+            _ if joined.is_none() && ours.is_some_and(|arg| !arg.get_action().takes_values()) => passed_on.push(source),
+            _ if ours.is_some() => passed_on.push(format!("{source}={}", value()?)),
             _ => {
                 given.unknown.push(source);
                 words.next_if(|next| joined.is_none() && !next.starts_with('-'));
