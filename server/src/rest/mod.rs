@@ -48,7 +48,7 @@ mod gate;
 mod health;
 mod history;
 mod insight;
-mod item;
+pub(crate) mod item;
 mod kv;
 mod leases;
 mod limits;

@@ -34,6 +34,8 @@ fn users_and_roles_are_managed() {
     }
     assert_eq!(root.ok("quorate user show alice"), rights);
     alice.ok("quorate put n 1");
+    root.ok("quorate put 'k &' '[1.50]' --ttl 1h");
+    assert_eq!(alice.ok("quorate get 'k &' -o json"), root.ok("quorate list k -o json"));
     root.ok("quorate role revoke 'a/b c' m --to o && quorate role revoke 'a/b c' x --from-key");
     alice.fails("quorate put n 2", 27, "whoami");
     assert_eq!(

@@ -1,10 +1,12 @@
 //! `quorate get`.
 
 use clap::Args;
+use quorate_kv::api::KeyValue;
 
 use super::input::{self, When};
-use super::item::{self, Item};
-use super::list::Page;
+use super::item;
+use crate::client::Answer;
+use crate::rest::item::{Item, lease_id};
 use crate::task::frame::{AdminError, Ask, Console, Ended, Format, code};
 
 #[derive(Clone, Debug, Args)]
@@ -33,27 +35,33 @@ pub(crate) struct Get {
 impl Get {
     pub(super) async fn run(self, console: &mut Console) -> Ended {
         let (mut cluster, key, when) = (self.ask.cluster(), &self.key, self.when.query());
-        if self.ask.output == Format::Json {
-            // Only a listing has the key as an item. A key is the first of those that begin with it.
-            let answer = cluster.get(&format!("/kv?prefix={key}&limit=1&{when}")).await?;
-            let first = cluster.parse::<Page>(&answer.body)?.items.pop();
-            let is_key = |json: &str| cluster.parse(json.as_bytes()).is_ok_and(|item: Item| item.key == *key);
-            console.json(first.filter(|json| is_key(json.get())).ok_or_else(|| self.missing())?.get())?;
-            return Ok(code::OK);
-        }
         let answer = cluster.get(&format!("/kv/{key}?{when}")).await;
         let answer =
             answer.map_err(|error| if error.exit_code() == code::NOT_FOUND { self.missing() } else { error })?;
-        let revision =
-            answer.headers.get("quorate-mod-revision").ok_or_else(|| cluster.strange("it has no revision"))?;
-        if self.with_revision {
-            console.write([revision.as_bytes(), b" "].concat())?;
+        let found = self.found(&answer).ok_or_else(|| cluster.strange("it has no revision"))?;
+        if self.with_revision && self.ask.output != Format::Json {
+            console.write(format!("{} ", found.mod_revision))?;
         }
         match self.ask.output {
-            Format::Raw => console.write(&answer.body)?,
-            _ => console.write(item::lines(&answer.body))?,
+            Format::Raw => console.write(&found.value)?,
+            Format::Text => console.write(item::lines(&found.value))?,
+            // As a listing shows it. To ask for one would need the right to all keys that begin with this one.
+            Format::Json => console.json(serde_json::to_vec(&Item::of(&found)).expect("an item is JSON"))?,
         }
         Ok(code::OK)
+    }
+
+    fn found(&self, answer: &Answer) -> Option<KeyValue> {
+        let header = |name: &str| answer.headers.get(name)?.to_str().ok();
+        let number = |name: &str| header(name)?.parse().ok();
+        Some(KeyValue {
+            key: item::key_bytes(&self.key).into(),
+            value: answer.body.clone(),
+            create_revision: number("quorate-create-revision")?,
+            mod_revision: number("quorate-mod-revision")?,
+            version: number("quorate-version")?,
+            lease: header("quorate-lease").map_or(Ok(0), lease_id).ok()?,
+        })
     }
 
     fn missing(&self) -> AdminError {

@@ -40,8 +40,8 @@ pub(crate) struct List {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Page {
-    pub(super) items: Vec<Box<RawValue>>,
+struct Page {
+    items: Vec<Box<RawValue>>,
     #[serde(default)]
     prefixes: Vec<String>,
     next: Option<String>,
