@@ -210,8 +210,9 @@ impl Answer {
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
+    /// A value that is stored may look like a problem, too.
     fn problem(&self) -> serde_json::Value {
-        serde_json::from_slice(&self.body).unwrap_or_default()
+        if self.is_success() { serde_json::Value::Null } else { serde_json::from_slice(&self.body).unwrap_or_default() }
     }
 }
 

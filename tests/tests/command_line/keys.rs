@@ -11,7 +11,8 @@ use crate::shell::{Shell, three_nodes};
 fn a_value_comes_back_as_it_was_put() {
     let cluster = Cluster::started("cli-values", 1);
     let sh = Shell::of(&cluster);
-    for value in ["hello, world", "-5", "null", r#"{"a":  1.50}"#, "1e400", ""] {
+    let problem = r#"{"type": "urn:quorate:problem:too-many-logins"}"#;
+    for value in ["hello, world", "-5", "null", r#"{"a":  1.50}"#, "1e400", "", problem] {
         sh.ok(&format!("quorate put 'a key+?#%/../é' '{value}'"));
         assert_eq!(sh.ok("quorate get 'a key+?#%/../é'"), value);
     }
