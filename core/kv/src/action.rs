@@ -80,6 +80,11 @@ pub enum Done {
     Done,
     /// The answers of a transaction.
     Txn(TxnResponse),
+    /// A transaction was carried out, but its answers would have taken too much memory.
+    Unanswered {
+        /// Whether its conditions held.
+        succeeded: bool,
+    },
     /// The times to live of the leases that were granted or renewed, in their order, in seconds; 0 if there is no such lease.
     Ttls(Vec<i64>),
     /// The key of a [`Put`] has its new value.
@@ -196,7 +201,7 @@ impl Action {
                 beginning.enter(state, cluster, context.version >= crate::GUARDED && context.restores > 0);
                 Ok(Done::Done)
             }
-            Self::Txn(request) => txn::apply(state, context.version, current, beginning.guard, &request).map(Done::Txn),
+            Self::Txn(request) => txn::apply(state, context.version, current, beginning.guard, &request),
             Self::Compact { revision } => {
                 beginning.guard.admits(current, false)?;
                 if context.version >= crate::GUARDED && beginning::compact_early(state, revision) {
@@ -253,6 +258,7 @@ impl Answer {
         let outcome = match &self.outcome {
             Ok(Done::Done) => proto::Outcome::Done(proto::Empty {}),
             Ok(Done::Txn(txn)) => proto::Outcome::Txn(txn.clone()),
+            &Ok(Done::Unanswered { succeeded }) => proto::Outcome::Unanswered(succeeded),
             Ok(Done::Ttls(ttls_s)) => proto::Outcome::Ttls(proto::Ttls { ttls_s: ttls_s.clone() }),
             &Ok(Done::Put { create_revision, version }) => proto::Outcome::Put(PutDone { create_revision, version }),
             &Ok(Done::Missed { mod_revision }) => proto::Outcome::Missed(Missed { mod_revision }),
@@ -271,6 +277,7 @@ impl Answer {
         let outcome = match answer.outcome.ok_or(unknown)? {
             proto::Outcome::Done(_) => Ok(Done::Done),
             proto::Outcome::Txn(txn) => Ok(Done::Txn(txn)),
+            proto::Outcome::Unanswered(succeeded) => Ok(Done::Unanswered { succeeded }),
             proto::Outcome::Ttls(ttls) => Ok(Done::Ttls(ttls.ttls_s)),
             proto::Outcome::Put(PutDone { create_revision, version }) => Ok(Done::Put { create_revision, version }),
             proto::Outcome::Missed(Missed { mod_revision }) => Ok(Done::Missed { mod_revision }),
@@ -390,7 +397,7 @@ mod proto {
     pub(super) struct Answer {
         #[prost(uint64, tag = "1")]
         pub(super) revision: u64,
-        #[prost(oneof = "Outcome", tags = "6, 7, 8, 9, 14, 15")]
+        #[prost(oneof = "Outcome", tags = "6, 7, 8, 9, 14, 15, 22")]
         pub(super) outcome: Option<Outcome>,
     }
 
@@ -408,6 +415,8 @@ mod proto {
         Put(PutDone),
         #[prost(message, tag = "15")]
         Missed(Missed),
+        #[prost(bool, tag = "22")]
+        Unanswered(bool),
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

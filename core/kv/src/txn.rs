@@ -2,11 +2,12 @@
 //! the operations on that way are checked against the same state, and any error leaves everything as it was. Only then they are done, in
 //! their order, and each sees those before it.
 
+use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
 use crate::api::{
-    Compare, CompareResult, CompareTarget, DeleteRangeResponse, Operand, PutRequest, PutResponse, Request, RequestOp,
-    Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    Compare, CompareResult, CompareTarget, DeleteRangeResponse, KeyValue, Operand, PutRequest, PutResponse, Request,
+    RequestOp, Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::beginning::{Beginning, last_compaction};
 use crate::change::{Changing, New};
@@ -14,10 +15,23 @@ use crate::guard::Guard;
 use crate::range::{bytes_for, check_revision, each_now, range};
 use crate::record::Record;
 use crate::rows::{Counter, revision};
-use crate::{GUARDED, Refusal, Span, history, lease};
+use crate::{Done, GUARDED, Refusal, Span, history, lease};
 
 /// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
 const READ_BYTES_MAX: usize = 16 << 20;
+/// What is known beforehand leaves out single keys, old and previous values, and what the transaction itself puts. If all of that has more bytes, the
+/// answer is given up. The changes are made all the same, so this limit is no part of the machine's version.
+const ANSWER_BYTES_MAX: usize = 2 * READ_BYTES_MAX;
+
+/// The bytes that are left for the keys of an answer; `None` once they were too many.
+struct Room(Option<usize>);
+
+impl Room {
+    fn fit(&mut self, kv: KeyValue) -> Option<KeyValue> {
+        self.0 = self.0?.checked_sub(kv.encoded_len());
+        self.0.map(|_| kv)
+    }
+}
 
 /// A transaction whose way is known.
 struct Way<'a> {
@@ -40,14 +54,18 @@ pub(crate) fn apply(
     current: Counter,
     guard: Guard,
     txn: &TxnRequest,
-) -> Result<TxnResponse, Refusal> {
+) -> Result<Done, Refusal> {
     txn.check_within(guard.txn_ops_max())?;
     guard.admits(current, txn.may_put())?;
     let way = way(state, txn);
     check(state, version, current.revision, &way, &mut 0)?;
     let mut changing = Changing::new(state, current);
-    let done = carry_out(&mut changing, &way)?;
-    Ok(TxnResponse { header: ResponseHeader::at(changing.revision()), ..done })
+    let mut room = Room(Some(ANSWER_BYTES_MAX));
+    let done = carry_out(&mut changing, &way, &mut room)?;
+    Ok(match room.0 {
+        Some(_) => Done::Txn(TxnResponse { header: ResponseHeader::at(changing.revision()), ..done }),
+        None => Done::Unanswered { succeeded: way.succeeded },
+    })
 }
 
 /// Answers a transaction that changes nothing.
@@ -178,23 +196,28 @@ fn check_negative(state: &(impl StateRef + ?Sized), revision: i64) -> Result<(),
     if revision < 0 && revision < last_compaction(state) { Err(Refusal::Compacted) } else { Ok(()) }
 }
 
-fn carry_out(changing: &mut Changing<'_>, way: &Way<'_>) -> Result<TxnResponse, Refusal> {
+fn carry_out(changing: &mut Changing<'_>, way: &Way<'_>, room: &mut Room) -> Result<TxnResponse, Refusal> {
     let mut responses = Vec::with_capacity(way.steps.len());
     for step in &way.steps {
         responses.push(match step {
             Step::Inner(inner) => {
-                let done = carry_out(changing, inner)?;
+                let done = carry_out(changing, inner, room)?;
                 Response::Txn(TxnResponse { header: Some(ResponseHeader::default()), ..done }).into()
             }
-            Step::Do(request) => carry_out_one(changing, request)?,
+            Step::Do(request) => carry_out_one(changing, request, room)?,
         });
     }
     Ok(TxnResponse { header: None, succeeded: way.succeeded, responses })
 }
 
-fn carry_out_one(changing: &mut Changing<'_>, request: &Request) -> Result<ResponseOp, Refusal> {
+fn carry_out_one(changing: &mut Changing<'_>, request: &Request, room: &mut Room) -> Result<ResponseOp, Refusal> {
     let response = match request {
-        Request::Range(request) => Response::Range(range(changing.state(), request)?),
+        Request::Range(_) if room.0.is_none() => return Ok(ResponseOp::default()),
+        Request::Range(request) => {
+            let mut found = range(changing.state(), request)?;
+            found.kvs = found.kvs.into_iter().map_while(|kv| room.fit(kv)).collect();
+            Response::Range(found)
+        }
         Request::Put(put) => {
             let old =
                 if put.ignore_value || put.ignore_lease { history::current(changing.state(), &put.key) } else { None };
@@ -208,7 +231,7 @@ fn carry_out_one(changing: &mut Changing<'_>, request: &Request) -> Result<Respo
                 }
             }
             let (_, old) = changing.put(&put.key, new);
-            let prev_kv = old.filter(|_| put.prev_kv).map(|old| old.shown(put.key.clone()));
+            let prev_kv = old.filter(|_| put.prev_kv).and_then(|old| room.fit(old.shown(put.key.clone())));
             Response::Put(PutResponse { header: ResponseHeader::at(changing.revision()), prev_kv })
         }
         Request::DeleteRange(delete) => {
@@ -217,7 +240,7 @@ fn carry_out_one(changing: &mut Changing<'_>, request: &Request) -> Result<Respo
             let mut prev_kvs = Vec::new();
             for key in &keys {
                 let old = changing.delete(key).filter(|_| delete.prev_kv);
-                prev_kvs.extend(old.map(|old| old.shown(key.clone())));
+                prev_kvs.extend(old.and_then(|old| room.fit(old.shown(key.clone()))));
             }
             let deleted = i64::try_from(keys.len()).unwrap_or(i64::MAX);
             Response::DeleteRange(DeleteRangeResponse {

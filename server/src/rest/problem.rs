@@ -34,7 +34,7 @@
 //! | `lease-not-found` | 404 | the lease has ended, or never existed | |
 //! | `locked` | 409 | another client holds the lock, and the time to wait for it is over | |
 //! | `idempotency-key-reused` | 422 | the `Idempotency-Key` is that of another request | |
-//! | `answer-not-kept` | 409 | a repeat of a write that was applied at `revision`, and whose answer was too large to keep; it has no `outcome` | |
+//! | `answer-not-kept` | 409 | a write that was applied at `revision`, and whose answer was too large to keep; it has no `outcome` | |
 //! | `member-not-found` | 404 | no member has this name or id | |
 //! | `conflict` | 409 | the change conflicts with the current members or users, or another change is under way | |
 //! | `would-lose-quorum` | 409 | after the change, the voters that can be reached would be no quorum | |

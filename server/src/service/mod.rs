@@ -279,6 +279,10 @@ impl<P: Platform> Store<P> {
         }
         match self.act_once(&Action::Txn(request), once, 0).await? {
             (header, Done::Txn(response), _) => Ok(TxnResponse { header: Some(header), ..response }),
+            (header, Done::Unanswered { succeeded }, _) => {
+                let (revision, succeeded) = (header.revision.unsigned_abs(), Some(succeeded));
+                Err(Repeat::AnswerNotKept { revision, succeeded }.into())
+            }
             _ => Err(Error::other_answer()),
         }
     }

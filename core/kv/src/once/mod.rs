@@ -142,10 +142,13 @@ impl Once {
             return (!matches!(Response::decode(answer).ok()?.outcome, Outcome::Invalid { .. })).then_some(whole);
         }
         let Answer { revision, outcome } = Answer::decode(answer).ok()?;
+        let cut = |succeeded| Done::Txn(TxnResponse { succeeded, ..Default::default() });
         let short = match outcome {
             Err(Refusal::NoSpace | Refusal::Corrupt) => return None,
+            // Earlier programs make the whole answer, and must keep the same.
+            Ok(Done::Unanswered { succeeded }) => cut(succeeded),
             _ if answer.len() <= bytes_max => return Some(whole),
-            Ok(Done::Txn(TxnResponse { succeeded, .. })) => Done::Txn(TxnResponse { succeeded, ..Default::default() }),
+            Ok(Done::Txn(txn)) => cut(txn.succeeded),
             _ => Done::Done,
         };
         Some(Kept { answer: Answer { revision, outcome: Ok(short) }.encode(), is_cut: true, ..whole })

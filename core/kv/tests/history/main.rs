@@ -17,8 +17,8 @@ use quorate_kv::api::{
     Compare, DeleteRangeRequest, Event, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quorate_kv::{
-    Action, Answer, Command, Condition, Document, Kv, Put, Refusal, SKIPPED_BY_NEW_CLUSTER, Span, attached, events,
-    events_in, lease, range, revision,
+    Action, Answer, Command, Condition, Document, Done, Kept, Kv, Once, Put, Refusal, Reply, SKIPPED_BY_NEW_CLUSTER,
+    Span, attached, events, events_in, lease, range, revision,
 };
 
 type State = BTreeMap<Bytes, Bytes>;
@@ -356,6 +356,48 @@ fn large_values_are_told_and_read_a_few_at_a_time() {
     }
     let told = events(&state, 2, 2 << 20).expect("the history");
     assert!(told.events.len() < 4, "{} events", told.events.len());
+}
+
+/// Without a limit, a short request ends every replica, and again at each start.
+#[test]
+fn an_answer_that_is_too_large_is_given_up_and_the_changes_are_made() {
+    let megabyte = Bytes::from(vec![0; 1 << 20]);
+    let txn = |success| TxnRequest { success, ..TxnRequest::default() };
+    let put = |key: &str, value: &Bytes| -> RequestOp {
+        let (key, value) = (key.to_owned().into(), value.clone());
+        Request::Put(PutRequest { key, value, prev_kv: true, ..PutRequest::default() }).into()
+    };
+    let reads = |key: &'static str, revision| {
+        let read = Request::Range(RangeRequest { key: key.into(), revision, ..RangeRequest::default() });
+        vec![RequestOp::from(Request::Txn(txn(vec![read.into(); 6]))); 6]
+    };
+    let keys: Vec<_> = (0..36).map(|n| format!("a{n:02}")).collect();
+    let delete = DeleteRangeRequest { key: "a".into(), range_end: "b".into(), prev_kv: true };
+    let apply = |state: &mut State, command| Kv.apply(&Context::new(LogId::new(1, 1)).as_version(2), &command, state);
+    let mut before = State::new();
+    apply(&mut before, Action::Txn(txn(keys.iter().map(|key| put(key, &megabyte)).collect())).encode());
+    apply(&mut before, Action::Txn(txn(vec![put("a00", &Bytes::new())])).encode());
+    for (what, mut ops) in [
+        ("one key", reads("a01", 0)),
+        ("an old value", reads("a00", 2)),
+        ("its own put", [vec![put("new", &megabyte)], reads("new", 0)].concat()),
+        ("what it replaces", keys.iter().map(|key| put(key, &Bytes::new())).collect()),
+        ("what it deletes", vec![Request::DeleteRange(delete).into()]),
+    ] {
+        ops.push(put("last", &Bytes::new()));
+        let once = Once { key: "k".into(), write: Action::Txn(txn(ops)).encode(), ..Once::default() };
+        let mut state = before.clone();
+        let mut send = || Reply::from_response(&apply(&mut state, once.clone().into_command())).expect("a reply");
+        let Reply::First(answer) = send() else { panic!("{what} is not carried out") };
+        assert!(answer.len() < 100, "{what}: {} bytes", answer.len());
+        assert_eq!(
+            Answer::decode(&answer),
+            Ok(Answer { revision: 4, outcome: Ok(Done::Unanswered { succeeded: true }) })
+        );
+        assert!(matches!(send(), Reply::Repeated(Kept { is_cut: true, .. })), "{what}");
+        let last = range(&state, &RangeRequest { key: "last".into(), ..RangeRequest::default() });
+        assert_eq!(last.map(|found| found.count), Ok(1), "{what}");
+    }
 }
 
 /// A thousand watches that are behind must not read the whole history a thousand times.
