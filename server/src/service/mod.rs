@@ -34,6 +34,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
+use prost::Message as _;
 use quorate::inside::Platform;
 use quorate::{Consistency, Node, Reason, View};
 use quorate_core::StateRef;
@@ -260,7 +261,11 @@ impl<P: Platform> Store<P> {
         match request.check() {
             // The store may allow more. If it allows fewer, it says so itself.
             Err(Refusal::TooManyOps) => {
-                request.check_within(Box::pin(self.usage()).await?.settings.unwrap_or_default().txn_ops_max)?
+                // Decoded, it may take 64 times as much memory while it waits.
+                let encoded = std::mem::take(&mut request).encode_to_vec();
+                let ops_max = Box::pin(self.usage()).await?.settings.unwrap_or_default().txn_ops_max;
+                request = TxnRequest::decode(&encoded[..]).map_err(|_| Refusal::TooManyOps)?;
+                request.check_within(ops_max)?
             }
             checked => checked?,
         }
