@@ -100,7 +100,7 @@ fn leaving(connection: &Arc<Connection>, call: Call, response: Response) -> (Res
             response
         })
     } else {
-        (!call.reads || connection.hold(bytes)).then_some(response)
+        connection.hold(bytes).then_some(response)
     };
     (counted.unwrap_or_else(|| call.unsent()), Phase::Answering)
 }
@@ -186,7 +186,7 @@ struct Leaving {
 impl Leaving {
     fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, Error> {
         let bytes = frame.data_ref().map_or(0, Bytes::len);
-        if bytes <= SMALL_BYTES || (self.call.interface == Interface::Rest && !self.call.lasts) {
+        if bytes <= SMALL_BYTES {
             return Ok(frame);
         }
         match self.connection.account().overdraw(bytes) {

@@ -8,7 +8,7 @@ use hyper::body::Frame;
 use tonic::Status;
 
 use crate::grpc::gateway;
-use crate::rest::problem::{Outcome, Problem, Unread};
+use crate::rest::problem::{Kind, Outcome, Problem, Unread};
 use crate::rest::watch::Format;
 
 const UNSENT: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
@@ -85,7 +85,12 @@ impl Call {
 
     /// An answer in the place of one for which there is no room.
     pub(super) fn unsent(self) -> Response {
-        self.unavailable(UNSENT).unwrap_or_else(|| self.problem(Unread::Overloaded.into()))
+        self.unavailable(UNSENT).unwrap_or_else(|| match self.reads {
+            true => self.problem(Unread::Overloaded.into()),
+            false => Problem::new(Kind::OutcomeUnknown, UNSENT.trim_start_matches("etcdserver: "))
+                .with_outcome(Outcome::Unknown)
+                .into_response(),
+        })
     }
 
     /// The answer of the REST API to a request that has changed nothing.

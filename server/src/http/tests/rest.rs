@@ -1,4 +1,4 @@
-//! Watches and locks of the REST API over HTTP/1.1.
+//! Watches, locks and large answers of the REST API over HTTP/1.1.
 
 use super::*;
 
@@ -11,7 +11,9 @@ async fn serving_rest(bytes: usize) -> Server {
     let body = move || pieces().map(|bytes| Ok::<_, io::Error>(vec![b'x'; bytes])).chain(stream::pending());
     let waits = post(async |_: Bytes| std::future::pending::<()>().await);
     let watch = get(move || async move { Body::from_stream(body()) });
-    serving_with(20, Router::new().route("/watch", watch).route("/locks/{*name}", waits)).await
+    let router =
+        Router::new().route("/kv", watch.clone()).route("/txn", post(move || async move { vec![b'x'; bytes] }));
+    serving_with(20, router.route("/watch", watch).route("/locks/{*name}", waits)).await
 }
 
 async fn send(server: &Server, request: &str) -> TcpStream {
@@ -39,11 +41,23 @@ async fn they_last_until_the_client_goes_or_the_node_stops() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_that_nobody_reads_count_and_are_cut_off() {
-    let server = serving_rest(1 << 20).await;
-    let _reads_nothing = send(&server, WATCH).await;
-    sleep(Duration::from_secs(20)).await;
-    assert!(server.clients.places.held.bytes(Use::Answers) > 0);
-    within(90, "it is cut off", || server.clients.places.connections().is_empty()).await;
-    assert_eq!(server.clients.places.held.bytes(Use::Answers), 0);
+async fn events_and_lists_that_nobody_reads_count_and_are_cut_off() {
+    for request in [WATCH, "GET /kv HTTP/1.1\r\nHost: a\r\n\r\n"] {
+        let server = serving_rest(1 << 20).await;
+        let _reads_nothing = send(&server, request).await;
+        sleep(Duration::from_secs(20)).await;
+        assert!(server.clients.places.held.bytes(Use::Answers) > 0, "{request}");
+        within(90, "it is cut off", || server.clients.places.connections().is_empty()).await;
+        assert_eq!(server.clients.places.held.bytes(Use::Answers), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_answer_to_a_write_counts_and_without_room_its_outcome_is_unknown() {
+    let server = serving_rest(40 << 20).await;
+    let txn = "POST /txn HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
+    let _reads_nothing = send(&server, txn).await;
+    within(20, "it counts", || server.clients.places.held.bytes(Use::Exchange) >= 40 << 20).await;
+    let answer = read_all(&mut send(&server, txn).await).await;
+    assert!(answer.starts_with("HTTP/1.1 504") && answer.contains(r#""outcome":"unknown""#), "{answer:.300}");
 }
