@@ -36,6 +36,16 @@ fn serves_on(cluster: &Cluster) {
 }
 
 #[test]
+fn the_gateway_refuses_a_body_by_the_length_that_it_announces() {
+    let (_cluster, port) = single("bad-gateway-length");
+    for (path, bytes) in [("auth/status", 60 << 20), ("kv/put", 1 << 30), ("election/observe", 60 << 20)] {
+        let head = format!("POST /v3/{path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {bytes}\r\n\r\n");
+        let answer = raw(port, head.as_bytes()).expect("it does not wait for the body");
+        assert!(answer.status == 429 && answer.text().contains("at most"), "{path}: {}", answer.text());
+    }
+}
+
+#[test]
 fn problems_have_a_type_and_failed_writes_an_outcome() {
     let (cluster, port) = single("bad-requests");
     let mut client = http::Client::new(port, TIMEOUT);

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
 
-use axum::body::{Body, BodyDataStream};
+use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -30,6 +30,10 @@ async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
     let head = Head::of(&head);
     // base64 makes four bytes of three.
     let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 3);
+    // Room for a body is reserved by what it announces.
+    if body.size_hint().lower() > bytes_max as u64 {
+        return Err(too_long(bytes_max));
+    }
     let mut requests = Requests { body: Some(body.into_data_stream()), objects: Objects::default(), bytes_max };
     match &method.calls {
         Calls::Unary(call) => {
@@ -54,6 +58,10 @@ async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
             Ok(lines(answers))
         }
     }
+}
+
+fn too_long(bytes_max: usize) -> Status {
+    Status::resource_exhausted(format!("a request may have {bytes_max} bytes of JSON at most"))
 }
 
 struct Requests {
@@ -90,10 +98,7 @@ impl Requests {
             return Ok(false);
         };
         if self.objects.rest().len() + bytes.len() > self.bytes_max {
-            return Err(Status::resource_exhausted(format!(
-                "a request may have {} bytes of JSON at most",
-                self.bytes_max
-            )));
+            return Err(too_long(self.bytes_max));
         }
         self.objects.push(&bytes);
         Ok(true)
