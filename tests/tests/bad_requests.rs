@@ -36,6 +36,18 @@ fn serves_on(cluster: &Cluster) {
 }
 
 #[test]
+fn a_transaction_whose_answer_is_too_large_is_applied_and_says_so() {
+    let (cluster, port) = single("bad-large-answer");
+    cluster.put(0, "a", &format!("\"{}\"", "x".repeat(1_000_000)));
+    let gets = r#"{"get": {"key": "a"}}, "#.repeat(40);
+    let txn = format!(r#"{{"then": [{gets} {{"put": {{"key": "b", "value": 1}}}}]}}"#);
+    let request = format!("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{txn}", txn.len());
+    let answer = raw(port, request.as_bytes()).expect("an answer");
+    assert_eq!((answer.status, answer.problem().as_deref()), (409, Some("answer-not-kept")));
+    assert_eq!(http::get(port, "/kv/b").expect("an answer").text(), "1");
+}
+
+#[test]
 fn the_gateway_refuses_a_body_by_the_length_that_it_announces() {
     let (_cluster, port) = single("bad-gateway-length");
     for (path, bytes) in [("auth/status", 60 << 20), ("kv/put", 1 << 30), ("election/observe", 60 << 20)] {
