@@ -1,5 +1,7 @@
 //! Calls the services as a client of gRPC does, without a socket.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, header};
@@ -20,12 +22,16 @@ use super::messages::{
     WatchResponse,
 };
 use super::routes;
-use crate::service::Store;
+use crate::service::{Options, Store};
 
 async fn start() -> Router {
+    start_with(Options::default()).await
+}
+
+async fn start_with(options: Options) -> Router {
     let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
     node.ready().await.expect("it leads");
-    routes(Store::new(node))
+    routes(Store::with(node, options))
 }
 
 /// A message as gRPC sends it: a byte that says that it is not compressed, its length, and its bytes.
@@ -159,6 +165,20 @@ async fn a_watch_tells_all_changes_from_a_revision_on_and_how_far_it_is() {
     let _: PutResponse = call(&app, "KV/Put", put("b", "1")).await.expect("it is written");
     let changed = next().await;
     assert_eq!((changed.watch_id, revision(changed.header)), (1, 4));
+}
+
+#[tokio::test]
+async fn a_watcher_that_begins_later_is_told_no_progress_and_silences_no_other() {
+    let app = start_with(Options { progress_every: Duration::from_millis(100), ..Options::default() }).await;
+    let notified = |start_revision| {
+        WatchKind::Create(WatchCreate { key: "a".into(), start_revision, progress_notify: true, ..Default::default() })
+    };
+    let mut next = watch(&app, vec![notified(100), notified(0)]).await;
+    assert!(next().await.created && next().await.created);
+    for _ in 0..2 {
+        let told = tokio::time::timeout(Duration::from_secs(60), next()).await.expect("one is told");
+        assert_eq!((told.watch_id, revision(told.header)), (1, 1));
+    }
 }
 
 #[tokio::test]

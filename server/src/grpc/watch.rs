@@ -217,8 +217,11 @@ impl<P: Platform> Session<P> {
         if self.notified.values().all(|quiet| *quiet < PROGRESS_AFTER) {
             return Ok(());
         }
-        let Progress::All(header) = self.watch.progress().await? else { return Ok(()) };
-        for (id, quiet) in self.notified.iter_mut().filter(|(_, quiet)| **quiet >= PROGRESS_AFTER) {
+        let (Progress::All(header) | Progress::Begun(header)) = self.watch.progress().await? else { return Ok(()) };
+        for (id, quiet) in &mut self.notified {
+            if *quiet < PROGRESS_AFTER || !self.watch.has_begun(*id, header.revision.unsigned_abs()) {
+                continue;
+            }
             *quiet = 0;
             let header = Some(header);
             self.ready.push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() });

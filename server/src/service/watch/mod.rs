@@ -55,7 +55,9 @@ pub(crate) enum Progress {
     All(ResponseHeader),
     /// There are events that were not sent yet.
     Behind,
-    /// Nothing, since there is no watcher, or one begins later.
+    /// So have those that [have begun](Watch::has_begun). Others begin later.
+    Begun(ResponseHeader),
+    /// Nothing, since there is no watcher.
     None,
 }
 
@@ -268,9 +270,15 @@ impl<P: Platform> Watch<P> {
         let Some(upto) = self.store.hub().all_seen(self.client).filter(|_| self.behind.is_empty()) else {
             return Ok(Progress::Behind);
         };
-        let begins_later = self.watchers.values().any(|watcher| watcher.next > upto + 1)
-            || self.starts.values().any(|start| *start > upto);
-        Ok(if begins_later { Progress::None } else { Progress::All(self.store.header(upto)) })
+        let header = self.store.header(upto);
+        let all_have_begun = self.watchers.keys().all(|id| self.has_begun(*id, upto));
+        Ok(if all_have_begun { Progress::All(header) } else { Progress::Begun(header) })
+    }
+
+    /// Whether this watcher may be told of a revision: not if it begins later.
+    pub(crate) fn has_begun(&self, id: i64, revision: u64) -> bool {
+        self.watchers.get(&id).is_some_and(|watcher| watcher.next <= revision + 1)
+            && self.starts.get(&id).is_none_or(|start| *start <= revision)
     }
 }
 
