@@ -149,7 +149,7 @@ async fn serve<P: Platform>(
         Ok(place) => place,
         Err(error) => return drop(client.send(Err(error))),
     };
-    let renewing = keep_alive(&store, place.ticket.lease, place.ttl_s, place.owns_lease);
+    let renewing = keep_alive(&store, place.ticket.lease, place.ttl_s, place.owns_lease, place.is_repeat());
     let waited = match P::Runtime::select3(client.cancellation(), place.wait(bid.wait), renewing).await {
         Select3::Second(waited) => Some(waited),
         Select3::First(()) | Select3::Third(()) => None,
@@ -181,9 +181,13 @@ async fn serve<P: Platform>(
 }
 
 /// Never ends. A client cannot renew a lease that it has not been told of.
-async fn keep_alive<P: Platform>(store: &Store<P>, lease: i64, ttl_s: i64, is_needed: bool) {
+async fn keep_alive<P: Platform>(store: &Store<P>, lease: i64, ttl_s: i64, is_needed: bool, is_inherited: bool) {
     if !is_needed {
         return std::future::pending().await;
+    }
+    if is_inherited {
+        // Nobody may have renewed it for most of its time.
+        drop(store.renew(vec![lease]).await);
     }
     loop {
         P::Runtime::sleep(Duration::from_secs(ttl_s.unsigned_abs()) / RENEWALS).await;
@@ -250,9 +254,14 @@ impl<'a, P: Platform> Place<'a, P> {
         Ok(Self { store, ticket, holder, ttl_s, owns_lease, written: own.mod_revision, may_leave })
     }
 
+    /// Whether an earlier request has made the key.
+    fn is_repeat(&self) -> bool {
+        self.written != self.ticket.revision
+    }
+
     async fn wait(&mut self, limit: Option<Duration>) -> Result<Waited, Error> {
         let began = Moment::<P>::now();
-        let (store, is_repeat) = (self.store, self.written != self.ticket.revision);
+        let (store, is_repeat) = (self.store, self.is_repeat());
         let mut is_fresh = !is_repeat;
         loop {
             let line = store.line(&self.ticket.name, self.ticket.revision).await?;

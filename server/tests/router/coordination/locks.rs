@@ -122,6 +122,26 @@ async fn a_repeat_keeps_its_place_also_when_the_first_request_is_given_up() {
 }
 
 #[tokio::test]
+async fn a_repeat_renews_the_lease_that_it_takes_over_at_once() {
+    let server = Server::start().await;
+    server.posted("/locks/a", json!({ "ttl": 3000 })).await;
+    let _first = server.queue("k", json!({ "ttl": 3000 }), 1).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let _repeat = server.begin("k", "/locks/a", json!({ "ttl": 3000 }));
+    // The holder's lease is as old as the first one, and the repeat makes one that it revokes.
+    let is_renewed = async || match server.get("/leases?limit=5").await.json()["leases"].as_array().map(Vec::as_slice) {
+        Some([a, b]) => a["remaining"].as_i64().zip(b["remaining"].as_i64()).is_some_and(|(a, b)| a.abs_diff(b) >= 3),
+        _ => false,
+    };
+    let renewed = async {
+        while !is_renewed().await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, renewed).await.expect("it is renewed");
+}
+
+#[tokio::test]
 async fn a_lock_does_not_wait_for_longer_names_or_for_documents() {
     let server = Server::start().await;
     let puts = (0..100).map(|n| json!({ "put": { "key": format!("a/0/{n}"), "value": n } }));
