@@ -129,6 +129,11 @@ impl<P: Platform> Store<P> {
         }
         drop(view);
         let mut attempt = brakes.begin(address, name).await?;
+        // Those that have waited for the first check go on at once. If each held the brake for a round trip, the queue might never end.
+        if let Some(verified) = known(&self.node.read(Consistency::Stale).await?) {
+            attempt.excuse();
+            return Ok(verified);
+        }
         let Newest { view, is_confirmed } = self.newest().await?;
         if !is_required(&view)? {
             attempt.excuse();
