@@ -25,7 +25,7 @@ on() { # <host> <commands>
 }
 
 is() { # <host> <property of the unit> <pattern>
-    on "$1" "systemctl show quorate --value --property $2 | grep -Ex '$3' || ! systemctl status quorate"
+    on "$1" "systemctl show quorate --value --property $2 | grep -Ex '$3' || { systemctl status quorate; false; }"
 }
 
 # answers <host> <request> <body> <pattern>: the hosts have no curl.

@@ -53,8 +53,11 @@ fn three_nodes_hang_and_die_one_after_another() {
     // The node that hangs is the first on the list.
     let both = format!("status --api 127.0.0.1:{}", cluster.nodes[hung].api_port);
     says(&cluster.nodes[last], &both, 11, &[&format!("at risk: {name} does not answer"), "To upgrade    not safe"]);
-    let shown = health(&cluster.nodes[last], 11)["members"][hung].clone();
-    assert!(shown["role"] == "unreachable" && shown["lag_entries"].as_u64().is_none_or(|lag| lag >= 5), "{shown}");
+    eventually("its lag is known", DEADLINE, || {
+        let shown = health(&cluster.nodes[last], 11)["members"][hung].clone();
+        let lags = shown["role"] == "unreachable" && shown["lag_entries"].as_u64().is_some_and(|lag| lag >= 5);
+        if lags { Ok(()) } else { Err(shown.to_string()) }
+    });
     cluster.nodes[hung].process().signal(Signal::CONT);
 
     let well = health(&cluster.nodes[last], 0);

@@ -192,6 +192,7 @@ fn a_flood_of_handshakes() {
         times
     });
     let rate = answered.into_inner() as f64 / begun.elapsed().as_secs_f64();
+    assert!(rate > 0.0, "the node has taken no hello, so there was no flood");
     assert!(scene.report(&format!("1,000 handshakes at once, {rate:.0} a second"), times) < 200);
 }
 
