@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use openraft_rt::AsyncRuntime;
+use openraft_rt::{AsyncRuntime, Instant as _};
 use quorate::WriteError;
 use quorate_kv::{Action, Settings};
-use quorate_sim::platform::{SimRuntime, global_now};
+use quorate_sim::platform::{SimInstant, SimRuntime};
 use quorate_sim::subject::Answer;
 use serde_json::{Value, json};
 
@@ -60,11 +60,13 @@ async fn attempt(gateway: &Gateway, op: &Op) -> Result<Outcome, Outcome> {
     })
 }
 
-/// A node that has waited long for the write may do without it.
+/// A node that has waited long for the write may do without it. Its own clock counts, which may jump.
 async fn read_back(gateway: &Gateway, key: &str, written: u64) -> Outcome {
-    let soon_ns = global_now() + 300_000_000;
+    let begun = SimInstant::now();
     match gateway.call("kv/range", json!({ "key": encoded(key), "serializable": true })).await {
-        Ok(read) if revision(&read) < written && global_now() < soon_ns => Outcome::Unseen(written),
+        Ok(read) if revision(&read) < written && begun.elapsed() < Duration::from_millis(300) => {
+            Outcome::Unseen(written)
+        }
         _ => Outcome::Done(written),
     }
 }
