@@ -49,6 +49,8 @@ const READY_FOR: u64 = 4 + 2;
 
 /// The cluster must serve through every node this soon after everything has healed, if no disk needs longer.
 const LIVENESS_WITHIN: Duration = Duration::from_secs(20);
+/// The probes themselves write, and over slow links they may use up the time. So long the last of them may take to reach all nodes.
+const LAST_PROBE_SPREADS_WITHIN: Duration = Duration::from_secs(1);
 /// A leader counts as stable after this many of the longest election timeouts in which nothing was wrong.
 const STEADY_FOR: u64 = 4;
 /// How long an orchestrator waits for the answer to a probe.
@@ -436,6 +438,7 @@ impl<'a> Demand<'a> {
 
     /// All nodes must have applied the same log.
     async fn level(&self, cluster: &mut Cluster, processes: &[ProcessHandle]) -> Result<(), Violation> {
+        let spread_ns = global_now() + LAST_PROBE_SPREADS_WITHIN.as_nanos() as u64;
         loop {
             self.restart_ended(cluster);
             let applied: Vec<_> =
@@ -443,7 +446,7 @@ impl<'a> Demand<'a> {
             if applied.windows(2).all(|pair| pair[0] == pair[1] && pair[0].is_some()) {
                 return Ok(());
             }
-            if self.is_over() {
+            if self.is_over() && global_now() > spread_ns {
                 return Err(self.late(&format!("nodes have applied different logs: {applied:?}")));
             }
             SimRuntime::sleep(LOOK_EVERY).await;
