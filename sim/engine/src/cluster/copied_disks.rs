@@ -40,8 +40,9 @@ pub(crate) struct DueRefusal {
 enum RefusalReason {
     /// These processes remember more of the node than its disk has.
     Restored { by: Vec<ProcessId> },
-    /// This foreign machine has a copy of the disk. `changes` configurations existed when it was copied.
-    Copied { foreign: usize, changes: usize },
+    /// This foreign machine has a copy of the disk. `changes` configurations existed when it was copied. A node that was not admitted yet serves nothing, and is
+    /// found out only when it reaches a member.
+    Copied { foreign: usize, changes: usize, was_admitted: bool },
     /// It is a clone of the machine with this index.
     Cloned { from: usize },
 }
@@ -116,11 +117,12 @@ impl Cluster {
         }
         let changes = self.allowed_damage.identities().changes();
         self.allowed_damage.doubts(self.members[index].machine.node(), DiskHistory::Copied);
-        let snapshot = self.members[index].machine.drive().snapshot();
+        let drive = self.members[index].machine.drive();
+        let (snapshot, was_admitted) = (drive.snapshot(), is_settled(drive));
         self.boot(index);
         let foreign = self.start_copy(index, &snapshot);
         self.witness.reached("copies of disks that were started");
-        Some(self.due_refusal(index, RefusalReason::Copied { foreign, changes }))
+        Some(self.due_refusal(index, RefusalReason::Copied { foreign, changes, was_admitted }))
     }
 
     /// A machine of the initial list does not start yet: it will get a copy of another machine's disk.
@@ -176,13 +178,13 @@ impl Cluster {
                     )
                 })
             }
-            RefusalReason::Copied { foreign, changes } => {
+            RefusalReason::Copied { foreign, changes, was_admitted } => {
                 let changes = self.allowed_damage.identities().changes() - changes;
                 let copy_runs = self.switch_off(*foreign);
                 if runs && !copy_runs {
                     self.allowed_damage.outlives_copy(number);
                 }
-                let both = (runs && copy_runs && is_due).then(|| {
+                let both = (runs && copy_runs && is_due && *was_admitted).then(|| {
                     format!("n{number} and a copy of its disk both run, after {changes} changes of the membership")
                 });
                 both.or_else(|| {
