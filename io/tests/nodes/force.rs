@@ -82,7 +82,7 @@ fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out
         // Some of it in the store, some in the log only.
         let upto = snapshot_and_purge(&nodes[0], true).await;
         write(&nodes[1], "tail").await;
-        until("applied", async || nodes[0].store().applied() >= nodes[1].store().applied()).await;
+        nodes[0].read(Consistency::Linearizable).await.unwrap();
         assert!(nodes[0].store().applied() > Some(upto));
         let (old, ids) = (nodes[0].cluster().cluster_id, nodes.iter().map(Node::node_id).collect::<Vec<_>>());
         for node in nodes {
@@ -169,7 +169,9 @@ fn what_a_crash_leaves_half_done_is_finished_by_any_start() {
         }
         write_all(&nodes[0], 1).await;
         let (id, old) = (nodes[0].node_id(), nodes[0].cluster().cluster_id);
-        until("applied", async || nodes[2].store().applied() == nodes[0].store().applied()).await;
+        for n in [0, 2] {
+            nodes[n].read(Consistency::Linearizable).await.unwrap();
+        }
         for node in nodes {
             node.stop().await.unwrap();
         }

@@ -415,7 +415,7 @@ fn of_three_nodes_in_memory_two_that_are_lost_are_not_replaced() {
         let mut nodes = three_in_memory(&list).await;
         nodes[0].write(1_u64.to_be_bytes().to_vec().into()).await.unwrap();
         let survivor = nodes.remove(1);
-        until("applied", async || survivor.store().applied() == nodes[0].store().applied()).await;
+        survivor.read(Consistency::Linearizable).await.unwrap();
         let mut blank = Vec::new();
         for node in nodes {
             let name = name_of(&node);

@@ -51,6 +51,7 @@ fn a_member_rebuilds_its_damaged_store_from_a_peer_and_stays_who_it_is() {
             nodes.push(start(n, &addrs, &dir.0).await.unwrap());
         }
         write_all(&nodes[0], 1).await;
+        nodes[0].read(Consistency::Linearizable).await.unwrap();
         until("all have all", async || nodes.iter().all(|n| n.store().applied() == nodes[0].store().applied())).await;
         for node in &nodes {
             snapshot_and_purge(node, true).await;
