@@ -488,7 +488,8 @@ impl Cluster {
             }
             let files = member.machine.drive().files();
             let stores = files.iter().filter(|file| file.extension().is_some_and(|end| end == "db")).count();
-            if stores > STORES_MAX {
+            // Nobody has waited for another node: a deletion may still be in the queue of its disk.
+            if stores > STORES_MAX && self.allowed_damage.is_sound(number) {
                 let text = format!("n{number} has {stores} files of stores");
                 self.witness.report(Violation::new(DELETES_OLD_STORES, text, []));
             }
