@@ -27,6 +27,10 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     plan.faults.retain(|fault| fault.at_ms < at_ms - CALM_MS && !is_wipe(fault));
     for fault in &mut plan.faults {
         fault.for_ms = fault.for_ms.min(at_ms - CALM_MS - fault.at_ms);
+        // A look-up that has begun goes on after the end of its fault.
+        if let FaultKind::SlowLookUps(ms) = &mut fault.kind {
+            *ms = (*ms).min(at_ms - fault.at_ms - fault.for_ms);
+        }
     }
     let kind = FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) });
     plan.faults.push(Fault { at_ms, for_ms, kind });
@@ -43,6 +47,20 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_look_up_outlasts_the_loss() {
+        let mut slow = 0;
+        for plan in (0..5_000).map(Plan::draw).filter(|plan| plan.setup.others_join) {
+            let loss_ms = plan.faults.last().expect("the first node is wiped").at_ms;
+            for fault in &plan.faults {
+                let FaultKind::SlowLookUps(ms) = fault.kind else { continue };
+                assert!(fault.at_ms + fault.for_ms + ms <= loss_ms, "{plan:?}");
+                slow += 1;
+            }
+        }
+        assert!(slow > 0);
+    }
 
     #[test]
     fn some_first_nodes_lose_their_disks_while_nothing_else_is_wrong() {
