@@ -73,7 +73,7 @@ test_snapshot() {
         fail "the snapshot is restored"
     start_node copy
     eventually 30 are_ready copy || fail "the restored node is ready"
-    expect "there are keys to restore" "+([A-Za-z0-9+/= ])" "${keys[@]}"
+    expect "there are keys to restore" true json '.count > 0' get "" --prefix --limit 1
     expect "a restored node has the keys" "" cmp <("${keys[@]}") <(at=copy "${keys[@]}")
     at=copy expect "a restored node has the leases" "*attached keys(\[leased\])" ctl lease timetolive "$lease" --keys
     at=copy expect "a restored node is alone" copy json '.members[].name' member list
