@@ -44,7 +44,7 @@ test: ## Every test, the simulator's seeds included
 test-unit: ## The fast tests: units and routers, no processes and no simulator
 	cargo test --locked --package quorate-core --package quorate --package quorate-server
 test-e2e: ## Three containers: needs Docker, skipped without it
-	cargo test --workspace --locked --test containers -- --nocapture
+	cargo test --workspace --locked --test e2e containers -- --ignored --nocapture
 lint: ## Formatting and clippy
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings

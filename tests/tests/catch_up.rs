@@ -1,6 +1,6 @@
 //! A member that was stopped for long catches up with a snapshot, while the others continue to write.
 //!
-//! `cargo test -p e2e --release --test catch_up -- --ignored --nocapture` does this with 1 GiB of data, and prints how much
+//! `cargo test -p e2e --release catch_up -- --ignored --nocapture` does this with 1 GiB of data, and prints how much
 //! memory the nodes used. `E2E_DATA_MIB` sets another size.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

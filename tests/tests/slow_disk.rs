@@ -1,6 +1,6 @@
 //! A node with a slow disk joins, and gets a state that is large for this disk.
 //!
-//! Run it with `cargo test -p e2e --release --test slow_disk -- --ignored --nocapture`. `E2E_DATA_MIB` sets the size of the state
+//! Run it with `cargo test -p e2e --release slow_disk:: -- --ignored --nocapture`. `E2E_DATA_MIB` sets the size of the state
 //! (default: 1024), and `E2E_DISK_MIB_PER_S` the speed of the disk (default: 20).
 
 use std::time::{Duration, Instant};

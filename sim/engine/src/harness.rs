@@ -4,7 +4,7 @@
 //! right answers, and it is tested as Quorate's own server is: clusters of production's nodes, their disks
 //! and network, every fault that a plan can draw, and all oracles.
 //!
-//! The front page of this crate has an example. `tests/bank.rs` is a longer one with planted bugs.
+//! The front page of this crate has an example. `tests/engine/bank.rs` is a longer one with planted bugs.
 //!
 //! # What is checked
 //!

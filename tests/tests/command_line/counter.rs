@@ -5,7 +5,7 @@ use std::thread;
 
 use e2e::{DEADLINE, eventually};
 
-use crate::shell::{Shell, three_nodes};
+use super::shell::{Shell, three_nodes};
 
 const CLIENTS: usize = 16;
 const INCREMENTS: usize = 2;

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use e2e::{Cluster, Signal};
 
-use crate::shell::{Shell, three_nodes};
+use super::shell::{Shell, three_nodes};
 
 #[test]
 fn a_value_comes_back_as_it_was_put() {

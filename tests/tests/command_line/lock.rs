@@ -4,7 +4,7 @@ use std::path::Path;
 
 use e2e::{Cluster, Signal};
 
-use crate::shell::{Shell, three_nodes};
+use super::shell::{Shell, three_nodes};
 
 /// Writes the ids of three processes that ignore SIGTERM: a child, an orphan in a session of its own, and the command.
 const STUBBORN: &str =

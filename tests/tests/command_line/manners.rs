@@ -2,7 +2,7 @@
 
 use e2e::{Cluster, Node, Signal, free_port, start_alone};
 
-use crate::shell::Shell;
+use super::shell::Shell;
 
 #[test]
 fn a_full_disk_fails_a_command_and_a_closed_pipe_does_not() {

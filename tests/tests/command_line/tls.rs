@@ -2,7 +2,7 @@
 
 use e2e::{Cluster, Signal};
 
-use crate::shell::Shell;
+use super::shell::Shell;
 
 /// Nodes with the certificates of `quorate tls init`, in the directory `tls`.
 fn with_tls(test: &str, size: usize, flags: &[&str]) -> (Cluster, Shell) {

@@ -2,7 +2,7 @@
 
 use e2e::Cluster;
 
-use crate::shell::Shell;
+use super::shell::Shell;
 
 /// A node with logins, and shells of nobody, of root, and of alice, who may read and write `shop/`.
 fn with_users(test: &str) -> (Cluster, [Shell; 3]) {

@@ -2,7 +2,7 @@
 
 use e2e::{Cluster, Signal};
 
-use crate::shell::{Shell, three_nodes};
+use super::shell::{Shell, three_nodes};
 
 #[test]
 fn a_watch_goes_on_at_other_nodes_without_gap_or_repeat() {

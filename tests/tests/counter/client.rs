@@ -7,7 +7,7 @@ use e2e::http::{self, Response};
 use e2e::{DEADLINE, eventually};
 use serde_json::Value;
 
-use crate::PATIENCE;
+use super::PATIENCE;
 
 pub struct Client {
     ports: Vec<u16>,

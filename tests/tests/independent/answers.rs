@@ -8,8 +8,8 @@ use e2e::http::Response;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::choice::decoded;
-use crate::history::{Document, Key, Outcome, Part, Sight, View};
+use super::choice::decoded;
+use super::history::{Document, Key, Outcome, Part, Sight, View};
 
 /// A page of a listing, and where the next one begins.
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use e2e::{Directory, Node, ask, output, quorate, start_alone};
 
-use crate::client::Client;
-use crate::history::Operation;
+use super::client::Client;
+use super::history::Operation;
 
 /// A backup, and when the command ran.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
-use crate::check::{Summary, check};
-use crate::history::{Condition, Document, Glimpse, Operation, Outcome, Part, Sight, View, Write};
+use super::check::{Summary, check};
+use super::history::{Condition, Document, Glimpse, Operation, Outcome, Part, Sight, View, Write};
 
 /// A key, as `value` of revision `modified`, created at `created`, in its `version`th version.
 fn document(value: &str, (created, modified, version): (u64, u64, u64)) -> Sight {

@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::glimpses::glimpses;
-use crate::history::{Document, Key, Name, Operation, Outcome, Part, Sight, View, Write, or_nothing};
+use super::glimpses::glimpses;
+use super::history::{Document, Key, Name, Operation, Outcome, Part, Sight, View, Write, or_nothing};
 
 /// The operation that made each revision.
 pub type Writers<'a> = BTreeMap<u64, &'a Operation>;

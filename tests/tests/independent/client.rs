@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::answers;
-use crate::choice::{Choice, document, encoded};
-use crate::history::{Condition, Key, Name, Operation, Outcome, Sight, View, Write};
-use crate::http::{Connection, Failure};
+use super::answers;
+use super::choice::{Choice, document, encoded};
+use super::history::{Condition, Key, Name, Operation, Outcome, Sight, View, Write};
+use super::http::{Connection, Failure};
 
 /// A client and its part of the history.
 pub struct Client {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use e2e::{Cluster, Node, Signal, free_port, pause, quorate};
 
-use crate::check::check;
-use crate::choice::{self, Choice};
-use crate::client::Client;
-use crate::guests::{DIALECTS, Guest};
-use crate::http::Connection;
-use crate::seed;
+use super::check::check;
+use super::choice::{self, Choice};
+use super::client::Client;
+use super::guests::{DIALECTS, Guest};
+use super::http::Connection;
+use super::seed;
 
 const GUESTS: u64 = 8;
 const TIME: Duration = Duration::from_secs(8);

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use e2e::{Signal, pause};
 
-use crate::backup::Backup;
-use crate::choice::Choice;
-use crate::nodes::{INITIAL, Nodes};
+use super::backup::Backup;
+use super::choice::Choice;
+use super::nodes::{INITIAL, Nodes};
 
 /// More of them would only make the test slower.
 const BACKUPS_MAX: usize = 3;

@@ -2,8 +2,8 @@
 
 use e2e::http::Response;
 
-use crate::answers::{page, read, write};
-use crate::history::Outcome;
+use super::answers::{page, read, write};
+use super::history::Outcome;
 
 const PROBLEM: &str = "application/problem+json";
 

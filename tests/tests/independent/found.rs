@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use e2e::{Cluster, DEADLINE, Node, eventually, start_alone};
 
-use crate::http::Connection;
+use super::http::Connection;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

@@ -3,8 +3,8 @@
 //! They are linearizable, too. So there is a moment between the beginning and the end of the read at which the key had this
 //! value. There is none if the value was written only later, or was replaced before.
 
-use crate::check::Writers;
-use crate::history::{Name, Operation, Outcome, Write};
+use super::check::Writers;
+use super::history::{Name, Operation, Outcome, Write};
 
 pub fn glimpses(history: &[Operation], writers: &Writers<'_>) -> Result<(), String> {
     let is_open = |write: &Write| matches!(write.outcome, Outcome::Unknown | Outcome::Acknowledged);

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use e2e::http::Response;
 use serde_json::value::RawValue;
 
-use crate::answers::{self, brief};
-use crate::choice::{Choice, encoded};
-use crate::history::{Condition, Glimpse, Key, Name, Operation, Outcome, View, Write};
-use crate::http::{Connection, Failure};
+use super::answers::{self, brief};
+use super::choice::{Choice, encoded};
+use super::history::{Condition, Glimpse, Key, Name, Operation, Outcome, View, Write};
+use super::http::{Connection, Failure};
 
 /// The interfaces, by the node that has them.
 pub const DIALECTS: [&str; 3] = ["raftexample", "hraftd", "raftstarter"];

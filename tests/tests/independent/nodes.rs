@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use e2e::{DEADLINE, Directory, Node, Signal, ask, eventually, pause, quorate};
 
-use crate::network::Network;
+use super::network::Network;
 
 /// How many nodes begin the cluster.
 pub const INITIAL: usize = 3;

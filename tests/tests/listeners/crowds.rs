@@ -2,7 +2,7 @@
 //! the memory of the node. The figures in the manual come from:
 //!
 //! ```text
-//! E2E_QUORATE=$PWD/target/release/quorate cargo test --workspace --test listeners -- crowds --include-ignored --nocapture --test-threads 1
+//! E2E_QUORATE=$PWD/target/release/quorate cargo test --workspace --test e2e -- crowds --include-ignored --nocapture --test-threads 1
 //! ```
 
 use std::io::{BufReader, Read, Write};
@@ -16,8 +16,8 @@ use e2e::{Cluster, DEADLINE, eventually, pause};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::ClientConfig;
 
-use crate::authority::Secured;
-use crate::client::{Stream, ask, config, connect, document, session, tcp};
+use super::authority::Secured;
+use super::client::{Stream, ask, config, connect, document, session, tcp};
 
 const MIB: usize = 1 << 20;
 /// The last parts of their addresses.

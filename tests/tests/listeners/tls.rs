@@ -12,8 +12,8 @@ use std::time::Instant;
 use e2e::http::{self, Response};
 use e2e::{DEADLINE, Directory, Process, Signal, eventually, free_port, output, quorate};
 
-use crate::authority::{Authority, Secured, wait_ready};
-use crate::client::{ask, config, connect, document, secure, tcp};
+use super::authority::{Authority, Secured, wait_ready};
+use super::client::{ask, config, connect, document, secure, tcp};
 
 /// What curl prints, or else its complaint. Paths are relative to `dir`.
 fn curl(dir: &Path, port: u16, path: &str, flags: &str) -> Result<String, String> {

@@ -3,8 +3,8 @@
 use e2e::{DEADLINE, eventually};
 use serde_json::json;
 
-use crate::page::{CONTROL, DOWN, ENTER, Page, RIGHT};
-use crate::terminal::Terminal;
+use super::page::{CONTROL, DOWN, ENTER, Page, RIGHT};
+use super::terminal::Terminal;
 
 const KEY: &str = "config/checkout";
 

@@ -2,7 +2,7 @@
 
 use e2e::{Cluster, output, quorate};
 
-use crate::page::{ENTER, Page};
+use super::page::{ENTER, Page};
 
 /// Turns logins on while the page is open.
 pub fn each_user_gets_a_page_of_their_own(page: &Page, cluster: &Cluster) {

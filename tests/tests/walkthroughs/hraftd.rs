@@ -2,7 +2,7 @@
 
 use e2e::{DEADLINE, Walkthrough, eventually, free_port};
 
-use crate::{voters, with_api};
+use super::{voters, with_api};
 
 #[test]
 fn the_readme() {

@@ -2,7 +2,7 @@
 
 use e2e::{Signal, Walkthrough, free_port};
 
-use crate::{voters, with_api};
+use super::{voters, with_api};
 
 #[test]
 fn the_article() {

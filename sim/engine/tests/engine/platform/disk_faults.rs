@@ -10,7 +10,7 @@ use quorate_sim::platform::{
     CRASH_POINTS, Corruption, CrashPoint, Drive, FileClass, OperationKind, SimRuntime, Trap, TrapKind, global_now, run,
 };
 
-use crate::disk::{drive, finish, start};
+use super::disk::{drive, finish, start};
 
 const SEGMENT: &str = "/log-0000000000000001.seg";
 

@@ -16,10 +16,6 @@ use sim::kv::{REACHED, Report, run};
 use sim::replay::describe;
 use sim::sweep::sweep;
 
-/// The allocator of the `sim` binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Seeds whose hashes are compared. The sweep runs others.
 const REPEATED: std::ops::Range<u64> = 1_000_000..1_000_050;
 

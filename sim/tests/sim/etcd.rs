@@ -8,10 +8,6 @@ use sim::run::run;
 use sim::services::joining;
 use sim::sweep::{Order, perform};
 
-/// The allocator of the `sim` binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[test]
 fn no_seed_violates_a_property_and_every_seed_repeats() {
     sweep(Api::Etcd);

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! It shares no code with the simulator and its rules, and knows nothing of the server's source. So it finds what their
-//! authors did not think of. Run it again with the seed of a failure: `INDEPENDENT_SEED=7 cargo test -p e2e --test independent`.
+//! authors did not think of. Run it again with the seed of a failure: `INDEPENDENT_SEED=7 cargo test -p e2e independent`.
 //! The seed repeats the choices. The timing of real processes differs.
 
 mod answers;

@@ -1,0 +1,5 @@
+//! The simulator through its public API: the simulated platform, and two example state machines.
+
+mod bank;
+mod leases;
+mod platform;

@@ -1,0 +1,14 @@
+//! The server in the simulator. `../quiet.rs` is a separate binary, because it counts the allocations of its process.
+
+mod core;
+mod crash_states;
+mod etcd;
+mod plans;
+mod scenarios;
+mod seeds;
+mod sweep;
+mod timeline;
+
+/// The allocator of the `sim` binary.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
