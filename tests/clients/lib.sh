@@ -36,8 +36,15 @@ finish() {
     exit "$status"
 }
 
-not_run() { # <why>
+# skip <why>: reports a check that cannot run on this machine. With CI=true that is a failure, and ends the script.
+skip() {
     echo "NOT RUN: $1"
+    [ "${CI:-}" != true ] || { echo "FAILED: with CI=true no check may be skipped" && exit 1; }
+}
+
+# not_run <why>: skips the rest of the script.
+not_run() {
+    skip "$1"
     exit 0
 }
 
@@ -256,16 +263,27 @@ leader() {
 # ---- Results
 
 # report <name> <file>: the file has lines `passed TEST`, `failed TEST` and `skipped TEST`. Prints the failures and the line RESULT.
-# Fails if no test has passed, or if one has failed that is not in the file `known`, whose lines are `TEST # reason`.
+# Fails if no test has passed, or if the failures differ from the file `known`. Its lines are `TEST # reason`, or
+# `TEST: CASES # reason` if only some cases of the test fail. An entry that passes is an error, unless its reason begins with
+# `intermittent:`, or $binary is etcd.
 report() {
-    awk -v name="$1" -v known="$here/known" '
+    local strict=1
+    if is_etcd; then strict=0; fi
+    awk -v name="$1" -v known="$here/known" -v strict="$strict" '
         BEGIN { while ((getline line <known) > 0) if (at = index(line, " # ")) reason[substr(line, 1, at - 1)] = substr(line, at + 3) }
-        { count[$1]++; test = substr($0, length($1) + 2) }
+        { count[$1]++; test = substr($0, length($1) + 2); seen[$1, test] }
         $1 == "failed" && test in reason { print "known: " test ": " reason[test] }
-        $1 == "failed" && !(test in reason) { print "FAILED: " test; unknown++ }
-        $1 == "passed" && test in reason { print "passes, although it is in the file known: " test }
+        $1 == "failed" && !(test in reason) { print "FAILED: " test; errors++ }
         END {
+            for (entry in reason) {
+                test = entry
+                sub(/: .*/, "", test)
+                if (strict && ("passed", test) in seen && !(("failed", entry) in seen) && reason[entry] !~ /^intermittent:/) {
+                    print "FAILED: " entry " passes now: remove it from " known
+                    errors++
+                }
+            }
             printf "RESULT %s: %d passed, %d failed, %d skipped\n", name, count["passed"], count["failed"], count["skipped"]
-            exit unknown || !count["passed"]
+            exit errors || !count["passed"]
         }' "$2"
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::skip::skip;
+
 /// Anything that takes longer has failed.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -23,9 +25,10 @@ fn is_installed(command: &str) -> bool {
 }
 
 impl Browser {
-    /// Starts a browser; `None` if Chromium or its driver is not installed.
+    /// Starts a browser. If Chromium or its driver is not installed, calls [`skip`] and returns `None`.
     pub fn start() -> Option<Self> {
         if !is_installed("chromium") || !is_installed("chromedriver") {
+            skip("chromium and chromedriver (Debian: chromium, chromium-driver) are not installed");
             return None;
         }
         let mut command = Command::new("chromedriver");

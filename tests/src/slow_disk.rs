@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::skip::skip;
+
 /// The rule for the root group, in version 1 of control groups. It also throttles writes of the kernel itself.
 const THROTTLE: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_bps_device";
 
@@ -26,13 +28,13 @@ fn run(line: &[&str]) -> Result<String, String> {
 }
 
 impl SlowDisk {
-    /// Creates a disk of `mib` MiB at `path` that writes `mib_per_s` MiB a second. If this user may not do so, prints the reason
+    /// Creates a disk of `mib` MiB at `path` that writes `mib_per_s` MiB a second. If this user may not do so, calls [`skip`]
     /// and returns `None`.
     pub fn mount(path: &Path, mib: u64, mib_per_s: u64) -> Option<Self> {
         match Self::make(path, mib, mib_per_s) {
             Ok(disk) => Some(disk),
             Err(why) => {
-                println!("SKIPPED: there is no slow disk here: {why}");
+                skip(format_args!("there is no slow disk here: {why}"));
                 None
             }
         }

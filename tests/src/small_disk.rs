@@ -9,7 +9,8 @@ use std::process::{Child, Command, Stdio};
 use rustix::fs::statvfs;
 use rustix::process::geteuid;
 
-use crate::Random;
+use crate::random::Random;
+use crate::skip::skip;
 
 /// The file system on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +69,7 @@ pub struct SmallDisk {
 
 impl SmallDisk {
     /// Creates a disk of `mib` MiB at `path`. If this user may not mount it, or if the tools of the file system are
-    /// missing, prints the reason and returns `None`.
+    /// missing, calls [`skip`] and returns `None`.
     pub fn mount(path: &Path, kind: FileSystem, mib: u64) -> Option<Self> {
         fs::create_dir_all(path).expect("the test's directory is writable");
         let mut command = Command::new("unshare");
@@ -81,7 +82,7 @@ impl SmallDisk {
         let mut holder = match command.spawn() {
             Ok(holder) => holder,
             Err(error) => {
-                println!("SKIPPED: there is no unshare here: {error}");
+                skip(format_args!("there is no unshare here: {error}"));
                 return None;
             }
         };
@@ -93,7 +94,7 @@ impl SmallDisk {
         }
         let output = holder.wait_with_output().expect("it is our child");
         let why = String::from_utf8_lossy(&output.stderr);
-        println!("SKIPPED: {} cannot be mounted here: {}", kind.name(), why.lines().last().unwrap_or_default());
+        skip(format_args!("{} cannot be mounted here: {}", kind.name(), why.lines().last().unwrap_or_default()));
         None
     }
 

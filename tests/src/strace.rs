@@ -2,7 +2,9 @@
 
 use std::process::{Command, Stdio};
 
-/// Whether this machine allows strace. If not, prints the reason.
+use crate::skip::skip;
+
+/// Whether this machine allows strace. If not, calls [`skip`].
 pub fn can_trace() -> bool {
     let probe = Command::new("strace")
         .args(["-D", "-f", "-qq", "-y", "-e", "trace=none", "true"])
@@ -11,11 +13,11 @@ pub fn can_trace() -> bool {
     match probe {
         Ok(output) if output.status.success() && output.stderr.is_empty() => true,
         Ok(output) => {
-            println!("SKIPPED: strace may not trace here: {}", String::from_utf8_lossy(&output.stderr).trim());
+            skip(format_args!("strace may not trace here: {}", String::from_utf8_lossy(&output.stderr).trim()));
             false
         }
         Err(error) => {
-            println!("SKIPPED: there is no strace here: {error}");
+            skip(format_args!("there is no strace here: {error}"));
             false
         }
     }

@@ -129,7 +129,7 @@ fn a_data_directory_that_cannot_be_one() {
     fs::create_dir(&sealed).expect("writable");
     fs::set_permissions(&sealed, fs::Permissions::from_mode(0o500)).expect("our directory");
     if fs::write(sealed.join("probe"), "").is_ok() {
-        println!("SKIPPED the unwritable data directory: this user (root?) may write everywhere; trying /proc");
+        // Root may write there, but not in /proc.
         let mut proc = command(&directory);
         proc.args(["--data-dir", "/proc/quorate"]);
         refused("an unwritable data directory", proc, 4, &["/proc/quorate", "--data-dir"]);

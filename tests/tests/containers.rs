@@ -44,7 +44,7 @@ struct Project {
 impl Project {
     fn start() -> Option<Self> {
         let skipped = |why: &str| {
-            println!("SKIPPED: {why}");
+            e2e::skip(why);
             None
         };
         if let Err(error) = run(&mut docker(&["info", "--format", "{{.ServerVersion}}"])) {

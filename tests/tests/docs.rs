@@ -207,8 +207,7 @@ fn run(test: &str, pages: &[&str]) {
     // When the first process of the namespace ends, all its other processes end, too.
     let apart = ["--net", "--pid", "--mount-proc", "--fork", "--kill-child"];
     if !Command::new("unshare").args(apart).arg("true").status().is_ok_and(|status| status.success()) {
-        eprintln!("skipped: cannot create a network namespace, which needs root and `unshare`");
-        return;
+        return e2e::skip("cannot create a network namespace, which needs root and `unshare`");
     }
     let (commands, expected) = script(pages);
     let script = [PRELUDE, &commands].concat();

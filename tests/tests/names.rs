@@ -21,7 +21,7 @@ fn isolated(command: &Command, flag: &str, setup: &str, files: &[(&Path, &str)])
     let namespace = [flag, "--propagation", "private", "sh", "-c"];
     let allowed = Command::new("unshare").args(namespace).arg(setup).status().is_ok_and(|status| status.success());
     if !allowed {
-        eprintln!("skipped: cannot create a namespace, which needs root, `unshare` and `ip`");
+        e2e::skip("cannot create a namespace, which needs root, `unshare` and `ip`");
         return None;
     }
     let mut wrapped = Command::new("unshare");
@@ -74,7 +74,7 @@ fn serve_names(socket: &UdpSocket) {
 #[test]
 fn a_dead_first_name_server_costs_a_restarted_node_seconds_and_no_more() {
     let (Ok(dead), Ok(alive)) = (UdpSocket::bind("127.0.0.7:53"), UdpSocket::bind("127.0.0.6:53")) else {
-        return eprintln!("skipped: cannot listen at port 53, which needs root");
+        return e2e::skip("cannot listen at port 53, which needs root");
     };
     std::thread::spawn(move || serve_names(&alive));
     let mut cluster = Cluster::new("names-dead-server", 3);

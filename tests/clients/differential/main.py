@@ -1,6 +1,7 @@
 """main.py QUORATE ETCD FOLDER_FOR_SCRIPTS, started by `run`. README.md has the variables."""
 
 import os
+import random
 import signal
 import sys
 import time
@@ -23,10 +24,11 @@ def main(quorate, etcd, folder):
     protocols = os.environ.get("PROTOCOLS", "").split() or list(PROTOCOLS)
     if not set(protocols) <= set(PROTOCOLS):
         sys.exit(f"PROTOCOLS is {' '.join(protocols)!r}: set it to grpc, json or both")
+    first_seed = number("SEED", random.randrange(10**9))
     results = []
     for protocol in protocols:
         counts = Counts()
-        failed = not are_equal(Both(quorate, etcd), protocol, counts, Path(folder))
+        failed = not are_equal(Both(quorate, etcd), protocol, first_seed, counts, Path(folder))
         print_counts(protocol, counts)
         results.append((protocol, counts, failed))
     for protocol, counts, failed in results:
@@ -34,9 +36,9 @@ def main(quorate, etcd, folder):
     return int(any(failed for _, _, failed in results))
 
 
-def are_equal(programs, protocol, counts, folder):
+def are_equal(programs, protocol, first_seed, counts, folder):
     shrink_s = number("SHRINK_SECONDS", 0 if os.environ.get("REPLAY") else 300)
-    for name, steps in scripts(protocol):
+    for name, steps in scripts(protocol, first_seed):
         if difference := first_difference(programs, PROTOCOLS[protocol], steps, counts):
             print(f"FAILED: {protocol}, {name}: {difference}")
             steps = steps[: difference.step + 1]
@@ -50,14 +52,16 @@ def are_equal(programs, protocol, counts, folder):
     return True
 
 
-def scripts(protocol):
+def scripts(protocol, first_seed):
     if file := os.environ.get("REPLAY"):
         try:
             yield "replay", script.loads(Path(file).read_text())
         except (OSError, ValueError) as error:
             sys.exit(f"REPLAY must name a file with one step on each line: {error}")
         return
-    for seed, left in enumerate(range(number("OPERATIONS", 2000), 0, -SCRIPT_STEPS), number("SEED", 1)):
+    operations = number("OPERATIONS", 2000)
+    print(f"To repeat this run: PROTOCOLS={protocol} SEED={first_seed} OPERATIONS={operations}")
+    for seed, left in enumerate(range(operations, 0, -SCRIPT_STEPS), first_seed):
         yield f"seed-{seed}", Generator(seed, protocol).script(min(left, SCRIPT_STEPS))
 
 

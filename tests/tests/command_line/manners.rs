@@ -47,7 +47,7 @@ fn colours_need_a_terminal_that_wants_them() {
     let cluster = Cluster::started("cli-colours", 1);
     let sh = Shell::of(&cluster);
     if sh.run("script -qec true /dev/null").code != 0 {
-        return eprintln!("skipped: there is no `script` that makes a terminal");
+        return e2e::skip("there is no `script` (Debian: bsdutils) that makes a terminal");
     }
     let watch = format!("quorate watch k --count 1 --from-revision {}", sh.ok("quorate put k 1 --if-absent -o raw"));
     // This node logs that it starts, and ends because its directory is in use.
@@ -129,7 +129,7 @@ fn a_mistake_of_where_a_backup_goes_is_refused() {
     let sh = Shell::of(&cluster);
     sh.fails("mkdir d; quorate backup d", 1, "add --keep N, or name a file");
     if sh.run("script -qec true /dev/null").code != 0 {
-        return eprintln!("skipped: there is no `script` that makes a terminal");
+        return e2e::skip("there is no `script` (Debian: bsdutils) that makes a terminal");
     }
     for command in ["backup -".to_owned(), format!("import - --from 127.0.0.1:{}", cluster.nodes[0].api_port)] {
         let ran = sh.run(&format!("script -qec 'quorate {command}' /dev/null"));

@@ -123,8 +123,7 @@ fn a_password_is_asked_for_and_not_shown() {
     let cluster = Cluster::started("cli-prompt", 1);
     let sh = Shell::of(&cluster);
     if sh.run("script --version").code != 0 {
-        println!("SKIPPED: `script` (Debian: bsdutils) is not installed");
-        return;
+        return e2e::skip("`script` (Debian: bsdutils) is not installed");
     }
     // Types each answer when its question is on the screen, and returns the screen.
     let talk = |line: &str, answers: &[(&str, &str)]| {

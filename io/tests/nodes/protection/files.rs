@@ -88,7 +88,8 @@ fn keys_in_the_older_formats_of_openssl_are_read() {
         [("genrsa -traditional -out key 2048", "RSA"), ("ecparam -name prime256v1 -genkey -out key", "EC")]
     {
         if !openssl(make).is_ok_and(|output| output.status.success()) {
-            return eprintln!("skipped: there is no OpenSSL 3");
+            assert!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "with CI=true this test needs OpenSSL 3");
+            return eprintln!("NOT RUN: there is no OpenSSL 3");
         }
         assert!(fs::read_to_string(dir.0.join("key")).unwrap().contains(&format!("BEGIN {label} PRIVATE KEY")));
         assert!(
