@@ -1,6 +1,5 @@
 //! What a request learns at a node that cannot serve it.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use crate::common::{Dir, Pairs, addrs, config, run};
@@ -20,10 +19,7 @@ impl StateMachine for Nothing {
 /// There will be no news of a leader any more, so waiting for it is over at once, and permanently.
 #[test]
 fn a_request_at_a_node_whose_consensus_has_ended_fails_at_once() {
-    let addrs: Vec<String> = {
-        let bound: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        bound.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
-    };
+    let addrs = addrs(3);
     let mut config = NodeConfig::in_memory("n0").listen(&addrs[0]);
     let members = addrs.iter().enumerate().map(|(n, addr)| (format!("n{n}"), vec![addr.clone()])).collect();
     config.initial_cluster = InitialCluster { token: "alone".to_owned(), members };
