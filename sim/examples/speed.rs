@@ -1,7 +1,7 @@
 //! Measures the speed of runs by the size of the cluster: simulated seconds for each second of processor time, and
 //! how much happens in them.
 //!
-//! `cargo run --release -p sim --example speed [FIRST..END]` runs the seeds of a range, one after the other on one
+//! `cargo run --profile dist -p sim --example speed [FIRST..END]` runs the seeds of a range, one after the other on one
 //! thread, in the order of their cluster's size. It measures the time of the processor, so other work on the machine
 //! disturbs little. Linux only.
 #![allow(clippy::disallowed_macros, reason = "an application: it prints")]
@@ -11,10 +11,6 @@ use std::ops::Range;
 use quorate_sim::plan::Plan;
 use sim::kv::run;
 use sim::memory::keep_freed_memory;
-
-/// The allocator of the `sim` binary, so that the measured speed is that of a sweep.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The unit of times in `/proc`: `USER_HZ`, which is the same on all common platforms.
 const TICKS_PER_SECOND: f64 = 100.0;

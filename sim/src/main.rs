@@ -15,10 +15,6 @@ use sim::replay::{describe, program};
 use sim::run::{Report, explain, failure, page, run};
 use sim::{crash_states, sweep};
 
-/// The system's allocator took a sixth of a run's time. Nothing in a run depends on memory addresses.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// What a shell reports for a program that was ended by SIGPIPE.
 const SIGPIPE_EXIT: i32 = 128 + 13;
 

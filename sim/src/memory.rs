@@ -4,6 +4,12 @@ use std::env;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+/// The system's allocator takes a sixth of a run's time. Nothing in a run depends on memory addresses.
+///
+/// It is in the library so that it is optimised for the tests too, whose own code is not.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Read by the allocator when a program starts. There is no other way to set it without `unsafe`.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 

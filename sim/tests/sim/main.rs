@@ -8,7 +8,3 @@ mod scenarios;
 mod seeds;
 mod sweep;
 mod timeline;
-
-/// The allocator of the `sim` binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
