@@ -187,7 +187,9 @@ fn smaller<T: Trial>(subject: &TrialSubject<T>, plan: &Plan) -> String {
 fn file() -> io::Result<PathBuf> {
     // `target/debug/deps/jobs-0123456789abcdef`
     let program = env::current_exe()?;
-    let dir = program.ancestors().nth(2).unwrap_or(Path::new(".")).join("sim");
+    let profile_dir = program.ancestors().nth(2).unwrap_or(Path::new("."));
+    // Cargo puts a binary that is called `sim` at the same path.
+    let dir = profile_dir.join(if profile_dir.join("sim").is_file() { "sim-failures" } else { "sim" });
     fs::create_dir_all(&dir)?;
     let test = std::thread::current().name().unwrap_or("test").replace("::", "-");
     Ok(dir.join(format!("{test}.plan")))

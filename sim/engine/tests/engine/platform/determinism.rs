@@ -158,7 +158,8 @@ fn prints_its_hash() {
 fn a_seed_repeats_in_a_fresh_process() {
     let print = || {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        let output = command.args(["--exact", "platform::determinism::prints_its_hash", "--nocapture"]).output().unwrap();
+        let output =
+            command.args(["--exact", "platform::determinism::prints_its_hash", "--nocapture"]).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         text.lines().find_map(|line| line.find("hash ").map(|at| line[at..].to_owned())).expect("it prints a hash")
     };
