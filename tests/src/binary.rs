@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 /// A command that runs `quorate`, with no `QUORATE_…` variable set. `E2E_QUORATE` names another binary than the
 /// workspace's.
 pub fn quorate() -> Command {
@@ -19,12 +21,19 @@ pub fn quorate() -> Command {
 fn path() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
     PATH.get_or_init(|| {
+        raise_open_file_limit();
         if let Some(path) = std::env::var_os("E2E_QUORATE") {
             return path.into();
         }
         build();
         profile_dir().join("quorate")
     })
+}
+
+/// All tests share this process, and several open hundreds of connections to their nodes. The usual soft limit is 1,024.
+fn raise_open_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("any process may do this");
 }
 
 /// Builds as `cargo test --workspace` does, so that nothing is built twice. `cargo build --package quorate-server` would build

@@ -2,7 +2,7 @@
 //! the memory of the node. The figures in the manual come from:
 //!
 //! ```text
-//! E2E_QUORATE=$PWD/target/release/quorate cargo test --workspace --test e2e -- crowds --include-ignored --nocapture --test-threads 1
+//! E2E_QUORATE=$PWD/target/dist/quorate cargo test --workspace --test e2e -- crowds --include-ignored --nocapture --test-threads 1
 //! ```
 
 use std::io::{BufReader, Read, Write};
@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 
 use e2e::http::Response;
 use e2e::{Cluster, DEADLINE, eventually, pause};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::ClientConfig;
 
 use super::authority::Secured;
@@ -39,8 +38,6 @@ impl Scene {
     }
 
     fn new(test: &str, has_tls: bool) -> Self {
-        let most = getrlimit(Resource::Nofile).maximum;
-        setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).expect("that is allowed");
         let (mut cluster, tls) = if has_tls {
             let Secured { cluster, authority, .. } = Secured::start(test, &[]);
             (cluster, Some(config(&authority.pem(), None)))

@@ -89,7 +89,8 @@ fn keys_in_the_older_formats_of_openssl_are_read() {
     {
         if !openssl(make).is_ok_and(|output| output.status.success()) {
             assert!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "with CI=true this test needs OpenSSL 3");
-            return eprintln!("NOT RUN: there is no OpenSSL 3");
+            // The test harness would capture and hide the output of `eprintln!`.
+            return std::io::Write::write_all(&mut std::io::stderr(), b"\nNOT RUN: there is no OpenSSL 3\n").unwrap();
         }
         assert!(fs::read_to_string(dir.0.join("key")).unwrap().contains(&format!("BEGIN {label} PRIVATE KEY")));
         assert!(
