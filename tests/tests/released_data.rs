@@ -7,7 +7,7 @@ use std::process::Command;
 use e2e::{DEADLINE, Directory, Node, Signal, can_trace, eventually, http, output, quorate, start_alone, voters};
 use serde_json::Value;
 
-const RELEASES: [&str; 2] = ["f27805c", "0701011"];
+const RELEASES: [&str; 3] = ["f27805c", "0701011", "0780322"];
 
 /// A copy of what a release has written.
 fn unpacked(release: &str) -> Directory {
