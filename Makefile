@@ -12,12 +12,12 @@ build: ## Build target/release/quorate
 
 # The packages go to $(PACKAGES). They are built without the flags that only the simulator needs, and so in their own target directory.
 # PROFILE chooses another profile of cargo. TRIPLE chooses another target for the static binary.
+PROFILE = dist
 PACKAGES ?= target/packages
 TARGET_DIR ?= target/static
 IMAGE ?= quorate
 SERVER = --locked --package quorate-server --bin quorate --profile $(PROFILE) --target-dir $(TARGET_DIR)
 FOLDER = $(patsubst dev,debug,$(PROFILE))
-static: PROFILE = image
 static: ## Build target/packages/quorate, a static binary
 	RUSTFLAGS= cargo rustc $(SERVER) $(if $(TRIPLE),--target $(TRIPLE)) -- -Ctarget-feature=+crt-static
 	mkdir -p $(PACKAGES)
@@ -29,7 +29,6 @@ image: static ## Build the container image from the static binary: needs Docker
 	DOCKER_BUILDKIT=0 docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile $(TARGET_DIR)/context
 # Not static: only the host's own C library can use all the ways in which the host looks up names. BINARY packs one that is built already.
 STAGE = $(abspath $(TARGET_DIR))/deb
-deb: PROFILE = release
 deb: ## Build a Debian package in target/packages: needs cargo-deb and dpkg-dev
 	@cargo deb --version >/dev/null 2>&1 || { echo 'cargo-deb is missing; run: cargo install cargo-deb --locked' >&2; exit 1; }
 	$(if $(BINARY),,RUSTFLAGS= cargo build $(SERVER))

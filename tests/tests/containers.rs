@@ -56,7 +56,11 @@ impl Project {
         }
         let name = format!("quorate-e2e-{}", std::process::id());
         let project = Self { compose, name, ports: [free_port(), free_port(), free_port()] };
-        must(project.in_root(Command::new("make").args(["image", &format!("IMAGE={}", project.name)])));
+        must(project.in_root(Command::new("make").args([
+            "image",
+            "PROFILE=release",
+            &format!("IMAGE={}", project.name),
+        ])));
         project.compose(&["up", "-d"]);
         Some(project)
     }

@@ -33,8 +33,8 @@ const REAL: &[&str] = &["io/src/tokio"];
 /// Where the real clock may be read: the binding, and the sweep and its progress line, which are outside of every run.
 const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep.rs", "sim/src/sweep"];
 /// Where `static` is allowed: in the binding, for the clock of a run (each run has its own thread), and for the allocator of
-/// the simulator's binary.
-const STATICS: &[&str] = &["io/src/tokio", "sim/engine/src/platform/clock.rs", "sim/src/main.rs"];
+/// the simulator's programs.
+const STATICS: &[&str] = &["io/src/tokio", "sim/engine/src/platform/clock.rs", "sim/src/memory.rs"];
 
 const RULES: &[Rule] = &[
     Rule {
@@ -207,6 +207,22 @@ fn no_files_side_by_side_import_each_other_in_a_circle() {
     }
 }
 
+/// Cargo does not build a file that no `mod` names, so its tests would never run.
+#[test]
+fn every_file_of_a_test_binary_is_a_module() {
+    let root = root();
+    let packages = ["core", "core/kv", "io", "server", "sim", "sim/check", "sim/engine", "tests"];
+    for path in packages.iter().flat_map(|package| rust_files(&root.join(package).join("tests"))) {
+        let module = if path.ends_with("mod.rs") { path.with_file_name("") } else { path.with_extension("") };
+        let name = module.file_name().expect("it has one").to_string_lossy();
+        let parents = ["main.rs", "mod.rs"].map(|parent| fs::read_to_string(module.with_file_name(parent)));
+        // Where there is no parent, cargo makes a binary of the file.
+        for parent in parents.into_iter().flatten().filter(|_| name != "main") {
+            assert!(code_of(&parent).contains(&format!("mod {name};")), "no `mod` names {}", path.display());
+        }
+    }
+}
+
 fn cargo(args: &[&str]) -> String {
     let output = Command::new(env!("CARGO")).args(args).current_dir(root()).output().expect("cargo runs");
     assert!(output.status.success(), "cargo {args:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -248,7 +264,7 @@ fn the_simulator_of_a_user_has_no_server() {
 /// Dependencies between packages have one direction. The server contains no code for tests.
 #[test]
 fn dependencies_point_one_way() {
-    const MAY: [(&str, &[&str]); 8] = [
+    const MAY: [(&str, &[&str]); 9] = [
         ("quorate-core", &[]),
         ("quorate-kv", &["quorate-core"]),
         ("quorate", &["quorate-core", "quorate-kv"]),
@@ -257,6 +273,7 @@ fn dependencies_point_one_way() {
         ("quorate-sim", &["quorate-core", "quorate", "quorate-check"]),
         ("sim", &["quorate-core", "quorate-kv", "quorate", "quorate-server", "quorate-check", "quorate-sim", "e2e"]),
         ("e2e", &["quorate-core", "quorate-kv", "quorate-check"]),
+        ("jobs", &["quorate", "quorate-sim"]),
     ];
     let metadata = cargo(&["metadata", "--no-deps", "--format-version", "1", "--locked", "--offline"]);
     let metadata: serde_json::Value = serde_json::from_str(&metadata).expect("cargo writes JSON");
