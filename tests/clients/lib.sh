@@ -277,7 +277,7 @@ report() {
         END {
             for (entry in reason) {
                 test = entry
-                sub(/: .*/, "", test)
+                if (!(("passed", test) in seen)) sub(/: .*/, "", test)
                 if (strict && ("passed", test) in seen && !(("failed", entry) in seen) && reason[entry] !~ /^intermittent:/) {
                     print "FAILED: " entry " passes now: remove it from " known
                     errors++

@@ -41,7 +41,9 @@ fn the_schemas_have_every_field() {
                 assert_eq!(text.matches(" passed for resource ").count(), 6, "{text}");
             }
             Err(error) => {
-                return e2e::skip(format_args!("there is no kubernetes-validate (pip install kubernetes-validate): {error}"));
+                return e2e::skip(format_args!(
+                    "there is no kubernetes-validate (pip install kubernetes-validate): {error}"
+                ));
             }
         }
     }

@@ -1,7 +1,9 @@
-//! Upgrades a cluster of the last release node by node, and back, while clients write.
+//! Upgrades a cluster of an earlier release node by node, and back, while clients write.
 //!
-//! `E2E_PREVIOUS` names the binary of that release. `.ci/run upgrade` builds it, and runs this test.
+//! `E2E_RELEASES` names a directory with the binaries `quorate-COMMIT`. The steps `upgrade` and `old-upgrade` of `.ci/run` build one,
+//! and run the tests whose names begin with `from_COMMIT`.
 
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -17,7 +19,12 @@ const WRITERS: u64 = 4;
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// What a program knows: the version of the state machine, and the feature level.
 type Known = (u32, u32);
-const OLD: Known = (0, 2);
+
+/// A command that runs the binary of a release.
+fn release(commit: &str) -> Command {
+    let releases = std::env::var_os("E2E_RELEASES").expect("E2E_RELEASES names the directory of earlier binaries");
+    Command::new(Path::new(&releases).join(format!("quorate-{commit}")))
+}
 
 fn new() -> Known {
     (Kv.version(), FEATURE_LEVEL)
@@ -59,15 +66,13 @@ fn count_up(ports: &[u16], number: u64, is_over: &AtomicBool) -> Counted {
 }
 
 /// Restarts a node in good order with another program. If that knows more or less, the next node must wait until the cluster has heard of it.
-fn replace(cluster: &mut Cluster, index: usize, mut program: Command, (version, level): Known) {
+fn replace(cluster: &mut Cluster, index: usize, mut program: Command, changed: Option<Known>) {
     let status = cluster.nodes[index].stop(Signal::TERM);
     assert!(status.success(), "n{} ended with {status}", index + 1);
     cluster.add_flags(&mut program, index);
     cluster.nodes[index].start(program);
     cluster.nodes[index].wait_ready();
-    if OLD == new() {
-        return;
-    }
+    let Some((version, level)) = changed else { return };
     let known = format!("version {version} of the state machine, and feature level {level}");
     eventually(&format!("the cluster knows what n{} knows", index + 1), DEADLINE, || {
         let log = std::fs::read_to_string(&cluster.nodes[index].log).expect("it logged");
@@ -87,10 +92,19 @@ impl Drop for Over<'_> {
 }
 
 #[test]
-#[ignore = "needs the binary of an earlier program: .ci/run upgrade builds it"]
-fn a_cluster_is_upgraded_and_back_while_clients_write() {
-    let previous = std::env::var_os("E2E_PREVIOUS").expect("E2E_PREVIOUS names the earlier binary");
-    let earlier = || Command::new(&previous);
+#[ignore = "needs the binary of that release: .ci/run upgrade builds it"]
+fn from_0780322_a_cluster_is_upgraded_and_back_while_clients_write() {
+    upgrade_and_downgrade("0780322", (3, 3));
+}
+
+#[test]
+#[ignore = "needs the binary of that release: .ci/run old-upgrade builds it"]
+fn from_0701011_a_cluster_is_upgraded_and_back_while_clients_write() {
+    upgrade_and_downgrade("0701011", (0, 2));
+}
+
+fn upgrade_and_downgrade(commit: &str, old: Known) {
+    let earlier = || release(commit);
     let mut cluster = Cluster::new("upgrade", 3);
     for index in 0..3 {
         let mut program = earlier();
@@ -107,15 +121,15 @@ fn a_cluster_is_upgraded_and_back_while_clients_write() {
         let over = Over(is_over);
         let mut replace = |indexes: &[usize], is_new: bool| {
             for index in indexes {
-                let (program, known) = if is_new { (e2e::quorate(), new()) } else { (earlier(), OLD) };
-                replace(&mut cluster, *index, program, known);
+                let (program, known) = if is_new { (e2e::quorate(), new()) } else { (earlier(), old) };
+                replace(&mut cluster, *index, program, (old != new()).then_some(known));
             }
         };
         // Two of three, and back: as long as one node has the earlier program, the cluster writes nothing that it does not know.
         replace(&[0, 1], true);
         replace(&[1, 0], false);
         replace(&[2, 0, 1], true);
-        if OLD == new() {
+        if old == new() {
             // The newer program adds nothing to what is written, so that all nodes can go back.
             replace(&[2, 0, 1], false);
             replace(&[0, 1, 2], true);
@@ -136,7 +150,7 @@ fn a_cluster_is_upgraded_and_back_while_clients_write() {
             assert!(applied.contains(&item.version), "{item:?} was written as often as {counted:?}");
         }
     }
-    if OLD == new() {
+    if old == new() {
         return;
     }
     // All members know the new program by now, and say so once they have told each other.
@@ -162,9 +176,9 @@ fn a_cluster_is_upgraded_and_back_while_clients_write() {
 }
 
 #[test]
-#[ignore = "needs the binary of an earlier program: .ci/run upgrade builds it"]
-fn an_earlier_program_takes_no_harm_from_being_asked_for_its_status() {
-    let mut earlier = Command::new(std::env::var_os("E2E_PREVIOUS").expect("E2E_PREVIOUS names the earlier binary"));
+#[ignore = "needs the binary of that release: .ci/run old-upgrade builds it"]
+fn from_0701011_a_node_takes_no_harm_from_being_asked_for_its_status() {
+    let mut earlier = release("0701011");
     let mut cluster = Cluster::new("upgrade-status", 3);
     earlier.args(["--log-level", "debug"]);
     cluster.add_flags(&mut earlier, 2);

@@ -1,0 +1,217 @@
+# shellcheck shell=bash
+# The steps of .ci/run. The step NAME is the function step_NAME, and runs in a subshell.
+
+# ---- Default steps
+
+step_prepare() {
+    local tools=(
+        cc gcc g++ g++
+        # Some tests trace the system calls of a real node, or give each node its own address.
+        strace strace ip iproute2
+        # The commands of the docs are run as they are written.
+        curl curl jq jq ps procps openssl openssl script bsdutils
+        # Some tests make their own file systems for data directories.
+        mkfs.ext4 e2fsprogs mkfs.xfs xfsprogs mkfs.btrfs btrfs-progs
+        # make builds the container image.
+        make make
+        # The page at /ui and the simulator's timeline are tested in a browser.
+        chromium chromium chromedriver chromium-driver
+    )
+    need "${tools[@]}"
+    # The Kubernetes manifests are checked against the schemas of Kubernetes.
+    if ! command -v kubernetes-validate >/dev/null; then
+        python3 -c 'import ensurepip' 2>/dev/null || need ensurepip python3-venv
+        python3 -m venv "$CARGO_TARGET_DIR/venv"
+        "$CARGO_TARGET_DIR/venv/bin/pip" install --quiet kubernetes-validate==1.37.0
+    fi
+    cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
+    cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+    cargo fetch --locked --quiet
+}
+
+step_test() {
+    timeout 3600 cargo test --workspace --locked --no-fail-fast
+}
+
+step_upgrade() {
+    upgrade_from "$latest_release"
+}
+
+# finds_planted_bug <arguments of cargo test...>: with the feature `bug`, the simulated test of the example project must fail, name the
+# property, and leave the plan and the page of a small run. Without the feature, that plan must pass.
+finds_planted_bug() {
+    local output plan
+    if output="$(cargo test --locked --test simulated --features bug "$@" 2>&1)"; then
+        echo "FAILED: the planted bug was not found" && exit 1
+    fi
+    if ! grep "seed .* violates: " <<<"$output" || ! [[ "$output" =~ SIM_PLAN=([^ ]+) ]]; then
+        printf '%s\nFAILED: the failure does not name the property and the plan\n' "$output" && exit 1
+    fi
+    plan="${BASH_REMATCH[1]}"
+    ls -l "$plan" "${plan%.plan}.html"
+    SIM_PLAN="$plan" cargo test --locked --test simulated "$@"
+}
+
+step_example() {
+    finds_planted_bug --workspace
+}
+
+# Runs a real control plane of Kubernetes on three nodes.
+step_kubernetes() {
+    from_conda kubernetes-server=1.34.3 kubernetes-client=1.34 || not_run "Kubernetes, which needs micromamba and conda-forge"
+    need_test_binary
+    tests/kubernetes/run "$quorate" "$(dirname "$(command -v kube-apiserver)")"
+}
+
+# with_tools <script> [arguments...]: runs a script that installs other programs, and tries them on the binary of the tests.
+with_tools() {
+    need_test_binary
+    "$1" "$quorate" "$CARGO_TARGET_DIR/clients" "${@:2}"
+}
+
+step_clients() {
+    with_tools tests/clients/run etcdctl metrics differential
+}
+
+step_openapi() {
+    with_tools tests/openapi/run
+}
+
+step_fmt() {
+    cargo fmt --all --check
+}
+
+step_clippy() {
+    cargo clippy --workspace --all-targets --locked -- -D warnings
+}
+
+step_doc() {
+    # The variable replaces the flags in .cargo/config.toml, so the flag that the simulator needs is repeated here.
+    RUSTDOCFLAGS="-D warnings --cfg madsim" cargo doc --workspace --no-deps --locked
+}
+
+# Checks the dependencies against deny.toml.
+step_deny() {
+    from_conda cargo-deny=0.19.0 || from_crates cargo-deny 0.19.0
+    cargo-deny --locked check licenses bans sources \
+        --deny unmatched-skip --deny unnecessary-skip --deny license-not-encountered --deny license-exception-not-encountered
+    if timeout --foreground 120 cargo-deny --locked fetch db >"$CARGO_TARGET_DIR/advisories.log" 2>&1; then
+        cargo-deny --locked check advisories --disable-fetch --deny advisory-not-detected
+    else
+        echo "NOT RUN: the check for advisories and yanked crates needs the internet, for RustSec's database; see $CARGO_TARGET_DIR/advisories.log"
+    fi
+}
+
+step_workflow() {
+    from_conda actionlint=1.7 || not_run "actionlint, which needs micromamba and conda-forge"
+    actionlint .github/workflows/*.yml
+}
+
+step_fuzz_build() {
+    need g++ g++
+    from_crates cargo-fuzz 0.13.2
+    # libFuzzer's instrumentation needs a nightly flag. With this variable the pinned stable compiler accepts it.
+    export RUSTC_BOOTSTRAP=1
+    # Its own directory, so that it does not wait for the lock of another build.
+    export CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz"
+    cargo fuzz build --fuzz-dir fuzz
+}
+
+fuzz_target() { # <target>
+    # New inputs are written to the first folder. The committed corpus is only read.
+    local found="$CARGO_TARGET_DIR/found/$1" seconds="${FUZZ_SECONDS:-10}" output status=0
+    mkdir -p "$found"
+    output="$(timeout $((seconds + 120)) cargo fuzz run --fuzz-dir fuzz "$1" "$found" "fuzz/corpus/$1" -- \
+        -max_total_time="$seconds" -max_len=4096 -malloc_limit_mb=256 -verbosity=0 -print_final_stats=1 2>&1)" || status=1
+    printf -- '-- %s\n%s\n' "$1" "$output"
+    return "$status"
+}
+
+# A short run, which shows that the targets build and find nothing at once. Earlier findings are in the corpus, which
+# `cargo test` replays.
+step_fuzz() {
+    step_fuzz_build
+    export -f fuzz_target
+    # shellcheck disable=SC2016 # the new shell expands it
+    cargo fuzz list --fuzz-dir fuzz | xargs --max-procs "$(nproc)" --max-args 1 bash -c 'fuzz_target "$1"' -
+}
+
+# ---- Slow groups
+
+step_semver() {
+    compare_api "$latest_release"
+}
+
+step_old_upgrade() {
+    upgrade_from "$oldest_release"
+}
+
+# Builds the example project as its user would: outside of this repository, with its own lock file and configuration.
+step_outside() {
+    local project="$scratch/outside"
+    cp -r tests/outside "$project"
+    sed -i "s|\.\./\.\./|$PWD/|" "$project/Cargo.toml"
+    cd "$project"
+    export CARGO_TARGET_DIR="$CARGO_TARGET_DIR/outside"
+    cargo test --locked
+    finds_planted_bug
+}
+
+# The tests check the book's links and commands; this checks that it builds.
+step_book() {
+    command -v mdbook >/dev/null || from_conda mdbook || cargo install mdbook --locked --quiet
+    mdbook build docs
+}
+
+step_monitoring() {
+    with_tools tests/monitoring/run
+}
+
+step_manifests() {
+    with_tools tests/manifests/run
+}
+
+step_packages() {
+    need debootstrap debootstrap dpkg-shlibdeps dpkg-dev readelf binutils
+    tests/packages/run "$CARGO_TARGET_DIR/packaging"
+}
+
+dist_clients() { # <folders of tests/clients...>
+    need_dist_binary
+    tests/clients/run "$quorate" "$CARGO_TARGET_DIR/clients" "$@"
+}
+
+step_slow_clients() {
+    OPERATIONS=50000 dist_clients etcd3 aetcd etcd3gw etcd-client etcdctl-check programs kubeadm import differential
+}
+
+step_etcd_e2e() {
+    dist_clients e2e
+}
+
+step_load() {
+    dist_clients load
+    TLS="off on" LOADS="put range" CLIENTS=64 dist_clients load
+}
+
+# Tests that are ignored because they take minutes; each says why. Each can keep two cores or the disk busy.
+step_long() {
+    selected_tests --tests -- --ignored --skip upgrade::from_ --test-threads 2
+}
+
+# sweep <tenths of SWEEP_SEEDS> [flags...]: `cargo test` ran the first thousand seeds.
+sweep() {
+    cargo build --profile dist --locked --package sim
+    timeout --foreground 2700 "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + $1 * ${SWEEP_SEEDS:-20000} / 10))" --jobs "$(nproc)" "${@:2}"
+}
+
+step_sweep() {
+    sweep 6
+    # A seed must give the same run in both builds, or reports could not be reproduced.
+    SIM_BINARY="$CARGO_TARGET_DIR/dist/sim" selected_tests --test sim seeds::a_seed_repeats
+}
+
+step_sweep_apis() {
+    local api
+    for api in rights services retries etcd; do sweep 1 --api "$api"; done
+}

@@ -1,0 +1,66 @@
+# shellcheck shell=bash
+# Installs the tools that the steps need, and builds the binaries that they test.
+
+# not_run <why>: ends the step, which cannot run on this machine. With CI=true that is a failure.
+not_run() {
+    echo "NOT RUN: $1"
+    [ "${CI:-}" != true ] || { echo "FAILED: with CI=true no check may be skipped" && exit 1; }
+    exit 0
+}
+
+# need <command> <apt package> [<command> <apt package>...]
+need() {
+    local missing=() sudo=()
+    while [ "$#" -gt 0 ]; do
+        command -v "$1" >/dev/null || missing+=("$2")
+        shift 2
+    done
+    [ "${#missing[@]}" -gt 0 ] || return 0
+    [ "$(id -u)" = 0 ] || sudo=(sudo -n)
+    export DEBIAN_FRONTEND=noninteractive
+    "${sudo[@]}" apt-get update -qq
+    "${sudo[@]}" apt-get install -qq -y --no-install-recommends "${missing[@]}" >/dev/null
+}
+
+# from_conda <package=version...>: installs the packages once, and adds their programs to PATH. Fails if they cannot be installed.
+from_conda() {
+    local prefix="$CARGO_TARGET_DIR/tools/${1/=/-}"
+    if [ ! -e "$prefix/complete" ]; then
+        rm -rf "$prefix"
+        command -v micromamba >/dev/null || return
+        timeout --foreground 300 micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" || return
+        touch "$prefix/complete"
+    fi
+    PATH="$prefix/bin:$PATH"
+}
+
+# from_crates <crate> <version>: the same for a program from crates.io. It is not optimised, which would take longer than its work.
+from_crates() {
+    local root="$CARGO_TARGET_DIR/tools/$1-$2"
+    if [ ! -x "$root/bin/$1" ]; then
+        cargo install "$1" --version "$2" --locked --quiet --root "$root" --target-dir "$root/build" --debug \
+            --config profile.dev.debug=false --config 'profile.dev.package."*".opt-level=0'
+        rm -rf "$root/build"
+    fi
+    PATH="$root/bin:$PATH"
+}
+
+# Sets $quorate to the binary that the tests use. After the step `test`, nothing has to be built.
+need_test_binary() {
+    quorate="$CARGO_TARGET_DIR/debug/quorate"
+    [ -n "${test_binary_is_built:-}" ] || cargo test --quiet --no-run --workspace --test process --locked
+}
+
+# Sets $quorate to the binary that packages and published benchmarks use.
+need_dist_binary() {
+    quorate="$CARGO_TARGET_DIR/dist/quorate"
+    cargo build --profile dist --locked
+}
+
+# selected_tests <arguments of cargo test...>: fails if the filter selects no test, which cargo counts as a success.
+selected_tests() {
+    local output
+    output="$(mktemp -p "$scratch")"
+    timeout 2700 cargo test --workspace --locked "$@" 2>&1 | tee "$output"
+    grep -aq '^test result: ok\. [1-9]' "$output" || { echo "FAILED: no test matches: $*" && exit 1; }
+}
