@@ -58,15 +58,15 @@ step_example() {
 
 # Runs a real control plane of Kubernetes on three nodes.
 step_kubernetes() {
-    from_conda kubernetes-server=1.34.3 kubernetes-client=1.34 || not_run "Kubernetes, which needs micromamba and conda-forge"
+    need_conda kubernetes-server=1.34.3 kubernetes-client=1.34
     need_test_binary
-    tests/kubernetes/run "$quorate" "$(dirname "$(command -v kube-apiserver)")"
+    tests/kubernetes/run "$quorate" "$conda"
 }
 
 # with_tools <script> [arguments...]: runs a script that installs other programs, and tries them on the binary of the tests.
 with_tools() {
     need_test_binary
-    "$1" "$quorate" "$CARGO_TARGET_DIR/clients" "${@:2}"
+    "$1" "$quorate" "$cache" "${@:2}"
 }
 
 step_clients() {
@@ -92,7 +92,7 @@ step_doc() {
 
 # Checks the dependencies against deny.toml.
 step_deny() {
-    from_conda cargo-deny=0.19.0 || from_crates cargo-deny 0.19.0
+    if from_conda cargo-deny=0.19.0; then PATH="$conda:$PATH"; else from_crates cargo-deny 0.19.0; fi
     cargo-deny --locked check licenses bans sources \
         --deny unmatched-skip --deny unnecessary-skip --deny license-not-encountered --deny license-exception-not-encountered
     if timeout --foreground 120 cargo-deny --locked fetch db >"$CARGO_TARGET_DIR/advisories.log" 2>&1; then
@@ -103,8 +103,8 @@ step_deny() {
 }
 
 step_workflow() {
-    from_conda actionlint=1.7 || not_run "actionlint, which needs micromamba and conda-forge"
-    actionlint .github/workflows/*.yml
+    need_conda actionlint=1.7
+    PATH="$conda:$PATH" actionlint .github/workflows/*.yml
 }
 
 step_fuzz_build() {
@@ -159,7 +159,7 @@ step_outside() {
 
 # The tests check the book's links and commands; this checks that it builds.
 step_book() {
-    command -v mdbook >/dev/null || from_conda mdbook || cargo install mdbook --locked --quiet
+    command -v mdbook >/dev/null || { from_conda mdbook && PATH="$conda:$PATH"; } || cargo install mdbook --locked --quiet
     mdbook build docs
 }
 
@@ -178,7 +178,7 @@ step_packages() {
 
 dist_clients() { # <folders of tests/clients...>
     need_dist_binary
-    tests/clients/run "$quorate" "$CARGO_TARGET_DIR/clients" "$@"
+    tests/clients/run "$quorate" "$cache" "$@"
 }
 
 step_slow_clients() {

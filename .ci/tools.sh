@@ -1,12 +1,9 @@
 # shellcheck shell=bash
 # Installs the tools that the steps need, and builds the binaries that they test.
 
-# not_run <why>: ends the step, which cannot run on this machine. With CI=true that is a failure.
-not_run() {
-    echo "NOT RUN: $1"
-    [ "${CI:-}" != true ] || { echo "FAILED: with CI=true no check may be skipped" && exit 1; }
-    exit 0
-}
+. tests/tools.sh
+# Where the steps and the test scripts install programs.
+cache="$CARGO_TARGET_DIR/tools"
 
 # need <command> <apt package> [<command> <apt package>...]
 need() {
@@ -22,21 +19,10 @@ need() {
     "${sudo[@]}" apt-get install -qq -y --no-install-recommends "${missing[@]}" >/dev/null
 }
 
-# from_conda <package=version...>: installs the packages once, and adds their programs to PATH. Fails if they cannot be installed.
-from_conda() {
-    local prefix="$CARGO_TARGET_DIR/tools/${1/=/-}"
-    if [ ! -e "$prefix/complete" ]; then
-        rm -rf "$prefix"
-        command -v micromamba >/dev/null || return
-        timeout --foreground 300 micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" || return
-        touch "$prefix/complete"
-    fi
-    PATH="$prefix/bin:$PATH"
-}
-
-# from_crates <crate> <version>: the same for a program from crates.io. It is not optimised, which would take longer than its work.
+# from_crates <crate> <version>: installs a program from crates.io once, and adds it to PATH. It is not optimised, which would take
+# longer than its work.
 from_crates() {
-    local root="$CARGO_TARGET_DIR/tools/$1-$2"
+    local root="$cache/$1-$2"
     if [ ! -x "$root/bin/$1" ]; then
         cargo install "$1" --version "$2" --locked --quiet --root "$root" --target-dir "$root/build" --debug \
             --config profile.dev.debug=false --config 'profile.dev.package."*".opt-level=0'

@@ -6,6 +6,7 @@
 #
 # Needs curl, flock, ip, jq, openssl, ss and unshare.
 set -euo pipefail
+. "$(dirname "${BASH_SOURCE[0]}")/../tools.sh"
 
 script="$(realpath "$0")"
 here="$(dirname "$script")"
@@ -34,18 +35,6 @@ finish() {
     { kill -9 $(jobs -p) || true; wait; jobs; } &>/dev/null
     if [ -n "${KEEP:-}" ]; then echo "kept: $directory" >&2; else rm -rf "$directory"; fi
     exit "$status"
-}
-
-# skip <why>: reports a check that cannot run on this machine. With CI=true that is a failure, and ends the script.
-skip() {
-    echo "NOT RUN: $1"
-    [ "${CI:-}" != true ] || { echo "FAILED: with CI=true no check may be skipped" && exit 1; }
-}
-
-# not_run <why>: skips the rest of the script.
-not_run() {
-    skip "$1"
-    exit 0
 }
 
 # fail <what was expected>: says so with the ends of all logs, and ends the script.

@@ -1,7 +1,6 @@
 # shellcheck shell=bash
 # What the scripts of the programs have in common. Each sets $program, and is a row of steps that ends at the first failure.
 . "$(dirname "$0")/../lib.sh"
-. "$here/../conda.sh"
 
 # step <what is expected> <command...>: the command gets one try.
 step() {

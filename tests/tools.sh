@@ -1,0 +1,34 @@
+# shellcheck shell=bash
+# Shared by the steps of .ci/run and the test scripts: how a check gets a program, and what it does without one.
+
+# skip <why>: reports a check that cannot run on this machine. With CI=true that is a failure, and ends the script.
+skip() {
+    echo "NOT RUN: $1"
+    [ "${CI:-}" != true ] || { echo "FAILED: with CI=true no check may be skipped" && exit 1; }
+}
+
+# not_run <why>: skips the rest of the script or step.
+not_run() {
+    skip "$1"
+    exit 0
+}
+
+# from_conda <package=version...>: installs the packages in $cache, unless they are there, and sets $conda to the folder with their
+# programs. Fails if they cannot be installed.
+from_conda() {
+    local prefix="$cache/conda-${1%%=*}"
+    conda="$prefix/bin"
+    mkdir -p "$cache"
+    (
+        flock 9
+        [ "$(cat "$prefix/complete" 2>/dev/null)" != "$*" ] || exit 0
+        rm -rf "$prefix"
+        timeout --foreground 900 micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" &&
+            echo "$*" >"$prefix/complete"
+    ) 9>"$prefix.lock"
+}
+
+# need_conda <package=version...>: the same, but skips the rest of the script or step if they cannot be installed.
+need_conda() {
+    from_conda "$@" || not_run "this machine cannot install $1, which needs micromamba and conda-forge"
+}
