@@ -1,9 +1,7 @@
 //! Nodes on real disks and sockets, in this process.
 
 use std::future::Future;
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +12,8 @@ use quorate::inside::tokio::TokioRuntime;
 use quorate::{Node, NodeConfig};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{Context, LogId, StateMachine, StateMut};
+
+pub use crate::ports::addrs;
 
 pub type TestNode = Node;
 
@@ -50,18 +50,6 @@ pub fn run(test: impl Future<Output = ()>) {
     runtime.block_on(async {
         tokio::time::timeout(Duration::from_secs(120), test).await.expect("the test hangs");
     });
-}
-
-/// Free addresses that no other test of this process gets. They are below the range from which the system chooses ports, so they
-/// stay free while their node is stopped.
-pub fn addrs(count: usize) -> Vec<String> {
-    const PORTS: u32 = 20_000;
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    // Two test processes start far from each other.
-    let first = std::process::id() % PORTS * 7919;
-    let candidates = (0..PORTS).map(|_| 12_000 + (first + TRIED.fetch_add(1, Ordering::Relaxed)) % PORTS);
-    let addrs = candidates.map(|port| format!("127.0.0.1:{port}"));
-    addrs.filter(|addr| TcpStream::connect(addr).is_err()).take(count).collect()
 }
 
 pub fn config(n: usize, addrs: &[String], dir: &Path) -> NodeConfig {

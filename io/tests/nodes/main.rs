@@ -20,6 +20,7 @@ mod logged;
 mod members;
 mod modes;
 mod other_clusters;
+mod ports;
 mod protection;
 mod questions;
 mod ready;

@@ -15,6 +15,9 @@ use crate::small_disk::{SmallDisk, SmallPlatform};
 use crate::tokio::TokioRuntime;
 use quorate_core::wire::{Reason, WriteError};
 
+#[path = "../../../../tests/nodes/ports.rs"]
+mod ports;
+
 const AMPLE: u64 = 1 << 30;
 const VALUE: usize = 20_000;
 
@@ -50,10 +53,7 @@ impl Cluster {
 
     async fn on(disks: Vec<SmallDisk>) -> Self {
         let count = disks.len();
-        // Ports that are free at the moment: the list of the initial cluster needs them before any node listens.
-        let sockets: Vec<_> = (0..count).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addrs = sockets.iter().map(|socket| socket.local_addr().unwrap().to_string()).collect();
-        drop(sockets);
+        let addrs = ports::addrs(count);
         let dirs = (0..count).map(|_| TestDir::new()).collect();
         let mut cluster = Self { nodes: Vec::new(), disks, dirs, addrs, written: 0 };
         for number in 0..count {
