@@ -3,20 +3,17 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use quorate_sim::harness::profile_flag;
 use quorate_sim::plan::Plan;
 use quorate_sim::run::Report;
 
 use crate::api::Api;
 
-/// Runs the simulator from the source, in the present build mode. A debug build has more checks than a release build, mostly of openraft's
-/// state, so it may find violations that a release build does not.
-const FROM_SOURCE: &str = if cfg!(debug_assertions) { "cargo run -p sim --" } else { "cargo run --release -p sim --" };
-
-/// The command of this simulator. A failure belongs to the program that met it, so that is named as it was called; a test names the source.
+/// The command of this simulator, as it was called. A test names the source instead, with its own profile: only `dev` has openraft's
+/// debug assertions, so it may find violations that the others do not.
 pub fn program() -> String {
     let called = std::env::args().next().unwrap_or_default();
-    let is_test = Path::new(&called).components().any(|part| part.as_os_str() == "deps");
-    if is_test { FROM_SOURCE.to_owned() } else { called }
+    profile_flag(Path::new(&called)).map_or(called, |profile| format!("cargo run {profile}-p sim --"))
 }
 
 /// Describes a failure for a person: the violation, the operations in conflict, and the commands that run and explain it.

@@ -156,7 +156,19 @@ fn again<T: Trial>(subject: &TrialSubject<T>, plan: &Plan, with: &str) {
 fn command(with: &str) -> String {
     let thread = std::thread::current();
     let test = thread.name().filter(|name| *name != "main").unwrap_or_default();
-    format!("{with} cargo test {}{test}", if cfg!(debug_assertions) { "" } else { "--release " })
+    let profile = env::current_exe().ok().and_then(|binary| profile_flag(&binary)).unwrap_or_default();
+    format!("{with} cargo test {profile}{test}")
+}
+
+/// The flag that selects the Cargo profile of a test binary, with a trailing space. `None` if the path is not that of a test binary.
+#[doc(hidden)]
+pub fn profile_flag(binary: &Path) -> Option<String> {
+    let deps = binary.parent().filter(|dir| dir.ends_with("deps"))?;
+    Some(match deps.parent()?.file_name()?.to_str()? {
+        "debug" => String::new(),
+        "release" => "--release ".to_owned(),
+        profile => format!("--profile {profile} "),
+    })
 }
 
 /// The failing plan, made smaller and explained. Leaves the plan and the page of its run in files that are named after the test.
@@ -193,4 +205,18 @@ fn file() -> io::Result<PathBuf> {
     fs::create_dir_all(&dir)?;
     let test = std::thread::current().name().unwrap_or("test").replace("::", "-");
     Ok(dir.join(format!("{test}.plan")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_profile_follows_from_the_path_of_a_test_binary() {
+        let flag = |path: &str| profile_flag(Path::new(path));
+        assert_eq!(flag("target/debug/deps/bank-1f").as_deref(), Some(""));
+        assert_eq!(flag("/t/aarch64-apple-darwin/release/deps/bank-1f").as_deref(), Some("--release "));
+        assert_eq!(flag("target/dist/deps/bank-1f").as_deref(), Some("--profile dist "));
+        assert_eq!(flag("/home/deps/target/dist/sim"), None);
+    }
 }
