@@ -194,15 +194,22 @@ step_load() {
     TLS="off on" LOADS="put range" CLIENTS=64 dist_clients load
 }
 
-# Tests that are ignored because they take minutes; each says why. Each can keep two cores or the disk busy.
+# Tests that are ignored because they take minutes; each says why. They run one at a time, because each can keep two cores or the
+# disk busy, and some have deadlines.
 step_long() {
-    selected_tests --tests -- --ignored --skip upgrade::from_ --test-threads 2
+    selected_tests --tests -- --ignored --skip upgrade::from_ --skip containers:: --test-threads 1
+}
+
+# The test builds the image with `make image`.
+step_containers() {
+    selected_tests --test e2e -- --ignored containers::
 }
 
 # sweep <tenths of SWEEP_SEEDS> [flags...]: `cargo test` ran the first thousand seeds.
 sweep() {
+    local seeds=$(($1 * ${SWEEP_SEEDS:-20000} / 10))
     cargo build --profile dist --locked --package sim
-    timeout --foreground 2700 "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + $1 * ${SWEEP_SEEDS:-20000} / 10))" --jobs "$(nproc)" "${@:2}"
+    timeout --foreground $((600 + seeds)) "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + seeds))" --jobs "$(nproc)" "${@:2}"
 }
 
 step_sweep() {

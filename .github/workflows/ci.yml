@@ -7,7 +7,7 @@ on:
   workflow_dispatch:
     inputs:
       steps:
-        description: Steps of .ci/run, such as "semver sweep", or none for the default. The groups packages and long need Docker, which this job lacks.
+        description: Steps of .ci/run, such as "semver sweep", or none for the default. The groups packages and containers need Docker, which this job lacks.
         required: false
 
 permissions:
