@@ -1,5 +1,5 @@
-//! What every write and read goes through, each part by itself: `cargo bench -p quorate`. Compare with another commit on
-//! the same machine, not with figures from elsewhere.
+//! What every write and read goes through, each part by itself: `cargo bench --profile dist -p quorate`. Compare with
+//! another commit on the same machine, not with figures from elsewhere.
 #![allow(missing_docs, reason = "a program")]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "measures real time")]
 

@@ -1,6 +1,6 @@
 //! How long a log of many small entries takes to open, and how much memory.
 //!
-//! `cargo run --release -p quorate --example recovery_time [ENTRIES…]` measures on the disk of the current directory.
+//! `cargo run --profile dist -p quorate --example recovery_time [ENTRIES…]` measures on the disk of the current directory.
 #![allow(
     clippy::disallowed_macros,
     clippy::disallowed_methods,

@@ -1,7 +1,7 @@
 //! Simulated clusters under faults: many seeds, whether a seed repeats exactly, and whether a bug would be found.
 //!
 //! `SIM_SEEDS` sets how many seeds run; `SIM_SEED=n` runs one and prints everything about it. `SIM_BINARY` names a `sim` that
-//! was built differently, such as a release: the same seeds must give the same runs there.
+//! was built differently, such as with the profile `dist`: the same seeds must give the same runs there.
 //!
 //! There is no list of seeds that once failed, since every change of the drawing changes what a seed means. A plan that showed a bug
 //! is kept as a file in `sim/corpus`, which `plans.rs` runs, or a test of the part that had the bug covers it.
