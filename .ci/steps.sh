@@ -207,9 +207,11 @@ step_containers() {
 
 # sweep <tenths of SWEEP_SEEDS> [flags...]: `cargo test` ran the first thousand seeds.
 sweep() {
-    local seeds=$(($1 * ${SWEEP_SEEDS:-20000} / 10))
+    local total="${SWEEP_SEEDS:-20000}"
+    # 45 minutes, and as much again for each further 20,000 seeds.
+    local seeds=$(($1 * total / 10)) limit=$((2700 * ((total + 19999) / 20000)))
     cargo build --profile dist --locked --package sim
-    timeout --foreground $((600 + seeds)) "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + seeds))" --jobs "$(nproc)" "${@:2}"
+    timeout --foreground "$limit" "$CARGO_TARGET_DIR/dist/sim" sweep --seeds "1000..$((1000 + seeds))" --jobs "$(nproc)" "${@:2}"
 }
 
 step_sweep() {
