@@ -1,22 +1,27 @@
 //! Looks up the addresses of names. A look-up may take seconds if the first of several name servers is down, or fail for a while;
-//! so it goes on in the background even if its caller has given up, and the last good answer is kept.
+//! so it goes on in the background even if its caller has given up, and the last good answer is kept. A slow look-up does not speed up when
+//! the name server recovers, so further look-ups of the same name begin beside it, and the first result is used.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use futures_channel::oneshot;
-use openraft_rt::AsyncRuntime;
+use openraft_rt::{AsyncRuntime, Instant};
 
 use super::config::ms;
 use super::queue::detach;
 use crate::jobs::lock;
 use crate::net::Net;
-use crate::platform::Platform;
+use crate::platform::{Moment, Platform};
 
 /// How long a look-up may take before the last good answer is used instead.
 const FRESH_WITHIN_MS: u64 = 100;
-/// An operating system gives up after 5 s, several times for each name server. After a longer time the name is looked up again.
+/// Callers share a look-up that is younger than this.
+const SHARED_FOR_MS: u64 = 250;
+/// The most look-ups of one name in flight. In production each has a thread.
+const IN_FLIGHT_MAX: usize = 20;
+/// An operating system gives up after 5 s, several times for each name server. After a longer time the look-up counts as failed.
 const GIVE_UP_MS: u64 = 60_000;
 /// More names than these are not remembered.
 const NAMES_MAX: usize = 1000;
@@ -29,15 +34,24 @@ pub(super) struct Names<P: Platform>(Arc<Shared<P>>);
 
 struct Shared<P: Platform> {
     net: P::Net,
-    names: Mutex<BTreeMap<String, Name>>,
+    names: Mutex<BTreeMap<String, Name<Moment<P>>>>,
 }
 
-#[derive(Default)]
-struct Name {
+struct Name<I> {
     /// The last good answer.
     good: Option<Vec<String>>,
-    /// The callers that wait for the look-up under way, if there is one.
-    waiting: Option<Vec<oneshot::Sender<Found>>>,
+    /// When the look-up began that gave it.
+    good_begun: Option<I>,
+    /// When the look-ups in flight began, the oldest first.
+    in_flight: Vec<I>,
+    /// The callers that wait for the next result.
+    waiting: Vec<oneshot::Sender<Found>>,
+}
+
+impl<I> Default for Name<I> {
+    fn default() -> Self {
+        Self { good: None, good_begun: None, in_flight: Vec::new(), waiting: Vec::new() }
+    }
 }
 
 impl<P: Platform> Clone for Names<P> {
@@ -61,9 +75,7 @@ impl<P: Platform> Names<P> {
     /// look-up.
     pub(super) async fn look_up(&self, addr: &str) -> Found {
         let (good, fresh) = (self.last_good(addr), self.ask(addr));
-        let Some(good) = good else {
-            return fresh.await.unwrap_or_else(|_| Err("the look-up was given up".to_owned()));
-        };
+        let Some(good) = good else { return self.wait_for(addr, fresh).await };
         match P::Runtime::timeout(ms(FRESH_WITHIN_MS), fresh).await {
             Ok(Ok(Ok(fresh))) => Ok(fresh),
             // A name may also be missing while the node that has it is not ready.
@@ -76,37 +88,68 @@ impl<P: Platform> Names<P> {
         lock(&self.0.names).get(addr)?.good.clone()
     }
 
-    /// Joins the look-up that is under way, or begins one.
+    /// Waits for a result, and begins further look-ups meanwhile.
+    async fn wait_for(&self, addr: &str, mut fresh: oneshot::Receiver<Found>) -> Found {
+        loop {
+            match P::Runtime::timeout(ms(FRESH_WITHIN_MS), &mut fresh).await {
+                Ok(found) => return found.unwrap_or_else(|_| Err("the look-up was given up".to_owned())),
+                Err(_) => self.begin(addr),
+            }
+        }
+    }
+
+    /// Subscribes to the next result for `addr`, and begins a look-up if one is needed.
     fn ask(&self, addr: &str) -> oneshot::Receiver<Found> {
         let (sender, receiver) = oneshot::channel();
-        let mut names = lock(&self.0.names);
-        if names.len() >= NAMES_MAX && !names.contains_key(addr) {
-            names.retain(|_, name| name.waiting.is_some());
-        }
-        let name = names.entry(addr.to_owned()).or_default();
-        match &mut name.waiting {
-            Some(waiting) => {
-                waiting.retain(|waiting| !waiting.is_canceled());
-                waiting.push(sender);
+        {
+            let mut names = lock(&self.0.names);
+            if names.len() >= NAMES_MAX && !names.contains_key(addr) {
+                names.retain(|_, name| !name.in_flight.is_empty() || !name.waiting.is_empty());
             }
-            None => {
-                name.waiting = Some(vec![sender]);
-                drop(names);
-                let (names, addr) = (self.clone(), addr.to_owned());
-                detach::<P::Runtime>(async move {
-                    let found = P::Runtime::timeout(ms(GIVE_UP_MS), names.0.net.look_up(&addr)).await;
-                    names.found(
-                        &addr,
-                        match found {
-                            Ok(Ok(found)) if found.is_empty() => Err("this name has no address".to_owned()),
-                            Ok(found) => found.map_err(|error| error.to_string()),
-                            Err(_) => Err("no name server answers".to_owned()),
-                        },
-                    );
-                });
-            }
+            let waiting = &mut names.entry(addr.to_owned()).or_default().waiting;
+            waiting.retain(|waiting| !waiting.is_canceled());
+            waiting.push(sender);
         }
+        self.begin(addr);
         receiver
+    }
+
+    /// Begins a look-up, unless a recent one is in flight, or too many are.
+    fn begin(&self, addr: &str) {
+        let begun = {
+            let mut names = lock(&self.0.names);
+            let Some(name) = names.get_mut(addr) else { return };
+            let now = Moment::<P>::now();
+            let is_recent = |begun: &Moment<P>| now.saturating_duration_since(*begun) < ms(SHARED_FOR_MS);
+            if name.in_flight.last().is_some_and(is_recent) || name.in_flight.len() >= IN_FLIGHT_MAX {
+                return;
+            }
+            name.in_flight.push(now);
+            now
+        };
+        let (names, addr) = (self.clone(), addr.to_owned());
+        detach::<P::Runtime>(async move {
+            let found = match P::Runtime::timeout(ms(GIVE_UP_MS), names.0.net.look_up(&addr)).await {
+                Ok(Ok(found)) if found.is_empty() => Err("this name has no address".to_owned()),
+                Ok(found) => found.map_err(|error| error.to_string()),
+                Err(_) => Err("no name server answers".to_owned()),
+            };
+            if names.end(&addr, begun, &found) {
+                names.found(&addr, found);
+            }
+        });
+    }
+
+    /// Notes the end of a look-up. Returns whether its result counts: it does not if a later look-up has succeeded.
+    fn end(&self, addr: &str, begun: Moment<P>, found: &Found) -> bool {
+        let mut names = lock(&self.0.names);
+        let Some(name) = names.get_mut(addr) else { return false };
+        name.in_flight.retain(|other| *other != begun);
+        let counts = name.good_begun.is_none_or(|good_begun| good_begun <= begun);
+        if counts && found.is_ok() {
+            name.good_begun = Some(begun);
+        }
+        counts
     }
 
     fn found(&self, addr: &str, found: Found) {
@@ -116,9 +159,9 @@ impl<P: Platform> Names<P> {
             if let Ok(found) = &found {
                 name.good = Some(found.clone());
             }
-            name.waiting.take()
+            std::mem::take(&mut name.waiting)
         };
-        for waiting in waiting.into_iter().flatten() {
+        for waiting in waiting {
             // An error only says that the caller no longer waits.
             let _ = waiting.send(found.clone());
         }

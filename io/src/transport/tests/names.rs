@@ -2,6 +2,7 @@
 
 use super::memory::{DEAD, Name};
 use super::*;
+use crate::transport::names::Names;
 
 const QUICK: Duration = Duration::ZERO;
 
@@ -69,6 +70,35 @@ fn a_slow_look_up_goes_on_and_the_last_good_answer_is_kept() {
             while who(&pair, Some(SERVER), "slow:1").await.is_err() {}
             assert!(begun.elapsed() < connect, "the last good answer will do");
         }
+    });
+}
+
+#[test]
+fn a_stuck_look_up_does_not_delay_a_caller_once_dns_has_recovered() {
+    run(async {
+        let net = MemoryNet::new();
+        let names = Names::<TestPlatform>::new(net.clone());
+        net.name("slow:1", Name(10 * SECONDS, vec!["b:1"]));
+        let mut found = Box::pin(names.look_up("slow:1"));
+        assert!(TokioRuntime::timeout(Duration::from_millis(500), &mut found).await.is_err());
+        net.name("slow:1", Name(QUICK, vec!["b:1"]));
+        let found = TokioRuntime::timeout(SECONDS, found).await.expect("another look-up has begun");
+        assert_eq!(found, Ok(vec!["b:1".to_owned()]));
+    });
+}
+
+#[test]
+fn a_late_result_does_not_replace_that_of_a_later_look_up() {
+    run(async {
+        let (net, takes) = (MemoryNet::new(), Duration::from_secs(3));
+        let names = Names::<TestPlatform>::new(net.clone());
+        net.name("moved:1", Name(takes, vec!["old:1"]));
+        assert!(TokioRuntime::timeout(Duration::from_millis(50), names.look_up("moved:1")).await.is_err());
+        net.name("moved:1", Name(QUICK, vec!["new:1"]));
+        let new = vec!["new:1".to_owned()];
+        assert_eq!(names.look_up("moved:1").await, Ok(new.clone()));
+        TokioRuntime::sleep(takes).await;
+        assert_eq!(names.last_good("moved:1"), Some(new));
     });
 }
 
