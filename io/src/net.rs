@@ -82,7 +82,7 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
     /// take arbitrarily long: the caller sets the deadline.
     ///
     /// # Errors
-    /// There is no such host, or no name server can be reached.
+    /// [`TimedOut`](io::ErrorKind::TimedOut) if no name server gives an answer. Otherwise there is no such host.
     fn look_up(&self, addr: &str) -> impl Future<Output = io::Result<Vec<String>>> + Send;
 
     /// Connects to one address that [`Net::look_up`] gave. May take arbitrarily long: the caller sets the deadline.

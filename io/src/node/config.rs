@@ -94,9 +94,9 @@ pub struct NodeConfig {
     pub initial_cluster: InitialCluster,
     /// Whether this node begins its cluster alone, and others are to join it. Set by itself if `initial_cluster` names nobody.
     ///
-    /// Such a node may have lost its data, and cannot know. So at its first start it listens for about two seconds at its peer address. If a
-    /// cluster looks for it there, it asks that one for its place. If that happens later, it refuses requests. A node with a list, even
-    /// one that names only itself, does neither; nor does one at a port that is chosen at the start.
+    /// Such a node may have lost its data, and cannot know. So at its first start it listens for about two seconds at its peer address, and
+    /// up to 35 if DNS is slow or down. If a cluster looks for it there, it asks that one for its place. If that happens later, it refuses
+    /// requests. A node with a list, even one that names only itself, does neither; nor does one at a port that is chosen at the start.
     pub begins_alone: bool,
     /// How long the nodes of the list wait for the rest of it before only some of them bootstrap the cluster, counted from when
     /// they last heard of one more. A node that comes later joins; but a cluster of two of three tolerates no failure until then.

@@ -107,7 +107,7 @@ impl Net for TcpNet {
     type Listener = TcpListener;
 
     async fn look_up(&self, addr: &str) -> io::Result<Vec<String>> {
-        Ok(by_turns(resolve(addr).await?).iter().map(SocketAddr::to_string).collect())
+        Ok(by_turns(resolve(addr).await.map_err(mark_temporary)?).iter().map(SocketAddr::to_string).collect())
     }
 
     async fn connect(&self, addr: &str) -> io::Result<(PeerRead, PeerWrite)> {
@@ -149,6 +149,15 @@ async fn resolve(addr: &str) -> io::Result<Vec<SocketAddr>> {
     let look_up = move || drop(answer.send(addr.to_socket_addrs().map(Iterator::collect)));
     thread::Builder::new().name("name look-up".to_owned()).spawn(look_up)?;
     found.await.unwrap_or_else(|_| Err(io::Error::other("the look-up ended without an answer")))
+}
+
+/// Gives `EAI_AGAIN` the kind that [`Net::look_up`] promises. The standard library keeps only its text: glibc's or musl's.
+fn mark_temporary(error: io::Error) -> io::Error {
+    let text = error.to_string();
+    if text.ends_with("Temporary failure in name resolution") || text.ends_with("Try again") {
+        return io::Error::new(io::ErrorKind::TimedOut, text);
+    }
+    error
 }
 
 /// Connects to `host:port`. An address that does not answer soon does not keep the next one of the same name waiting.
@@ -234,6 +243,20 @@ fn listen_everywhere(port: u16) -> io::Result<tokio::net::TcpListener> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_dns_outage_is_distinguished_from_an_unknown_name() {
+        for (why, is_temporary) in [
+            ("Temporary failure in name resolution", true),
+            ("Try again", true),
+            ("Name or service not known", false),
+            ("Name does not resolve", false),
+        ] {
+            let text = format!("failed to lookup address information: {why}");
+            let error = mark_temporary(io::Error::other(text.clone()));
+            assert_eq!((error.kind() == io::ErrorKind::TimedOut, error.to_string()), (is_temporary, text));
+        }
+    }
 
     #[test]
     fn the_families_take_turns() {

@@ -2,6 +2,8 @@
 //! this node carries out what [`quorate_core::predecessor`] decides about that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,6 +20,7 @@ use quorate_core::{ClusterId, Member, NodeId};
 use super::OwnCluster;
 use super::admission::ASK_EVERY;
 use crate::jobs::lock;
+use crate::net::Net;
 use crate::node::StopError;
 use crate::node::base::Base;
 use crate::node::tracker::{PING_EVERY, Peer};
@@ -26,6 +29,10 @@ use crate::transport::Target;
 
 /// Between two looks at what a blank node has heard.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// DNS counts as slow if a look-up takes longer. Also the pause before a failed look-up is retried.
+const LOOK_UP_WITHIN: Duration = Duration::from_millis(500);
+/// How long a blank node waits for DNS: a single node must be able to start without it.
+const DNS_WITHIN: Duration = Duration::from_secs(30);
 /// See [`Doubt::after_an_hour`].
 const HOUR: Duration = Duration::from_secs(60 * 60);
 /// A member that has found the lost one elsewhere is believed for so long, though others miss that one.
@@ -374,7 +381,11 @@ impl<P: Platform> OwnCluster<P> {
         let round_trip = Duration::from_millis(config.timing.answer_ms());
         let within = PING_EVERY + Duration::from_millis(config.transport.backoff_max_ms) + round_trip;
         lock(predecessor).listening = Some(Listening::new(within));
-        let begun = Moment::<P>::now();
+        let mut begun = Moment::<P>::now();
+        if self.waits_for_dns().await {
+            // Members need up to a round of pings, which slow look-ups stretch, to notice that DNS is back.
+            begun = Moment::<P>::now() + PING_EVERY * 2;
+        }
         loop {
             P::Runtime::sleep(LOOK_EVERY).await;
             let after = Moment::<P>::now().saturating_duration_since(begun);
@@ -385,6 +396,44 @@ impl<P: Platform> OwnCluster<P> {
                 return heard;
             }
         }
+    }
+
+    /// Silence proves nothing while members cannot look up this node's names. So if DNS is slow or down, waits until it responds, or
+    /// until a member claims this node. Returns whether DNS was slow or down.
+    async fn waits_for_dns(&self) -> bool {
+        let addrs = &self.base.config.peer_addrs;
+        let look_ups = join_all(addrs.iter().map(|addr| self.until_dns_responds(addr)));
+        let mut look_ups = pin!(look_ups);
+        if P::Runtime::timeout(LOOK_UP_WITHIN, look_ups.as_mut()).await.is_ok() {
+            return false;
+        }
+        tracing::warn!(
+            "DNS is slow or down, so an existing cluster may be unable to reach this node at {}: it waits up to {} s for DNS \
+             before it bootstraps a cluster. If it is to be a cluster of its own, start it with an initial cluster that names \
+             only this node",
+            addrs.join(", "),
+            DNS_WITHIN.as_secs()
+        );
+        let claimed = async {
+            while !self.is_claimed_while_listening() {
+                P::Runtime::sleep(LOOK_EVERY).await;
+            }
+        };
+        // After the timeout the node goes on without DNS.
+        let _ = P::Runtime::timeout(DNS_WITHIN, P::Runtime::select2(look_ups, claimed)).await;
+        true
+    }
+
+    /// "No such host" is a response, too: a name may exist only once its node is ready.
+    async fn until_dns_responds(&self, addr: &str) {
+        while self.base.platform.net().look_up(addr).await.is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
+            P::Runtime::sleep(LOOK_UP_WITHIN).await;
+        }
+    }
+
+    fn is_claimed_while_listening(&self) -> bool {
+        let state = lock(&self.predecessor);
+        state.listening.as_ref().is_some_and(|listening| matches!(listening.decide(Duration::ZERO), Heard::Join(_)))
     }
 
     /// Makes it durable whether this node is certain of its cluster.

@@ -88,7 +88,7 @@ impl NameService {
             return Ok(vec![addr.to_owned()]);
         }
         if self.look_ups == LookUps::Failing {
-            return Err(io::Error::other("no name server answers"));
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "no name server answers"));
         }
         let addrs = self.hosts.get(host).ok_or_else(|| io::Error::other(format!("no such host: {host}")))?;
         Ok(addrs.iter().map(|number| format!("{NETWORK}{number}:{port}")).collect())
