@@ -1,7 +1,7 @@
 //! Clusters that begin with one node, which has no list; the others join it. Then that first node loses its disk, and the same
 //! settings start it again: it must not begin a second cluster. Drawn from its own stream.
 
-use super::{Core, DiskFault, Fault, FaultKind, Plan, Victim};
+use super::{Core, DiskFault, Fault, FaultKind, Plan, Victim, names};
 use crate::SplitMix;
 
 /// This many of 1000 runs are of this kind, unless something else is wrong with their disks or lists.
@@ -12,10 +12,14 @@ const JOINED_MS: u64 = 4_500;
 const CALM_MS: u64 = 1_000;
 /// A node that is expected elsewhere is certain of it after this time, in milliseconds.
 const CERTAIN_MS: u64 = 9_000;
+/// This many of 1000 such runs have a DNS outage during which all nodes restart, so that none has a cached address.
+const OUTAGE_PER_MILLE: u32 = 300;
+/// The outage ends at most this long after the first node starts again, in milliseconds. The node waits 30 s for DNS.
+const OUTAGE_AFTER_MS_MAX: u64 = 5_000;
 
 /// Turns some plans into ones of this kind.
 ///
-/// Nothing else goes wrong from shortly before the loss on: a first node that nobody can reach when it starts cannot know of the others.
+/// From shortly before the loss on, only DNS fails: a first node cannot distinguish other causes of silence from a first start.
 pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     let is_mistake = |fault: &Fault| matches!(fault.kind, FaultKind::Mistake(_));
     if !rng.chance(PER_MILLE) || plan.setup.memory || plan.nodes < 3 || plan.faults.iter().any(is_mistake) {
@@ -27,14 +31,16 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     plan.faults.retain(|fault| fault.at_ms < at_ms - CALM_MS && !is_wipe(fault));
     for fault in &mut plan.faults {
         fault.for_ms = fault.for_ms.min(at_ms - CALM_MS - fault.at_ms);
-        // A look-up that has begun goes on after the end of its fault.
-        if let FaultKind::SlowLookUps(ms) = &mut fault.kind {
-            *ms = (*ms).min(at_ms - fault.at_ms - fault.for_ms);
-        }
+    }
+    let mut ends_ms = at_ms + for_ms;
+    if rng.chance(OUTAGE_PER_MILLE) {
+        let outage_ends_ms = rng.between(at_ms - CALM_MS, ends_ms + OUTAGE_AFTER_MS_MAX);
+        add_outage(rng, &mut plan.faults, at_ms - CALM_MS, outage_ends_ms);
+        ends_ms = ends_ms.max(outage_ends_ms);
     }
     let kind = FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) });
     plan.faults.push(Fault { at_ms, for_ms, kind });
-    plan.heal_ms = at_ms + for_ms + CERTAIN_MS;
+    plan.heal_ms = ends_ms + CERTAIN_MS;
     // Clients ask the node while it is alone, if it serves.
     plan.workload.bursts_ms.extend([at_ms + for_ms + 500, at_ms + for_ms + rng.between(1_000, CERTAIN_MS - 1_000)]);
     plan.workload.bursts_ms.sort_unstable();
@@ -44,33 +50,55 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     plan
 }
 
+/// Adds a DNS outage that lasts until `ends_ms`, and a restart of all nodes between its beginning and `calm_ms`.
+fn add_outage(rng: &mut SplitMix, faults: &mut Vec<Fault>, calm_ms: u64, ends_ms: u64) {
+    // The end of another outage would end this one. A member that restarts forgets a removed one, which is a documented limit.
+    faults.retain(|fault| !is_outage(fault) && !matches!(fault.kind, FaultKind::Member(_)));
+    let at_ms = calm_ms - rng.between(200, 500);
+    let kind = if rng.chance(300) {
+        FaultKind::FailingLookUps
+    } else {
+        FaultKind::SlowLookUps(rng.between(50, names::DEAD_SERVER_MS))
+    };
+    faults.push(Fault { at_ms, for_ms: ends_ms - at_ms, kind });
+    faults.push(Fault { at_ms: at_ms + 50, for_ms: rng.between(5, 100), kind: FaultKind::KillAll });
+    faults.sort_by_key(|fault| fault.at_ms);
+}
+
+fn is_outage(fault: &Fault) -> bool {
+    matches!(fault.kind, FaultKind::SlowLookUps(_) | FaultKind::FailingLookUps)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn no_look_up_outlasts_the_loss() {
-        let mut slow = 0;
+    fn some_outages_and_some_look_ups_outlast_the_loss() {
+        let (mut outages, mut look_ups) = (0, 0);
         for plan in (0..5_000).map(Plan::draw).filter(|plan| plan.setup.others_join) {
             let loss_ms = plan.faults.last().expect("the first node is wiped").at_ms;
-            for fault in &plan.faults {
-                let FaultKind::SlowLookUps(ms) = fault.kind else { continue };
-                assert!(fault.at_ms + fault.for_ms + ms <= loss_ms, "{plan:?}");
-                slow += 1;
+            for fault in plan.faults.iter().filter(|fault| is_outage(fault)) {
+                let ends_ms = fault.at_ms + fault.for_ms;
+                if ends_ms > loss_ms {
+                    outages += 1;
+                } else if matches!(fault.kind, FaultKind::SlowLookUps(ms) if ends_ms + ms > loss_ms) {
+                    look_ups += 1;
+                }
             }
         }
-        assert!(slow > 0);
+        assert!(outages > 0 && look_ups > 0, "{outages} outages, {look_ups} look-ups");
     }
 
     #[test]
-    fn some_first_nodes_lose_their_disks_while_nothing_else_is_wrong() {
+    fn some_first_nodes_lose_their_disks_while_nothing_but_dns_is_wrong() {
         let plans: Vec<Plan> = (0..1_000).map(Plan::draw).filter(|plan| plan.setup.others_join).collect();
         assert!((20..100).contains(&plans.len()), "{} of 1000", plans.len());
         for plan in plans {
             let last = plan.faults.last().expect("the first node is wiped");
             assert_eq!(last.kind, FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) }));
-            let others = &plan.faults[..plan.faults.len() - 1];
-            assert!(others.iter().all(|fault| fault.at_ms + fault.for_ms + CALM_MS <= last.at_ms), "{plan:?}");
+            let mut others = plan.faults[..plan.faults.len() - 1].iter().filter(|fault| !is_outage(fault));
+            assert!(others.all(|fault| fault.at_ms + fault.for_ms + CALM_MS <= last.at_ms), "{plan:?}");
         }
     }
 }

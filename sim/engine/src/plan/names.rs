@@ -10,7 +10,7 @@ pub(super) const CLASSES: [&str; 2] = ["slow look-ups", "failing look-ups"];
 /// This many of 1000 runs have each of them.
 const EACH_PER_MILLE: u32 = 250;
 /// How long an operating system waits for a dead name server, in milliseconds.
-const DEAD_SERVER_MS: u64 = 5_000;
+pub(super) const DEAD_SERVER_MS: u64 = 5_000;
 
 pub(super) fn draw(rng: &mut SplitMix, _: u32, heal_ms: u64, _: &[u64]) -> Vec<Fault> {
     let mut faults = Vec::new();
