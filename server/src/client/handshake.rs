@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io;
 
-use quorate::inside::tls::date;
+use quorate::inside::tls::{TlsError, date};
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription as Alert, CertificateError as Bad, Error as Tls};
 
@@ -56,6 +56,9 @@ pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
                 "it does not trust the CA that has signed {own}; use a certificate of the CA in its --trusted-ca-file"
             )
         }
+        (Tls::AlertReceived(Alert::CertificateUnknown), Some(own)) => {
+            format!("it refuses the certificate {own}, or its CA; the log of the node has the cause")
+        }
         (Tls::AlertReceived(alert), Some(own)) if is_refusal(error) => {
             format!("it refuses the certificate {own} ({alert:?}); `quorate tls show {own}` says what that is good for")
         }
@@ -93,6 +96,7 @@ fn of_theirs(bad: &Bad, credentials: &Credentials) -> String {
         (Bad::NotValidYetContext { not_before, .. }, _) => {
             format!("its certificate is not valid before {}; check this clock", when(not_before))
         }
+        (Bad::Other(other), _) if other.0.is::<TlsError>() => format!("its certificate {other}"),
         _ => format!("its certificate is refused: {bad}; `quorate tls show` on that node says what it is good for"),
     }
 }

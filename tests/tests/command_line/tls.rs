@@ -115,6 +115,21 @@ fn every_command_speaks_tls_and_says_why_it_cannot() {
 }
 
 #[test]
+fn a_command_trusts_a_root_of_version_1_but_no_anchor_that_is_not_a_ca() {
+    let (_cluster, sh) = with_tls("cli-tls-anchors", 1, &[]);
+    let subject = sh.ok("openssl x509 -in tls/ca.pem -noout -subject -nameopt compat | cut -d= -f2-");
+    let again = format!("openssl req -x509 -new -config /dev/null -key tls/ca-key.pem -subj '{subject}'");
+    // Since OpenSSL 3.2, version 1 needs a flag.
+    sh.ok(&format!("{again} -x509v1 -out v1.pem || {again} -out v1.pem"));
+    sh.ok("openssl x509 -in v1.pem -noout -text | grep 'Version: 1'");
+    sh.ok("quorate put a 1 --cacert v1.pem");
+    sh.ok(&format!("{again} -addext basicConstraints=CA:FALSE -out leaf.pem"));
+    sh.fails("quorate get a --cacert leaf.pem", 28, "in leaf.pem, which is not a CA");
+    sh.ok("cat leaf.pem tls/ca.pem > both.pem; quorate get a --cacert both.pem");
+    sh.ok("quorate get a --cacert tls/n1.pem");
+}
+
+#[test]
 fn a_port_without_tls_is_called_that() {
     let cluster = Cluster::started("cli-no-tls", 1);
     let sh = Shell::of(&cluster);

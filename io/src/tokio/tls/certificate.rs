@@ -87,7 +87,11 @@ impl Certificate {
     /// # Errors
     /// The end of a sentence, with the date: "expired on …" or "is not valid before …".
     pub fn check_time(&self) -> Result<(), String> {
-        match now() {
+        self.check_time_at(now())
+    }
+
+    pub(super) fn check_time_at(&self, unix_seconds: i64) -> Result<(), String> {
+        match unix_seconds {
             now if now > self.not_after => Err(format!("expired on {}", date(self.not_after))),
             now if now < self.not_before => Err(format!("is not valid before {}", date(self.not_before))),
             _ => Ok(()),

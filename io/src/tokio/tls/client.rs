@@ -59,10 +59,12 @@ pub fn server_name(addr: &str) -> Result<ServerName<'static>, TlsError> {
 
 pub(super) fn config(material: &Material, alpn: &[Vec<u8>]) -> Result<Arc<ClientConfig>, TlsError> {
     let no_ca = || TlsError("this system has no bundle of CAs: name the file of the CA to trust".to_owned());
+    let anchors = material.trust.as_ref().ok_or_else(no_ca)?.anchors.clone();
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsError(error.to_string()))?
-        .with_root_certificates(material.trust.as_ref().ok_or_else(no_ca)?.roots.clone());
+        .dangerous()
+        .with_custom_certificate_verifier(anchors);
     let mut config = match &material.own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone()))),
         None => builder.with_no_client_auth(),

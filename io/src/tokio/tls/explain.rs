@@ -7,6 +7,7 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
 
 use super::certificate::{Certificate, date};
+use super::error::TlsError;
 
 /// Why a connection has failed, for the end that has this certificate and trusts the CAs in this file.
 pub(super) fn failure(error: &io::Error, own: Option<(&Path, &Certificate)>, trusted: Option<&Path>) -> String {
@@ -50,6 +51,7 @@ pub(super) fn fault(error: &CertificateError, trusted: Option<&Path>) -> String 
         CertificateError::InvalidPurposeContext { required, .. } => {
             format!("lacks the usage for {required}: a server needs serverAuth, a client clientAuth, and a peer both")
         }
+        CertificateError::Other(other) if other.0.is::<TlsError>() => other.to_string(),
         // The type of these errors is not one of rustls.
         CertificateError::Other(other) => match format!("{:?}", other.0).as_str() {
             "CaUsedAsEndEntity" => "is that of a CA: use one that the CA has signed".to_owned(),

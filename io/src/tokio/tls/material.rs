@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{CertificateError, InconsistentKeys, RootCertStore};
+use rustls::{CertificateError, InconsistentKeys};
 
+use super::anchors::{Anchors, Chain, ClientVerifier, Role};
 use super::certificate::Certificate;
 use super::error::TlsError;
 use super::explain;
@@ -111,44 +110,29 @@ impl Own {
 pub(super) struct Trust {
     pub(super) path: PathBuf,
     pub(super) certificates: Vec<Certificate>,
-    pub(super) roots: Arc<RootCertStore>,
+    pub(super) anchors: Arc<Anchors>,
 }
 
 impl Trust {
-    /// One that cannot be used is left out: the bundles of systems have such.
     pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
-        let (mut roots, mut certificates) = (RootCertStore::empty(), Vec::new());
-        for der in pem::certificates(path, bytes)? {
-            if let Ok(certificate) = Certificate::parse(&der)
-                && roots.add(der).is_ok()
-            {
-                certificates.push(certificate);
-            }
-        }
+        let anchors = Anchors::new(path, pem::certificates(path, bytes)?, provider());
+        let certificates = anchors.certificates();
         if certificates.is_empty() {
             return Err(TlsError::of(path, "has no valid X.509 certificate: copy the CA's certificate again"));
         }
-        Ok(Self { path: path.to_owned(), certificates, roots: Arc::new(roots) })
+        Ok(Self { path: path.to_owned(), certificates, anchors: Arc::new(anchors) })
     }
 
     /// Checks the certificates of clients.
-    pub(super) fn verifier(&self, is_required: bool) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-        let builder = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider());
-        let builder = if is_required { builder } else { builder.allow_unauthenticated() };
-        builder.build().map_err(|error| TlsError::of(&self.path, error))
+    pub(super) fn verifier(&self, is_required: bool) -> Arc<dyn ClientCertVerifier> {
+        Arc::new(ClientVerifier { anchors: self.anchors.clone(), is_required })
     }
 
     /// Whether an end that trusts these CAs accepts the certificate.
     pub(super) fn has_signed(&self, own: &Own) -> Result<(), TlsError> {
-        let (first, rest, now) = (&own.key.cert[0], &own.key.cert[1..], UnixTime::now());
-        let verified = match own.certificate.for_servers {
-            true => ParsedCertificate::try_from(first).and_then(|first| {
-                let algorithms = provider().signature_verification_algorithms.all;
-                verify_server_cert_signed_by_trust_anchor(&first, &self.roots, rest, now, algorithms)
-            }),
-            false => self.verifier(true)?.verify_client_cert(first, rest, now).map(drop),
-        };
-        verified.map_err(|error| {
+        let role = if own.certificate.for_servers { Role::Server } else { Role::Client };
+        let chain = Chain { leaf: &own.key.cert[0], intermediates: &own.key.cert[1..], role, now: UnixTime::now() };
+        self.anchors.verify(chain).map_err(|error| {
             let why = match &error {
                 rustls::Error::InvalidCertificate(
                     error @ (CertificateError::UnknownIssuer | CertificateError::BadSignature),

@@ -3,6 +3,7 @@
 //! A configuration is taken for each connection, so changed files apply to new connections, and open ones stay. Sessions are never
 //! resumed: every connection shows a certificate, which is checked against the CAs and the time of that moment.
 
+mod anchors;
 mod certificate;
 mod choice;
 mod client;

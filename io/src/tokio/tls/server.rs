@@ -89,7 +89,7 @@ fn config_with(
     let own = material.own.as_ref().ok_or_else(|| TlsError("a server needs a certificate".to_owned()))?;
     let verifier = match (clients, &material.trust) {
         (ClientCerts::None, _) => WebPkiClientVerifier::no_client_auth(),
-        (_, Some(trust)) => trust.verifier(clients == ClientCerts::Required)?,
+        (_, Some(trust)) => trust.verifier(clients == ClientCerts::Required),
         (_, None) => {
             return Err(TlsError(
                 "certificates of clients cannot be checked without a file of trusted CAs: name one".to_owned(),

@@ -1,17 +1,22 @@
 //! Loading files, and loading them again.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::inside::tls::{Certificate, ClientCerts, ClientTls, ServerTls, check, server_name};
 use quorate::{Node, NodeConfig, PeerToken, TlsFiles};
-use rcgen::date_time_ymd;
+use rcgen::ExtendedKeyUsagePurpose::{Any, CodeSigning, ServerAuth};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyUsagePurpose, SanType, date_time_ymd};
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
 use rustls::version::{TLS12, TLS13};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::fails_with;
-use super::pki::Ca;
+use super::pki::{Ca, bundle};
 use crate::common::{Dir, Pairs, run, until};
 use crate::logged;
 
@@ -142,7 +147,7 @@ fn a_listener_asks_for_client_certificates_as_it_is_told() {
             roots.add(rustls::pki_types::pem::PemObject::from_pem_file(&ca.path).unwrap()).unwrap();
             let config = rustls::ClientConfig::builder_with_provider(none.config().crypto_provider().clone());
             let config = config.with_protocol_versions(&[version]).unwrap().with_root_certificates(roots);
-            let resuming = TlsConnector::from(std::sync::Arc::new(config.with_no_client_auth()));
+            let resuming = TlsConnector::from(Arc::new(config.with_no_client_auth()));
             for _ in 0..2 {
                 let (near, far) = tokio::io::duplex(1 << 16);
                 let accepted = TlsAcceptor::from(none.config()).accept(far);
@@ -153,6 +158,151 @@ fn a_listener_asks_for_client_certificates_as_it_is_told() {
                 let _ = tokio::io::AsyncReadExt::read_u8(&mut dialled).await;
                 assert_eq!(dialled.get_ref().1.protocol_version(), Some(version.version));
                 assert_eq!(dialled.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
+            }
+        }
+    });
+}
+
+/// The verdicts on `own` of a listener and of a client that both trust `trusted`. They have certificates of `ca` themselves.
+async fn verdicts(ca: &Ca, trusted: &Path, own: &TlsFiles) -> [Result<(), String>; 2] {
+    let listener = ServerTls::load(&ca.node("listener").trust(trusted), ClientCerts::Required, &[]).unwrap();
+    let as_client = ClientTls::load(Some(&ca.path), Some((&own.cert, &own.key)), &[]).unwrap();
+    let as_server = ServerTls::load(own, ClientCerts::None, &[]).unwrap();
+    let client = ClientTls::load(Some(trusted), None, &[]).unwrap();
+    [shake(&listener, &as_client, "127.0.0.1").await.0, shake(&as_server, &client, "127.0.0.1").await.1]
+}
+
+#[test]
+fn only_a_valid_ca_signs_for_others() {
+    let dir = Dir::new("tls-anchors");
+    let ca = Ca::new(&dir.0, "ours");
+    type Change = fn(&mut CertificateParams);
+    let cases: [(Change, Option<&str>); 8] = [
+        (|it| it.key_usages = vec![KeyUsagePurpose::KeyCertSign], None),
+        (|it| it.extended_key_usages = vec![Any], None),
+        (|it| it.not_after = date_time_ymd(2002, 3, 4), Some("which expired on 2002-03-04")),
+        (|it| it.not_before = date_time_ymd(3001, 1, 2), Some("which is not valid before 3001-01-02")),
+        (|it| it.is_ca = IsCa::ExplicitNoCa, Some("which is not a CA")),
+        (|it| it.is_ca = IsCa::NoCa, Some("which is not a CA")),
+        (|it| it.key_usages = vec![KeyUsagePurpose::DigitalSignature], Some("which lacks the key usage keyCertSign")),
+        (|it| it.extended_key_usages = vec![CodeSigning], Some("which does not allow the usage")),
+    ];
+    run(async {
+        for (change, fault) in cases {
+            let anchor = Ca::with(&dir.0, "anchor", None, change);
+            let (own, trusted) = (anchor.node("n1"), bundle(&dir.0.join("trusted.pem"), &[&anchor.path, &ca.path]));
+            assert_eq!(verdicts(&ca, &trusted, &ca.node("n2")).await, [Ok(()), Ok(())], "{fault:?}");
+            let (among_others, alone) = (verdicts(&ca, &trusted, &own).await, verdicts(&ca, &anchor.path, &own).await);
+            let checked = check(&own).map(drop).map_err(|error| error.to_string());
+            for verdict in among_others.into_iter().chain(alone).chain([checked]) {
+                match fault {
+                    Some(fault) => fails_with(verdict, &["is signed by CN=anchor in ", fault]),
+                    None => verdict.unwrap(),
+                }
+            }
+        }
+        let for_servers = Ca::with(&dir.0, "servers", None, |it| it.extended_key_usages = vec![ServerAuth]);
+        let [as_client, as_server] = verdicts(&ca, &for_servers.path, &for_servers.node("n1")).await;
+        fails_with(as_client, &["does not allow the usage clientAuth"]);
+        as_server.unwrap();
+    });
+}
+
+#[test]
+fn a_pinned_certificate_authenticates_only_itself() {
+    let dir = Dir::new("tls-pinned");
+    let (ca, unknown) = (Ca::new(&dir.0, "ours"), Ca::new(&dir.0, "theirs"));
+    let self_signed = Ca::with(&dir.0, "app", None, |it| {
+        (it.is_ca, it.subject_alt_names) = (IsCa::ExplicitNoCa, vec![SanType::IpAddress([127, 0, 0, 1].into())]);
+    });
+    let (issued, elsewhere) = (unknown.node("n1"), unknown.issue("n2", &["a.example"], |_| {}));
+    let trusted = bundle(&dir.0.join("trusted.pem"), &[&self_signed.path, &issued.cert, &elsewhere.cert]);
+    run(async {
+        for pinned in [self_signed.itself(), issued] {
+            assert_eq!(verdicts(&ca, &trusted, &pinned).await, [Ok(()), Ok(())]);
+        }
+        for (other, why) in [
+            (self_signed.node("root"), "is not a CA"),
+            (self_signed.node("app"), "is not a CA"),
+            (unknown.node("n1"), "another CA"),
+        ] {
+            verdicts(&ca, &trusted, &other).await.into_iter().for_each(|verdict| fails_with(verdict, &[why]));
+        }
+        let [_, as_server] = verdicts(&ca, &trusted, &elsewhere).await;
+        fails_with(as_server, &["not valid for 127.0.0.1"]);
+
+        // An end does not load a certificate that has expired, so the clocks are set forward.
+        let brief = unknown.issue("n4", &[], |it| it.not_after = date_time_ymd(3000, 1, 1));
+        let listener = ServerTls::load(&ca.node("n5").trust(&brief.cert), ClientCerts::Required, &[]).unwrap();
+        let client = ClientTls::load(Some(&ca.path), Some((&brief.cert, &brief.key)), &[]).unwrap();
+        fails_with(shake_in(3001, &listener, &client).await.0, &["its certificate expired on 3000-01-01"]);
+    });
+}
+
+#[test]
+fn the_path_length_of_an_anchor_is_enforced() {
+    let dir = Dir::new("tls-path-length");
+    let root = Ca::with(&dir.0, "root", None, |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)));
+    let first = Ca::with(&dir.0, "first", Some(&root), |_| {});
+    let second = Ca::with(&dir.0, "second", Some(&first), |_| {});
+    let (near, far) = (first.node("n1"), second.node("n2"));
+    // The root itself does not count, wherever it is sent.
+    bundle(&near.cert, &[&near.cert, &root.path, &first.path]);
+    bundle(&far.cert, &[&far.cert, &second.path, &first.path]);
+    run(async {
+        assert_eq!(verdicts(&root, &root.path, &near).await, [Ok(()), Ok(())]);
+        for verdict in verdicts(&root, &root.path, &far).await {
+            fails_with(verdict, &["CN=root", "at most 1 intermediate"]);
+        }
+    });
+}
+
+#[derive(Debug)]
+struct Year(i32);
+
+impl TimeProvider for Year {
+    fn current_time(&self) -> Option<UnixTime> {
+        let seconds = u64::try_from(date_time_ymd(self.0, 6, 1).unix_timestamp()).ok()?;
+        Some(UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
+    }
+}
+
+/// Like [`shake`], with the clocks of both ends set to this year.
+async fn shake_in(year: i32, server: &ServerTls, client: &ClientTls) -> (Result<(), String>, Result<(), String>) {
+    let mut accepting = rustls::ServerConfig::clone(&server.config());
+    let mut dialling = rustls::ClientConfig::clone(&client.config());
+    accepting.time_provider = Arc::new(Year(year));
+    dialling.time_provider = Arc::new(Year(year));
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let accepted = TlsAcceptor::from(Arc::new(accepting)).accept(far);
+    let dialled = TlsConnector::from(Arc::new(dialling)).connect(server_name("127.0.0.1").unwrap(), near);
+    let (accepted, dialled) = tokio::join!(accepted, dialled);
+    (
+        accepted.map(drop).map_err(|error| server.explain(&error)),
+        dialled.map(drop).map_err(|error| client.explain(&error)),
+    )
+}
+
+#[test]
+fn an_anchor_is_checked_at_the_time_of_the_handshake() {
+    let dir = Dir::new("tls-anchor-time");
+    let ca = Ca::new(&dir.0, "ours");
+    let dated = Ca::with(&dir.0, "dated", None, |it| {
+        (it.not_before, it.not_after) = (date_time_ymd(3000, 1, 1), date_time_ymd(3001, 1, 1));
+    });
+    let own = dated.node("n1");
+    let listener = ServerTls::load(&ca.node("n2").trust(&dated.path), ClientCerts::Required, &[]).unwrap();
+    let as_client = ClientTls::load(Some(&ca.path), Some((&own.cert, &own.key)), &[]).unwrap();
+    let as_server = ServerTls::load(&own, ClientCerts::None, &[]).unwrap();
+    let client = ClientTls::load(Some(&dated.path), None, &[]).unwrap();
+    run(async {
+        for (year, fault) in [(2999, Some("is not valid before 3000")), (3000, None), (3001, Some("expired on 3001"))] {
+            for verdict in [shake_in(year, &listener, &as_client).await.0, shake_in(year, &as_server, &client).await.1]
+            {
+                match fault {
+                    Some(fault) => fails_with(verdict, &["CN=dated", fault]),
+                    None => verdict.unwrap(),
+                }
             }
         }
     });

@@ -4,9 +4,9 @@ use quorate::inside::tls::{Certificate, date};
 use quorate::{Node, NodeConfig, PeerMode};
 
 use super::files::short_lived;
-use super::pki::Ca;
-use super::{cluster, start, stop, token};
-use crate::common::{Dir, run, until};
+use super::pki::{Ca, bundle};
+use super::{cluster, fails_with, start, stop, token};
+use crate::common::{Dir, Pairs, run, until};
 use crate::logged;
 
 fn two() -> (NodeConfig, NodeConfig) {
@@ -72,6 +72,28 @@ fn the_steps_from_a_token_to_tls_get_along() {
             let configs = two();
             stop(cluster([at(configs.0, steps[0]), at(configs.1, steps[1])]).await).await;
         }
+    });
+}
+
+#[test]
+fn a_peer_of_an_expired_ca_is_refused_in_both_directions() {
+    logged::begin();
+    let dir = Dir::new("tls-expired-ca");
+    let (ca, old) = (Ca::new(&dir.0, "ca"), Ca::new(&dir.0, "old"));
+    // The same CA with a date in the past. Only the second node has this version.
+    let expired = old.reissued(&dir.0.join("expired.pem"), |it| it.not_after = rcgen::date_time_ymd(2002, 3, 4));
+    let first = old.node("n1").trust(bundle(&dir.0.join("first.pem"), &[&ca.path, &old.path]));
+    let second = ca.node("n2").trust(bundle(&dir.0.join("second.pem"), &[&ca.path, &expired]));
+    let why = format!("is signed by CN=old in {}, which expired on 2002-03-04", dir.0.join("second.pem").display());
+    run(async {
+        let refused = Node::start(two().0.peer_tls(old.node("n1").trust(&expired)), Pairs).await;
+        fails_with(refused.map(drop), &["the certificate is signed by CN=old", "which expired on"]);
+
+        let configs = two();
+        let nodes = vec![start(configs.0.peer_tls(first)).await, start(configs.1.peer_tls(second)).await];
+        until_it_says(&nodes[1], &format!("its certificate {why}")).await;
+        until("the refusal", async || !logged::here(&format!("peer address: its certificate {why}")).is_empty()).await;
+        stop(nodes).await;
     });
 }
 

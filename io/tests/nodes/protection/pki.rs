@@ -22,12 +22,36 @@ fn params(name: &str, hosts: &[&str]) -> CertificateParams {
 
 impl Ca {
     pub fn new(dir: &Path, name: &str) -> Self {
-        let mut params = params(name, &[]);
+        Self::with(dir, name, None, |_| {})
+    }
+
+    /// Self-signed, unless it has a `parent`.
+    pub fn with(dir: &Path, name: &str, parent: Option<&Ca>, change: impl FnOnce(&mut CertificateParams)) -> Self {
+        let (mut params, key) = (params(name, &[]), KeyPair::generate().unwrap());
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        change(&mut params);
         let path = dir.join(format!("{name}.pem"));
+        fs::write(path.with_extension("key"), key.serialize_pem()).unwrap();
+        let issuer = match parent {
+            Some(parent) => CertifiedIssuer::signed_by(params, key, &parent.issuer).unwrap(),
+            None => CertifiedIssuer::self_signed(params, key).unwrap(),
+        };
         fs::write(&path, issuer.pem()).unwrap();
         Self { issuer, path, issued: AtomicU32::new(0) }
+    }
+
+    /// Writes another self-signed certificate with the same name and key to `to`.
+    pub fn reissued(&self, to: &Path, change: impl FnOnce(&mut CertificateParams)) -> PathBuf {
+        let mut params = params(self.path.file_stem().unwrap().to_str().unwrap(), &[]);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        change(&mut params);
+        fs::write(to, params.self_signed(self.issuer.key()).unwrap().pem()).unwrap();
+        to.to_owned()
+    }
+
+    /// Its own certificate and key.
+    pub fn itself(&self) -> TlsFiles {
+        TlsFiles::new(&self.path, self.path.with_extension("key"))
     }
 
     /// A node's, for the loopback interface.
@@ -49,6 +73,12 @@ impl Ca {
         fs::write(path("key"), key.serialize_pem()).unwrap();
         TlsFiles::new(path("crt"), path("key")).trust(&self.path)
     }
+}
+
+/// Concatenates PEM files into `to`, which may be one of them.
+pub fn bundle(to: &Path, parts: &[&Path]) -> PathBuf {
+    fs::write(to, parts.iter().map(|part| fs::read_to_string(part).unwrap()).collect::<String>()).unwrap();
+    to.to_owned()
 }
 
 /// Files behind a link that is turned, as Kubernetes mounts a secret.
