@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use e2e::http::{self, Client, Response};
-use e2e::{Cluster, DEADLINE, Directory, Node, ask, eventually, pause, start_alone};
+use e2e::{Cluster, DEADLINE, Directory, Node, ask, eventually, free_port, pause, start_alone};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a probe in our Kubernetes manifests.
@@ -174,10 +174,46 @@ fn pages_of_others_change_nothing_through_a_browser() {
     for headers in [
         format!("Host: kv.example.com\r\n{agent}"),
         "Host: localhost\r\nOrigin: https://admin.example.com".to_owned(),
-        "Host: load.balancer.example".to_owned(),
+        "Host: kv.example.com".to_owned(),
     ] {
         assert_eq!(send("PUT", "/kv/a", &headers).status, 200, "{headers}");
     }
+}
+
+/// The status of a `GET` with this host and no sign of a browser.
+fn status_at(port: u16, host: &str, target: &str) -> u16 {
+    let mut stream = connect(port);
+    let request = format!("GET {target} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: x\r\n\r\n");
+    stream.write_all(request.as_bytes()).expect("it is connected");
+    Response::read(&mut BufReader::new(stream)).expect("a response").status
+}
+
+#[test]
+fn loopback_refuses_a_foreign_host_while_authentication_is_off() {
+    let (mut cluster, metrics_port) = (Cluster::new("hostile-hosts", 1), free_port());
+    let password = cluster.directory().path().join("password");
+    std::fs::write(&password, "a long secret\n").expect("the directory is writable");
+    cluster.flags = vec![
+        "--advertise-client-url=http://n1.invalid:80".to_owned(),
+        format!("--metrics-addr=127.0.0.1:{metrics_port}"),
+    ];
+    cluster.start(0);
+    cluster.wait_leader();
+    let port = cluster.nodes[0].api_port;
+    for target in ["/kv", "/cluster/snapshot", "/metrics"] {
+        assert_eq!(status_at(port, "rebound.example", target), 403, "{target}");
+    }
+    assert_eq!([status_at(port, "n1.invalid", "/kv"), status_at(port, "rebound.example", "/livez")], [200, 200]);
+
+    let auth = |words: &str| {
+        let (code, _, stderr) = ask(&cluster.nodes[0], &format!("auth {words} {}", password.display()));
+        assert_eq!(code, 0, "{stderr}");
+    };
+    auth("enable --password-file");
+    assert_eq!(status_at(port, "rebound.example", "/kv"), 401);
+    assert_eq!(status_at(metrics_port, "rebound.example", "/metrics"), 403);
+    auth("disable --user root --password-file");
+    assert_eq!(status_at(port, "rebound.example", "/kv"), 403);
 }
 
 #[test]

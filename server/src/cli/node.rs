@@ -112,7 +112,7 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "QUORATE_METRICS_ADDR", value_name = "ADDR")]
     metrics_addr: Option<Address>,
 
-    /// Host names under which browsers may use the API; pages of these hosts may also write. Other clients need no entry
+    /// More host names for this node, for browsers and for HTTP on loopback without authentication. Pages of these hosts may also write
     #[arg(long, env = "QUORATE_ALLOWED_HOSTS", value_name = "HOST,…")]
     allowed_hosts: Vec<List<String>>,
 

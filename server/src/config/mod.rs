@@ -137,6 +137,8 @@ impl ServerConfig {
         let own =
             self.api_listen.iter().chain(self.api_advertise.iter().map(|url| &url.address)).chain(&self.peer_advertise);
         let own = own.chain(self.front.iter().map(|front| &front.listen));
+        let own = own.chain(self.metrics_listen.iter().map(|url| &url.address));
+        let own = own.chain(self.etcd.iter().flat_map(|etcd| &etcd.http_listen));
         let listed = self.etcd.iter().flat_map(|etcd| etcd.hosts.iter().cloned());
         own.map(|address| address.host().to_owned()).chain(listed).collect()
     }

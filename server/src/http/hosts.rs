@@ -1,56 +1,100 @@
-//! Refuses some requests of browsers.
+//! Refuses requests that a web page may have made a browser send.
 //!
-//! Without users, a client that can reach a node may do everything. A browser can reach what its user can reach, and
-//! any page that the user visits can make it send requests. So a page of another origin may not change anything, and a browser may
-//! use only known host names for the node: the owner of `evil.example` could let that name point to the node, and a page of that
-//! host could then read from it (DNS rebinding). This attack needs a browser, so the host is checked only for requests that look
-//! like a browser's. Other programs can use the names of services, load balancers and proxies, and these need not be listed.
+//! Without authentication, a client that can reach a node may do everything, and any page that the user visits can make a browser
+//! send requests. So a page of another origin may not change anything, and a browser may use only known host names for the node: the
+//! owner of `evil.example` could point that name to the node, and a page of that host could then read from it (DNS rebinding).
+//!
+//! A page can suppress every header that identifies a browser. So where loopback is the only protection, the host is checked for all
+//! clients but those of gRPC. Elsewhere it is checked only for recognisable browsers, and the names of services, load balancers and
+//! proxies need not be listed.
 
-use axum::http::{HeaderMap, HeaderName, Method, Request, header};
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use axum::http::{HeaderMap, HeaderName, Method, Request, Version, header};
+use quorate::inside::tls::ServerTls;
 
 use super::malformed::check_host;
+use crate::origin::Origin;
 use crate::rest::problem::{Kind, Problem};
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// The names that browsers may use for this node.
+/// The names that clients may use for this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosts {
     /// The hosts in the node's own configuration.
-    pub(crate) own: Vec<String>,
+    own: Vec<String>,
     /// The hosts of `--allowed-hosts`. Pages of these hosts may also change data.
-    pub(crate) allowed: Vec<String>,
+    allowed: Vec<String>,
+    authentication: Authentication,
+    is_loopback: bool,
+    /// The names in the listener's certificate are the node's own, too.
+    tls: Option<ServerTls>,
+}
+
+/// Tells whether the store requires authentication. It does not until it has a source. Clones share the source.
+#[derive(Clone, Default)]
+pub(crate) struct Authentication(Arc<OnceLock<Box<dyn Fn() -> bool + Send + Sync>>>);
+
+impl Authentication {
+    pub(crate) fn set_source(&self, is_required: impl Fn() -> bool + Send + Sync + 'static) {
+        assert!(self.0.set(Box::new(is_required)).is_ok(), "a node starts once");
+    }
+
+    fn is_required(&self) -> bool {
+        self.0.get().is_some_and(|is_required| is_required())
+    }
+}
+
+impl fmt::Debug for Authentication {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Authentication").finish_non_exhaustive()
+    }
 }
 
 impl Hosts {
+    pub(crate) fn new(own: Vec<String>, allowed: Vec<String>, authentication: Authentication) -> Self {
+        Self { own, allowed, authentication, is_loopback: false, tls: None }
+    }
+
+    /// The rules for one listener. One for monitoring never requires authentication.
+    pub(super) fn for_listener(&self, is_loopback: bool, tls: Option<ServerTls>, is_monitoring: bool) -> Self {
+        let authentication = if is_monitoring { Authentication::default() } else { self.authentication.clone() };
+        Self { authentication, is_loopback, tls, ..self.clone() }
+    }
+
     /// Returns an error for a request that another site may have made a browser send, or whose host is not clear.
     pub(crate) fn check<B>(&self, request: &Request<B>) -> Result<(), Problem> {
         check_host(request)?;
         let headers = request.headers();
-        // The answers to probes have no secrets, and some monitors that send them also call themselves Mozilla.
-        let is_probe = matches!(request.uri().path(), "/livez" | "/readyz" | "/healthz");
-        if is_probe || !is_browser(headers) {
+        let is_browser = is_browser(headers);
+        let is_checked = is_browser || (self.is_loopback && !is_grpc(request));
+        if !is_checked || is_probe(request) {
             return Ok(());
         }
-        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        let authority = request.uri().authority().map(|authority| authority.as_str());
+        let text = |name: HeaderName| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let authority = request.uri().authority().map(|authority| Cow::Borrowed(authority.as_str()));
         let authority = authority.or_else(|| text(header::HOST)).unwrap_or_default();
-        let host = host_of(authority);
-        if !self.knows(&host) {
+        let host = host_of(&authority);
+        if !self.knows(&host) && (is_browser || !self.authenticates(request)) {
+            let why = if is_browser { "from a browser" } else { "on loopback without authentication" };
             let detail = format!(
-                "a browser used the name {host:?} for this node, which does not know it; if the name is yours, start the node \
-                 with --allowed-hosts {host}, or use the node's IP address"
+                "this node does not know the host name {host:?}, and accepts only known names {why}; if the name is yours, \
+                 start the node with --allowed-hosts {host}, or use the node's IP address"
             );
             return Err(Problem::new(Kind::Forbidden, detail));
         }
-        if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) {
+        if !is_browser || is_safe(request) {
             return Ok(());
         }
-        let (origin, is_own) = match text(header::ORIGIN) {
+        let origin = text(header::ORIGIN);
+        let (origin, is_own) = match origin.as_deref() {
             Some(origin) => {
                 let page = origin.split_once("://").map_or("", |(_, page)| page);
                 let vouched_for = lists(&self.allowed, &host_of(page));
-                (origin, page.eq_ignore_ascii_case(authority) || vouched_for)
+                (origin, page.eq_ignore_ascii_case(&authority) || vouched_for)
             }
             None => ("another site", headers.get(SEC_FETCH_SITE).is_none_or(|site| site != "cross-site")),
         };
@@ -65,20 +109,47 @@ impl Hosts {
     }
 
     /// Whether no attacker can let this name point to the node: it is an IP address, a name that public name servers do not
-    /// resolve, or a name in the configuration.
+    /// resolve, or a name in the configuration or the certificate.
     fn knows(&self, host: &str) -> bool {
         let is_address = host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok();
         let is_local = !host.contains('.') || host.ends_with(".localhost");
-        is_address || is_local || lists(&self.own, host) || lists(&self.allowed, host)
+        let is_certified = || {
+            let certificate = self.tls.as_ref().and_then(|tls| tls.loaded().certificate);
+            certificate.is_some_and(|certificate| certificate.is_valid_for(host))
+        };
+        is_address || is_local || lists(&self.own, host) || lists(&self.allowed, host) || is_certified()
+    }
+
+    /// Whether the client has presented a certificate, or the store will ask it for credentials.
+    fn authenticates<B>(&self, request: &Request<B>) -> bool {
+        let has_certificate = request.extensions().get::<Origin>().is_some_and(|it| it.certificate_name.is_some());
+        has_certificate || self.authentication.is_required()
     }
 }
 
 fn lists(names: &[String], host: &str) -> bool {
-    names.iter().any(|name| name.eq_ignore_ascii_case(host))
+    names.iter().any(|name| name.trim_end_matches('.').eq_ignore_ascii_case(host))
 }
 
-/// Whether a request has headers that only browsers send. All browsers call themselves Mozilla. When a page reads from what it
-/// takes for its own server, this is the only sign of a browser. PowerShell calls itself Mozilla, too, and is no browser.
+fn is_safe<B>(request: &Request<B>) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
+}
+
+/// The responses to probes have no secrets, and some monitors that send them call themselves Mozilla.
+fn is_probe<B>(request: &Request<B>) -> bool {
+    is_safe(request) && matches!(request.uri().path(), "/livez" | "/readyz" | "/healthz" | "/health")
+}
+
+/// A page can set the content type. But browsers speak HTTP/2 only over TLS, and send `Origin` with every `POST`.
+fn is_grpc<B>(request: &Request<B>) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE);
+    let rest = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
+    request.version() == Version::HTTP_2
+        && request.method() == Method::POST
+        && rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
+}
+
+/// Whether a request has headers that only browsers send. PowerShell calls itself Mozilla, too, and is no browser.
 fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT).map_or(&b""[..], |agent| agent.as_bytes());
     let is_shell = || agent.windows(10).any(|word| word == b"PowerShell");
@@ -100,17 +171,76 @@ mod tests {
     const BROWSER: (&str, &str) =
         ("User-Agent", "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0");
 
+    fn hosts() -> Hosts {
+        Hosts::new(vec!["n1.internal.example.".into()], vec!["kv.example.com".into()], Authentication::default())
+    }
+
     fn check(method: &str, host: &str, headers: &[(&str, &str)]) -> bool {
-        let hosts = Hosts { own: vec!["n1.internal.example".into()], allowed: vec!["kv.example.com".into()] };
-        let mut request = Request::builder().method(method).uri("/kv/a").header("Host", host);
+        hosts().check(&request(method, "/kv/a", host, headers)).is_ok()
+    }
+
+    fn request(method: &str, path: &str, host: &str, headers: &[(&str, &str)]) -> Request<()> {
+        let mut request = Request::builder().method(method).uri(path).header("Host", host);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        hosts.check(&request.body(()).expect("a request")).is_ok()
+        request.body(()).expect("a request")
     }
 
     #[test]
-    fn programs_may_use_any_name() {
+    fn loopback_accepts_only_known_names_from_any_client() {
+        let hosts = hosts().for_listener(true, None, false);
+        for (method, path, host, is_served) in [
+            ("GET", "/kv/a", "evil.example:8080", false),
+            ("PUT", "/kv/a", "evil.example", false),
+            ("GET", "/kv/a", "\u{e9}vil.example", false),
+            ("GET", "http://evil.example/kv/a", "localhost", false),
+            ("PUT", "/readyz", "evil.example", false),
+            ("GET", "/health/a", "evil.example", false),
+            ("GET", "/readyz", "lb.example.org", true),
+            ("GET", "/health", "lb.example.org", true),
+            ("PUT", "/kv/a", "localhost:8080", true),
+            ("PUT", "/kv/a", "[::1]:8080", true),
+            ("PUT", "/kv/a", "n1.internal.example:8080", true),
+            ("PUT", "/kv/a", "kv.example.com", true),
+        ] {
+            let request = request(method, path, host, &[("User-Agent", "x")]);
+            assert_eq!(hosts.check(&request).is_ok(), is_served, "{method} {path} {host}");
+        }
+    }
+
+    #[test]
+    fn a_page_cannot_imitate_a_grpc_client() {
+        let hosts = hosts().for_listener(true, None, false);
+        for (version, method, content_type, header, is_served) in [
+            (Version::HTTP_2, "POST", "application/grpc", ("TE", "trailers"), true),
+            (Version::HTTP_2, "POST", "application/grpc+proto", ("TE", "trailers"), true),
+            (Version::HTTP_2, "POST", "application/grpc", ("Origin", "null"), false),
+            (Version::HTTP_2, "POST", "application/grpc-web", ("TE", "trailers"), false),
+            (Version::HTTP_2, "POST", "application/json", ("TE", "trailers"), false),
+            (Version::HTTP_2, "GET", "application/grpc", ("TE", "trailers"), false),
+            (Version::HTTP_11, "POST", "application/grpc", ("TE", "trailers"), false),
+        ] {
+            let headers = [("Content-Type", content_type), header];
+            let mut request = request(method, "/etcdserverpb.KV/Range", "etcd.example.org", &headers);
+            *request.version_mut() = version;
+            assert_eq!(hosts.check(&request).is_ok(), is_served, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn authentication_lifts_the_check_on_loopback_except_for_browsers_and_metrics() {
+        let all = hosts();
+        let (api, metrics) = (all.for_listener(true, None, false), all.for_listener(true, None, true));
+        let foreign = |headers: &[(&str, &str)]| request("GET", "/metrics", "lb.example.org", headers);
+        assert!(api.check(&foreign(&[])).is_err(), "the node has not started");
+        all.authentication.set_source(|| true);
+        assert!(api.check(&foreign(&[])).is_ok());
+        assert!(api.check(&foreign(&[BROWSER])).is_err() && metrics.check(&foreign(&[])).is_err());
+    }
+
+    #[test]
+    fn programs_may_use_any_name_beyond_loopback() {
         let shell = "Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0.19045; en-US) PowerShell/7.4.0";
         for agent in ["curl/8.5.0", "Go-http-client/1.1", "python-requests/2.32", "node", shell] {
             // Like browsers, the fetch of Node.js sends this header.

@@ -56,7 +56,7 @@ pub(crate) use self::call::Call;
 use self::connection::{Connection, Instruction, Stream};
 pub(crate) use self::handshake::Tls;
 use self::handshake::{Greeted, Handshakes};
-pub(crate) use self::hosts::Hosts;
+pub(crate) use self::hosts::{Authentication, Hosts};
 use self::malformed::BUFFER_BYTES_MAX;
 use self::places::{Place, Places};
 use self::socket::Socket;
@@ -122,9 +122,13 @@ impl Clients {
         self: Arc<Self>,
         listener: TcpListener,
         tls: Option<Tls>,
+        is_monitoring: bool,
         routes: impl Fn() -> Router + Clone + Send + Sync + 'static,
         stopping: impl Future<Output = ()>,
     ) {
+        let is_loopback = listener.local_addr().map_or(true, |address| address.ip().to_canonical().is_loopback());
+        let files = tls.as_ref().map(|tls| tls.files.clone());
+        let hosts = Arc::new(self.hosts.for_listener(is_loopback, files, is_monitoring));
         let (number, mut tasks, mut stopping) = (self.places.number(), JoinSet::new(), pin!(stopping));
         loop {
             let (stream, address) = tokio::select! {
@@ -134,7 +138,7 @@ impl Clients {
             };
             // An accepted connection is always served.
             let place = self.places.take(number, address).await;
-            tasks.spawn(self.clone().admit(stream, place, tls.clone(), routes.clone()));
+            tasks.spawn(self.clone().admit(stream, place, tls.clone(), hosts.clone(), routes.clone()));
             while tasks.try_join_next().is_some() {}
         }
         let (begun, mut listener) = (Instant::now(), listener.into_std().ok());
@@ -142,7 +146,7 @@ impl Clients {
             && let Some((stream, address)) = next_or_close(&mut listener)
         {
             let place = self.places.take(number, address).await;
-            tasks.spawn(self.clone().admit(stream, place, tls.clone(), routes.clone()));
+            tasks.spawn(self.clone().admit(stream, place, tls.clone(), hosts.clone(), routes.clone()));
         }
         drop(listener);
         while !tasks.is_empty() && begun.elapsed() < DRAIN {
@@ -165,7 +169,14 @@ impl Clients {
     }
 
     /// The task of a connection. The first bytes tell its protocol, also if ALPN has named one.
-    async fn admit(self: Arc<Self>, tcp: TcpStream, place: Place, tls: Option<Tls>, routes: impl Fn() -> Router) {
+    async fn admit(
+        self: Arc<Self>,
+        tcp: TcpStream,
+        place: Place,
+        tls: Option<Tls>,
+        hosts: Arc<Hosts>,
+        routes: impl Fn() -> Router,
+    ) {
         let connection = &place.connection;
         let begun = async {
             let mut greeted = match &tls {
@@ -183,8 +194,8 @@ impl Clients {
         let origin = Origin { address: Some(place.address.ip().to_canonical()), certificate_name };
         // In boxes, so that a connection needs no memory for them while it says nothing.
         match is_http2 {
-            true => Box::pin(http2::serve(socket, connection, &self.hosts, &visit, &origin, routes)).await,
-            false => Box::pin(serve_http1(socket, connection, &self.hosts, &visit, &origin, routes)).await,
+            true => Box::pin(http2::serve(socket, connection, &hosts, &visit, &origin, routes)).await,
+            false => Box::pin(serve_http1(socket, connection, &hosts, &visit, &origin, routes)).await,
         }
     }
 }

@@ -15,7 +15,7 @@
 //! | `invalid-request` | 400 | the body could not be read, the node refused the request, or a precondition is unknown | |
 //! | `unauthenticated` | 401 | the store requires a login; the password is wrong, or the token has ended | |
 //! | `too-many-logins` | 429 | too many logins from this address have failed | 1 |
-//! | `forbidden` | 403 | the user lacks a right; or a browser sends it for a page of another origin, or to an unknown host name; `detail` says how to allow it | |
+//! | `forbidden` | 403 | the user lacks a right; or a browser sends it for a page of another origin; or the host name is unknown; `detail` says how to allow it | |
 //! | `precondition-failed` | 412 | the condition does not hold at `revision`; `ETag` is that of the key, if it exists | |
 //! | `too-large` | 413 | the key or the value is over its limit, `bytes_max` | |
 //! | `uri-too-long`, `headers-too-large` | 414, 431 | the head of the request is over its limit | |

@@ -32,7 +32,7 @@ use self::servers::Servers;
 use self::systemd::Systemd;
 use crate::address::Address;
 use crate::config::{ServerConfig, Settings};
-use crate::http::{Clients, Hosts, Tls};
+use crate::http::{Authentication, Clients, Hosts, Tls};
 use crate::metrics::{CountingKv, Metrics, Paths};
 use crate::recorder::Recorder;
 use crate::rest::{dialect, router, with_metrics};
@@ -111,8 +111,9 @@ pub fn serve(config: &ServerConfig) -> Pin<Box<dyn Future<Output = Result<(), Se
 
 async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let recorder = Recorder::new(&config.name, config.slow_after);
-    let clients =
-        Clients::new(Hosts { own: config.own_hosts(), allowed: config.allowed_hosts.clone() }, recorder.clone());
+    let authentication = Authentication::default();
+    let hosts = Hosts::new(config.own_hosts(), config.allowed_hosts.clone(), authentication.clone());
+    let clients = Clients::new(hosts, recorder.clone());
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().watch());
     let settings = config.settings();
@@ -152,6 +153,8 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     store.set_witness(recorder);
     store.run_on(ThisHost::new(config, tls));
     audit.iter().for_each(|audit| store.audit_to(audit.auditor()));
+    let source = store.clone();
+    authentication.set_source(move || source.requires_authentication());
     open(&mut servers, config, store, machine);
 
     let ended = tokio::select! {

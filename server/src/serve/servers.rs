@@ -39,7 +39,8 @@ impl Servers {
             let door = Door::new(SetOnce::new());
             let (opened, closed) = (door.clone(), starting(door.clone(), !matches!(offer, Offer::Dialect(_))));
             let routes = move || opened.get().and_then(Option::as_ref).unwrap_or(&closed).clone();
-            servers.tasks.spawn(clients.clone().serve(socket, tls, routes, servers.stopping()));
+            let is_monitoring = offer == Offer::Metrics;
+            servers.tasks.spawn(clients.clone().serve(socket, tls, is_monitoring, routes, servers.stopping()));
             servers.all.push(Server { address, offer, has_tls, door });
         }
         servers

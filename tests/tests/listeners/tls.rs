@@ -45,6 +45,28 @@ fn every_version_of_tls_and_http_carries_large_values() {
 }
 
 #[test]
+fn loopback_accepts_a_foreign_host_only_in_the_certificate_from_grpc_or_with_a_client_certificate() {
+    let Secured { dir, port, authority, cluster: _cluster, .. } = Secured::start("tls-hosts", &[]);
+    authority.issue("alice", 2999).write(&dir, "alice");
+    fs::write(dir.join("empty"), [0; 5]).expect("the directory is writable");
+    let status = |path: &str, flags: &str| {
+        curl(&dir, port, path, &format!("-H Host:db.example -o answer -w %{{http_code}} {flags}"))
+    };
+    for version in ["--http1.1", "--http2"] {
+        assert_eq!(status("/kv", version).as_deref(), Ok("403"), "{version}");
+    }
+    assert_eq!(status("/kv", "--cert alice.pem --key alice-key.pem").as_deref(), Ok("200"));
+    let (members, grpc) = ("/etcdserverpb.Cluster/MemberList", "-H content-type:application/grpc --data-binary @empty");
+    assert_eq!(status(members, &format!("--http2 {grpc}")).as_deref(), Ok("200"));
+    assert_eq!(status(members, &format!("--http1.1 {grpc}")).as_deref(), Ok("403"));
+    authority.issue("db.example", 2999).write(&dir, "n1");
+    eventually("the name in the new certificate is accepted", DEADLINE, || match status("/kv", "")? {
+        code if code == "200" => Ok(()),
+        code => Err(code),
+    });
+}
+
+#[test]
 fn a_node_tells_where_tls_is_and_when_it_expires() {
     let mut node = Secured::start("tls-told", &[]);
     let (port, url) = (node.port, format!("https://127.0.0.1:{}", node.port));

@@ -66,7 +66,7 @@ async fn serving_with(places: usize, router: Router) -> Server {
     let at = listener.local_addr().expect("its address");
     let clients = Clients::with_places(places, Hosts::default(), crate::recorder::Recorder::new("n1", Duration::ZERO));
     let (stop, stopping) = oneshot::channel();
-    let serving = clients.clone().serve(listener, None, move || router.clone(), async { drop(stopping.await) });
+    let serving = clients.clone().serve(listener, None, false, move || router.clone(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().watch());
     Server { at, clients, stop, serving: tokio::spawn(serving), _watch: watch }

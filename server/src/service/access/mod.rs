@@ -21,11 +21,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Bytes, Consistency, View, Written};
 use quorate_kv::Span;
-use quorate_kv::access::{Barred, Caller, Rights};
+use quorate_kv::access::{Barred, Caller, Login, Rights};
 
 pub(crate) use self::audit::{Auditor, Event};
 pub(crate) use self::gate::{Check, Right};
@@ -136,6 +137,12 @@ impl<P: Platform> Store<P> {
             }
             signs = true;
         }
+    }
+
+    /// Whether this node's current state requires authentication; `false` if it cannot be read. A stale read never waits.
+    pub(crate) fn requires_authentication(&self) -> bool {
+        let Some(Ok(view)) = self.node.read(Consistency::Stale).now_or_never() else { return false };
+        view.query(|state| Login::read(state).is_required).unwrap_or(false)
     }
 
     /// Whether a login was required at the last look.
