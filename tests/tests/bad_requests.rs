@@ -44,7 +44,18 @@ fn a_transaction_whose_answer_is_too_large_is_applied_and_says_so() {
     let request = format!("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{txn}", txn.len());
     let answer = raw(port, request.as_bytes()).expect("an answer");
     assert_eq!((answer.status, answer.problem().as_deref()), (409, Some("answer-not-kept")));
+    let problem = answer.json();
+    assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");
     assert_eq!(http::get(port, "/kv/b").expect("an answer").text(), "1");
+
+    // The gateway shows the code and the text of gRPC. The keys are `a` and `c`.
+    let ranges = r#"{"request_range": {"key": "YQ=="}}, "#.repeat(40);
+    let txn = format!(r#"{{"success": [{ranges} {{"request_put": {{"key": "Yw==", "value": "Mg=="}}}}]}}"#);
+    let status = raw(port, &http::request("POST", "/v3/kv/txn", Some(txn.as_bytes()))).expect("an answer").json();
+    let revision = problem["revision"].as_u64().expect("a revision") + 1;
+    assert_eq!(status["code"], 9, "FAILED_PRECONDITION is not retried: {status}");
+    assert!(status.to_string().contains(&format!("the write was applied at revision {revision},")), "{status}");
+    assert_eq!(http::get(port, "/kv/c").expect("an answer").text(), "2");
 }
 
 #[test]

@@ -170,6 +170,11 @@ impl Answer {
         (200..300).contains(&self.status)
     }
 
+    /// Whether a write was applied, also if the response is an error because it is too large. Older nodes give that no `outcome`.
+    pub(crate) fn is_applied(&self) -> bool {
+        self.is_success() || self.kind() == "answer-not-kept"
+    }
+
     /// Whether the change may have been made, although the answer is an error.
     pub(crate) fn is_unknown(&self) -> bool {
         self.problem()["outcome"] == "unknown"

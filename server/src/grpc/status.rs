@@ -12,6 +12,7 @@ impl From<Error> for Status {
         let (code, text) = match &error {
             Error::Refused(refusal) => (code(*refusal), refusal.to_string()),
             Error::Compacted { .. } => (code(Refusal::Compacted), error.to_string()),
+            // The write may have been applied, so this must be a code that no client retries.
             Error::Repeat(repeat) => (Code::FailedPrecondition, repeat.to_string()),
             Error::Barred(why) => (code_of_barred(*why), why.to_string()),
             Error::Rejected(why) => (code_of_rejection(*why), why.to_string()),

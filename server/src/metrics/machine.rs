@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate::{Bytes, Context, StateMachine, StateMut, StateRef};
-use quorate_kv::api::{Response, TxnResponse};
-use quorate_kv::{Answer, Done, Kv, Outcome, Reply};
+use quorate_kv::access::Caller;
+use quorate_kv::api::{Request, Response, TxnResponse};
+use quorate_kv::{Action, Answer, Done, Kv, Once, Outcome, Reply};
 
 use super::page::Page;
 
@@ -25,7 +26,7 @@ pub(crate) struct CountingKv {
 impl StateMachine for CountingKv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         let answer = Kv.apply(context, command, state);
-        self.count(&answer);
+        self.count(command, &answer);
         answer
     }
 
@@ -57,9 +58,12 @@ impl CountingKv {
         )
     }
 
-    fn count(&self, answer: &Bytes) {
+    fn count(&self, command: &Bytes, answer: &Bytes) {
         let counter = match Answer::decode(answer) {
             Ok(Answer { outcome: Ok(Done::Txn(txn)), .. }) => (self.count_each(&txn) > 1).then_some(&self.txns),
+            Ok(Answer { outcome: Ok(Done::Unanswered { succeeded }), .. }) => {
+                self.count_requested(command, succeeded).is_some_and(|ops| ops > 1).then_some(&self.txns)
+            }
             Ok(Answer { outcome: Ok(Done::Put { .. }), .. }) => Some(&self.puts),
             Ok(_) => None,
             // The answer to a command of the REST API.
@@ -68,7 +72,7 @@ impl CountingKv {
                 Ok(Outcome::Delete { .. }) => Some(&self.deletes),
                 Ok(_) => None,
                 Err(_) => match Reply::from_response(answer) {
-                    Ok(Reply::First(answer)) => return self.count(&answer),
+                    Ok(Reply::First(answer)) => return self.count(command, &answer),
                     _ => None,
                 },
             },
@@ -92,13 +96,31 @@ impl CountingKv {
         };
         txn.responses.iter().filter_map(|op| op.response.as_ref()).map(count).sum()
     }
+
+    /// The same from the command, for a transaction whose response was too large. That does not tell which branch a nested one took.
+    fn count_requested(&self, command: &Bytes, succeeded: bool) -> Option<usize> {
+        let (_, command) = Caller::of(command).ok()?;
+        let write = Once::from_command(&command).map_or(command, |once| once.write);
+        let Action::Txn(txn) = Action::decode(&write).ok()? else { return None };
+        let ops = if succeeded { &txn.success } else { &txn.failure };
+        for request in ops.iter().filter_map(|op| op.request.as_ref()) {
+            let counter = match request {
+                Request::Put(_) => &self.puts,
+                Request::DeleteRange(_) => &self.deletes,
+                Request::Range(_) => &self.ranges,
+                Request::Txn(_) => continue,
+            };
+            counter.fetch_add(1, Relaxed);
+        }
+        Some(ops.len())
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use quorate::{Node, NodeConfig};
-    use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
-    use quorate_kv::{Action, Once, Put};
+    use quorate_kv::Put;
+    use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
     use super::*;
 
@@ -120,6 +142,25 @@ mod tests {
             node.write(Action::Txn(txn(vec![op])).encode()).await.expect("it is applied");
             let counts = [&machine.puts, &machine.deletes, &machine.ranges, &machine.txns];
             assert_eq!(counts.map(|count| count.load(Relaxed)), expected);
+        }
+    }
+
+    #[test]
+    fn a_transaction_whose_response_is_too_large_counts() {
+        let machine = CountingKv::default();
+        let put = RequestOp::from(Request::Put(PutRequest { key: "a".into(), ..PutRequest::default() }));
+        let range = RequestOp::from(Request::Range(RangeRequest { key: "a".into(), ..RangeRequest::default() }));
+        let txn = TxnRequest { success: vec![put, range.clone()], failure: vec![range], ..TxnRequest::default() };
+        let write = Action::Txn(txn).encode();
+        let answer = |succeeded| Answer { revision: 2, outcome: Ok(Done::Unanswered { succeeded }) }.encode();
+        let named = Once { key: "name".into(), write: write.clone(), ..Once::default() }.into_command();
+        for (command, answer, expected) in [
+            (write.clone(), answer(true), [1, 1, 1]),
+            (write, answer(false), [1, 2, 1]),
+            (Caller::Node.sign(named), Reply::First(answer(true)).into_response(), [2, 3, 2]),
+        ] {
+            machine.count(&command, &answer);
+            assert_eq!([&machine.puts, &machine.ranges, &machine.txns].map(|count| count.load(Relaxed)), expected);
         }
     }
 

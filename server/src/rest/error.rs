@@ -1,4 +1,4 @@
-//! The errors of the service as problems. They have an outcome only if it is unknown: a write adds the other with [`Problem::of_write`].
+//! The errors of the service as problems. They have an outcome only if it is unknown or applied: a write adds the other with [`Problem::of_write`].
 
 use quorate::{ReadError, WriteError};
 use quorate_kv::access::{Barred, Rejection};

@@ -1,8 +1,8 @@
 //! Error responses, as `application/problem+json` (RFC 9457).
 //!
 //! The `type` is `urn:quorate:problem:` and one of these names, which never change their meaning. A problem with a
-//! write also has an `outcome`: `not-applied` (safe to send again) or `unknown` (the write may have been applied, or may
-//! still be). A problem with a read has no `outcome`.
+//! write also has an `outcome`: `not-applied` (safe to send again), `unknown` (the write may have been applied, or may
+//! still be) or, only for `answer-not-kept`, `applied`. A problem with a read has no `outcome`.
 //!
 //! | type | status | when | `Retry-After` |
 //! |---|---|---|---|
@@ -34,7 +34,7 @@
 //! | `lease-not-found` | 404 | the lease has ended, or never existed | |
 //! | `locked` | 409 | another client holds the lock, and the time to wait for it is over | |
 //! | `idempotency-key-reused` | 422 | the `Idempotency-Key` is that of another request | |
-//! | `answer-not-kept` | 409 | a write that was applied at `revision`, and whose answer was too large to keep; it has no `outcome` | |
+//! | `answer-not-kept` | 409 | a write that was applied at `revision`, and whose response was too large to return or to keep | |
 //! | `member-not-found` | 404 | no member has this name or id | |
 //! | `conflict` | 409 | the change conflicts with the current members or users, or another change is under way | |
 //! | `would-lose-quorum` | 409 | after the change, the voters that can be reached would be no quorum | |
@@ -185,7 +185,7 @@ impl Type {
     }
 }
 
-/// Whether a failed write was applied.
+/// Whether a failed write was applied. Programs match on this, so `applied` is no variant: it follows from the type of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
@@ -221,7 +221,7 @@ pub(super) struct Body<'a> {
     status: u16,
     detail: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    outcome: Option<Outcome>,
+    outcome: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -307,8 +307,7 @@ impl Problem {
     /// The same problem, for a write: it was not applied, unless the problem says something else.
     #[must_use]
     pub(crate) fn of_write(self) -> Self {
-        let says = self.0.outcome.is_some() || self.0.r#type == Type::ANSWER_NOT_KEPT;
-        if says { self } else { self.with_outcome(Outcome::NotApplied) }
+        if self.0.outcome.is_some() { self } else { self.with_outcome(Outcome::NotApplied) }
     }
 
     /// The same problem, when a write has succeeded, and the read for its answer has not.
@@ -398,12 +397,18 @@ impl Problem {
     pub(super) fn body(&self) -> Body<'_> {
         let fields = &*self.0;
         let Type { name, status, title } = fields.r#type;
+        let outcome = match fields.outcome {
+            _ if fields.r#type == Type::ANSWER_NOT_KEPT => Some("applied"),
+            Some(Outcome::NotApplied) => Some("not-applied"),
+            Some(Outcome::Unknown) => Some("unknown"),
+            None => None,
+        };
         Body {
             r#type: format!("urn:quorate:problem:{name}"),
             title,
             status: status.as_u16(),
             detail: &fields.detail,
-            outcome: fields.outcome,
+            outcome,
             line: fields.position.map(|(line, _)| line),
             column: fields.position.map(|(_, column)| column),
             bytes_max: fields.bytes_max,
@@ -497,6 +502,16 @@ mod tests {
             assert_eq!((got, retry), (504, None));
             assert_eq!(body["type"], "urn:quorate:problem:outcome-unknown");
             assert_eq!((&body["outcome"], &body["detail"]), (&json!("unknown"), &json!(reason.to_string())));
+        }
+    }
+
+    #[test]
+    fn a_write_whose_response_is_not_kept_is_applied() {
+        let problem = Problem::answer_not_kept("too large".to_owned(), 7, Some(false));
+        for problem in [problem.clone(), problem.of_write()] {
+            let (status, retry_after, body) = parts(problem);
+            assert_eq!((status, retry_after, &body["outcome"]), (409, None, &json!("applied")));
+            assert_eq!((&body["revision"], &body["succeeded"]), (&json!(7), &json!(false)));
         }
     }
 

@@ -13,7 +13,7 @@ pub(crate) enum Error {
     /// The history does not go back to the revision of a read.
     #[error("{}", Refusal::Compacted)]
     Compacted { begins: u64 },
-    /// Its name is that of an earlier write, whose answer it cannot get. Nothing was changed now.
+    /// Its idempotency key is that of another write, or it was applied and its response is too large. A retry is of no use.
     #[error(transparent)]
     Repeat(#[from] Repeat),
     /// The caller may not do it. Nothing was changed.
@@ -47,10 +47,17 @@ pub(crate) enum Error {
 pub(crate) enum Repeat {
     #[error("this Idempotency-Key was used for another method, URL, condition or body; give each request a new key")]
     OtherRequest,
+    /// Also without an idempotency key, if the response of a transaction exceeds its limit.
     #[error(
-        "this request was carried out at revision {revision}, but its answer was too large to keep; read the keys at that revision"
+        "the write was applied at revision {revision}{}, but its response is too large; do not retry it, read the keys at that revision",
+        branch(*succeeded)
     )]
     AnswerNotKept { revision: u64, succeeded: Option<bool> },
+}
+
+/// An error of gRPC has only its text to say this.
+fn branch(succeeded: Option<bool>) -> &'static str {
+    if succeeded == Some(false) { " (a comparison failed, so the other branch ran)" } else { "" }
 }
 
 /// Why the service refuses a request, in the words that etcd's clients compare.

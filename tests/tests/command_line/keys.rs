@@ -1,6 +1,6 @@
 //! `get`, `put`, `del`, `list`, `history`, `txn` and `lease`.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
 use e2e::{Cluster, Signal};
@@ -106,6 +106,35 @@ fn a_lease_is_kept_through_a_full_disk() {
         }
     });
     Shell::of(&cluster).fails(&format!("quorate lease keep 1 --api {api}"), 20, "it was revoked");
+}
+
+#[test]
+fn a_response_that_is_not_kept_counts_as_applied_and_is_not_retried() {
+    let (cluster, node) = (Cluster::new("cli-unkept", 1), TcpListener::bind("127.0.0.1:0").expect("there is a port"));
+    let api = node.local_addr().expect("it listens");
+    // One response for each command: a retry would take that of the next.
+    std::thread::spawn(move || {
+        for (succeeded, client) in [true, false, true, false].into_iter().zip(node.incoming().flatten()) {
+            let mut request = BufReader::new(&client);
+            let head: Vec<_> =
+                (&mut request).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let length =
+                head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+            request.read_exact(&mut vec![0; length.unwrap_or(0)]).expect("it has a body");
+            let body = format!(
+                r#"{{"type": "urn:quorate:problem:answer-not-kept", "detail": "too large", "outcome": "applied",
+                     "revision": 7, "succeeded": {succeeded}}}"#
+            );
+            write!(&client, "HTTP/1.1 409 -\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("it reads");
+        }
+    });
+    let sh = Shell::of(&cluster).with(&format!("export QUORATE_API={api}"));
+    for (code, out) in [(0, "succeeded at revision 7\n"), (21, "a comparison failed at revision 7\n")] {
+        let ran = sh.run("echo '{}' | quorate txn");
+        assert!(ran.code == code && ran.out == out && ran.err.contains("warning: too large"), "{ran:?}");
+    }
+    assert_eq!(sh.ok("quorate put k 1 --fence l@1 -o raw"), "7");
+    sh.fails("quorate put k 1 --fence l@1", 25, "nothing was changed");
 }
 
 #[test]

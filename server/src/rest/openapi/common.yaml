@@ -10,8 +10,8 @@ info:
     A key is any 1 to 4096 bytes. In JSON it is percent-encoded, ready for a path: decode it before you give it to a client that encodes
     parameters by itself. The revision counts the writes of the whole store.
 
-    An error is `application/problem+json` (RFC 9457). If a write fails, its `outcome` says whether it may have been applied. With an
-    `Idempotency-Key`, it is safe to send a write again in both cases.
+    An error is `application/problem+json` (RFC 9457). If a write fails, its `outcome` says whether it was applied, was not, or may have
+    been. With an `Idempotency-Key`, it is always safe to send a write again.
 
     Later versions add fields to answers, and types of problems: a client should accept those that it does not know.
     etcd's API is served at the same address, and is not described here.

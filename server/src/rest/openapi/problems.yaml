@@ -16,7 +16,7 @@ problems:
     conflict: [409, the change conflicts with the current state, another change is under way]
     would-lose-quorum: [409, the cluster would lose its quorum, too few of the other voters answer]
     locked: [409, another client holds the lock, worker-1 holds the lock jobs]
-    answer-not-kept: [409, "the write was applied, and its answer is not kept", the request was applied at revision 42]
+    answer-not-kept: [409, "the write was applied, and its answer is not kept", the write was applied at revision 42]
     compacted: [410, the revision is no longer kept, the history begins at revision 40]
     precondition-failed: [412, the key does not meet the request's condition, at revision 43 the key does not exist]
     too-large: [413, the key or the value is too large, the value is larger than 1048576 bytes]
@@ -70,9 +70,9 @@ components:
         status: {type: integer}
         detail: {type: string, description: The cause and what to do. It is for people.}
         outcome?:
-          description: "Of a write. `not-applied`: it did not and will not happen. `unknown`: it may have happened, or may still happen."
+          description: "Of a write. `not-applied`: it did not and will not happen. `unknown`: it may have happened, or may still happen. `applied`: it did happen; only `answer-not-kept` has this."
           type: string
-          enum: [not-applied, unknown]
+          enum: [not-applied, unknown, applied]
         line?: {type: integer, description: Of `invalid-json`.}
         column?: {type: integer, description: Of `invalid-json`.}
         bytes_max?: {$ref: schemas/Count, description: "Of `too-large`: the limit."}

@@ -69,6 +69,9 @@ impl<P: Platform> Store<P> {
             (Action::Txn(request), Some(Done::Txn(response))) => {
                 first_changed(request, response).map(|key| Change::Made { revision, key })
             }
+            (Action::Txn(request), Some(Done::Unanswered { succeeded })) => {
+                certainly_changed(request, *succeeded).map(|key| Change::Made { revision, key })
+            }
             (Action::Put(put), Some(Done::Put { .. })) => Some(Change::Made { revision, key: &put.key }),
             (Action::Revoke { id }, Some(_)) => Some(Change::Revoked { revision, lease: *id }),
             _ => None,
@@ -83,6 +86,16 @@ fn first_changed<'a>(request: &'a TxnRequest, response: &TxnResponse) -> Option<
         (Request::Put(put), _) => Some(&put.key[..]),
         (Request::DeleteRange(delete), Response::DeleteRange(done)) if done.deleted > 0 => Some(&delete.key[..]),
         (Request::Txn(inner), Response::Txn(done)) => first_changed(inner, done),
+        _ => None,
+    })
+}
+
+/// The same without a response. A delete that is alone must have found keys, or the response would not be too large.
+fn certainly_changed(request: &TxnRequest, succeeded: bool) -> Option<&[u8]> {
+    let ops = if succeeded { &request.success } else { &request.failure };
+    ops.iter().find_map(|op| match op.request.as_ref()? {
+        Request::Put(put) => Some(&put.key[..]),
+        Request::DeleteRange(delete) if ops.len() == 1 => Some(&delete.key[..]),
         _ => None,
     })
 }

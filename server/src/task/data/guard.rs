@@ -35,6 +35,7 @@ pub(super) struct Guard {
 pub(super) struct Done {
     pub(super) revision: u64,
     succeeded: bool,
+    #[serde(default)]
     pub(super) results: Vec<Looked>,
 }
 
@@ -78,7 +79,10 @@ impl Guard {
         compares.extend(value.map(|value| json!({ "key": key, "value_base64": value })));
         let looks: Vec<_> = self.fence.iter().map(|fence| json!({ "get": { "key": fence.key } })).collect();
         let txn = json!({ "if": compares, "then": [operation], "else": looks });
-        let answer = cluster.ask(&Question::once(Method::POST, "/txn").json(txn.to_string())).await?;
+        let answer = cluster.send(&Question::once(Method::POST, "/txn").json(txn.to_string())).await?;
+        if !answer.is_applied() {
+            return Err(AdminError::from(&answer));
+        }
         let done: Done = cluster.parse(&answer.body)?;
         if done.succeeded { Ok(done) } else { Err(self.refusal(key, &done)) }
     }
@@ -86,7 +90,9 @@ impl Guard {
     fn refusal(&self, key: &str, done: &Done) -> AdminError {
         let holder = done.results.first().and_then(|looked| looked.get.items.first()).map(|item| item.create_revision);
         if let Some(fence) = self.fence.as_ref().filter(|fence| holder != Some(fence.token)) {
-            return AdminError::new(format!("nothing was changed: the lock {fence} is no longer held"))
+            // A response that was not kept does not show the holder.
+            let doubt = if done.results.is_empty() { ", or another condition does not hold" } else { "" };
+            return AdminError::new(format!("nothing was changed: the lock {fence} is no longer held{doubt}"))
                 .with_code(code::FENCED);
         }
         let why = match (self.if_revision, &self.if_value) {

@@ -51,11 +51,12 @@ impl Txn {
         let txn = input::read("transaction", self.file.filter(|file| file.as_os_str() != "-")).await?;
         let mut cluster = self.ask.cluster();
         let answer = cluster.send(&Question::once(Method::POST, "/txn").json(txn)).await?;
-        // This refusal of a repeat is no failure: it says which branch the first attempt took.
-        if answer.kind() == "answer-not-kept" {
-            tell(&format!("warning: {}", answer.complaint()));
-        } else if !answer.is_success() {
+        if !answer.is_applied() {
             return Err(AdminError::from(&answer));
+        }
+        // The problem has the revision and the branch, but no results.
+        if !answer.is_success() {
+            tell(&format!("warning: {}", answer.complaint()));
         }
         let done: Done = cluster.parse(&answer.body)?;
         match self.ask.output {
