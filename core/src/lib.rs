@@ -83,6 +83,7 @@ mod machine;
 mod newer;
 mod proto;
 mod types;
+mod work;
 
 // The words of Raft.
 pub use types::{
@@ -91,6 +92,9 @@ pub use types::{
 
 // What a user implements, and what `apply` is given.
 pub use machine::{Context, StateMachine, StateMut, StateRef, fenced};
+
+// What reading a state costs.
+pub use work::{Metered, Work};
 
 // What a node says about every member.
 pub use classify::{MemberStatus, NodeStatus, Observation, classify};
