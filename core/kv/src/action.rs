@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use quorate_core::{Context, StateMut};
+use quorate_core::{Context, StateMut, Work};
 
 use crate::api::{TxnRequest, TxnResponse};
 use crate::beginning::{self, Beginning, Due};
@@ -113,10 +113,10 @@ impl Action {
 
     /// The first version of the machine that knows it.
     pub fn version(&self) -> u32 {
-        if matches!(self, Self::Configure(_) | Self::Enrol(_) | Self::Put(_) | Self::NoteBackup(_)) {
-            crate::GUARDED
-        } else {
-            crate::HISTORY
+        match self {
+            Self::Configure(settings) if settings.work_max != Settings::WORK_MAX => crate::BOUNDED,
+            Self::Configure(_) | Self::Enrol(_) | Self::Put(_) | Self::NoteBackup(_) => crate::GUARDED,
+            _ => crate::HISTORY,
         }
     }
 
@@ -130,8 +130,9 @@ impl Action {
             Self::Grant { id, ttl_s } => proto::Kind::Grant(proto::Grant { id, ttl_s }),
             Self::Renew { ids } => proto::Kind::Renew(proto::Renew { ids }),
             Self::Revoke { id } => proto::Kind::Revoke(proto::Revoke { id }),
-            Self::Configure(Settings { quota_bytes, txn_ops_max }) => {
-                proto::Kind::Configure(proto::Configure { quota_bytes, txn_ops_max })
+            Self::Configure(Settings { quota_bytes, txn_ops_max, work_max: Work { rows, bytes } }) => {
+                let work_max = (Work { rows, bytes } != Settings::WORK_MAX).then_some(proto::Work { rows, bytes });
+                proto::Kind::Configure(proto::Configure { quota_bytes, txn_ops_max, work_max })
             }
             Self::Enrol(roll) => proto::Kind::Enrol(roll),
             Self::Put(Put { key, value, condition, lease, ttl_s }) => proto::Kind::Put(proto::Put {
@@ -163,7 +164,17 @@ impl Action {
             proto::Kind::Grant(grant) => Self::Grant { id: grant.id, ttl_s: grant.ttl_s },
             proto::Kind::Renew(renew) => Self::Renew { ids: renew.ids },
             proto::Kind::Revoke(revoke) => Self::Revoke { id: revoke.id },
-            proto::Kind::Configure(limits) => Self::Configure(Settings::new(limits.quota_bytes, limits.txn_ops_max)),
+            proto::Kind::Configure(proto::Configure { quota_bytes, txn_ops_max, work_max }) => {
+                let work_max = work_max.map(|proto::Work { rows, bytes }| Work { rows, bytes });
+                // The default is never sent, and earlier versions refuse the field.
+                if work_max == Some(Settings::WORK_MAX) {
+                    return Err(UNKNOWN_PARTS);
+                }
+                Self::Configure(Settings {
+                    work_max: work_max.unwrap_or(Settings::WORK_MAX),
+                    ..Settings::new(quota_bytes, txn_ops_max)
+                })
+            }
             proto::Kind::Enrol(roll) => Self::Enrol(roll),
             proto::Kind::Put(proto::Put { key, value, condition, lease, ttl_s }) => {
                 Self::Put(Put { key, value, condition: Condition::decoded(condition)?, lease, ttl_s })
@@ -218,7 +229,7 @@ impl Action {
             }
             Self::Grant { id, ttl_s } => {
                 beginning.guard.admits(current, true)?;
-                expiry::grant(state, context.time, id, ttl_s).map(|ttl_s| Done::Ttls(vec![ttl_s]))
+                expiry::grant(state, context, id, ttl_s).map(|ttl_s| Done::Ttls(vec![ttl_s]))
             }
             Self::Renew { ids } => {
                 let ttls = ids.into_iter().map(|id| expiry::renew(state, context.time, id).unwrap_or(0));
@@ -234,7 +245,7 @@ impl Action {
             }
             Self::Put(put) => {
                 beginning.guard.admits(current, true)?;
-                Ok(match put.apply(context.time, current, state)? {
+                Ok(match put.apply(context, current, state)? {
                     Ok((create_revision, version)) => Done::Put { create_revision, version },
                     Err(mod_revision) => Done::Missed { mod_revision },
                 })
@@ -334,6 +345,16 @@ mod proto {
         pub(super) quota_bytes: u64,
         #[prost(uint32, tag = "2")]
         pub(super) txn_ops_max: u32,
+        #[prost(message, optional, tag = "3")]
+        pub(super) work_max: Option<Work>,
+    }
+
+    #[derive(Clone, PartialEq, prost::Message)]
+    pub(super) struct Work {
+        #[prost(uint64, tag = "1")]
+        pub(super) rows: u64,
+        #[prost(uint64, tag = "2")]
+        pub(super) bytes: u64,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

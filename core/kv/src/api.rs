@@ -5,6 +5,7 @@
 
 mod check;
 mod normal;
+mod size;
 
 use bytes::Bytes;
 

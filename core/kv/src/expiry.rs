@@ -6,21 +6,26 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{Context, StateMut, StateRef};
 
-use crate::Refusal;
 use crate::change::Changing;
-use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, attached, deadline_row, id_row, lease, write};
+use crate::lease::{
+    DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, attached, deadline_of, deadline_row, id_row, lease, write,
+};
 use crate::rows::{Counter, nanos};
+use crate::{BOUNDED, Refusal};
 
 /// The row with the time of the last deadline that was looked at, in ns.
 const LOOKED_AT: &[u8] = b"mlooked";
+/// The row with a time before which there is no deadline, in ns. A state remembers for a while what was removed from it, so to find the first
+/// deadline would mean to pass over those of all leases that were revoked.
+const NEXT: &[u8] = b"mnext";
 
 /// So many leases, and so many of their keys, are looked at in one call at most: other commands wait meanwhile.
 const DUE_MAX: usize = 1_000;
 
 /// Makes a lease. Returns its time to live.
-pub(crate) fn grant(state: &mut dyn StateMut, now: Duration, id: i64, ttl_s: i64) -> Result<i64, Refusal> {
+pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> Result<i64, Refusal> {
     if ttl_s > TTL_S_MAX {
         return Err(Refusal::TtlTooLarge);
     }
@@ -28,23 +33,32 @@ pub(crate) fn grant(state: &mut dyn StateMut, now: Duration, id: i64, ttl_s: i64
         return Err(Refusal::LeaseExists);
     }
     let ttl_s = ttl_s.max(TTL_S_MIN);
-    let expires = now + Duration::from_secs(ttl_s.unsigned_abs());
-    write(state, id, Lease { ttl_s, expires });
+    let expires = context.time + Duration::from_secs(ttl_s.unsigned_abs());
+    let is_bounded = context.version >= BOUNDED;
+    write(state, id, Lease { ttl_s, expires }, is_bounded.then_some(expires));
     state.put(deadline_row(expires, id), Bytes::new());
+    if is_bounded && time_in(state, NEXT).is_none_or(|next| expires < next) {
+        let next = next_deadline(state).map_or(expires, |next| next.min(expires));
+        put_time(state, NEXT, next);
+    }
     Ok(ttl_s)
 }
 
 /// Renews a lease. Returns its time to live; `None` if there is no such lease.
 pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<i64> {
     let Lease { ttl_s, .. } = lease(state, id)?;
-    write(state, id, Lease { ttl_s, expires: now + Duration::from_secs(ttl_s.unsigned_abs()) });
+    let deadline = deadline_of(state, id);
+    write(state, id, Lease { ttl_s, expires: now + Duration::from_secs(ttl_s.unsigned_abs()) }, deadline);
     Some(ttl_s)
 }
 
 /// Ends a lease, and deletes its keys in one revision.
 pub(crate) fn revoke(state: &mut dyn StateMut, id: i64) -> Result<(), Refusal> {
-    // Its deadline row finds no lease when its time comes.
     lease(state, id).ok_or(Refusal::LeaseNotFound)?;
+    // The deadline row of a lease from an earlier version stays until its time.
+    if let Some(deadline) = deadline_of(state, id) {
+        state.delete(&deadline_row(deadline, id));
+    }
     end(state, id);
     Ok(())
 }
@@ -62,14 +76,13 @@ fn end(state: &mut dyn StateMut, id: i64) -> usize {
 
 /// When a lease has to be looked at.
 pub(crate) fn next_deadline(state: &(impl StateRef + ?Sized)) -> Option<Duration> {
-    deadlines(state, 1).first().map(|(time, _)| *time)
+    time_in(state, NEXT).or_else(|| deadlines(state, 1).first().map(|(time, _)| *time))
 }
 
 /// The first deadlines, each with its lease.
 fn deadlines(state: &(impl StateRef + ?Sized), max: usize) -> Vec<(Duration, i64)> {
     let mut found = Vec::new();
-    // A state remembers for a while what was removed from it, and would have to pass over that each time.
-    let first = deadline_row(looked_at(state), i64::MIN);
+    let first = deadline_row(time_in(state, LOOKED_AT).unwrap_or_default(), i64::MIN);
     state.range(Bound::Included(&first[..9]), Bound::Excluded(&[DEADLINE + 1]), &mut |row, _| {
         let (time, id) = row.get(1..).and_then(|row| row.split_at_checked(8)).unwrap_or_default();
         if let (Ok(time), Ok(id)) = (time.try_into(), id.try_into()) {
@@ -80,14 +93,20 @@ fn deadlines(state: &(impl StateRef + ?Sized), max: usize) -> Vec<(Duration, i64
     found
 }
 
-/// There is no earlier deadline than this time.
-fn looked_at(state: &(impl StateRef + ?Sized)) -> Duration {
-    let time = state.get(LOOKED_AT).and_then(|mut time| time.try_get_u64_le().ok());
-    Duration::from_nanos(time.unwrap_or(0))
+fn time_in(state: &(impl StateRef + ?Sized), row: &[u8]) -> Option<Duration> {
+    state.get(row)?.try_get_u64_le().ok().map(Duration::from_nanos)
+}
+
+fn put_time(state: &mut dyn StateMut, row: &'static [u8], time: Duration) {
+    state.put(Bytes::from_static(row), Bytes::copy_from_slice(&nanos(time).to_le_bytes()));
 }
 
 /// Ends leases that nobody has renewed in time, in the order in which they expire.
-pub(crate) fn expire(state: &mut dyn StateMut, now: Duration) {
+pub(crate) fn expire(state: &mut dyn StateMut, context: &Context) {
+    let (now, next) = (context.time, time_in(state, NEXT));
+    if next.is_some_and(|next| next > now) {
+        return;
+    }
     let first = deadlines(state, DUE_MAX);
     let is_all = first.len() < DUE_MAX;
     let mut due: BTreeSet<_> = first.into_iter().take_while(|(time, _)| *time <= now).collect();
@@ -99,10 +118,15 @@ pub(crate) fn expire(state: &mut dyn StateMut, now: Duration) {
         (done, last) = (done + 1, Some(time));
         match lease(state, id) {
             None => {}
+            // It is the row of an earlier lease with the same id.
+            Some(_) if deadline_of(state, id).is_some_and(|deadline| deadline != time) => {}
             // It was renewed since.
             Some(lease) if lease.expires > time => {
                 let next = (lease.expires, id);
                 state.put(deadline_row(lease.expires, id), Bytes::new());
+                if context.version >= BOUNDED {
+                    write(state, id, lease, Some(lease.expires));
+                }
                 // That time may have come, too. What lies behind those that were found has to wait for those in between.
                 if lease.expires <= now && (is_all || due.last().is_some_and(|last| next < *last)) {
                     due.insert(next);
@@ -112,6 +136,12 @@ pub(crate) fn expire(state: &mut dyn StateMut, now: Duration) {
         }
     }
     if let Some(last) = last {
-        state.put(Bytes::from_static(LOOKED_AT), Bytes::copy_from_slice(&nanos(last).to_le_bytes()));
+        put_time(state, LOOKED_AT, last);
+    }
+    if next.is_some() {
+        match deadlines(state, 1).first() {
+            Some((time, _)) => put_time(state, NEXT, *time),
+            None => state.delete(NEXT),
+        }
     }
 }

@@ -4,13 +4,14 @@
 //! settings or an alarm lacks it.
 //!
 //! ```text
-//! quota u64 | freed u64 | excused u64 | operations u32, 0 without settings | alarms u8
+//! quota u64 | freed u64 | excused u64 | operations u32, 0 without settings | alarms u8 | the work budget, unless it is the default: rows u64 | bytes u64
 //! ```
 //!
 //! Each value [weighs](weight) from its put until the history forgets it. So two sums that only grow say what is in use, and both are in rows that
 //! are written anyway: the counter has what was added, the guard what was freed.
 
 use bytes::{Buf, BufMut, Bytes};
+use quorate_core::Work;
 
 use crate::Refusal;
 use crate::rows::Counter;
@@ -24,12 +25,24 @@ pub struct Settings {
     /// The most conditions, and the most operations, that a transaction may have. Each level of inner transactions may have as many fewer as the
     /// level above it has.
     pub txn_ops_max: u32,
+    /// The work budget of a transaction that may write, from machine version [`BOUNDED`](crate::BOUNDED) on. [`txn_work`](crate::txn_work) says what
+    /// counts.
+    pub work_max: Work,
 }
 
 impl Settings {
+    /// The default of [`work_max`](Self::work_max).
+    pub const WORK_MAX: Work = Work { rows: 100_000, bytes: 128 << 20 };
+
     /// A transaction may always have one operation.
     pub fn new(quota_bytes: u64, txn_ops_max: u32) -> Self {
-        Self { quota_bytes, txn_ops_max: txn_ops_max.max(1) }
+        Self { quota_bytes, txn_ops_max: txn_ops_max.max(1), work_max: Self::WORK_MAX }
+    }
+
+    /// The same settings with another work budget.
+    #[must_use]
+    pub fn with_work_max(self, work_max: Work) -> Self {
+        Self { work_max, ..self }
     }
 }
 
@@ -59,6 +72,10 @@ impl Guard {
             bytes.put_u64_le(self.excused);
             bytes.put_u32_le(self.settings.map_or(0, |settings| settings.txn_ops_max));
             bytes.put_u8(u8::from(self.no_space) | u8::from(self.corrupt) << 1);
+            if self.work_max() != Settings::WORK_MAX {
+                bytes.put_u64_le(self.work_max().rows);
+                bytes.put_u64_le(self.work_max().bytes);
+            }
         }
     }
 
@@ -66,12 +83,18 @@ impl Guard {
         let (quota_bytes, freed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
         let excused = bytes.try_get_u64_le().ok()?;
         let (txn_ops_max, alarms) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u8().ok()?);
-        let settings = (txn_ops_max > 0).then_some(Settings { quota_bytes, txn_ops_max });
+        let work_max = bytes.try_get_u64_le().ok().zip(bytes.try_get_u64_le().ok());
+        let work_max = work_max.map_or(Settings::WORK_MAX, |(rows, bytes)| Work { rows, bytes });
+        let settings = (txn_ops_max > 0).then_some(Settings { quota_bytes, txn_ops_max, work_max });
         Some(Self { settings, freed, excused, no_space: alarms & 1 != 0, corrupt: alarms & 2 != 0 })
     }
 
     pub(crate) fn txn_ops_max(self) -> u32 {
         self.settings.unwrap_or_default().txn_ops_max
+    }
+
+    pub(crate) fn work_max(self) -> Work {
+        self.settings.unwrap_or_default().work_max
     }
 
     /// A row of the history was removed. Those that were excused go first.

@@ -1,9 +1,9 @@
 //! The state of a store that goes on from the keys and leases of another one, such as etcd.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::{Context, LogId};
 
 use crate::api::KeyValue;
 use crate::record::{Place, Record, Trail};
@@ -103,7 +103,7 @@ impl Import {
     /// [`NotImported::Lease`].
     pub fn lease(id: i64, ttl_s: i64) -> Result<BTreeMap<Bytes, Bytes>, NotImported> {
         let mut rows = BTreeMap::new();
-        expiry::grant(&mut rows, Duration::ZERO, id, ttl_s).map_err(|_| NotImported::Lease(id))?;
+        expiry::grant(&mut rows, &Context::new(LogId::default()), id, ttl_s).map_err(|_| NotImported::Lease(id))?;
         Ok(rows)
     }
 }
@@ -115,6 +115,8 @@ fn shown(key: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn kv(create_revision: i64, mod_revision: i64, version: i64) -> KeyValue {
@@ -128,7 +130,7 @@ mod tests {
         state.extend(import.key(&kv(5, 90, 16)).expect("a key"));
         state.extend(Import::lease(-7, 10).expect("a lease"));
         for (now_ms, is_there, revision) in [(9_999, true, 90), (10_000, false, 91)] {
-            expiry::expire(&mut state, Duration::from_millis(now_ms));
+            expiry::expire(&mut state, &Context::new(LogId::default()).at(Duration::from_millis(now_ms)));
             assert_eq!((crate::get(&state, b"a").is_some(), crate::revision(&state)), (is_there, revision));
         }
     }

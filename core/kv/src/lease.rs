@@ -1,10 +1,12 @@
 //! Leases: keys that are deleted together when nobody renews them any more.
 //!
 //! ```text
-//! 'l' id            time to live in s, u64 | when it expires, in ns of the cluster's time, u64
+//! 'l' id            time to live in s, u64 | when it expires, in ns of the cluster's time, u64 | from machine version 4 on, the time of
+//!                   its 't' row, u64
 //! 'a' id | key      the key is attached to the lease
 //! 't' time | id     look at this lease then; both are big-endian
 //! 'm' "looked"      the last of these times that has passed, u64
+//! 'm' "next"        from machine version 4 on: no 't' row has an earlier time than this, u64
 //! ```
 //!
 //! A renewal changes only the first row. When the time in the third one comes, the lease is looked at, and a later row is written if it was
@@ -17,6 +19,7 @@ use bytes::{Buf, Bytes};
 
 use quorate_core::{StateMut, StateRef};
 
+use crate::read::after_prefix;
 use crate::rows::nanos;
 
 pub(crate) const LEASE: u8 = b'l';
@@ -54,32 +57,48 @@ pub fn lease(state: &(impl StateRef + ?Sized), id: i64) -> Option<Lease> {
     Some(Lease { ttl_s, expires: Duration::from_nanos(expires) })
 }
 
+/// The time of a lease's deadline row, if the lease says it.
+pub(crate) fn deadline_of(state: &(impl StateRef + ?Sized), id: i64) -> Option<Duration> {
+    state.get(&id_row(LEASE, id))?.get(16..)?.try_get_u64_le().ok().map(Duration::from_nanos)
+}
+
 /// The ids of all leases.
 pub fn leases(state: &(impl StateRef + ?Sized)) -> Vec<i64> {
     let mut ids = Vec::new();
-    state.range(Bound::Included(&[LEASE]), Bound::Excluded(&[LEASE + 1]), &mut |row, _| {
-        ids.extend(row.get(1..).and_then(|id| id.try_into().ok()).map(i64::from_be_bytes));
+    each_lease(state, 0, &mut |id| {
+        ids.push(id);
         true
     });
     ids
 }
 
+/// Calls `each` for the ids of the leases after one, until it returns `false`. Ids are compared without a sign.
+pub fn each_lease(state: &(impl StateRef + ?Sized), after: i64, each: &mut dyn FnMut(i64) -> bool) {
+    state.range(Bound::Excluded(&id_row(LEASE, after)), Bound::Excluded(&[LEASE + 1]), &mut |row, _| {
+        row.get(1..).and_then(|id| id.try_into().ok()).is_none_or(|id| each(i64::from_be_bytes(id)))
+    });
+}
+
 /// The keys that are attached to a lease, in their order.
 pub fn attached(state: &(impl StateRef + ?Sized), id: i64) -> Vec<Bytes> {
-    let first = id_row(ATTACHED, id);
     let mut keys = Vec::new();
-    state.range(Bound::Included(&first), Bound::Unbounded, &mut |row, _| {
-        let is_attached = row.starts_with(&first);
-        if is_attached {
-            keys.push(row.slice(first.len()..));
-        }
-        is_attached
+    each_attached(state, id, &[], &mut |key| {
+        keys.push(key);
+        true
     });
     keys
 }
 
-pub(crate) fn write(state: &mut dyn StateMut, id: i64, lease: Lease) {
-    let bytes = [lease.ttl_s.to_le_bytes(), nanos(lease.expires).to_le_bytes()].concat();
+/// Calls `each` for the keys that are attached to a lease, from a key on, until it returns `false`.
+pub fn each_attached(state: &(impl StateRef + ?Sized), id: i64, from: &[u8], each: &mut dyn FnMut(Bytes) -> bool) {
+    let prefix = id_row(ATTACHED, id);
+    let (first, end) = ([&prefix[..], from].concat(), after_prefix(&prefix));
+    state.range(Bound::Included(&first), Bound::Excluded(&end), &mut |row, _| each(row.slice(prefix.len()..)));
+}
+
+pub(crate) fn write(state: &mut dyn StateMut, id: i64, lease: Lease, deadline: Option<Duration>) {
+    let mut bytes = [lease.ttl_s.to_le_bytes(), nanos(lease.expires).to_le_bytes()].concat();
+    bytes.extend(deadline.into_iter().flat_map(|deadline| nanos(deadline).to_le_bytes()));
     state.put(Bytes::copy_from_slice(&id_row(LEASE, id)), bytes.into());
 }
 

@@ -55,10 +55,13 @@ mod action;
 pub mod api;
 mod backup;
 mod beginning;
+mod budget;
 mod change;
 mod command;
+mod compaction;
 mod condition;
 mod contents;
+mod cursor;
 mod document;
 mod events;
 mod expiry;
@@ -82,6 +85,7 @@ mod roll;
 mod rows;
 mod shares;
 mod span;
+mod span_set;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -94,21 +98,23 @@ use bytes::Bytes;
 pub use action::{Action, Answer, Done};
 pub use backup::LastBackup;
 pub use beginning::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
+pub use budget::txn_work;
 pub use command::{Command, Malformed, Outcome, Response};
 pub use condition::Condition;
 pub use contents::Contents;
 pub use document::{DEPTH_MAX, Document, NotJson};
-pub use events::{Events, compacted, events, events_in};
+pub use events::{Events, changes_of, compacted, each_change, event_at, events, events_in, first_event_revision};
 pub use guard::Settings;
 pub use import::{Import, NotImported};
 pub use last_change::{LastChange, last_change, lease_deleted_at};
-pub use lease::{Lease, TTL_S_MAX, TTL_S_MIN, attached, lease, leases};
+pub use lease::{Lease, TTL_S_MAX, TTL_S_MIN, attached, each_attached, each_lease, lease, leases};
 pub use listing::{Listed, Listing};
 pub use once::{Kept, Once, Reply};
 pub use past::{Stored, Versions, stored, versions};
 pub use put::Put;
-pub use range::range;
+pub use range::{Reserve, range, range_within};
 pub use read::{KeyValue, Page, Scan, get, list};
+pub use record::Place;
 pub use refusal::Refusal;
 pub use retention::Retention;
 pub use roll::{Alarm, Roll, Seat};
@@ -116,12 +122,13 @@ pub use rows::{is_row_of_key, revision};
 pub use shares::{Share, Shares, shares};
 pub use span::Span;
 pub use survey::{Usage, check_readable, hash, usage};
-pub use txn::{read_short_txn, read_txn};
+pub use txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_within};
 
 use beginning::Beginning;
 use change::{Changing, New};
+use compaction::Step;
 use quorate_core::{Context, StateMachine, StateMut, StateRef};
-use record::{Place, Record, Trail};
+use record::{Record, Trail};
 use retention::limit_history;
 use rows::Counter;
 
@@ -157,20 +164,20 @@ pub struct Kv;
 const HISTORY: u32 = 1;
 /// From this version on it can have [`Settings`], a [`Roll`] and the receipts of [`Once`], and it takes revisions below 2 as etcd does.
 const GUARDED: u32 = 2;
-/// So many old rows of the history each change removes, and each call at a deadline.
-const OLD_ROWS_EACH: usize = 4;
-const OLD_ROWS_AT_ONCE: usize = 1_000;
+/// The first version of the machine in which the work of `apply` is bounded: transactions have a [budget](Settings::work_max), compaction
+/// resumes within a revision, revoked leases leave no rows, each user has a share of the receipts, and renewing a lease needs a permission.
+pub const BOUNDED: u32 = 4;
 
 impl StateMachine for Kv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         if context.version < access::VERSION {
-            return write_once(context, command, state);
+            return write_once(context, None, command, state);
         }
-        access::apply(command, state, |command, state| write_once(context, command, state))
+        access::apply(context.version, command, state, |user, command, state| write_once(context, user, command, state))
     }
 
     fn version(&self) -> u32 {
-        access::VERSION
+        BOUNDED
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
@@ -182,19 +189,22 @@ impl StateMachine for Kv {
 
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
         let current = Counter::read(state).filter(|_| context.version >= HISTORY);
-        if current.is_some_and(|current| limit_history(state, context.time, current, OLD_ROWS_AT_ONCE).is_some()) {
-            expiry::expire(state, context.time);
+        if current.is_some_and(|current| limit_history(state, context, current, Step::Tick).is_some()) {
+            expiry::expire(state, context);
         }
     }
 }
 
-/// Applies a write that may have a name.
-fn write_once(context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+/// Applies a write that may have a name. Its receipt counts against the share of `user`.
+fn write_once(context: &Context, user: Option<&str>, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
     if context.version < Once::VERSION || !Once::begins(command) {
         return write(context, command, state);
     }
+    let (user, write) = (user.filter(|_| context.version >= BOUNDED), |command: &_, state: &mut dyn StateMut| {
+        write(context, command, state)
+    });
     match Once::from_command(command) {
-        Ok(once) => once.apply(context.time, state, |command, state| write(context, command, state)).into_response(),
+        Ok(once) => once.apply(context.time, user, state, write).into_response(),
         Err(malformed) => Response::invalid(revision(state), malformed.0).encode(),
     }
 }
@@ -206,13 +216,19 @@ fn write(context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes 
         return Response::invalid(0, "the stored revision is damaged").encode();
     };
     let knows_history = context.version >= HISTORY;
-    let beginning = knows_history.then(|| limit_history(state, context.time, current, OLD_ROWS_EACH)).flatten();
+    let beginning = knows_history.then(|| limit_history(state, context, current, Step::Write)).flatten();
     if knows_history && Action::begins(command) {
         return match Action::decode(command) {
             Ok(action) if action.version() > context.version => {
                 Response::invalid(current.revision, action::UNKNOWN_PARTS.0).encode()
             }
-            Ok(action) => action.apply(context, current, beginning, state).encode(),
+            Ok(action) => {
+                let answer = action.apply(context, current, beginning, state);
+                if context.version >= BOUNDED && beginning.is_some_and(|beginning| beginning.is_behind()) {
+                    compaction::keep_pace(state, current);
+                }
+                answer.encode()
+            }
             Err(malformed) => Response::invalid(current.revision, malformed.0).encode(),
         };
     }

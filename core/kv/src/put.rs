@@ -1,10 +1,8 @@
 //! A put that a [`Command`](crate::Command) cannot say: of any bytes, or with a lease.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 
-use quorate_core::StateMut;
+use quorate_core::{Context, StateMut};
 
 use crate::change::{Changing, New};
 use crate::rows::Counter;
@@ -29,7 +27,7 @@ impl Put {
     /// Returns the `create_revision` and the `version` of the key; or its `mod_revision`, if the condition does not hold.
     pub(crate) fn apply(
         self,
-        now: Duration,
+        context: &Context,
         current: Counter,
         state: &mut dyn StateMut,
     ) -> Result<Result<(u64, u64), Option<u64>>, Refusal> {
@@ -42,7 +40,7 @@ impl Put {
             return Ok(Err(mod_revision));
         }
         if ttl_s != 0 {
-            expiry::grant(state, now, lease, ttl_s)?;
+            expiry::grant(state, context, lease, ttl_s)?;
         } else if lease != 0 && lease::lease(state, lease).is_none() {
             return Err(Refusal::LeaseNotFound);
         }

@@ -1,7 +1,6 @@
 //! Reading ranges of keys, now or at an earlier revision.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -9,27 +8,58 @@ use quorate_core::StateRef;
 
 use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use crate::beginning::compacted;
-use crate::history::{Before, TOMBSTONE, back_to};
-use crate::record::{Record, Tombstone};
+use crate::cursor::KeyCursor;
+use crate::history::{Before, back_to, latest};
+use crate::record::Record;
 use crate::rows::{self, RECORD};
 use crate::{Refusal, Span};
+
+/// What a key in a response takes in memory beside its bytes and those of its value.
+const KV_BYTES: usize = 160;
+
+/// Is asked before a read holds more memory, with the bytes that it would hold in all. If it returns `false`, the read ends.
+pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
 
 /// Answers a request to read. The state may have changes of a revision that is not complete: `revision` is that one then.
 ///
 /// # Errors
 /// The request makes no sense, or the store cannot be read at that revision.
 pub fn range(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+    range_within(state, request, &mut |_| true)
+}
+
+/// As [`range`], within the memory that `reserve` allows.
+///
+/// # Errors
+/// As [`range`], and [`Refusal::TooLarge`].
+pub fn range_within(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+    reserve: Reserve<'_>,
+) -> Result<RangeResponse, Refusal> {
     request.check()?;
     let current = rows::revision(state);
     check_revision(state, current, request.revision)?;
     let at = u64::try_from(request.revision).ok().filter(|revision| *revision > 0 && *revision < current);
-    let mut found = Found::new(request);
+    let mut found = Found::new(request, reserve);
     let span = request.span();
-    match at {
-        None => find_now(state, &span, &mut found),
-        Some(at) => find_at(state, &span, at, &mut found),
+    match (span.one(), at) {
+        // A single key is looked up, which is cheaper than a range.
+        (Some(key), None) => {
+            crate::history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now))
+        }
+        (Some(key), Some(at)) => {
+            back_to(state, at, latest(state, key)).into_iter().for_each(|then| found.add(key.clone(), then))
+        }
+        (None, None) => find_now(state, &span, &mut found),
+        (None, Some(at)) => find_at(state, &span, at, &mut found),
     }
-    Ok(found.answer(current))
+    found.response(current)
+}
+
+/// The memory that the keys of a response take.
+pub(crate) fn memory_of(kv: &KeyValue) -> usize {
+    KV_BYTES + kv.key.len() + kv.value.len()
 }
 
 /// Whether the store can be read at a revision; 0 and less is now.
@@ -52,34 +82,20 @@ pub(crate) fn check_past(state: &(impl StateRef + ?Sized), revision: Option<u64>
     }
 }
 
-/// Calls `each` for the rows of a kind, with their keys.
-fn each_row(state: &(impl StateRef + ?Sized), span: &Span, kind: u8, each: &mut dyn FnMut(Bytes, Bytes)) {
-    span.scan(state, kind, &mut |row, value| {
-        each(row.slice(1..), value.clone());
-        true
-    });
-}
-
-/// Calls `each` for the keys that are there now, in their order.
-pub(crate) fn each_now(state: &(impl StateRef + ?Sized), span: &Span, each: &mut dyn FnMut(Bytes, Record)) {
-    if let Some(key) = span.one() {
-        // A single key is looked up, which is cheaper than a range.
-        if let Some(record) = crate::history::current(state, key) {
-            each(key.clone(), record);
-        }
-        return;
+/// Calls `each` for the keys that are there now, in their order, until it returns `false`.
+pub(crate) fn each_now(state: &(impl StateRef + ?Sized), span: &Span, each: &mut dyn FnMut(Bytes, Record) -> bool) {
+    match span.one() {
+        Some(key) => drop(crate::history::current(state, key).map(|record| each(key.clone(), record))),
+        None => span.scan(state, RECORD, &mut |row, value| {
+            Record::decode(value.clone()).is_none_or(|record| each(row.slice(1..), record))
+        }),
     }
-    each_row(state, span, RECORD, &mut |key, value| {
-        if let Some(record) = Record::decode(value) {
-            each(key, record);
-        }
-    });
 }
 
 /// About how many bytes have to be held to answer a request, as far as they are not more than so many. A single key counts as none.
 pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest, bytes_max: usize) -> usize {
-    let (span, found) = (request.span(), Found::new(request));
-    let keys_max = if found.sort.is_none() { found.limit } else { usize::MAX };
+    let span = request.span();
+    let keys_max = if sort_of(request).is_none() { limit_of(request) } else { usize::MAX };
     if span.one().is_some() || request.count_only {
         return 0;
     }
@@ -93,70 +109,70 @@ pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest
 
 /// Finds the keys that are there now, in their order.
 fn find_now(state: &(impl StateRef + ?Sized), span: &Span, found: &mut Found<'_>) {
-    if span.one().is_some() {
-        return each_now(state, span, &mut |key, record| found.add(key, record));
-    }
-    each_row(state, span, RECORD, &mut |key, value| {
+    span.scan(state, RECORD, &mut |row, value| {
         if found.only_counts() {
             // What a key has does not matter: a list of many pages counts all keys for each of them.
             found.count += 1;
-        } else if let Some(record) = Record::decode(value) {
-            found.add(key, record);
+        } else if let Some(record) = Record::decode(value.clone()) {
+            found.add(row.slice(1..), record);
         }
+        found.fits
     });
 }
 
 /// Finds the keys that were there at a revision, in their order.
 fn find_at(state: &(impl StateRef + ?Sized), span: &Span, revision: u64, found: &mut Found<'_>) {
-    // A key that is there now cannot have a tombstone.
-    let mut deleted = BTreeMap::new();
-    each_row(state, span, TOMBSTONE, &mut |key, value| {
-        let record = Tombstone::decode(value).and_then(|now| back_to(state, revision, Before::Deleted(now)));
-        deleted.extend(record.map(|record| (key, record)));
-    });
-    each_row(state, span, RECORD, &mut |key, value| {
-        while let Some(earlier) = deleted.first_entry().filter(|entry| *entry.key() < key) {
-            let (key, record) = earlier.remove_entry();
-            found.add(key, record);
+    let end = if let Span::Between(_, end) = span { Some(&end[..]) } else { None };
+    let mut keys = KeyCursor::new(span.first(), end, true, 64);
+    while found.fits
+        && let Some((key, now)) = keys.next(state)
+    {
+        match now {
+            Before::Record(now) if found.only_counts() && now.create_revision <= revision => found.count += 1,
+            now => back_to(state, revision, now).into_iter().for_each(|record| found.add(key.clone(), record)),
         }
-        let Some(now) = Record::decode(value) else { return };
-        if found.only_counts() && now.create_revision <= revision {
-            found.count += 1;
-        } else if let Some(record) = back_to(state, revision, Before::Record(now)) {
-            found.add(key, record);
-        }
-    });
-    deleted.into_iter().for_each(|(key, record)| found.add(key, record));
+    }
+}
+
+fn limit_of(request: &RangeRequest) -> usize {
+    usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+}
+
+/// By what the keys are sorted, if not in the order in which they are found.
+fn sort_of(request: &RangeRequest) -> Option<(SortTarget, SortOrder)> {
+    match (request.sort_target(), request.sort_order()) {
+        (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => None,
+        (target, SortOrder::None) => Some((target, SortOrder::Ascend)),
+        sort => Some(sort),
+    }
 }
 
 /// What was found for a request so far.
 struct Found<'a> {
     request: &'a RangeRequest,
     limit: usize,
-    /// By what the keys are sorted, if not in the order in which they are found.
     sort: Option<(SortTarget, SortOrder)>,
     count: i64,
     more: bool,
     kvs: Vec<KeyValue>,
+    /// The memory of `kvs`, and whether `reserve` has allowed it.
+    bytes: usize,
+    fits: bool,
+    reserve: Reserve<'a>,
 }
 
 impl<'a> Found<'a> {
-    fn new(request: &'a RangeRequest) -> Self {
-        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        let sort = match (request.sort_target(), request.sort_order()) {
-            (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => None,
-            (target, SortOrder::None) => Some((target, SortOrder::Ascend)),
-            sort => Some(sort),
-        };
-        Self { request, limit, sort, count: 0, more: false, kvs: Vec::new() }
+    fn new(request: &'a RangeRequest, reserve: Reserve<'a>) -> Self {
+        let (limit, sort) = (limit_of(request), sort_of(request));
+        Self { request, limit, sort, count: 0, more: false, kvs: Vec::new(), bytes: 0, fits: true, reserve }
     }
 
     /// Whether it does not matter any more what the keys have.
     fn only_counts(&self) -> bool {
-        self.request.count_only || self.more
+        self.request.count_only || (self.more && self.sort.is_none())
     }
 
-    fn add(&mut self, key: Bytes, record: Record) {
+    fn add(&mut self, key: Bytes, mut record: Record) {
         self.count += 1;
         let request = self.request;
         let is_within = |revision: u64, min: i64, max: i64| {
@@ -173,23 +189,41 @@ impl<'a> Found<'a> {
             self.more = true;
             return;
         }
-        self.kvs.push(record.shown(key));
+        if self.kvs.len() >= self.limit.saturating_mul(2) {
+            self.keep_first();
+        }
+        if request.keys_only && !matches!(self.sort, Some((SortTarget::Value, _))) {
+            record.value = Bytes::new();
+        }
+        let kv = record.shown(key);
+        self.bytes += memory_of(&kv);
+        self.fits = (self.reserve)(self.bytes);
+        self.kvs.push(kv);
     }
 
-    fn answer(mut self, revision: u64) -> RangeResponse {
-        if let Some((target, order)) = self.sort {
-            // Stable: equal ones stay in the order of their keys.
-            self.kvs.sort_by(|a, b| {
-                let ordering = compare(target, a, b);
-                if order == SortOrder::Descend { ordering.reverse() } else { ordering }
-            });
-            self.more = self.kvs.len() > self.limit;
-            self.kvs.truncate(self.limit);
+    /// Sorts the keys, and drops those beyond the limit.
+    fn keep_first(&mut self) {
+        let Some((target, order)) = self.sort else { return };
+        // Stable: equal ones stay in the order of their keys.
+        self.kvs.sort_by(|a, b| {
+            let ordering = compare(target, a, b);
+            if order == SortOrder::Descend { ordering.reverse() } else { ordering }
+        });
+        if self.kvs.len() > self.limit {
+            self.more = true;
+            self.bytes -= self.kvs.drain(self.limit..).map(|kv| memory_of(&kv)).sum::<usize>();
         }
+    }
+
+    fn response(mut self, revision: u64) -> Result<RangeResponse, Refusal> {
+        if !self.fits {
+            return Err(Refusal::TooLarge);
+        }
+        self.keep_first();
         if self.request.keys_only {
             self.kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
         }
-        RangeResponse { header: ResponseHeader::at(revision), kvs: self.kvs, more: self.more, count: self.count }
+        Ok(RangeResponse { header: ResponseHeader::at(revision), kvs: self.kvs, more: self.more, count: self.count })
     }
 }
 

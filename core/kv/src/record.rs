@@ -28,9 +28,22 @@ const VERSION_MAX: u64 = (1 << FLAGS_SHIFT) - 1;
 
 /// A change: the revision that made it, and its place among the changes of that revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
-    pub(crate) revision: u64,
-    pub(crate) sub: u32,
+pub struct Place {
+    /// The revision.
+    pub revision: u64,
+    /// How many changes of that revision come before it.
+    pub sub: u32,
+}
+
+impl Place {
+    /// The least place after this one.
+    #[must_use]
+    pub fn next(self) -> Self {
+        match self.sub.checked_add(1) {
+            Some(sub) => Self { sub, ..self },
+            None => Self { revision: self.revision + 1, sub: 0 },
+        }
+    }
 }
 
 /// The latest earlier changes of a key whose numbers are multiples of 16, 256 and 4,096. With them an old value is found in few steps.

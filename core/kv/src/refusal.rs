@@ -56,11 +56,17 @@ pub enum Refusal {
     /// The [`Roll`](crate::Roll) was changed since it was read.
     #[error("the members or alarms were changed at the same time; try again")]
     Outdated,
+    /// A transaction exceeds the [work budget](crate::Settings::work_max).
+    #[error(
+        "transaction not applied: it exceeds the work budget (txn_rows_max or txn_bytes_max of /cluster/limits); \
+         use smaller ranges, split it, or raise the limit"
+    )]
+    TooMuchWork,
 }
 
 impl Refusal {
     /// All of them, each at the place of its code.
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::EmptyKey,
         Self::KeyNotFound,
         Self::ValueProvided,
@@ -78,6 +84,7 @@ impl Refusal {
         Self::NoSpace,
         Self::Corrupt,
         Self::Outdated,
+        Self::TooMuchWork,
     ];
 
     /// Its number in the machine's answers, from 1. It never changes.

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{Context, StateMut, StateRef};
 
 use crate::beginning::Beginning;
-use crate::history::remove_old;
+use crate::compaction::{self, Step};
 use crate::rows::{Counter, nanos};
 
 const RETENTION: &[u8] = b"mretention";
@@ -69,20 +69,21 @@ impl Retention {
 /// The latest time that can be stored: 584 years.
 const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
-/// Keeps the history within its limits, and removes up to `rows_max` rows that nothing needs any more. Returns its beginning, if there is a history.
+/// Keeps the history within its limits, and removes some rows that nothing needs any more. Returns its beginning, if there is a history.
 pub(crate) fn limit_history(
     state: &mut dyn StateMut,
-    now: Duration,
+    context: &Context,
     current: Counter,
-    rows_max: usize,
+    step: Step,
 ) -> Option<Beginning> {
+    let now = context.time;
     let mut beginning = Beginning::read(state)?;
     let before = beginning;
     if beginning.due.is_now(now, current.written) {
         mark(state, now, current, &mut beginning);
     }
     if beginning.is_behind() {
-        remove_old(state, &mut beginning, rows_max);
+        compaction::step(state, context.version, &mut beginning, step);
     }
     if beginning != before {
         beginning.write(state);

@@ -8,8 +8,9 @@ use prost::Message as _;
 use quorate_core::{StateMut, StateRef};
 
 use crate::beginning::{Beginning, compacted};
+use crate::compaction::excuse;
 use crate::guard::{Settings, weight};
-use crate::history::{Before, Change, change_row, excuse, place_of};
+use crate::history::{Before, Change, change_row, place_of};
 use crate::range::{check_revision, each_now};
 use crate::record::{Place, Record};
 use crate::rows::{self, Counter};
@@ -84,7 +85,10 @@ pub(crate) fn configure(state: &mut dyn StateMut, mut beginning: Beginning, sett
 /// Calls `each` for the current values, and for those that were replaced or deleted from a revision on, with the revision that did it.
 fn each_value(state: &(impl StateRef + ?Sized), from: u64, each: &mut dyn FnMut(Bytes, Record, Option<u64>)) {
     let all = Bytes::from_static(b"\0");
-    each_now(state, &Span::new(&all, &all), &mut |key, record| each(key, record, None));
+    each_now(state, &Span::new(&all, &all), &mut |key, record| {
+        each(key, record, None);
+        true
+    });
     let first = change_row(Place { revision: from, sub: 0 });
     state.range(Bound::Included(&first), Bound::Unbounded, &mut |row, change| {
         if let Some(Change { key, before: Before::Record(record), .. }) = Change::decode(change.clone()) {

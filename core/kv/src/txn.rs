@@ -3,19 +3,21 @@
 //! their order, and each sees those before it.
 
 use prost::Message as _;
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{Metered, StateMut, StateRef, Work};
 
 use crate::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeResponse, KeyValue, Operand, PutRequest, PutResponse, Request,
     RequestOp, Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use crate::beginning::{Beginning, last_compaction};
+use crate::budget::{self, READ_ONLY_TIMES, SCAN};
 use crate::change::{Changing, New};
 use crate::guard::Guard;
-use crate::range::{bytes_for, check_revision, each_now, range};
+use crate::range::{bytes_for, check_revision, each_now, memory_of, range, range_within};
 use crate::record::Record;
 use crate::rows::{Counter, revision};
-use crate::{Done, GUARDED, Refusal, Span, history, lease};
+use crate::span_set::SpanSet;
+use crate::{BOUNDED, Done, GUARDED, Refusal, Reserve, Span, history, lease};
 
 /// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -34,12 +36,12 @@ impl Room {
 }
 
 /// A transaction whose way is known.
-struct Way<'a> {
+pub(crate) struct Way<'a> {
     succeeded: bool,
-    steps: Vec<Step<'a>>,
+    pub(crate) steps: Vec<Step<'a>>,
 }
 
-enum Step<'a> {
+pub(crate) enum Step<'a> {
     Do(&'a Request),
     Inner(Way<'a>),
 }
@@ -55,13 +57,18 @@ pub(crate) fn apply(
     guard: Guard,
     txn: &TxnRequest,
 ) -> Result<Done, Refusal> {
+    let work_max = (version >= BOUNDED).then(|| guard.work_max());
+    work_max.map_or(Ok(()), |work_max| budget::check_size(txn, work_max))?;
     txn.check_within(guard.txn_ops_max())?;
     guard.admits(current, txn.may_put())?;
-    let way = way(state, txn);
+    let way = match work_max {
+        Some(work_max) => budget::way_within(state, txn, work_max)?.0,
+        None => way(&Metered::new(state, Work::UNLIMITED), txn),
+    };
     check(state, version, current.revision, &way, &mut 0)?;
     let mut changing = Changing::new(state, current);
     let mut room = Room(Some(ANSWER_BYTES_MAX));
-    let done = carry_out(&mut changing, &way, &mut room)?;
+    let done = carry_out(&mut changing, &way, &mut room, &mut SpanSet::default())?;
     Ok(match room.0 {
         Some(_) => Done::Txn(TxnResponse { header: ResponseHeader::at(changing.revision()), ..done }),
         None => Done::Unanswered { succeeded: way.succeeded },
@@ -73,7 +80,19 @@ pub(crate) fn apply(
 /// # Errors
 /// It makes no sense, does not fit to the state, or would change something.
 pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
-    read(state, txn, None)
+    read(state, txn, None, &mut |_| true)
+}
+
+/// As [`read_txn`], within the memory that `reserve` allows.
+///
+/// # Errors
+/// As [`read_txn`], and [`Refusal::TooLarge`].
+pub fn read_txn_within(
+    state: &(impl StateRef + ?Sized),
+    txn: &TxnRequest,
+    reserve: Reserve<'_>,
+) -> Result<TxnResponse, Refusal> {
+    read(state, txn, None, reserve)
 }
 
 /// As [`read_txn`], with the limit that a transaction has which writes: 16 MiB of keys and values.
@@ -81,19 +100,44 @@ pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Tx
 /// # Errors
 /// As [`read_txn`], and [`Refusal::TooLarge`].
 pub fn read_short_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
-    read(state, txn, Some(READ_BYTES_MAX))
+    read_short_txn_within(state, txn, &mut |_| true)
+}
+
+/// As [`read_short_txn`], within the memory that `reserve` allows.
+///
+/// # Errors
+/// As [`read_short_txn`].
+pub fn read_short_txn_within(
+    state: &(impl StateRef + ?Sized),
+    txn: &TxnRequest,
+    reserve: Reserve<'_>,
+) -> Result<TxnResponse, Refusal> {
+    read(state, txn, Some(READ_BYTES_MAX), reserve)
 }
 
 fn read(
     state: &(impl StateRef + ?Sized),
     txn: &TxnRequest,
-    mut bytes_left: Option<usize>,
+    bytes_max: Option<usize>,
+    reserve: Reserve<'_>,
 ) -> Result<TxnResponse, Refusal> {
     let guard = Beginning::read(state).map(|beginning| beginning.guard).unwrap_or_default();
     txn.check_within(guard.txn_ops_max())?;
     guard.admits(Counter::default(), false)?;
-    let way = way(state, txn);
-    let mut responses = Vec::new();
+    let Work { rows, bytes } = guard.work_max();
+    let work_max = Work { rows: rows.saturating_mul(READ_ONLY_TIMES), bytes: bytes.saturating_mul(READ_ONLY_TIMES) };
+    let metered = Metered::new(state, work_max);
+    let response = read_ranges(&metered, &way(&metered, txn), bytes_max, reserve);
+    if metered.is_exhausted() { Err(Refusal::TooMuchWork) } else { response }
+}
+
+fn read_ranges(
+    state: &impl StateRef,
+    way: &Way<'_>,
+    mut bytes_left: Option<usize>,
+    reserve: Reserve<'_>,
+) -> Result<TxnResponse, Refusal> {
+    let (mut responses, mut held) = (Vec::new(), 0);
     for step in &way.steps {
         let Step::Do(Request::Range(request)) = step else { return Err(Refusal::KeyNotFound) };
         check_negative(state, request.revision)?;
@@ -102,12 +146,15 @@ fn read(
             let bytes = one.map_or_else(|| bytes_for(state, request, *left), |record| record.value.len());
             *left = left.checked_sub(bytes).ok_or(Refusal::TooLarge)?;
         }
-        responses.push(Response::Range(range(state, request)?).into());
+        let found = range_within(state, request, &mut |bytes| reserve(held + bytes))?;
+        held += found.kvs.iter().map(memory_of).sum::<usize>();
+        responses.push(Response::Range(found).into());
     }
     Ok(TxnResponse { header: ResponseHeader::at(revision(state)), succeeded: way.succeeded, responses })
 }
 
-fn way<'a>(state: &(impl StateRef + ?Sized), txn: &'a TxnRequest) -> Way<'a> {
+/// Compares the conditions. The result is of no use if they exhaust the meter.
+pub(crate) fn way<'a>(state: &Metered<'_, impl StateRef + ?Sized>, txn: &'a TxnRequest) -> Way<'a> {
     let succeeded = txn.compare.iter().all(|compare| holds(state, compare));
     let ops = if succeeded { &txn.success } else { &txn.failure };
     let step = |op: &'a RequestOp| match op.request.as_ref()? {
@@ -118,11 +165,14 @@ fn way<'a>(state: &(impl StateRef + ?Sized), txn: &'a TxnRequest) -> Way<'a> {
 }
 
 /// Whether a condition holds for all keys of its range, or for the key that is not there.
-fn holds(state: &(impl StateRef + ?Sized), compare: &Compare) -> bool {
+fn holds(state: &Metered<'_, impl StateRef + ?Sized>, compare: &Compare) -> bool {
+    if !compare.range_end.is_empty() {
+        state.charge(SCAN);
+    }
     let (mut any, mut all) = (false, true);
     each_now(state, &Span::new(&compare.key, &compare.range_end), &mut |_, record| {
-        any = true;
-        all &= holds_for(compare, Some(&record));
+        (any, all) = (true, holds_for(compare, Some(&record)));
+        all
     });
     if any { all } else { holds_for(compare, None) }
 }
@@ -196,21 +246,32 @@ fn check_negative(state: &(impl StateRef + ?Sized), revision: i64) -> Result<(),
     if revision < 0 && revision < last_compaction(state) { Err(Refusal::Compacted) } else { Ok(()) }
 }
 
-fn carry_out(changing: &mut Changing<'_>, way: &Way<'_>, room: &mut Room) -> Result<TxnResponse, Refusal> {
+/// `emptied` collects the ranges that are deleted.
+fn carry_out(
+    changing: &mut Changing<'_>,
+    way: &Way<'_>,
+    room: &mut Room,
+    emptied: &mut SpanSet,
+) -> Result<TxnResponse, Refusal> {
     let mut responses = Vec::with_capacity(way.steps.len());
     for step in &way.steps {
         responses.push(match step {
             Step::Inner(inner) => {
-                let done = carry_out(changing, inner, room)?;
+                let done = carry_out(changing, inner, room, emptied)?;
                 Response::Txn(TxnResponse { header: Some(ResponseHeader::default()), ..done }).into()
             }
-            Step::Do(request) => carry_out_one(changing, request, room)?,
+            Step::Do(request) => carry_out_one(changing, request, room, emptied)?,
         });
     }
     Ok(TxnResponse { header: None, succeeded: way.succeeded, responses })
 }
 
-fn carry_out_one(changing: &mut Changing<'_>, request: &Request, room: &mut Room) -> Result<ResponseOp, Refusal> {
+fn carry_out_one(
+    changing: &mut Changing<'_>,
+    request: &Request,
+    room: &mut Room,
+    emptied: &mut SpanSet,
+) -> Result<ResponseOp, Refusal> {
     let response = match request {
         Request::Range(_) if room.0.is_none() => return Ok(ResponseOp::default()),
         Request::Range(request) => {
@@ -236,7 +297,18 @@ fn carry_out_one(changing: &mut Changing<'_>, request: &Request, room: &mut Room
         }
         Request::DeleteRange(delete) => {
             let mut keys = Vec::new();
-            each_now(changing.state(), &delete.span(), &mut |key, _| keys.push(key));
+            // No key is put into a range that the transaction deletes, so no part of it needs a second scan.
+            let spans = match delete.span() {
+                Span::Between(first, end) if first >= end => Vec::new(),
+                one @ Span::Key(_) => vec![one],
+                span => emptied.insert(&span),
+            };
+            for span in &spans {
+                each_now(changing.state(), span, &mut |key, _| {
+                    keys.push(key);
+                    true
+                });
+            }
             let mut prev_kvs = Vec::new();
             for key in &keys {
                 let old = changing.delete(key).filter(|_| delete.prev_kv);

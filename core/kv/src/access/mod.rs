@@ -30,11 +30,12 @@ use crate::{Response, revision};
 /// The first version of the machine that knows all this.
 pub const VERSION: u32 = 3;
 
-/// Has `carry_out` apply a command, if its caller may do that.
+/// Has `carry_out` apply a command, if its caller may do that. It is told the user, unless the caller may do everything.
 pub(crate) fn apply(
+    version: u32,
     command: &Bytes,
     state: &mut dyn StateMut,
-    carry_out: impl FnOnce(&Bytes, &mut dyn StateMut) -> Bytes,
+    carry_out: impl FnOnce(Option<&str>, &Bytes, &mut dyn StateMut) -> Bytes,
 ) -> Bytes {
     let (caller, command) = match Caller::of(command) {
         Ok(signed) => signed,
@@ -42,7 +43,9 @@ pub(crate) fn apply(
     };
     let answer = Rights::of(state, &caller).and_then(|rights| {
         if !Edit::begins(&command) {
-            return rights.command(state, &command).map(|()| carry_out(&command, state));
+            return rights
+                .command(version, state, &command)
+                .map(|()| carry_out(rights.limited_user(), &command, state));
         }
         match Edit::from_command(&command) {
             Ok(edit) => edit.check(&rights).map(|()| edit.apply(state).into_response()),

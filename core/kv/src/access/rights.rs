@@ -10,7 +10,8 @@ use quorate_core::StateRef;
 use super::caller::{Caller, Proof};
 use super::directory::{Access, Login, Permission, ROOT, Role, User};
 use crate::api::{Request, TxnRequest};
-use crate::{Action, Command, Once, Span, lease};
+use crate::span_set::{End, SpanSet};
+use crate::{Action, BOUNDED, Command, Once, Span, each_attached};
 
 /// The first bytes of the answer to a command that is barred: field 20, which no other answer has.
 const TAG: [u8; 2] = [0xa0, 0x01];
@@ -60,8 +61,8 @@ struct Limits {
     name: String,
     proof: Proof,
     user: User,
-    readable: Ranges,
-    writable: Ranges,
+    readable: SpanSet,
+    writable: SpanSet,
 }
 
 impl Rights {
@@ -88,7 +89,8 @@ impl Rights {
         }
         let roles = user.roles.iter().filter_map(|role| Role::read(state, role));
         let permissions: Vec<_> = roles.flat_map(|role| role.permissions).collect();
-        let all_but = |only: Access| Ranges::union(permissions.iter().filter(|one| one.access() != only));
+        let all_but =
+            |only: Access| permissions.iter().filter(|one| one.access() != only).map(Permission::span).collect();
         let (readable, writable) = (all_but(Access::Write), all_but(Access::Read));
         Ok(Self { is_asked, limits: Some(Box::new(Limits { name: name.clone(), proof, user, readable, writable })) })
     }
@@ -123,7 +125,7 @@ impl Rights {
 
     /// For a read of these keys.
     pub fn read(&self, span: &Span) -> Result<(), Barred> {
-        self.unless_root(|limits| limits.readable.cover(span))
+        self.unless_root(|limits| limits.readable.covers(span))
     }
 
     /// For a transaction. It needs the rights of all its ways, so that a refusal tells nothing about the keys.
@@ -134,8 +136,28 @@ impl Rights {
         })
     }
 
-    /// For an encoded [`Command`], [`Action`] or [`Once`].
-    pub(super) fn command(&self, state: &(impl StateRef + ?Sized), command: &Bytes) -> Result<(), Barred> {
+    /// For listing a lease, or its keys.
+    pub fn read_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> Result<(), Barred> {
+        self.unless_root(|limits| has_keys_of(&limits.readable, state, id))
+    }
+
+    /// For renewing or revoking a lease.
+    pub fn write_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> Result<(), Barred> {
+        self.unless_root(|limits| limits.allow_lease(state, id))
+    }
+
+    /// The user's name, unless the caller may do everything.
+    pub(super) fn limited_user(&self) -> Option<&str> {
+        self.limits.as_ref().map(|limits| &*limits.name)
+    }
+
+    /// For an encoded [`Command`], [`Action`] or [`Once`], in a version of the machine.
+    pub(super) fn command(
+        &self,
+        version: u32,
+        state: &(impl StateRef + ?Sized),
+        command: &Bytes,
+    ) -> Result<(), Barred> {
         let Some(limits) = &self.limits else { return Ok(()) };
         let once = Once::begins(command).then(|| Once::from_command(command).ok()).flatten();
         let write = once.as_ref().map_or(command, |once| &once.write);
@@ -143,6 +165,9 @@ impl Rights {
         let is_allowed = match Action::begins(write).then(|| Action::decode(write)) {
             None => Command::decode(write).is_ok_and(|one| changes(one.key(), one.condition().is_some())),
             Some(Ok(Action::Txn(txn))) => return self.txn(state, &txn),
+            Some(Ok(Action::Renew { ids })) if version >= BOUNDED => {
+                ids.iter().all(|id| limits.allow_lease(state, *id))
+            }
             Some(Ok(Action::Put(put))) => {
                 changes(&put.key, put.condition.is_some()) && limits.allow_lease(state, put.lease)
             }
@@ -161,11 +186,11 @@ impl Rights {
 impl Limits {
     /// Also collects the leases that it would attach keys to.
     fn allow_txn(&self, txn: &TxnRequest, leases: &mut BTreeSet<i64>) -> bool {
-        let compares = txn.compare.iter().all(|one| self.readable.cover(&Span::new(&one.key, &one.range_end)));
+        let compares = txn.compare.iter().all(|one| self.readable.covers(&Span::new(&one.key, &one.range_end)));
         let mut requests = txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref());
         compares
             && requests.all(|request| match request {
-                Request::Range(range) => self.readable.cover(&range.span()),
+                Request::Range(range) => self.readable.covers(&range.span()),
                 Request::Put(put) => {
                     leases.insert(put.lease);
                     self.allow_change(&Span::Key(put.key.clone()), put.prev_kv)
@@ -176,52 +201,28 @@ impl Limits {
     }
 
     fn allow_change(&self, span: &Span, also_reads: bool) -> bool {
-        self.writable.cover(span) && (!also_reads || self.readable.cover(span))
+        self.writable.covers(span) && (!also_reads || self.readable.covers(span))
     }
 
-    /// Who ends a lease deletes its keys, and who adds a key to it could keep its owner from ending it.
+    /// Who ends a lease deletes its keys, who renews it keeps them, and who adds a key to it could keep its owner from doing either.
     fn allow_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> bool {
-        id == 0 || lease::attached(state, id).into_iter().all(|key| self.writable.cover(&Span::Key(key)))
+        id == 0 || has_keys_of(&self.writable, state, id)
     }
 }
 
-/// Ranges of keys in their order, with a gap between any two.
-#[derive(Clone, Debug)]
-struct Ranges(Vec<(Bytes, End)>);
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum End {
-    Before(Bytes),
-    Open,
-}
-
-impl Ranges {
-    fn union<'a>(permissions: impl Iterator<Item = &'a Permission>) -> Self {
-        let mut all: Vec<_> = permissions.map(|one| (one.key.clone(), End::of(&one.span()))).collect();
-        all.sort();
-        all.dedup_by(|(first, end), (_, earlier_end)| {
-            let touches = End::Before(first.clone()) <= *earlier_end;
-            if touches && *end > *earlier_end {
-                *earlier_end = end.clone();
-            }
-            touches
+/// Whether all keys of a lease are in a set. It visits one key for each range of the set at most, however many the lease has.
+fn has_keys_of(set: &SpanSet, state: &(impl StateRef + ?Sized), lease: i64) -> bool {
+    let mut from = Bytes::new();
+    loop {
+        let mut next = None;
+        each_attached(state, lease, &from, &mut |key| {
+            next = Some(key);
+            false
         });
-        Self(all)
-    }
-
-    fn cover(&self, span: &Span) -> bool {
-        let before = &self.0[..self.0.partition_point(|(first, _)| first <= span.first())];
-        before.last().is_some_and(|(_, end)| End::of(span) <= *end)
-    }
-}
-
-impl End {
-    /// A range without keys counts as its first key.
-    fn of(span: &Span) -> Self {
-        match span {
-            Span::From(_) => Self::Open,
-            Span::Between(first, end) if first < end => Self::Before(end.clone()),
-            Span::Key(key) | Span::Between(key, _) => Self::Before([&key[..], &[0]].concat().into()),
+        match next.map(|key| set.end_of(&key)) {
+            None | Some(Some(End::Open)) => return true,
+            Some(Some(End::Before(end))) => from = end.clone(),
+            Some(None) => return false,
         }
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 
-use quorate_core::StateMut;
+use quorate_core::{StateMut, StateRef};
 
 use self::receipts::{BOUNDS, Bounds, Receipt, Receipts};
 use crate::api::TxnResponse;
@@ -50,7 +50,7 @@ pub enum Reply {
     /// The key is that of another request. Nothing was changed.
     #[prost(message, tag = "18")]
     Reused(()),
-    /// There is no room for a receipt, and none is old enough to go. Nothing was changed.
+    /// There is no room for a receipt, in all or in the share of its user, and none is old enough to go. Nothing was changed.
     #[prost(message, tag = "19")]
     Full(()),
 }
@@ -104,20 +104,27 @@ impl Once {
         message.and_then(|message| message.once).ok_or(Malformed("not a named write that this version knows"))
     }
 
-    /// Has `carry_out` apply the write, unless it has a receipt.
+    /// Whether the store may have a receipt under this [key](Self::key).
+    pub fn has_receipt(state: &(impl StateRef + ?Sized), key: &[u8]) -> bool {
+        receipts::receipt(state, key).is_some()
+    }
+
+    /// Has `carry_out` apply the write, unless it has a receipt. A new receipt counts against the share of `user`.
     pub(crate) fn apply(
         self,
         now: Duration,
+        user: Option<&str>,
         state: &mut dyn StateMut,
         carry_out: impl FnOnce(&Bytes, &mut dyn StateMut) -> Bytes,
     ) -> Reply {
-        self.apply_within(&BOUNDS, now, state, carry_out)
+        self.apply_within(&BOUNDS, now, user, state, carry_out)
     }
 
     fn apply_within(
         self,
         bounds: &Bounds,
         now: Duration,
+        user: Option<&str>,
         state: &mut dyn StateMut,
         carry_out: impl FnOnce(&Bytes, &mut dyn StateMut) -> Bytes,
     ) -> Reply {
@@ -127,15 +134,15 @@ impl Once {
             None => {}
         }
         let mut receipts = Receipts::swept(bounds, state, now);
-        let Some(answer_bytes_max) = receipts.room(bounds) else { return Reply::Full(()) };
+        let Some(answer_bytes_max) = receipts.room(bounds, state, user) else { return Reply::Full(()) };
         let answer = carry_out(&self.write, state);
         if let Some(kept) = self.kept(&answer, answer_bytes_max) {
-            receipts.add(state, now, &self.key, self.fingerprint, kept);
+            receipts.add(state, now, user, &self.key, self.fingerprint, kept);
         }
         Reply::First(answer)
     }
 
-    /// `None` for a refusal that an operator can end, by a quota, an alarm or an upgrade: the same request must be possible afterwards.
+    /// `None` for a refusal that an operator can end, by a limit, an alarm or an upgrade: the same request must be possible afterwards.
     fn kept(&self, answer: &Bytes, bytes_max: usize) -> Option<Kept> {
         let whole = Kept { choice: self.choice, answer: answer.clone(), is_cut: false };
         if !Action::begins(&self.write) {
@@ -144,7 +151,7 @@ impl Once {
         let Answer { revision, outcome } = Answer::decode(answer).ok()?;
         let cut = |succeeded| Done::Txn(TxnResponse { succeeded, ..Default::default() });
         let short = match outcome {
-            Err(Refusal::NoSpace | Refusal::Corrupt) => return None,
+            Err(Refusal::NoSpace | Refusal::Corrupt | Refusal::TooMuchWork) => return None,
             // Earlier programs make the whole answer, and must keep the same.
             Ok(Done::Unanswered { succeeded }) => cut(succeeded),
             _ if answer.len() <= bytes_max => return Some(whole),

@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! 'i' key          number u64 | time u64 | length of the fingerprint u32 | fingerprint | what is kept, in protobuf
-//! 'j' number       time u64 | weight u64 | key; the number is big-endian, so the oldest is the first
+//! 'j' number       time u64 | weight u64 | key; the number is big-endian, so the oldest is the first. If the highest bit of the weight
+//!                  is set, a user follows the weight: length of the name u32 | name
+//! 'o' name         the share of a user: how many receipts u64 | their weight u64
 //! 'm' "receipts"   the first number u64 | the next number u64 | the weight of all u64
 //! ```
 //!
@@ -13,14 +15,16 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message as _;
 
-use quorate_core::StateMut;
+use quorate_core::{StateMut, StateRef};
 
 use super::Kept;
 use crate::rows::{nanos, row};
 
 const RECEIPT: u8 = b'i';
 const ORDER: u8 = b'j';
+const SHARE: u8 = b'o';
 const RECEIPTS: &[u8] = b"mreceipts";
+const HAS_USER: u64 = 1 << 63;
 
 /// So many receipts one write removes at most. They weigh more than the largest that it can add.
 const REMOVED_MAX: usize = 1_000;
@@ -37,7 +41,8 @@ pub(super) const BOUNDS: Bounds = Bounds {
 };
 
 /// Above half of the count or of the bytes, receipts go that have `age_min`. Above three quarters of the bytes, only short answers are kept. At
-/// either limit, named writes are refused: to drop a young receipt would apply its write twice.
+/// either limit, named writes are refused: to drop a young receipt would apply its write twice. A user without the role root gets two thirds of
+/// what the others leave.
 pub(super) struct Bounds {
     pub(super) age_min: Duration,
     pub(super) age_max: Duration,
@@ -59,7 +64,7 @@ pub(super) fn find(bounds: &Bounds, state: &dyn StateMut, now: Duration, key: &[
     receipt(state, key).filter(|receipt| now.saturating_sub(receipt.time) < bounds.age_max)
 }
 
-fn receipt(state: &dyn StateMut, key: &[u8]) -> Option<Receipt> {
+pub(super) fn receipt(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Receipt> {
     let mut bytes = state.get(&row(RECEIPT, key))?;
     let (number, time) = (bytes.try_get_u64_le().ok()?, Duration::from_nanos(bytes.try_get_u64_le().ok()?));
     let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
@@ -80,7 +85,7 @@ impl Receipts {
         let before = Self::read(state).unwrap_or_default();
         let mut receipts = before;
         for _ in 0..REMOVED_MAX {
-            let Some((time, weight, key)) = receipts.oldest(state) else { break };
+            let Some(Ordered { time, weight, user, key }) = receipts.oldest(state) else { break };
             let is_crowded = receipts.count() >= bounds.count_max / 2 || receipts.bytes >= bounds.bytes_max / 2;
             if now.saturating_sub(time) < if is_crowded { bounds.age_min } else { bounds.age_max } {
                 break;
@@ -90,6 +95,10 @@ impl Receipts {
                 state.delete(&row(RECEIPT, &key));
             }
             state.delete(&row(ORDER, &receipts.first.to_be_bytes()));
+            if let Some(user) = user {
+                let Share { count, bytes } = Share::read(state, &user);
+                Share { count: count.saturating_sub(1), bytes: bytes.saturating_sub(weight) }.write(state, &user);
+            }
             (receipts.first, receipts.bytes) = (receipts.first + 1, receipts.bytes.saturating_sub(weight));
         }
         if receipts != before {
@@ -99,13 +108,22 @@ impl Receipts {
     }
 
     /// The longest answer that one more can have; `None` if there is no room for one.
-    pub(super) fn room(&self, bounds: &Bounds) -> Option<usize> {
+    pub(super) fn room(&self, bounds: &Bounds, state: &dyn StateMut, user: Option<&str>) -> Option<usize> {
         let is_tight = self.bytes >= bounds.bytes_max / 4 * 3;
-        let has_room = self.count() < bounds.count_max && self.bytes < bounds.bytes_max;
+        let own = user.map(|user| Share::read(state, user.as_bytes())).unwrap_or_default();
+        let has_room = self.count() + own.count / 2 < bounds.count_max && self.bytes + own.bytes / 2 < bounds.bytes_max;
         has_room.then_some(if is_tight { SHORT_ANSWER_BYTES } else { bounds.answer_bytes_max })
     }
 
-    pub(super) fn add(&mut self, state: &mut dyn StateMut, now: Duration, key: &[u8], fingerprint: Bytes, kept: Kept) {
+    pub(super) fn add(
+        &mut self,
+        state: &mut dyn StateMut,
+        now: Duration,
+        user: Option<&str>,
+        key: &[u8],
+        fingerprint: Bytes,
+        kept: Kept,
+    ) {
         let mut receipt = Vec::new();
         receipt.put_u64_le(self.next);
         receipt.put_u64_le(nanos(now));
@@ -113,8 +131,16 @@ impl Receipts {
         receipt.put_slice(&fingerprint);
         receipt.put_slice(&kept.encode_to_vec());
         // The bytes of both rows.
-        let weight = (receipt.len() + 2 * key.len() + 26) as u64;
-        let order = [&nanos(now).to_le_bytes()[..], &weight.to_le_bytes(), key].concat();
+        let weight = (receipt.len() + 2 * key.len() + 26 + user.map_or(0, |user| 4 + user.len())) as u64;
+        let mut order = nanos(now).to_le_bytes().to_vec();
+        order.put_u64_le(weight | user.map_or(0, |_| HAS_USER));
+        if let Some(user) = user.map(str::as_bytes) {
+            order.put_u32_le(user.len() as u32);
+            order.put_slice(user);
+            let Share { count, bytes } = Share::read(state, user);
+            Share { count: count + 1, bytes: bytes + weight }.write(state, user);
+        }
+        order.put_slice(key);
         state.put(row(RECEIPT, key).into(), receipt.into());
         state.put(row(ORDER, &self.next.to_be_bytes()).into(), order.into());
         (self.next, self.bytes) = (self.next + 1, self.bytes + weight);
@@ -125,10 +151,15 @@ impl Receipts {
         self.next.saturating_sub(self.first)
     }
 
-    /// Its time, weight and key.
-    fn oldest(&self, state: &dyn StateMut) -> Option<(Duration, u64, Bytes)> {
+    fn oldest(&self, state: &dyn StateMut) -> Option<Ordered> {
         let mut bytes = state.get(&row(ORDER, &self.first.to_be_bytes()))?;
-        Some((Duration::from_nanos(bytes.try_get_u64_le().ok()?), bytes.try_get_u64_le().ok()?, bytes))
+        let (time, weight) = (Duration::from_nanos(bytes.try_get_u64_le().ok()?), bytes.try_get_u64_le().ok()?);
+        let mut user = None;
+        if weight & HAS_USER != 0 {
+            let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
+            user = Some(bytes.split_to(len));
+        }
+        Some(Ordered { time, weight: weight & !HAS_USER, user, key: bytes })
     }
 
     fn read(state: &dyn StateMut) -> Option<Self> {
@@ -140,5 +171,35 @@ impl Receipts {
     fn write(self, state: &mut dyn StateMut) {
         let bytes = [self.first, self.next, self.bytes].map(u64::to_le_bytes).concat();
         state.put(Bytes::from_static(RECEIPTS), bytes.into());
+    }
+}
+
+/// A receipt's place in the order of age.
+struct Ordered {
+    time: Duration,
+    weight: u64,
+    user: Option<Bytes>,
+    key: Bytes,
+}
+
+/// The receipts of one user.
+#[derive(Default)]
+struct Share {
+    count: u64,
+    bytes: u64,
+}
+
+impl Share {
+    fn read(state: &dyn StateMut, user: &[u8]) -> Self {
+        let decode =
+            |mut row: Bytes| Some(Self { count: row.try_get_u64_le().ok()?, bytes: row.try_get_u64_le().ok()? });
+        state.get(&row(SHARE, user)).and_then(decode).unwrap_or_default()
+    }
+
+    fn write(self, state: &mut dyn StateMut, user: &[u8]) {
+        match self.count {
+            0 => state.delete(&row(SHARE, user)),
+            _ => state.put(row(SHARE, user).into(), [self.count, self.bytes].map(u64::to_le_bytes).concat().into()),
+        }
     }
 }

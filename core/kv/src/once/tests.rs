@@ -87,7 +87,7 @@ proptest! {
             now += Duration::from_secs(pause_s);
             let once = Once { key: vec![key].into(), fingerprint: len.to_string().into(), choice: 0, write: echo(len) };
             let before = crate::revision(&state);
-            let reply = once.apply_within(&SMALL, now, &mut state, |write, state| Kv.apply(&context(now), write, state));
+            let reply = once.apply_within(&SMALL, now, None, &mut state, |write, state| Kv.apply(&context(now), write, state));
             prop_assert_eq!(crate::revision(&state) > before, matches!(reply, Reply::First(_)));
             let first = model.get(&key).cloned().filter(|(time, ..)| now - *time < SMALL.age_max);
             let is_young = first.as_ref().is_some_and(|(time, ..)| now - *time < SMALL.age_min);

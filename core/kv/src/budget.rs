@@ -1,0 +1,133 @@
+//! The work budget of transactions. Every replica applies one command at a time, so all clients wait for each transaction that may write.
+//!
+//! What is counted here is part of the machine's version: a change would let replicas refuse different transactions.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use quorate_core::{Metered, StateRef, Work};
+
+use crate::api::{RangeRequest, Request, TxnRequest};
+use crate::beginning::Beginning;
+use crate::events::each_key;
+use crate::history::{back_to, current};
+use crate::range::{check_revision, each_now};
+use crate::rows::revision;
+use crate::txn::{Step, Way, way};
+use crate::{Refusal, Span};
+
+/// A transaction with no more conditions and operations than this, each on a single key, has no budget.
+const SMALL_PARTS: u64 = 8;
+/// What it counts to begin a scan, and to write the rows of a put.
+pub(crate) const SCAN: Work = Work::rows(32);
+const PUT: Work = Work::rows(5);
+/// A transaction that only reads keeps no other waiting, and has so many times the budget.
+pub(crate) const READ_ONLY_TIMES: u64 = 100;
+
+/// The work that a transaction would take in this state. It counts
+///
+/// - a row for each condition and operation on either branch, and one more for each transaction that it is inside of;
+/// - the rows and bytes that its conditions read, up to the first key for which one is false;
+/// - the rows and bytes of all keys in the ranges that it reads, whatever `limit` and `count_only` say; at a revision, also those of deleted keys
+///   and of the history;
+/// - for each put, the key's record and five more rows, and the record's bytes again if the value is kept;
+/// - 32 rows for each condition or read of more than one key.
+///
+/// The keys that it deletes do not count. A [small](TxnRequest::is_small) transaction counts as nothing.
+///
+/// # Errors
+/// [`Refusal::TooMuchWork`], or the transaction is not valid.
+pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Work, Refusal> {
+    let guard = Beginning::read(state).map(|beginning| beginning.guard).unwrap_or_default();
+    check_size(txn, guard.work_max())?;
+    txn.check_within(guard.txn_ops_max())?;
+    way_within(state, txn, guard.work_max()).map(|(_, work)| work)
+}
+
+impl TxnRequest {
+    /// Whether its work is bounded by its form: it has at most eight conditions and operations, and reads only single keys.
+    pub fn is_small(&self) -> bool {
+        let reads_one = |request: &Option<Request>| match request {
+            Some(Request::Range(range)) => range.range_end.is_empty(),
+            Some(Request::Txn(_)) => false,
+            _ => true,
+        };
+        (self.compare.len() + self.success.len() + self.failure.len()) as u64 <= SMALL_PARTS
+            && self.compare.iter().all(|compare| compare.range_end.is_empty())
+            && self.success.iter().chain(&self.failure).all(|op| reads_one(&op.request))
+    }
+
+    /// The work that it takes to check it, whatever the state is.
+    pub fn size(&self) -> Work {
+        Work::rows(self.parts(1))
+    }
+
+    fn parts(&self, depth: u64) -> u64 {
+        let inner = self.success.iter().chain(&self.failure).map(|op| match &op.request {
+            Some(Request::Txn(inner)) => depth + inner.parts(depth + 1),
+            _ => depth,
+        });
+        self.compare.len() as u64 * depth + inner.sum::<u64>()
+    }
+}
+
+/// Refuses a transaction that would exceed the budget merely by being checked.
+pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> Result<(), Refusal> {
+    if txn.is_small() || !txn.size().exceeds(work_max) { Ok(()) } else { Err(Refusal::TooMuchWork) }
+}
+
+/// The way that a transaction takes, and its work.
+pub(crate) fn way_within<'a>(
+    state: &(impl StateRef + ?Sized),
+    txn: &'a TxnRequest,
+    work_max: Work,
+) -> Result<(Way<'a>, Work), Refusal> {
+    if txn.is_small() {
+        return Ok((way(&Metered::new(state, Work::UNLIMITED), txn), Work::default()));
+    }
+    let metered = Metered::new(state, work_max);
+    metered.charge(txn.size());
+    let way = way(&metered, txn);
+    charge(state, &metered, &way, &mut BTreeSet::new());
+    if metered.is_exhausted() { Err(Refusal::TooMuchWork) } else { Ok((way, metered.used())) }
+}
+
+/// Reads what the operations of a way will read. `put` collects the keys that they put.
+fn charge<'a, S: StateRef + ?Sized>(state: &S, metered: &Metered<'_, S>, way: &Way<'a>, put: &mut BTreeSet<&'a Bytes>) {
+    for step in way.steps.iter().take_while(|_| !metered.is_exhausted()) {
+        match step {
+            Step::Inner(inner) => charge(state, metered, inner, put),
+            Step::Do(Request::Range(range)) => charge_range(state, metered, range, put),
+            Step::Do(Request::Put(request)) => {
+                let kept = current(metered, &request.key).filter(|_| request.ignore_value);
+                metered.charge(Work { bytes: kept.map_or(0, |kept| kept.value.len() as u64), ..PUT });
+                put.insert(&request.key);
+            }
+            Step::Do(Request::DeleteRange(_) | Request::Txn(_)) => {}
+        }
+    }
+}
+
+fn charge_range<S: StateRef + ?Sized>(
+    state: &S,
+    metered: &Metered<'_, S>,
+    range: &RangeRequest,
+    put: &BTreeSet<&Bytes>,
+) {
+    let span = range.span();
+    if !matches!(span, Span::Key(_)) {
+        metered.charge(SCAN);
+        // It also visits what the transaction has put before it.
+        let mut own = put.range::<&Bytes, _>(span.first()..).take_while(|key| span.contains(key));
+        own.all(|key| metered.charge(Work::row(key.len())));
+    }
+    match u64::try_from(range.revision) {
+        Ok(at @ 1..) if check_revision(state, revision(state), range.revision).is_ok() => {
+            each_key(metered, &span, &mut |now| {
+                back_to(metered, at, now);
+                true
+            });
+        }
+        _ => each_now(metered, &span, &mut |_, _| true),
+    }
+}

@@ -1,0 +1,99 @@
+//! Walks over the keys of a range in their order, also over those that are deleted now, and holds only a few at a time.
+
+use std::collections::VecDeque;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use quorate_core::StateRef;
+
+use crate::history::{Before, TOMBSTONE};
+use crate::read::after_prefix;
+use crate::record::{Record, Tombstone};
+use crate::rows::{RECORD, row};
+
+/// See the module.
+pub(crate) struct KeyCursor {
+    records: Rows,
+    /// A key that is there now has no tombstone.
+    deleted: Rows,
+}
+
+impl KeyCursor {
+    /// Over the keys from `from` to before `end`, or to the last one. `expected` says how many will be taken, as far as that is known.
+    pub(crate) fn new(from: &[u8], end: Option<&[u8]>, with_deleted: bool, expected: usize) -> Self {
+        let rows = |kind, is_read| Rows {
+            kind,
+            ahead: VecDeque::new(),
+            from: row(kind, from),
+            end: end.map_or_else(|| vec![kind + 1], |end| row(kind, end)),
+            is_read,
+            batch: expected.clamp(1, Rows::BATCH_MAX),
+        };
+        Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, !with_deleted) }
+    }
+
+    /// The next key, and what its last change has left.
+    pub(crate) fn next(&mut self, state: &(impl StateRef + ?Sized)) -> Option<(Bytes, Before)> {
+        let is_deleted = match (self.records.peek(state), self.deleted.peek(state)) {
+            (Some(record), Some(deleted)) => deleted < record,
+            (record, _) => record.is_none(),
+        };
+        let (row, value) = if is_deleted { &mut self.deleted } else { &mut self.records }.ahead.pop_front()?;
+        let now = match is_deleted {
+            true => Tombstone::decode(value).map(Before::Deleted),
+            false => Record::decode(value).map(Before::Record),
+        };
+        Some((row.slice(1..), now.unwrap_or(Before::Nothing)))
+    }
+
+    /// Passes all keys with this prefix, and those before them.
+    pub(crate) fn skip(&mut self, prefix: &[u8]) {
+        self.records.skip(prefix);
+        self.deleted.skip(prefix);
+    }
+}
+
+/// The rows of one kind that are not passed yet. They are read some at a time, since a state has no iterators.
+struct Rows {
+    kind: u8,
+    ahead: VecDeque<(Bytes, Bytes)>,
+    /// The least row that is not read yet.
+    from: Vec<u8>,
+    end: Vec<u8>,
+    is_read: bool,
+    /// How many to read next: few after a large group, since the next one may be large, too.
+    batch: usize,
+}
+
+impl Rows {
+    const BATCH_MAX: usize = 1_024;
+    const BATCH_BYTES_MAX: usize = 256 << 10;
+
+    /// The next key.
+    fn peek(&mut self, state: &(impl StateRef + ?Sized)) -> Option<&[u8]> {
+        // An ordered map may panic on a range that ends before it begins.
+        if self.ahead.is_empty() && !self.is_read && self.from < self.end {
+            let mut bytes = 0;
+            self.is_read = true;
+            state.range(Bound::Included(&self.from), Bound::Excluded(&self.end), &mut |row, value| {
+                self.ahead.push_back((row.clone(), value.clone()));
+                bytes += row.len() + value.len();
+                self.is_read = self.ahead.len() < self.batch && bytes < Self::BATCH_BYTES_MAX;
+                self.is_read
+            });
+            self.from = [&self.ahead.back()?.0[..], &[0]].concat();
+            self.batch = (2 * self.batch).min(Self::BATCH_MAX);
+        }
+        self.ahead.front().map(|(row, _)| &row[1..])
+    }
+
+    fn skip(&mut self, prefix: &[u8]) {
+        let end = after_prefix(&row(self.kind, prefix));
+        while self.ahead.front().is_some_and(|(row, _)| row[..] < end[..]) {
+            self.ahead.pop_front();
+        }
+        if self.from < end {
+            (self.from, self.batch) = (end, 1);
+        }
+    }
+}
