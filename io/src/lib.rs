@@ -126,7 +126,8 @@ pub use quorate_core::bootstrap::{BootstrapError, InitialCluster};
 pub use quorate_core::config::{Timing, TimingError};
 pub use quorate_core::log::writer::LogOptions;
 pub use quorate_core::{
-    ClusterId, Context, LogId, Member, MemberStatus, NodeId, NodeStatus, StateMachine, StateMut, StateRef,
+    ClusterId, Context, LogId, Member, MemberStatus, Metered, NodeId, NodeStatus, StateMachine, StateMut, StateRef,
+    Work,
 };
 
 pub use error::{Consistency, ReadError, Written};
@@ -155,7 +156,7 @@ pub mod inside {
     pub use crate::jobs::{Jobs, JobsStopped};
     pub use crate::node::{NoAnswer, read_bootstrap};
     pub use crate::node::{SlowForwarded, Stopwatch, WriteTimes};
-    pub use crate::platform::{Moment, Platform};
+    pub use crate::platform::{Moment, Platform, RowMeter};
     pub use crate::raft::config::raft_config;
     pub use crate::timings::Histogram;
 

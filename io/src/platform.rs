@@ -1,7 +1,11 @@
 //! The three seams in one type parameter.
 
 use std::fmt::Debug;
+use std::future::poll_fn;
+use std::io;
+use std::task::Poll;
 
+use bytes::Bytes;
 pub use openraft_rt::watch::{Watch, WatchReceiver, WatchSender};
 pub use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate_core::disk::Disk;
@@ -15,6 +19,9 @@ pub type WatchOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Watch;
 /// Changes a value that others follow.
 pub type SenderOf<P, T> = <WatchOf<P> as Watch>::Sender<T>;
 
+/// Is called for each row of the state that is read, passed over or written, with its key and its value. Readers get the value that it returns.
+pub type RowMeter = fn(&[u8], Option<Bytes>) -> Option<Bytes>;
+
 /// What a node runs on: tokio, files and sockets in production, the simulator's world in a simulation. Everything
 /// else in this crate is generic over it, and is the same code in both.
 pub trait Platform: Clone + Debug + Send + Sync + 'static {
@@ -25,15 +32,40 @@ pub trait Platform: Clone + Debug + Send + Sync + 'static {
     /// Streams between peers.
     type Net: Net;
 
-    /// This platform for a node that is started here: its tasks run on the runtime that this is called in.
-    #[must_use]
-    fn here(self) -> Self {
-        self
+    /// The simulator counts work with this, and charges it to the clock.
+    const ROW_METER: Option<RowMeter> = None;
+
+    /// This platform for a node that is started here. Its tasks get a runtime of their own, which ends with the one that this is called in.
+    ///
+    /// # Errors
+    /// The system has no thread or no file descriptors for it.
+    fn here(self) -> io::Result<Self> {
+        Ok(self)
     }
 
     /// Starts a task on the node's runtime, wherever this is called: a caller may be in another runtime, which ends earlier.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(Self::Runtime::spawn(task));
+    }
+
+    /// Runs code of the program around the node on the runtime that the node was started in. `None` if that has ended, or the code panics.
+    fn on_host<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> impl Future<Output = Option<T>> + Send {
+        async { Some(task.await) }
+    }
+
+    /// Lets the other tasks of the current runtime run, also those whose sockets have become ready.
+    fn yield_now() -> impl Future<Output = ()> + Send {
+        let mut has_yielded = false;
+        poll_fn(move |cx| {
+            if std::mem::replace(&mut has_yielded, true) {
+                return Poll::Ready(());
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
     }
 
     /// Whether the runtime that the node was started in has ended, and all of its tasks with it.

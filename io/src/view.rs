@@ -91,6 +91,12 @@ impl View {
         &self.state.membership().membership
     }
 
+    /// How many removed rows a range may have to pass over, beside those that it finds.
+    #[doc(hidden)]
+    pub fn tombstones(&self) -> u64 {
+        self.state.tombstones()
+    }
+
     /// The value at `key`.
     ///
     /// ```

@@ -139,7 +139,9 @@ impl<P: Platform> Node<P> {
     /// # Errors
     /// See [`StartError`]. Nothing is left running.
     pub async fn start_on(platform: P, config: NodeConfig, machine: impl StateMachine) -> Result<Self, StartError> {
-        start::start(platform.here(), config, Arc::new(machine)).await
+        let no_thread =
+            |error| StartError::Config(format!("no thread for consensus: {error}; raise the limits of this process"));
+        start::start(platform.here().map_err(no_thread)?, config, Arc::new(machine)).await
     }
 
     /// The same node, with a handle that stops it when the last clone is dropped.

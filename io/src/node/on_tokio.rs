@@ -19,7 +19,8 @@ use super::{Node, NodeConfig, RestoreError, Restored, StartError};
 impl Node {
     /// Opens the data directory, recovers, and starts the node: it bootstraps a cluster with the peers on the list of the initial
     /// cluster, or goes on in the cluster that it belongs to. Returns once recovered, without waiting for peers or a leader. The
-    /// node's tasks run on the runtime that this is called in.
+    /// node's tasks run on a thread of their own, so a program that blocks its runtime causes no election. They end with the runtime that this
+    /// is called in.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running.

@@ -70,8 +70,9 @@ impl<P: Platform> Questions<P> {
         if Arc::strong_count(&handler) > UNDER_WAY_MAX + 1 {
             return Err("it is answering too many questions".to_owned());
         }
-        let answer = P::Runtime::timeout(ANSWERED_WITHIN, handler(body)).await;
-        let answer = answer.map_err(|_| "its answer takes too long")??;
+        let handled = self.base.platform.on_host(async move { handler(body).await });
+        let answer = P::Runtime::timeout(ANSWERED_WITHIN, handled).await;
+        let answer = answer.map_err(|_| "its answer takes too long")?.ok_or("its program has failed to answer")??;
         check_length("answer", &answer, ANSWER_BYTES_MAX).map(|()| answer)
     }
 

@@ -11,6 +11,8 @@ use crate::raft::consensus::RolesWatch;
 
 /// Between two checks whether a node is ready.
 const READY_EVERY: Duration = Duration::from_millis(10);
+/// A node is not ready while one command takes longer than a request may, and not live once it takes so many times as long.
+const STUCK_TIMES: u32 = 12;
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -179,6 +181,9 @@ impl<P: Platform> Node<P> {
     /// Whether the node works, and whether it can serve. A node whose disk is full is ready as long as it has all that was written: it serves
     /// reads, and the leader decides about each write whether there is space for it.
     ///
+    /// While one command takes longer than the [request timeout](crate::NodeConfig::request_timeout), the node is not ready. After twelve times as
+    /// long, it is not live.
+    ///
     /// ```
     /// # async fn example(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// if let Err(why) = node.health().ready {
@@ -193,7 +198,7 @@ impl<P: Platform> Node<P> {
             false if self.inner.base.platform.has_ended() => {
                 Err("the runtime that this node was started in has ended, and all of its tasks with it".to_owned())
             }
-            false => Ok(()),
+            false => self.applies_within(self.inner.base.config.request_timeout * STUCK_TIMES),
             true => Err("the node has stopped".to_owned()),
         });
         let ready = live.clone().and_then(|()| {
@@ -215,6 +220,7 @@ impl<P: Platform> Node<P> {
                 return Err(why.to_owned() + &missing.collect::<String>());
             }
             self.inner.members.has_its_place()?;
+            self.applies_within(self.inner.base.config.request_timeout)?;
             if self.inner.space.lacks_commands() {
                 return Err("the disk of this node is full, and others have written more since: free space there".to_owned());
             }
@@ -257,6 +263,15 @@ impl<P: Platform> Node<P> {
             }
         }
         Ok(())
+    }
+
+    fn applies_within(&self, limit: Duration) -> Result<(), String> {
+        match self.inner.base.store.applying_for() {
+            taken if taken > limit => {
+                Err(format!("the state machine has been applying one command for {} s", taken.as_secs()))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn too_slow(&self, leader: Option<NodeId>) -> BTreeSet<NodeId> {

@@ -27,12 +27,12 @@ pub(crate) use open::OpenedStore;
 
 use crate::jobs::{Jobs, lock};
 use crate::own_writes::OwnWrites;
-use crate::platform::{Platform, Watch, WatchOf, WatchSender};
+use crate::platform::{Instant, Moment, Platform, Watch, WatchOf, WatchSender};
 use crate::raft::log_store::LogStore;
 use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
 use crate::snapshot::{ChunkReader, SnapshotData, Source};
 use crate::store::redb::StoreDirectory;
-use crate::store::{BaseView, Fault, Layers, Position, StoreError, StoreView, redb};
+use crate::store::{BaseView, Fault, Layer, Layers, Position, StoreError, StoreView, redb};
 use crate::timings::Histogram;
 use crate::transfer::{PartialSnapshots, Sending};
 
@@ -121,6 +121,8 @@ struct Inner<P: Platform> {
     /// The cluster's time for which the machine waits, as of the last entries that were applied here. So a new leader knows it when it has applied
     /// the first entry of its term.
     next_deadline: Mutex<Option<Duration>>,
+    /// When the entries that are being applied were given to the machine.
+    applying_since: Mutex<Option<Moment<P>>>,
     meters: Meters,
     fault: Fault,
 }
@@ -170,6 +172,11 @@ impl<P: Platform> StateMachineStore<P> {
     pub(crate) fn is_due(&self, term: u64, led_ns: u64) -> bool {
         let deadline = *lock(&self.inner.next_deadline);
         deadline.is_some_and(|deadline| lock(&self.inner.layers).newest().time().is_due(deadline, term, led_ns))
+    }
+
+    /// For how long the machine has been working on the same entries.
+    pub(crate) fn applying_for(&self) -> Duration {
+        lock(&self.inner.applying_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Digests at some entries, for other replicas to compare: at the last one, and at one that they are likely to have applied.
@@ -312,6 +319,13 @@ impl<P: Platform> StateMachineStore<P> {
     /// Remembers a failure that leaves the durable state uncertain.
     fn remember<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
         result.inspect_err(|error| self.inner.fault.set(error.clone()))
+    }
+
+    /// Drops a layer, on another thread if that takes long.
+    fn discard(&self, layer: Layer) {
+        if layer.is_large() {
+            self.inner.applier.post(move |_| drop(layer));
+        }
     }
 
     fn update_pressure(&self) {

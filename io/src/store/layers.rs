@@ -17,6 +17,10 @@ use super::StoreError;
 use super::base::{BaseView, Position, is_empty};
 use super::kept::{Kept, counts_restores};
 use crate::jobs::lock;
+use crate::platform::RowMeter;
+
+/// To add or to drop more rows than this takes too long for the thread of consensus, or under the lock of the layers.
+const ROWS_FEW: usize = 512;
 
 /// The first failure of a store. Every reader checks it after reading. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -67,6 +71,7 @@ type Change = (Bytes, Option<Bytes>);
 pub(crate) struct Layer {
     map: OrdMap<Bytes, Option<Bytes>>,
     bytes: u64,
+    tombstones: u64,
 }
 
 impl Layer {
@@ -74,7 +79,9 @@ impl Layer {
         let size = |value: &Option<Bytes>| value.as_ref().map_or(0, |v| v.len() as u64);
         let key_len = key.len() as u64;
         self.bytes += key_len + size(&value);
+        self.tombstones += u64::from(value.is_none());
         if let Some(old) = self.map.insert(key, value) {
+            self.tombstones -= u64::from(old.is_none());
             self.bytes -= key_len + size(&old);
         }
     }
@@ -85,6 +92,11 @@ impl Layer {
         to: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = Result<Change, StoreError>> {
         self.map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((key.clone(), value.clone())))
+    }
+
+    /// Whether dropping it takes a noticeable time.
+    pub(crate) fn is_large(&self) -> bool {
+        self.map.len() > 16 * ROWS_FEW
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
@@ -145,6 +157,7 @@ pub struct StoreView {
     position: Position,
     kept: Kept,
     fault: Fault,
+    meter: Option<RowMeter>,
 }
 
 impl StoreView {
@@ -171,6 +184,11 @@ impl StoreView {
     /// The digest of all changes of the state up to that entry.
     pub fn digest(&self) -> Digest {
         self.position.digest
+    }
+
+    /// How many removed rows a range may have to pass over. They go with the next commit.
+    pub(crate) fn tombstones(&self) -> u64 {
+        self.active.tombstones + self.frozen.tombstones
     }
 
     /// Whether everything that was read from this store so far could be read.
@@ -209,6 +227,13 @@ impl StoreView {
         self.fault.set(error);
     }
 
+    fn metered(&self, key: &[u8], value: Option<Bytes>) -> Option<Bytes> {
+        match self.meter {
+            Some(meter) => meter(key, value),
+            None => value,
+        }
+    }
+
     /// Calls `each` for the state machine's pairs in a range, with `changes` laid over them.
     fn walk(
         &self,
@@ -229,10 +254,12 @@ impl StoreView {
         let layers = overlay(direction, active, overlay(direction, frozen, base));
         let mut each = only_shown(each);
         for change in overlay(direction, changes, layers) {
-            match change {
-                Ok((key, Some(value))) if !each(&key, &value) => return,
-                Ok(_) => {}
+            let (key, value) = match change {
+                Ok(change) => change,
                 Err(error) => return self.failed(error),
+            };
+            if self.metered(&key, value).is_some_and(|value| !each(&key, &value)) {
+                return;
             }
         }
     }
@@ -251,12 +278,13 @@ impl StateRef for StoreView {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         let key = &*stored(key);
         if let Some(change) = self.active.map.get(key).or_else(|| self.frozen.map.get(key)) {
-            return change.clone();
+            return self.metered(key, change.clone());
         }
-        self.base.get(key).unwrap_or_else(|error| {
+        let value = self.base.get(key).unwrap_or_else(|error| {
             self.failed(error);
             None
-        })
+        });
+        self.metered(key, value)
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
@@ -275,6 +303,8 @@ impl StateRef for StoreView {
 pub(crate) struct Batch {
     view: StoreView,
     changes: BTreeMap<Bytes, Option<Bytes>>,
+    /// The active layer with the changes in it, if they are many.
+    merged: Option<Layer>,
     position: Position,
     kept: Kept,
     /// Where the command that is being applied is in memory.
@@ -286,7 +316,7 @@ pub(crate) struct Batch {
 impl Batch {
     pub(crate) fn new(view: StoreView) -> Self {
         let (position, kept) = (view.position.clone(), view.kept.clone());
-        Self { view, changes: BTreeMap::new(), position, kept, command: 0..0, given_up: None }
+        Self { view, changes: BTreeMap::new(), merged: None, position, kept, command: 0..0, given_up: None }
     }
 
     /// The leader of this term had led for so long when it proposed the next command.
@@ -327,6 +357,14 @@ impl Batch {
         if self.command.contains(&bytes.as_ptr().addr()) { Bytes::copy_from_slice(&bytes) } else { bytes }
     }
 
+    /// No more entries are applied. If the changes are many, adds them to a copy of the active layer here, so that publishing takes no time.
+    pub(crate) fn finish(&mut self) {
+        if self.changes.len() > ROWS_FEW {
+            let merged = self.merged.insert(self.view.active.clone());
+            std::mem::take(&mut self.changes).into_iter().for_each(|(key, value)| merged.set(key, value));
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         self.view.check()
     }
@@ -344,7 +382,7 @@ impl Batch {
 impl StateRef for Batch {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         match self.changes.get(&*stored(key)) {
-            Some(change) => change.clone(),
+            Some(change) => self.view.metered(key, change.clone()),
             None => self.view.get(key),
         }
     }
@@ -366,11 +404,15 @@ impl StateMut for Batch {
             Cow::Owned(key) => key.into(),
         };
         let value = self.apart(value);
+        if let Some(meter) = self.view.meter {
+            meter(&key, Some(value.clone()));
+        }
         self.changes.insert(key, Some(value));
     }
 
     fn delete(&mut self, key: &[u8]) {
         self.position.digest.changed(key, None);
+        self.view.metered(key, None);
         self.changes.insert(Bytes::copy_from_slice(&stored(key)), None);
     }
 
@@ -403,14 +445,20 @@ pub(crate) struct Layers {
 }
 
 impl Layers {
-    pub(crate) fn new(generation: u64, base: BaseView, durable: Position, fault: Fault) -> Self {
+    pub(crate) fn new(
+        generation: u64,
+        base: BaseView,
+        durable: Position,
+        fault: Fault,
+        meter: Option<RowMeter>,
+    ) -> Self {
         let stored = Kept::read(&base).unwrap_or_else(|error| {
             fault.set(error);
             Kept::default()
         });
         let (active, frozen, position) = (Layer::default(), Layer::default(), durable.clone());
         let kept = stored.clone().at(&position);
-        let newest = StoreView { active, frozen, base, position, kept, fault };
+        let newest = StoreView { active, frozen, base, position, kept, fault, meter };
         Self { newest, frozen_to: None, durable, stored, generation }
     }
 
@@ -432,14 +480,17 @@ impl Layers {
         self.newest.active.bytes + self.newest.frozen.bytes
     }
 
-    /// Makes a batch visible. It may have begun before a commit: it has only the changes of its entries, and no layer.
-    pub(crate) fn publish(&mut self, batch: Batch) {
-        let Batch { view, changes, position, kept, .. } = batch;
+    /// Makes a batch visible, and returns the active layer if it replaces that. The batch may have begun before a commit, so its frozen layer and
+    /// its base are not used. Nothing else changes the active layer while entries are applied.
+    pub(crate) fn publish(&mut self, batch: Batch) -> Option<Layer> {
+        let Batch { view, changes, merged, position, kept, .. } = batch;
         drop(view);
         for (key, value) in changes {
+            self.newest.metered(&key, None);
             self.newest.active.set(key, value);
         }
         (self.newest.position, self.newest.kept) = (position, kept);
+        merged.map(|merged| std::mem::replace(&mut self.newest.active, merged))
     }
 
     /// Freezes (D, X]; `None` if that is nothing. While a frozen layer waits for its commit, that one is returned

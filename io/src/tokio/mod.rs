@@ -5,6 +5,7 @@
     reason = "this is the one place that touches the real world; see clippy.toml"
 )]
 
+mod consensus_thread;
 mod disk;
 mod net;
 mod protect;
@@ -22,13 +23,13 @@ pub use stream::{PeerRead, PeerWrite};
 pub(crate) use disk::warn_if_open;
 pub(crate) use protect::Protection;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io;
 use std::thread;
 
-use futures_channel::oneshot;
-use futures_util::future::{FutureExt, Shared};
+use ::tokio::runtime::Handle;
+use ::tokio::task::JoinSet;
 
+use self::consensus_thread::ConsensusThread;
 use crate::platform::Platform;
 
 /// tokio, files, TCP.
@@ -36,7 +37,7 @@ use crate::platform::Platform;
 pub struct TokioPlatform {
     disk: RealDisk,
     net: TcpNet,
-    home: Option<HostRuntime>,
+    home: Option<ConsensusThread>,
 }
 
 impl TokioPlatform {
@@ -46,55 +47,13 @@ impl TokioPlatform {
     }
 }
 
-/// The runtime that a node was started in.
-#[derive(Clone, Debug)]
-struct HostRuntime {
-    runtime: ::tokio::runtime::Handle,
-    has_ended: Arc<AtomicBool>,
-    /// Completes when the runtime has ended.
-    ended: Shared<oneshot::Receiver<()>>,
-    /// Ends the task that waits for the end of the runtime.
-    _used: Arc<oneshot::Sender<()>>,
-}
-
-impl HostRuntime {
-    fn of(runtime: ::tokio::runtime::Handle) -> Self {
-        let has_ended = Arc::new(AtomicBool::new(false));
-        let (used, unused) = oneshot::channel::<()>();
-        let (alive, ended) = oneshot::channel();
-        let dropped = Dropped { has_ended: Some(has_ended.clone()), _alive: alive };
-        drop(runtime.spawn(async move {
-            // Whole: a part of it would not be dropped with the task.
-            let mut dropped = dropped;
-            let _ = unused.await;
-            dropped.has_ended = None;
-        }));
-        Self { runtime, has_ended, ended: ended.shared(), _used: Arc::new(used) }
-    }
-}
-
-/// Says so when its task is dropped before it has ended, which only the end of a runtime does.
-struct Dropped {
-    has_ended: Option<Arc<AtomicBool>>,
-    /// Dropped after it.
-    _alive: oneshot::Sender<()>,
-}
-
-impl Drop for Dropped {
-    fn drop(&mut self) {
-        if let Some(has_ended) = &self.has_ended {
-            has_ended.store(true, Ordering::Release);
-        }
-    }
-}
-
 impl Platform for TokioPlatform {
     type Runtime = TokioRuntime;
     type Disk = RealDisk;
     type Net = TcpNet;
 
-    fn here(self) -> Self {
-        Self { home: ::tokio::runtime::Handle::try_current().ok().map(HostRuntime::of), ..self }
+    fn here(self) -> io::Result<Self> {
+        Ok(Self { home: Handle::try_current().ok().map(ConsensusThread::start).transpose()?, ..self })
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -102,20 +61,32 @@ impl Platform for TokioPlatform {
             Some(home) if !self.has_ended() => drop(home.runtime.spawn(task)),
             _ => {
                 // Without a runtime no task can run, and none waits.
-                if let Ok(here) = ::tokio::runtime::Handle::try_current() {
+                if let Ok(here) = Handle::try_current() {
                     drop(here.spawn(task));
                 }
             }
         }
     }
 
+    async fn on_host<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
+        let Some(home) = &self.home else { return Some(task.await) };
+        // A set cancels its tasks when it is dropped.
+        let mut tasks = JoinSet::new();
+        tasks.spawn_on(task, &home.host);
+        tasks.join_next().await?.ok()
+    }
+
+    async fn yield_now() {
+        ::tokio::task::yield_now().await;
+    }
+
     fn has_ended(&self) -> bool {
-        self.home.as_ref().is_some_and(|home| home.has_ended.load(Ordering::Acquire))
+        self.home.as_ref().is_some_and(ConsensusThread::has_ended)
     }
 
     async fn ended(&self) {
         match &self.home {
-            Some(home) => drop(home.ended.clone().await),
+            Some(home) => home.ended().await,
             None => std::future::pending().await,
         }
     }

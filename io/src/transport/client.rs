@@ -131,7 +131,7 @@ impl<P: Platform> Peers<P> {
     /// A new client. Dials no peer yet.
     pub fn new(platform: P, identity: Identity, config: TransportConfig) -> Self {
         let (names, slots, hints, stopped) =
-            (Names::new(platform.net().clone()), Mutex::default(), Mutex::default(), Arc::default());
+            (Names::new(platform.clone()), Mutex::default(), Mutex::default(), Arc::default());
         Self(Arc::new(Inner { platform, names, identity, config, slots, hints, stopped }))
     }
 

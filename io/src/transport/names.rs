@@ -10,7 +10,6 @@ use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant};
 
 use super::config::ms;
-use super::queue::detach;
 use crate::jobs::lock;
 use crate::net::Net;
 use crate::platform::{Moment, Platform};
@@ -33,7 +32,7 @@ type Found = Result<Vec<String>, String>;
 pub(super) struct Names<P: Platform>(Arc<Shared<P>>);
 
 struct Shared<P: Platform> {
-    net: P::Net,
+    platform: P,
     names: Mutex<BTreeMap<String, Name<Moment<P>>>>,
 }
 
@@ -67,8 +66,8 @@ impl<P: Platform> fmt::Debug for Names<P> {
 }
 
 impl<P: Platform> Names<P> {
-    pub(super) fn new(net: P::Net) -> Self {
-        Self(Arc::new(Shared { net, names: Mutex::default() }))
+    pub(super) fn new(platform: P) -> Self {
+        Self(Arc::new(Shared { platform, names: Mutex::default() }))
     }
 
     /// The addresses of `addr` (`host:port`). If the look-up takes long, the last known ones; without any, it waits for the
@@ -128,8 +127,8 @@ impl<P: Platform> Names<P> {
             now
         };
         let (names, addr) = (self.clone(), addr.to_owned());
-        detach::<P::Runtime>(async move {
-            let found = match P::Runtime::timeout(ms(GIVE_UP_MS), names.0.net.look_up(&addr)).await {
+        self.0.platform.spawn(async move {
+            let found = match P::Runtime::timeout(ms(GIVE_UP_MS), names.0.platform.net().look_up(&addr)).await {
                 Ok(Ok(found)) if found.is_empty() => Err("this name has no address".to_owned()),
                 Ok(found) => found.map_err(|error| error.to_string()),
                 Err(_) => Err("no name server answers".to_owned()),

@@ -37,7 +37,7 @@ pub(crate) struct Reads<P: Platform> {
 
 impl<P: Platform> Node<P> {
     /// Runs a query that may take long, such as one over many keys, on a thread for such work. [`View::query`] would run it on the caller's
-    /// thread, where other requests and the heartbeats of this node may wait for it.
+    /// thread, where other tasks wait for it.
     ///
     /// ```
     /// # use quorate::{Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut};

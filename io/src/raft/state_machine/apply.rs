@@ -38,7 +38,9 @@ impl<P: Platform> StateMachineStore<P> {
             let mut entries = entries.into_iter();
             while entries.len() > 0 {
                 let store = self.clone();
+                *lock(&self.inner.applying_since) = Some(Moment::<P>::now());
                 let applied = self.inner.applier.run(move |_| store.apply_some(entries)).await;
+                *lock(&self.inner.applying_since) = None;
                 let Unpublished { batch, answers, rest } = applied.map_err(StoreError::from)??;
                 entries = rest;
                 self.publish(batch, answers);
@@ -50,14 +52,16 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// Makes a batch visible, then answers its proposers.
     fn publish(&self, batch: Batch, answers: Answers<P::Runtime>) {
-        {
+        let replaced = {
             let mut layers = lock(&self.inner.layers);
-            layers.publish(batch);
+            let replaced = layers.publish(batch);
             // Whoever sees that an entry is applied can rely on it that a response to an own write is there.
             if let Some(own_writes) = &self.inner.owner.own_writes {
                 own_writes.applied(answers.own_writes);
             }
-        }
+            replaced
+        };
+        replaced.into_iter().for_each(|layer| self.discard(layer));
         self.update_applied();
         self.update_pressure();
         *lock(&self.inner.next_deadline) = answers.next_deadline;
@@ -83,6 +87,7 @@ impl<P: Platform> StateMachineStore<P> {
         let context = context(batch.position_mut().applied.unwrap_or_default(), &mut batch);
         let next_deadline = self.guarded(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
         batch.check()?;
+        batch.finish();
         self.inner.meters.applies.record(begun.elapsed());
         Ok(Unpublished { batch, answers: Answers { proposed_here, own_writes, next_deadline }, rest: entries })
     }

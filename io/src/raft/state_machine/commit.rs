@@ -72,6 +72,10 @@ impl<P: Platform> StateMachineStore<P> {
         self.inner.durable.clone().wait_until(|durable| *durable >= upto).await.map_err(|_| StoreError::Stopped)?;
         let begun = Moment::<P>::now();
         let base = match (&self.inner.location, &freeze.base) {
+            (_, BaseView::Memory(map)) if freeze.layer.is_large() => {
+                let (map, layer) = (map.clone(), freeze.layer.clone());
+                BaseView::Memory(self.inner.applier.run(move |_| memory::merge(map, &layer)).await?)
+            }
             (_, BaseView::Memory(map)) => BaseView::Memory(memory::merge(map.clone(), &freeze.layer)),
             (Location::Dir(home), BaseView::Redb(_)) => match self.commit_to(home, &freeze, when_full).await? {
                 Some(base) => base,
@@ -80,6 +84,7 @@ impl<P: Platform> StateMachineStore<P> {
             (Location::Memory, BaseView::Redb(_)) => return Err(StoreError::Stopped),
         };
         lock(&self.inner.layers).committed(&freeze, base);
+        self.discard(freeze.layer);
         self.update_pressure();
         self.inner.meters.commits.record(begun.elapsed());
         tracing::info!(upto = upto.map(|id| id.to_string()), "made a snapshot");

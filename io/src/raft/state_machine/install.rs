@@ -76,8 +76,10 @@ impl<P: Platform> StateMachineStore<P> {
         let upto = position.applied.map(|id| id.to_string());
         self.inner.feature_level.fetch_max(position.membership.membership.feature_level(), Ordering::AcqRel);
         // It reads the base, so not under the lock.
-        let layers = Layers::new(generation, base, position, self.inner.fault.clone());
-        *lock(&self.inner.layers) = layers;
+        let layers = Layers::new(generation, base, position, self.inner.fault.clone(), P::ROW_METER);
+        let replaced = std::mem::replace(&mut *lock(&self.inner.layers), layers);
+        // Not under the lock.
+        drop(replaced);
         // The digests were of another state.
         lock(&self.inner.digests).clear();
         self.update_applied();

@@ -66,7 +66,7 @@ impl<P: Platform> OpenedStore<P> {
         let fault = Fault::default();
         let position = Position::from(manifest);
         check_version(&*machine, &position)?;
-        let layers = Layers::new(generation, base, position, fault.clone());
+        let layers = Layers::new(generation, base, position, fault.clone(), P::ROW_METER);
         Ok(Self { layers, location, dirty_bytes_max, machine, durable, applier, fault })
     }
 
@@ -100,6 +100,7 @@ impl<P: Platform> OpenedStore<P> {
                 digests: Mutex::default(),
                 feature_level,
                 next_deadline: Mutex::default(),
+                applying_since: Mutex::default(),
                 meters: Meters::default(),
                 fault,
             }),

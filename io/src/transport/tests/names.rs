@@ -77,7 +77,7 @@ fn a_slow_look_up_goes_on_and_the_last_good_answer_is_kept() {
 fn a_stuck_look_up_does_not_delay_a_caller_once_dns_has_recovered() {
     run(async {
         let net = MemoryNet::new();
-        let names = Names::<TestPlatform>::new(net.clone());
+        let names = Names::new(TestPlatform(net.clone()));
         net.name("slow:1", Name(10 * SECONDS, vec!["b:1"]));
         let mut found = Box::pin(names.look_up("slow:1"));
         assert!(TokioRuntime::timeout(Duration::from_millis(500), &mut found).await.is_err());
@@ -91,7 +91,7 @@ fn a_stuck_look_up_does_not_delay_a_caller_once_dns_has_recovered() {
 fn a_late_result_does_not_replace_that_of_a_later_look_up() {
     run(async {
         let (net, takes) = (MemoryNet::new(), Duration::from_secs(3));
-        let names = Names::<TestPlatform>::new(net.clone());
+        let names = Names::new(TestPlatform(net.clone()));
         net.name("moved:1", Name(takes, vec!["old:1"]));
         assert!(TokioRuntime::timeout(Duration::from_millis(50), names.look_up("moved:1")).await.is_err());
         net.name("moved:1", Name(QUICK, vec!["new:1"]));

@@ -1,0 +1,84 @@
+//! The thread on which a node's own tasks run: consensus, connections to peers, timers. Neither a request handler nor a program that blocks its
+//! own runtime can delay a heartbeat there.
+//!
+//! The thread ends with the runtime in which the node was started, the *host*, or when the node is gone.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+
+use ::tokio::runtime::{Builder, Handle};
+use futures_channel::oneshot;
+use futures_util::future::{FutureExt, Shared};
+use tracing::dispatcher;
+use tracing::subscriber::NoSubscriber;
+
+/// See the module. Clones are the same.
+#[derive(Clone, Debug)]
+pub(super) struct ConsensusThread {
+    pub(super) runtime: Handle,
+    pub(super) host: Handle,
+    has_ended: Arc<AtomicBool>,
+    /// Completes when the host has ended, and all tasks of the node with it.
+    ended: Shared<oneshot::Receiver<()>>,
+    /// Ends the thread with the last clone.
+    _used: Arc<oneshot::Sender<()>>,
+}
+
+impl ConsensusThread {
+    pub(super) fn start(host: Handle) -> io::Result<Self> {
+        let (stop, stopped) = oneshot::channel::<()>();
+        let (built, runtime) = std::sync::mpsc::sync_channel(1);
+        // A subscriber that the program has set for its own thread only also gets the node's log.
+        let log = dispatcher::get_default(|log| (!log.is::<NoSubscriber>()).then(|| log.clone()));
+        let thread = thread::Builder::new().name("consensus".to_owned()).spawn(move || {
+            let _log = log.as_ref().map(dispatcher::set_default);
+            match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => {
+                    let _ = built.send(Ok(runtime.handle().clone()));
+                    let _ = runtime.block_on(stopped);
+                }
+                Err(error) => drop(built.send(Err(error))),
+            }
+        })?;
+        let runtime = runtime.recv().map_err(io::Error::other)??;
+        let has_ended = Arc::new(AtomicBool::new(false));
+        let ((used, unused), (alive, ended)) = (oneshot::channel::<()>(), oneshot::channel());
+        let guard = Guard { thread: Some(thread), stop: Some(stop), has_ended: has_ended.clone(), _alive: alive };
+        drop(host.spawn(async move {
+            // Whole: a part of it would not be dropped with the task.
+            let mut guard = guard;
+            let _ = unused.await;
+            guard.thread = None;
+        }));
+        Ok(Self { runtime, host, has_ended, ended: ended.shared(), _used: Arc::new(used) })
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
+    }
+
+    pub(super) async fn ended(&self) {
+        let _ = self.ended.clone().await;
+    }
+}
+
+/// Lives in a task of the host, and stops the thread when that task ends.
+struct Guard {
+    /// `None` if the node is gone. Otherwise the host is ending, and waits until the node's tasks have released their files.
+    thread: Option<JoinHandle<()>>,
+    stop: Option<oneshot::Sender<()>>,
+    has_ended: Arc<AtomicBool>,
+    _alive: oneshot::Sender<()>,
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        self.has_ended.store(true, Ordering::Release);
+        self.stop = None;
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
