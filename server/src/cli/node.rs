@@ -125,6 +125,12 @@ pub(crate) struct CommonArgs {
           value_parser = clap::value_parser!(u64).range(32..=1_048_576))]
     reserve_mib: u64,
 
+    /// Memory that the node may use, in MiB: caches, requests, responses, watchers and connections get shares of it
+    /// [default: the limit of its cgroup, or else half of the host's memory]
+    #[arg(long, env = "QUORATE_MEMORY_LIMIT_MIB", value_name = "MIB",
+          value_parser = clap::value_parser!(u64).range(crate::memory::LIMIT_MIB_MIN..=16_777_216))]
+    memory_limit_mib: Option<u64>,
+
     /// Interval of the leader's heartbeats, in milliseconds
     #[arg(long, env = "QUORATE_HEARTBEAT_MS", value_name = "MS", default_value_t = 40,
           value_parser = clap::value_parser!(u64).range(1..=60_000))]
@@ -230,6 +236,7 @@ impl CommonArgs {
             force_new_cluster: place.force_new_cluster,
             unused_dir: None,
             reserve_bytes: self.reserve_mib << 20,
+            memory_limit_bytes: self.memory_limit_mib.map(|mib| mib << 20),
             timing,
             log_level: self.log_level,
             log_format: self.log_format,

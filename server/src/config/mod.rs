@@ -18,6 +18,7 @@ pub use self::dialect::{Dialect, Settings};
 pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
 pub(crate) use self::security::{ListenerTls, Security};
 use crate::address::Address;
+use crate::memory;
 use crate::service::{Options, RootPassword};
 use crate::url::Url;
 
@@ -100,6 +101,8 @@ pub struct ServerConfig {
     /// The data directory that a node in memory does not use.
     pub(crate) unused_dir: Option<PathBuf>,
     pub(crate) reserve_bytes: u64,
+    /// `None`: what the host gives.
+    pub(crate) memory_limit_bytes: Option<u64>,
     pub(crate) timing: Timing,
     pub(crate) log_level: LogLevel,
     pub(crate) log_format: LogFormat,
@@ -122,6 +125,11 @@ impl ServerConfig {
     pub(crate) fn tells_loopback(&self) -> Option<&Address> {
         let is_hidden = self.peer_advertise.iter().all(Address::is_loopback);
         self.peer_advertise.first().filter(|_| is_hidden && self.peer_listen.iter().any(Address::is_wildcard))
+    }
+
+    /// The memory that this node may use.
+    pub(crate) fn memory_limit(&self) -> u64 {
+        self.memory_limit_bytes.unwrap_or_else(memory::default_limit)
     }
 
     /// What messages call the settings of this node.
@@ -190,6 +198,7 @@ impl ServerConfig {
         config.force_new_cluster = self.force_new_cluster;
         config.reserve_bytes = self.reserve_bytes;
         config.timing = self.timing;
+        memory::Shares::of(self.memory_limit()).fit(&mut config);
         config
     }
 }

@@ -14,10 +14,10 @@ use quorate::Bytes;
 use quorate_kv::json::{Objects, Value};
 use tonic::{Code, Status};
 
-use super::method::{Answer, Calls, Encoded, Head, Messages, Method};
+use super::method::{Calls, Encoded, Format, Head, Messages, Method};
 
 pub(super) async fn serve(method: Arc<Method>, request: Request) -> Response {
-    answer(&method, request).await.map_or_else(|status| refusal(&status), |body| json(StatusCode::OK, body))
+    answer(&method, request).await.unwrap_or_else(|status| refusal(&status))
 }
 
 /// The answer to a path that is not there.
@@ -25,9 +25,9 @@ pub(super) async fn unknown() -> Response {
     refusal(&Status::not_found("Not Found"))
 }
 
-async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
+async fn answer(method: &Method, request: Request) -> Result<Response, Status> {
     let (head, body) = request.into_parts();
-    let head = Head::of(&head);
+    let head = Head::of(&head, if matches!(method.calls, Calls::Unary(_)) { Format::Json } else { Format::JsonLine });
     // base64 makes four bytes of three.
     let bytes_max = method.bytes_max.saturating_add(method.bytes_max / 3);
     // Room for a body is reserved by what it announces.
@@ -43,7 +43,7 @@ async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
                 while requests.read().await? {}
                 Ok(first)
             };
-            Ok(call(head, Box::pin(request)).await?.to_json().into())
+            Ok(call(head, Box::pin(request)).await?.respond(|text| json(StatusCode::OK, text.into())))
         }
         Calls::Streaming(call) => {
             let (give, given) = oneshot::channel::<Messages<Encoded>>();
@@ -55,7 +55,7 @@ async fn answer(method: &Method, request: Request) -> Result<Body, Status> {
                 Ok(requests.next().await?.map(|request| (request, requests)))
             });
             drop(give.send(stream::iter([Ok(first)]).chain(others).boxed()));
-            Ok(lines(answers))
+            Ok(json(StatusCode::OK, lines(answers)))
         }
     }
 }
@@ -106,12 +106,12 @@ impl Requests {
 }
 
 /// Some clients expect exactly one line in each chunk. An error is the last line.
-fn lines(answers: Messages<Box<dyn Answer>>) -> Body {
+fn lines(answers: Messages<Bytes>) -> Body {
     let lines = stream::unfold(Some(answers), |answers| async move {
         let mut answers = answers?;
         Some(match answers.next().await? {
-            Ok(answer) => (format!("{{\"result\":{}}}\n", answer.to_json()), Some(answers)),
-            Err(status) => (last_line(&status), None),
+            Ok(line) => (line, Some(answers)),
+            Err(status) => (last_line(&status).into(), None),
         })
     });
     Body::from_stream(lines.map(Ok::<_, Infallible>))

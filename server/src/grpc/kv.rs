@@ -20,7 +20,7 @@ pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
         .unary("DeleteRange", &["kv/deleterange"], Right::Permission, |store, request| async move {
             store.delete_range(request).await
         })
-        .unary("Txn", &["kv/txn"], Right::Permission, |store, request| async move { store.txn(request).await })
+        .unary("Txn", &["kv/txn"], Right::Permission, |store, request| async move { store.txn_reserved(request).await })
         .unary(
             "Compact",
             &["kv/compaction"],

@@ -10,7 +10,8 @@ use super::messages::{
 };
 use super::method::{Messages, Metadata};
 use super::routes::Routes;
-use crate::service::{Error, Right, Store};
+use crate::memory::Reserved;
+use crate::service::{Error, Remaining, Right, Store};
 
 /// So many renewals become one write at most.
 const TOGETHER_MAX: usize = 1_000;
@@ -29,9 +30,11 @@ pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
             |store, LeaseId { id }| async move { Ok(HeaderOnly { header: Some(store.revoke(id).await?) }) },
         )
         .unary("LeaseLeases", &["lease/leases", "kv/lease/leases"], Right::Permission, |store, Empty {}| async move {
-            let (header, ids) = store.leases().await?;
-            let leases = ids.into_iter().map(|id| LeaseId { id }).collect();
-            Ok(LeaseLeasesResponse { header: Some(header), leases })
+            let listed = |(header, ids): (_, Vec<_>)| LeaseLeasesResponse {
+                header: Some(header),
+                leases: ids.into_iter().map(|id| LeaseId { id }).collect(),
+            };
+            Ok(store.leases().await?.map(listed))
         })
         .unary("LeaseTimeToLive", &["lease/timetolive", "kv/lease/timetolive"], Right::Permission, time_to_live)
         .streaming("LeaseKeepAlive", &["lease/keepalive"], Right::Permission, keep_alive)
@@ -40,12 +43,12 @@ pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
 async fn time_to_live<P: Platform>(
     store: Store<P>,
     LeaseTimeToLiveRequest { id, keys }: LeaseTimeToLiveRequest,
-) -> Result<LeaseTimeToLiveResponse, Error> {
-    let remaining = store.remaining(id, keys).await?;
-    let (ttl, granted_ttl) = remaining
-        .lease
-        .map_or((-1, 0), |(lease, left)| (i64::try_from(left.as_secs()).unwrap_or(i64::MAX), lease.ttl_s));
-    Ok(LeaseTimeToLiveResponse { header: Some(remaining.header), id, ttl, granted_ttl, keys: remaining.keys })
+) -> Result<Reserved<LeaseTimeToLiveResponse>, Error> {
+    Ok(store.remaining(id, keys).await?.map(|Remaining { header, lease, keys }| {
+        let (ttl, granted_ttl) =
+            lease.map_or((-1, 0), |(lease, left)| (i64::try_from(left.as_secs()).unwrap_or(i64::MAX), lease.ttl_s));
+        LeaseTimeToLiveResponse { header: Some(header), id, ttl, granted_ttl, keys }
+    }))
 }
 
 /// Renews leases in the order of the requests. All that have come meanwhile are renewed together: a client has one stream for thousands of leases.

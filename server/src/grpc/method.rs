@@ -6,11 +6,18 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use prost::Message;
 use quorate::Bytes;
+use quorate::inside::Platform;
+use quorate_kv::api::TxnRequest;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
+use crate::memory::Reserved;
 use crate::origin::Origin;
-use crate::service::{Credentials, Denial, Error};
+use crate::service::{Credentials, Denial, Error, Payload, json_structure_bytes};
+
+/// What a condition or an operation of a transaction takes in memory, with its copy and its response.
+const TXN_PART_BYTES: usize = 768;
+const STREAMED_STRUCTURE_BYTES: usize = 64 << 10;
 
 /// One request as it came.
 pub(super) enum Encoded {
@@ -19,6 +26,23 @@ pub(super) enum Encoded {
 }
 
 impl Encoded {
+    /// About the memory that it takes when it is decoded, beside itself.
+    pub(super) fn decoded_bytes(&self, is_txn: bool) -> usize {
+        match self {
+            Self::Protobuf(bytes) if is_txn => TxnRequest::count_parts(bytes) * TXN_PART_BYTES,
+            Self::Protobuf(_) => 0,
+            Self::Json(text) => 2 * text.len() + json_structure_bytes(text),
+        }
+    }
+
+    /// Decodes a request of a stream. None of those has many parts.
+    pub(super) fn decode_small<Q: Message + Json + Default>(self) -> Result<Q, Status> {
+        if matches!(&self, Self::Json(text) if json_structure_bytes(text) > STREAMED_STRUCTURE_BYTES) {
+            return Err(Status::invalid_argument("the request has too many objects or list items for this method"));
+        }
+        self.decode()
+    }
+
     pub(super) fn decode<Q: Message + Json + Default>(self) -> Result<Q, Status> {
         match self {
             Self::Protobuf(bytes) => Q::decode(bytes)
@@ -28,26 +52,43 @@ impl Encoded {
     }
 }
 
-/// One answer, which can be sent in either way.
-pub(super) trait Answer: Send {
-    /// With what gRPC has before it: a byte that says that it is not compressed, and its length.
-    fn append_protobuf(&self, out: &mut Vec<u8>) -> Result<(), Status>;
-    fn to_json(&self) -> String;
+/// How a call encodes its responses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// With what gRPC has before each: a byte that says that it is not compressed, and its length.
+    Protobuf,
+    Json,
+    /// One of a stream of the gateway.
+    JsonLine,
 }
 
-impl<A: Message + Json> Answer for A {
-    fn append_protobuf(&self, out: &mut Vec<u8>) -> Result<(), Status> {
-        let len = u32::try_from(self.encoded_len())
-            .map_err(|_| Status::resource_exhausted("the answer has more than 4 GiB: read it in pages"))?;
-        out.reserve(5 + len as usize);
-        out.push(0);
-        out.extend(len.to_be_bytes());
-        self.encode_raw(out);
-        Ok(())
+impl Format {
+    pub(super) async fn encode<P: Platform>(
+        self,
+        response: Reserved<impl Message + Json + 'static>,
+    ) -> Result<Payload, Status> {
+        let payload =
+            Payload::encode::<P, _>(response, Message::encoded_len, move |response, out| self.append(response, out))
+                .await?;
+        match self == Self::Protobuf && u32::try_from(payload.bytes.len()).is_err() {
+            true => Err(Status::resource_exhausted("the response has more than 4 GiB: read it in pages")),
+            false => Ok(payload),
+        }
     }
 
-    fn to_json(&self) -> String {
-        json::text(self)
+    fn append(self, response: &(impl Message + Json), mut out: Vec<u8>) -> Vec<u8> {
+        if self == Self::Protobuf {
+            let len = response.encoded_len();
+            out.reserve(5 + len);
+            out.push(0);
+            out.extend(u32::try_from(len).unwrap_or(u32::MAX).to_be_bytes());
+            response.encode_raw(&mut out);
+            return out;
+        }
+        let (before, after) = if self == Self::JsonLine { ("{\"result\":", "}\n") } else { ("", "") };
+        let mut text = String::from_utf8(out).unwrap_or_default() + before;
+        response.write(&[], &mut text);
+        (text + after).into_bytes()
     }
 }
 
@@ -65,12 +106,13 @@ pub(super) struct Head {
     pub(super) metadata: Metadata,
     pub(super) credentials: Option<Credentials>,
     pub(super) origin: Origin,
+    pub(super) format: Format,
 }
 
 impl Head {
-    pub(super) fn of(head: &Parts) -> Self {
+    pub(super) fn of(head: &Parts, format: Format) -> Self {
         let origin = head.extensions.get().cloned().unwrap_or_default();
-        Self { metadata: Metadata::of(head), credentials: Credentials::of(&head.headers), origin }
+        Self { metadata: Metadata::of(head), credentials: Credentials::of(&head.headers), origin, format }
     }
 }
 
@@ -98,8 +140,8 @@ type Call<Q, A> = Box<dyn Fn(Head, Q) -> BoxFuture<'static, Result<A, Status>> +
 
 /// A call is admitted before any of its requests is read.
 pub(super) enum Calls {
-    Unary(Call<Unread, Box<dyn Answer>>),
-    Streaming(Call<Messages<Encoded>, Messages<Box<dyn Answer>>>),
+    Unary(Call<Unread, Payload>),
+    Streaming(Call<Messages<Encoded>, Messages<Bytes>>),
 }
 
 pub(super) struct Method {

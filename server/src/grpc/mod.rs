@@ -35,7 +35,7 @@ use quorate::inside::Platform;
 
 use self::routes::Routes;
 use crate::config::ETCD_VERSION;
-use crate::service::Store;
+use crate::service::{Budgets, Store};
 
 const STORAGE_VERSION: &str = "3.6.0";
 
@@ -61,6 +61,12 @@ const STORAGE_VERSION: &str = "3.6.0";
 /// ```
 pub fn etcd<P: Platform>(node: Node<P>) -> Router {
     routes(Store::new(node))
+}
+
+/// As [`etcd`], with other budgets.
+#[doc(hidden)]
+pub fn etcd_within<P: Platform>(node: Node<P>, budgets: Budgets) -> Router {
+    routes(Store::within(node, budgets))
 }
 
 /// Adds the nodes for which etcd's `MemberAdd` has reserved an id, whenever `node` leads, until it stops. A program that serves [`etcd`] or

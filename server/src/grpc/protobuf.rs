@@ -16,22 +16,17 @@ use hyper::body::Frame;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
-use super::method::{Answer, Calls, Encoded, Head, Messages, Method};
+use super::method::{Calls, Encoded, Format, Head, Messages, Method};
 
 /// Answers that are ready are sent together, up to about so many bytes.
 const TOGETHER_BYTES: usize = 32 << 10;
+/// Longer than what a watch reads at once. A shorter message that waited behind others would not be counted.
+const ALONE_BYTES: usize = 4 << 20;
 /// What a call has for its requests at first. Most are short.
 const BUFFER_BYTES: usize = 512;
 
 pub(super) async fn serve(method: Arc<Method>, request: Request) -> Response {
-    match call(&method, request).await {
-        Ok(answers) => {
-            let mut response = Response::new(Body::new(answers));
-            response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-            response
-        }
-        Err(status) => status.into_http(),
-    }
+    call(&method, request).await.unwrap_or_else(Status::into_http)
 }
 
 /// The answer to a method that is not there. Clients try some.
@@ -39,15 +34,14 @@ pub(super) async fn unknown(request: Request) -> Response {
     Status::unimplemented(format!("unknown method {}", request.uri().path())).into_http()
 }
 
-async fn call(method: &Method, request: Request) -> Result<Answers, Status> {
+async fn call(method: &Method, request: Request) -> Result<Response, Status> {
     if request.headers().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
         return Err(Status::unimplemented("grpc: requests cannot be compressed"));
     }
     let (head, body) = request.into_parts();
-    let head = Head::of(&head);
+    let head = Head::of(&head, Format::Protobuf);
     let mut requests = Streaming::new_request(Undecoded, body, None, Some(method.bytes_max)).map_err(as_in_go);
-    let mut answers = Answers { ready: Vec::new(), others: None, end: Some(Ok(())) };
-    match &method.calls {
+    Ok(match &method.calls {
         Calls::Unary(call) => {
             let request = async move {
                 match (requests.try_next().await?, requests.try_next().await?) {
@@ -55,11 +49,16 @@ async fn call(method: &Method, request: Request) -> Result<Answers, Status> {
                     _ => Err(Status::internal("grpc: this method takes exactly one request")),
                 }
             };
-            call(head, Box::pin(request)).await?.append_protobuf(&mut answers.ready)?;
+            call(head, Box::pin(request)).await?.respond(|only| respond(Some(only), None))
         }
-        Calls::Streaming(call) => answers.others = Some(call(head, requests.boxed()).await?),
-    }
-    Ok(answers)
+        Calls::Streaming(call) => respond(None, Some(call(head, requests.boxed()).await?)),
+    })
+}
+
+fn respond(alone: Option<Bytes>, others: Option<Messages<Bytes>>) -> Response {
+    let mut response = Response::new(Body::new(Answers { alone, others, end: Some(Ok(())) }));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
 }
 
 /// tonic has another code for a message that is too long.
@@ -74,9 +73,10 @@ fn as_in_go(status: Status) -> Status {
 
 /// The body of a response: messages, then the status as trailers.
 struct Answers {
-    ready: Vec<u8>,
+    /// The next message, which is sent without a copy.
+    alone: Option<Bytes>,
     /// `None` after their end.
-    others: Option<Messages<Box<dyn Answer>>>,
+    others: Option<Messages<Bytes>>,
     /// `None` once it was sent.
     end: Option<Result<(), Status>>,
 }
@@ -87,17 +87,21 @@ impl HttpBody for Answers {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let this = self.get_mut();
-        while this.ready.len() < TOGETHER_BYTES
+        let mut together = Vec::new();
+        while this.alone.is_none()
+            && together.len() < TOGETHER_BYTES
             && let Some(Poll::Ready(next)) = this.others.as_mut().map(|others| others.poll_next_unpin(cx))
         {
-            match next.map(|answer| answer?.append_protobuf(&mut this.ready)) {
-                Some(Ok(())) => {}
+            match next {
+                // It keeps its reservation until it is sent.
+                Some(Ok(long)) if long.len() >= ALONE_BYTES => this.alone = Some(long),
+                Some(Ok(short)) => together.extend_from_slice(&short),
                 Some(Err(status)) => (this.others, this.end) = (None, Some(Err(status))),
                 None => this.others = None,
             }
         }
-        if !this.ready.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut this.ready).into()))));
+        if let Some(ready) = (!together.is_empty()).then(|| together.into()).or_else(|| this.alone.take()) {
+            return Poll::Ready(Some(Ok(Frame::data(ready))));
         }
         if this.others.is_some() {
             return Poll::Pending;

@@ -13,9 +13,10 @@ use quorate::inside::Platform;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
-use super::method::{Answer, Calls, Encoded, Head, Messages, Metadata, Method, Unread};
+use super::method::{Calls, Encoded, Head, Messages, Metadata, Method, Unread};
 use super::status::no_leader;
 use super::{gateway, protobuf};
+use crate::memory::Reserved;
 use crate::service::{Error, Part, Right, Store};
 
 /// So much longer than the longest write a request may be: as etcd has it.
@@ -40,6 +41,23 @@ pub(super) trait Typed: Message + Json + Default + 'static {}
 
 impl<T: Message + Json + Default + 'static> Typed for T {}
 
+/// What a method returns: a response, with the memory that is reserved for it if it may be large.
+pub(super) trait Reply: Send + 'static {
+    fn reserved(self) -> Reserved<impl Typed>;
+}
+
+impl<T: Typed> Reply for T {
+    fn reserved(self) -> Reserved<impl Typed> {
+        Reserved::<T>::from(self)
+    }
+}
+
+impl<T: Typed> Reply for Reserved<T> {
+    fn reserved(self) -> Reserved<impl Typed> {
+        self
+    }
+}
+
 /// The routes so far. Each method has a `name` in the service that was begun last, `paths` below `/v3/`, and the `right` that it needs.
 pub(super) struct Routes<P: Platform> {
     store: Store<P>,
@@ -57,7 +75,7 @@ impl<P: Platform> Routes<P> {
     }
 
     /// A method with one request and one answer.
-    pub(super) fn unary<Q: Typed, A: Typed, F>(
+    pub(super) fn unary<Q: Typed, A: Reply, F>(
         self,
         name: &str,
         paths: &[&str],
@@ -67,18 +85,22 @@ impl<P: Platform> Routes<P> {
     where
         F: Future<Output = Result<A, Error>> + Send + 'static,
     {
-        let gate = self.gate(name, right);
+        let (gate, is_txn) = (self.gate(name, right), name == "Txn");
         let call = move |head: Head, request: Unread| {
-            let (gate, metadata) = (gate.clone(), head.metadata);
+            let (gate, metadata, format) = (gate.clone(), head.metadata, head.format);
             let answered = async move {
                 let store = gate.pass(head).await?;
-                let request: Q = request.await?.decode()?;
+                let encoded = request.await?;
+                let Reserved { value: request, memory } =
+                    store.decode(encoded.decoded_bytes(is_txn), || encoded.decode::<Q>()).await?;
+                // Other requests are small once they are decoded, and some wait for hours.
+                let (request, _memory) = (request?, memory.filter(|_| is_txn));
                 let entry = gate.is_audited().then(|| store.audit_begin(&gate.name, &json::text(&request)));
                 let answered = answer(store, request).await;
                 if let Some(entry) = entry {
                     entry.end(answered.as_ref().err().map(ToString::to_string));
                 }
-                answered.map(untyped).map_err(|error| metadata.status(error))
+                format.encode::<P>(answered.map_err(|error| metadata.status(error))?.reserved()).await
             };
             answered.boxed()
         };
@@ -86,7 +108,7 @@ impl<P: Platform> Routes<P> {
     }
 
     /// A method with one request and a stream of answers.
-    pub(super) fn answers<Q: Typed, A: Typed, S>(
+    pub(super) fn answers<Q: Typed, A: Reply, S>(
         self,
         name: &str,
         paths: &[&str],
@@ -103,7 +125,7 @@ impl<P: Platform> Routes<P> {
     }
 
     /// A method with a stream of requests and a stream of answers.
-    pub(super) fn streaming<Q: Typed, A: Typed, S>(
+    pub(super) fn streaming<Q: Typed, A: Reply, S>(
         self,
         name: &str,
         paths: &[&str],
@@ -115,13 +137,14 @@ impl<P: Platform> Routes<P> {
     {
         let gate = self.gate(name, right);
         let call = move |head: Head, requests: Messages<Encoded>| {
-            let (gate, requests) = (gate.clone(), requests.map(|request| request?.decode()).boxed());
+            let (gate, requests) = (gate.clone(), requests.map(|request| request?.decode_small()).boxed());
             let answers = async move {
-                let (metadata, store) = (head.metadata, gate.pass(head).await?);
+                let (metadata, format, store) = (head.metadata, head.format, gate.pass(head).await?);
                 if gate.is_audited() {
                     store.audit_begin(&gate.name, "").end(None);
                 }
-                Ok(answer(store, metadata, requests).map_ok(untyped).boxed())
+                let encode = move |reply: A| async move { Ok(format.encode::<P>(reply.reserved()).await?.bytes) };
+                Ok(answer(store, metadata, requests).and_then(encode).boxed())
             };
             answers.boxed()
         };
@@ -159,10 +182,6 @@ fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: Method) ->
     router.route(grpc_path, post(move |request| protobuf::serve(method, request)))
 }
 
-fn untyped(answer: impl Typed) -> Box<dyn Answer> {
-    Box::new(answer)
-}
-
 /// What every call has to pass.
 struct Gate<P: Platform> {
     store: Store<P>,
@@ -172,7 +191,7 @@ struct Gate<P: Platform> {
 }
 
 impl<P: Platform> Gate<P> {
-    async fn pass(&self, Head { metadata, credentials, origin }: Head) -> Result<Store<P>, Status> {
+    async fn pass(&self, Head { metadata, credentials, origin, .. }: Head) -> Result<Store<P>, Status> {
         let node = self.store.node();
         if metadata.needs_leader && !node.is_led() {
             let _timer = self.store.timer(Part::Leader);

@@ -33,6 +33,9 @@ impl From<Error> for Status {
                 (Code::Unavailable, "request timed out, possibly due to previous leader failure".to_owned())
             }
             Error::NotApplied(reason) => (Code::Unavailable, reason.to_string()),
+            Error::ResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
+                (Code::ResourceExhausted, error.to_string())
+            }
             Error::NotReady(why) => (Code::Unavailable, why.clone()),
             Error::Unsupported(why) => (Code::Unimplemented, (*why).to_owned()),
             Error::Broken(why) => (Code::Internal, why.clone()),
@@ -76,7 +79,7 @@ fn code_of_rejection(why: Rejection) -> Code {
 fn code_of(denial: Denial) -> Code {
     match denial {
         Denial::BadUrls | Denial::WrongPassword | Denial::BadHash => Code::InvalidArgument,
-        Denial::TooManyLogins => Code::ResourceExhausted,
+        Denial::TooManyLogins | Denial::TooManyWatchers => Code::ResourceExhausted,
         Denial::MemberNotFound | Denial::UnknownService => Code::NotFound,
         Denial::Unhealthy => Code::Unavailable,
         Denial::SessionExpired | Denial::NotElected | Denial::NobodyElected | Denial::NoLeaderKey => Code::Unknown,

@@ -1,6 +1,6 @@
 //! The service `Watch`. One stream of a client has many watchers; their answers come in order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
@@ -8,7 +8,6 @@ use openraft_rt::{AsyncRuntime, Instant, Select3};
 use prost::Message;
 use quorate::Bytes;
 use quorate::inside::{Moment, Platform};
-use quorate_kv::access::Barred;
 use quorate_kv::api::{Event, ResponseHeader};
 use quorate_kv::{Refusal, Span};
 use tonic::Status;
@@ -17,7 +16,8 @@ use super::messages::{WatchCreate, WatchKind, WatchRequest, WatchResponse};
 use super::method::{Messages, Metadata};
 use super::routes::Routes;
 use super::status::no_leader;
-use crate::service::{Call, Error, Progress, Right, Store, Watch, Watched, Watcher};
+use crate::memory::Reserved;
+use crate::service::{Call, Denial, Error, Progress, Right, Store, Watch, Watched, Watcher};
 
 /// A stream checks no more often whether one of its clients has to hear that nothing happened.
 const LOOKS_EVERY_MIN: Duration = Duration::from_millis(10);
@@ -36,12 +36,12 @@ struct Session<P: Platform> {
     watch: Watch<P>,
     requests: Messages<WatchRequest>,
     /// What is to be sent.
-    ready: VecDeque<WatchResponse>,
+    ready: VecDeque<Reserved<WatchResponse>>,
     wants_progress: bool,
     /// Watchers that are told when nothing has happened for long, each with the checks since then.
     notified: BTreeMap<i64, u32>,
     /// Watchers whose long answers are sent in fragments.
-    fragmented: Vec<i64>,
+    fragmented: BTreeSet<i64>,
     needs_leader: bool,
     /// When it looks for quiet watchers next.
     looks_at: Moment<P>,
@@ -52,7 +52,7 @@ fn serve<P: Platform>(
     store: Store<P>,
     metadata: Metadata,
     requests: Messages<WatchRequest>,
-) -> impl Stream<Item = Result<WatchResponse, Status>> + Send {
+) -> impl Stream<Item = Result<Reserved<WatchResponse>, Status>> + Send {
     let looks_every = (store.options().progress_every / PROGRESS_AFTER).max(LOOKS_EVERY_MIN);
     let session = Session {
         watch: Watch::new(store),
@@ -62,7 +62,7 @@ fn serve<P: Platform>(
         ready: VecDeque::new(),
         wants_progress: false,
         notified: BTreeMap::new(),
-        fragmented: Vec::new(),
+        fragmented: BTreeSet::new(),
         looks_at: Moment::<P>::now() + looks_every,
         looks_every,
     };
@@ -70,69 +70,90 @@ fn serve<P: Platform>(
 }
 
 impl<P: Platform> Session<P> {
-    async fn next(&mut self) -> Result<WatchResponse, Status> {
+    async fn next(&mut self) -> Result<Reserved<WatchResponse>, Status> {
         loop {
             if let Some(response) = self.ready.pop_front() {
                 return Ok(response);
             }
-            if self.wants_progress {
-                self.tell_progress().await?;
-                continue;
+            // Clients join fragments only if no other response comes between them.
+            if self.watch.is_urgent() {
+                self.tell_news().await?;
+            } else {
+                self.wait().await?;
             }
-            let looks = P::Runtime::sleep_until(self.looks_at);
-            match P::Runtime::select3(self.requests.try_next(), self.watch.called(self.needs_leader), looks).await {
-                Select3::First(request) => match request?.and_then(|request| request.kind) {
-                    Some(WatchKind::Create(create)) => self.create(create).await?,
-                    Some(WatchKind::Cancel(cancel)) => self.cancel(cancel.watch_id),
-                    Some(WatchKind::Progress(_)) => self.wants_progress = true,
-                    None => {}
-                },
-                Select3::Second(Call::Events) => self.tell_news().await?,
-                Select3::Second(Call::NoLeader) => return Err(no_leader()),
-                // The client goes on at another node, from where it is.
-                Select3::Second(Call::Ended) => return Err(Status::unavailable("etcdserver: server stopped")),
-                Select3::Third(()) => {
-                    self.looks_at = Moment::<P>::now() + self.looks_every;
-                    self.tell_quiet_ones().await?;
-                }
+            if self.wants_progress && !self.watch.is_urgent() {
+                self.tell_progress().await?;
             }
         }
     }
 
+    /// Does what comes first.
+    async fn wait(&mut self) -> Result<(), Status> {
+        let looks = P::Runtime::sleep_until(self.looks_at);
+        match P::Runtime::select3(self.requests.try_next(), looks, self.watch.called(self.needs_leader)).await {
+            Select3::First(request) => match request?.and_then(|request| request.kind) {
+                Some(WatchKind::Create(create)) => self.create(create).await?,
+                Some(WatchKind::Cancel(cancel)) => self.cancel(cancel.watch_id),
+                Some(WatchKind::Progress(_)) => {
+                    self.wants_progress = true;
+                    self.watch.forget_progress();
+                }
+                None => {}
+            },
+            Select3::Second(()) => {
+                self.looks_at = Moment::<P>::now() + self.looks_every;
+                self.tell_quiet_ones().await?;
+            }
+            Select3::Third(Call::Events) => self.tell_news().await?,
+            Select3::Third(Call::NoLeader) => return Err(no_leader()),
+            // The client goes on at another node, from where it is.
+            Select3::Third(Call::Ended) => return Err(Status::unavailable("etcdserver: server stopped")),
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, response: WatchResponse) {
+        self.ready.push_back(response.into());
+    }
+
     async fn tell_news(&mut self) -> Result<(), Status> {
-        for watched in self.watch.news().await? {
-            match watched {
-                Watched::Events { id, header, events } => {
-                    self.notified.entry(id).and_modify(|quiet| *quiet = 0);
-                    let response =
-                        WatchResponse { header: Some(header), watch_id: id, events, ..WatchResponse::default() };
-                    match self.fragmented.contains(&id) {
-                        true => self.ready.extend(fragments(response, FRAGMENT_BYTES)),
-                        false => self.ready.push_back(response),
-                    }
-                }
-                Watched::Compacted { id, begins } => {
-                    self.forget(id);
-                    self.ready.push_back(WatchResponse {
-                        header: Some(ResponseHeader { revision: 0, ..self.watch.header() }),
-                        watch_id: id,
-                        canceled: true,
-                        compact_revision: begins.cast_signed(),
-                        ..WatchResponse::default()
-                    });
-                }
-                Watched::Barred { id, why } => {
-                    self.forget(id);
-                    let (header, cancel_reason) = (Some(self.watch.header()), reason(why));
-                    self.ready.push_back(WatchResponse {
-                        header,
-                        watch_id: id,
-                        canceled: true,
-                        cancel_reason,
-                        ..WatchResponse::default()
-                    });
+        match self.watch.next().await? {
+            Some(Watched::Events { id, header, events, is_fragment }) => {
+                self.notified.entry(id).and_modify(|quiet| *quiet = 0);
+                let response = events.map(|events| WatchResponse {
+                    header: Some(header),
+                    watch_id: id,
+                    events,
+                    fragment: is_fragment,
+                    ..WatchResponse::default()
+                });
+                match self.fragmented.contains(&id) {
+                    true => fragments(response.value, FRAGMENT_BYTES).into_iter().for_each(|part| self.send(part)),
+                    false => self.ready.push_back(response),
                 }
             }
+            Some(Watched::Compacted { id, begins }) => {
+                self.forget(id);
+                self.send(WatchResponse {
+                    header: Some(ResponseHeader { revision: 0, ..self.watch.header() }),
+                    watch_id: id,
+                    canceled: true,
+                    compact_revision: begins.cast_signed(),
+                    ..WatchResponse::default()
+                });
+            }
+            Some(Watched::Ended { id, why }) => {
+                self.forget(id);
+                let (header, cancel_reason) = (Some(self.watch.header()), reason(why));
+                self.send(WatchResponse {
+                    header,
+                    watch_id: id,
+                    canceled: true,
+                    cancel_reason,
+                    ..WatchResponse::default()
+                });
+            }
+            None => {}
         }
         Ok(())
     }
@@ -141,11 +162,10 @@ impl<P: Platform> Session<P> {
     async fn tell_progress(&mut self) -> Result<(), Status> {
         let progress = self.watch.progress().await?;
         if let Progress::All(header) = progress {
-            let header = Some(header);
-            self.ready.push_back(WatchResponse { header, watch_id: NO_WATCHER, ..WatchResponse::default() });
+            self.send(WatchResponse { header: Some(header), watch_id: NO_WATCHER, ..WatchResponse::default() });
         }
         self.wants_progress = progress == Progress::Behind;
-        if self.wants_progress { self.tell_news().await } else { Ok(()) }
+        Ok(())
     }
 
     async fn create(&mut self, create: WatchCreate) -> Result<(), Status> {
@@ -168,26 +188,30 @@ impl<P: Platform> Session<P> {
             wants_puts: !create.filters.contains(&0),
             wants_deletes: !create.filters.contains(&1),
             prev_kv: create.prev_kv,
+            takes_fragments: create.fragment,
         };
         let id = if create.watch_id == 0 { self.watch.new_id() } else { create.watch_id };
         let header = match self.watch.add(id, watcher).await {
-            Err(Error::Barred(why)) => return self.refuse(reason(why)).await,
+            Err(
+                why @ (Error::Barred(_) | Error::Refused(Refusal::KeyTooLong) | Error::Denied(Denial::TooManyWatchers)),
+            ) => return self.refuse(reason(why)).await,
             added => Some(added?),
         };
         if create.progress_notify {
             self.notified.insert(id, 0);
         }
         if create.fragment {
-            self.fragmented.push(id);
+            self.fragmented.insert(id);
         }
-        self.ready.push_back(WatchResponse { header, watch_id: id, created: true, ..WatchResponse::default() });
+        self.send(WatchResponse { header, watch_id: id, created: true, ..WatchResponse::default() });
         Ok(())
     }
 
     /// A watcher is not made. The stream goes on.
     async fn refuse(&mut self, cancel_reason: String) -> Result<(), Status> {
-        self.ready.push_back(WatchResponse {
-            header: Some(self.watch.now().await?),
+        let header = Some(self.watch.now().await?);
+        self.send(WatchResponse {
+            header,
             watch_id: NO_WATCHER,
             created: true,
             canceled: true,
@@ -200,14 +224,14 @@ impl<P: Platform> Session<P> {
     /// A watcher has ended.
     fn forget(&mut self, id: i64) {
         self.notified.remove(&id);
-        self.fragmented.retain(|one| *one != id);
+        self.fragmented.remove(&id);
     }
 
     fn cancel(&mut self, id: i64) {
         self.forget(id);
         if self.watch.remove(id) {
             let header = Some(self.watch.header());
-            self.ready.push_back(WatchResponse { header, watch_id: id, canceled: true, ..WatchResponse::default() });
+            self.send(WatchResponse { header, watch_id: id, canceled: true, ..WatchResponse::default() });
         }
     }
 
@@ -217,42 +241,42 @@ impl<P: Platform> Session<P> {
         if self.notified.values().all(|quiet| *quiet < PROGRESS_AFTER) {
             return Ok(());
         }
+        self.watch.forget_progress();
         let (Progress::All(header) | Progress::Begun(header)) = self.watch.progress().await? else { return Ok(()) };
         for (id, quiet) in &mut self.notified {
-            if *quiet < PROGRESS_AFTER || !self.watch.has_begun(*id, header.revision.unsigned_abs()) {
+            if *quiet < PROGRESS_AFTER || !self.watch.has_begun(*id) {
                 continue;
             }
             *quiet = 0;
             let header = Some(header);
-            self.ready.push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() });
+            self.ready.push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() }.into());
         }
         Ok(())
     }
 }
 
 /// As Go prints a status. Its client compares this text, and logs in again.
-fn reason(why: Barred) -> String {
-    let status = Status::from(Error::from(why));
+fn reason(why: Error) -> String {
+    let status = Status::from(why);
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
 /// Cuts an answer into parts of about this many bytes; each but the last says that it is not complete.
-fn fragments(response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
-    let part = |events: Vec<Event>| WatchResponse { events, fragment: true, ..response.clone() };
+fn fragments(mut response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
     if response.encoded_len() < bytes_max {
         return vec![response];
     }
-    let (mut parts, mut events, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for event in response.events.iter().cloned() {
+    let (mut parts, mut events, mut bytes) = (Vec::new(), Vec::<Event>::new(), 0);
+    for event in std::mem::take(&mut response.events) {
         let len = event.encoded_len();
         if bytes + len >= bytes_max && !events.is_empty() {
-            parts.push(part(std::mem::take(&mut events)));
+            parts.push(WatchResponse { events: std::mem::take(&mut events), fragment: true, ..response.clone() });
             bytes = 0;
         }
         bytes += len;
         events.push(event);
     }
-    parts.push(WatchResponse { fragment: false, ..part(events) });
+    parts.push(WatchResponse { events, ..response });
     parts
 }
 

@@ -13,7 +13,6 @@ use axum::{BoxError, Error, Router};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming, SizeHint};
-use tower::Service;
 
 use super::account::{Claim, SMALL_BYTES, Use};
 use super::call::{Call, Interface};
@@ -22,6 +21,7 @@ use super::hosts::Hosts;
 use super::metered::{Claimed, Metered};
 use crate::recorder::body_arrived;
 use crate::rest::problem::Unread;
+use crate::service::IsReserved;
 
 /// Returns the answer of the router, or an error if a browser may not send the request, or if too much memory is in use.
 pub(super) async fn answer(
@@ -43,10 +43,10 @@ pub(super) async fn answer(
             tokio::select! {
                 biased;
                 () = interrupted => call.refusal(Unread::Stopping),
-                response = router.call(request) => response?,
+                response = call.route(&mut router, request) => response,
             }
         }
-        Ok(()) => router.call(request).await?,
+        Ok(()) => call.route(&mut router, request).await,
         Err(problem) => {
             drop(request);
             call.problem(problem)
@@ -91,7 +91,9 @@ fn leaving(connection: &Arc<Connection>, call: Call, response: Response) -> (Res
             response.map(|body| Body::new(Leaving { body: Some(body), connection: connection.clone(), call }));
         return (response, if call.lasts { Phase::Following } else { Phase::Streaming });
     };
-    let counted = if call.interface == Interface::Gateway && bytes > SMALL_BYTES {
+    let counted = if response.extensions().get::<IsReserved>().is_some() {
+        Some(response)
+    } else if call.interface == Interface::Gateway && bytes > SMALL_BYTES {
         connection.account().claim(Use::Answers, bytes).map(|claim| {
             let claim = Arc::new(claim);
             let count = move |frame: Frame<Bytes>| frame.map_data(|bytes| Counted::bytes(bytes, claim.clone()));
@@ -186,7 +188,7 @@ struct Leaving {
 impl Leaving {
     fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, Error> {
         let bytes = frame.data_ref().map_or(0, Bytes::len);
-        if bytes <= SMALL_BYTES {
+        if bytes <= SMALL_BYTES || self.call.renews {
             return Ok(frame);
         }
         match self.connection.account().overdraw(bytes) {

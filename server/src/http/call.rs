@@ -1,11 +1,16 @@
 //! What the head of a request says about how long it may last, and about the errors that its client understands.
 
-use axum::BoxError;
+use std::panic::AssertUnwindSafe;
+
+use axum::body::Body;
 use axum::http::{Method, Request, header};
 use axum::response::{IntoResponse, Response};
+use axum::{BoxError, Router};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use hyper::body::Frame;
 use tonic::Status;
+use tower::Service;
 
 use crate::grpc::gateway;
 use crate::rest::problem::{Kind, Outcome, Problem, Unread};
@@ -13,6 +18,8 @@ use crate::rest::watch::Format;
 
 const UNSENT: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
                       read again later, or at another node";
+
+const PANICKED: &str = "etcdserver: the request failed with an internal error, and a write may have been applied; the node's log has the cause";
 
 /// The interface that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +38,8 @@ pub(crate) struct Call {
     pub(super) lasts: bool,
     /// Whether its body is a series of messages, which may stay open while answers flow.
     pub(super) is_duplex: bool,
+    /// Whether it renews leases. It must go on while memory for responses is short.
+    pub(super) renews: bool,
     /// Whether its method says that it changes nothing.
     pub(super) reads: bool,
     /// For a watch of the REST API: how its answer is written.
@@ -42,7 +51,14 @@ impl Call {
         if request.method() != Method::POST {
             let reads = matches!(*request.method(), Method::GET | Method::HEAD);
             let watch = (reads && request.uri().path() == "/watch").then(|| Format::of(request.headers()));
-            return Self { interface: Interface::Rest, lasts: watch.is_some(), is_duplex: false, reads, watch };
+            return Self {
+                interface: Interface::Rest,
+                lasts: watch.is_some(),
+                is_duplex: false,
+                renews: false,
+                reads,
+                watch,
+            };
         }
         let (path, headers) = (request.uri().path(), request.headers());
         let method = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
@@ -62,7 +78,8 @@ impl Call {
             "/grpc.health.v1.Health/Watch" => (true, false),
             _ => (path.starts_with("/locks/"), false),
         };
-        Self { interface, lasts, is_duplex, reads: false, watch: None }
+        let renews = matches!(method.unwrap_or(path), "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive");
+        Self { interface, lasts, is_duplex, renews, reads: false, watch: None }
     }
 
     /// The answer after which a client of etcd tries again, or at another node; `None` for other clients.
@@ -72,6 +89,19 @@ impl Call {
             Interface::Grpc => Some(Status::unavailable(message).into_http()),
             Interface::Gateway => Some(gateway::refusal(&Status::unavailable(message))),
         }
+    }
+
+    /// The router's response. If a handler panics, the client gets an error: it would take a reset for a request that never arrived, and retry.
+    pub(super) fn route(self, router: &mut Router, request: Request<Body>) -> impl Future<Output = Response> + use<> {
+        AssertUnwindSafe(router.call(request)).catch_unwind().map(move |response| match (response, self.interface) {
+            (Ok(Ok(response)), _) => response,
+            (Err(_), Interface::Grpc) => Status::internal(PANICKED).into_http(),
+            (Err(_), Interface::Gateway) => gateway::refusal(&Status::internal(PANICKED)),
+            (Err(_), Interface::Rest) => {
+                let problem = Problem::new(Kind::Internal, PANICKED.trim_start_matches("etcdserver: "));
+                if self.reads { problem } else { problem.with_outcome(Outcome::Unknown) }.into_response()
+            }
+        })
     }
 
     /// An answer in the place of the router's.

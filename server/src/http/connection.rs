@@ -14,7 +14,7 @@ use futures_util::task::AtomicWaker;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
-use super::account::{Account, Held};
+use super::account::{Account, Totals};
 use super::socket::Socket;
 use super::source::Source;
 use crate::recorder::Visitor;
@@ -125,7 +125,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(all: Arc<Held>, source: Arc<Source>) -> Self {
+    pub(super) fn new(all: Arc<Totals>, source: Arc<Source>) -> Self {
         Self {
             phase: AtomicU8::new(Phase::Idle as u8),
             waited: AtomicU32::default(),

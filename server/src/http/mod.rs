@@ -52,6 +52,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::account::Totals;
 pub(crate) use self::call::Call;
 use self::connection::{Connection, Instruction, Stream};
 pub(crate) use self::handshake::Tls;
@@ -60,11 +61,14 @@ pub(crate) use self::hosts::{Authentication, Hosts};
 use self::malformed::BUFFER_BYTES_MAX;
 use self::places::{Place, Places};
 use self::socket::Socket;
+use crate::memory::Shares;
 use crate::origin::Origin;
 use crate::recorder::{Recorder, Visit};
 
 /// Most clients at a time, even if the process may open more files.
 const CONNECTIONS_MAX: u64 = 10_000;
+/// What the buffers of a connection count against the memory limit.
+const CONNECTION_BYTES: usize = 48 << 10;
 /// Open files that are not for clients: segments of the log, stores, peers.
 const FILES_KEPT: u64 = 512;
 /// Time between two checks of all connections. [`Connection`] counts these checks as seconds.
@@ -90,8 +94,9 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// Asks for as many open files as [`CONNECTIONS_MAX`] clients need, and makes room for as many clients as it gets.
-    pub(crate) fn new(hosts: Hosts, recorder: Arc<Recorder>) -> Arc<Self> {
+    /// Asks for as many open files as [`CONNECTIONS_MAX`] clients need, and makes room for as many clients as it gets files
+    /// and memory for.
+    pub(crate) fn new(hosts: Hosts, recorder: Arc<Recorder>, memory: Shares) -> Arc<Self> {
         let wanted = CONNECTIONS_MAX + FILES_KEPT;
         let limit = getrlimit(Resource::Nofile);
         let attainable = limit.maximum.unwrap_or(wanted).min(wanted);
@@ -100,11 +105,12 @@ impl Clients {
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(attainable), maximum: limit.maximum });
         }
         let files = getrlimit(Resource::Nofile).current.unwrap_or(wanted);
-        Self::with_places(places_of(files) as usize, hosts, recorder)
+        let places = (places_of(files) as usize).min(memory.connections / CONNECTION_BYTES);
+        Self::with_places(Places::new(places, Totals::new(memory)), hosts, recorder)
     }
 
-    fn with_places(places: usize, hosts: Hosts, recorder: Arc<Recorder>) -> Arc<Self> {
-        Arc::new(Self { places: Places::new(places), handshakes: Handshakes::new(), hosts, recorder })
+    fn with_places(places: Arc<Places>, hosts: Hosts, recorder: Arc<Recorder>) -> Arc<Self> {
+        Arc::new(Self { places, handshakes: Handshakes::new(), hosts, recorder })
     }
 
     /// Checks all connections, again and again. Time in which the process itself does not run is not counted.

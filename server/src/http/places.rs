@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::account::Held;
+use super::account::Totals;
 use super::connection::{Connection, Instruction};
 use super::source::Sources;
 
@@ -35,7 +35,7 @@ pub(super) struct Places {
     /// The spare ones, too.
     free: Arc<Semaphore>,
     /// The sum of all accounts.
-    pub(super) held: Arc<Held>,
+    pub(super) totals: Arc<Totals>,
     connections: Mutex<BTreeMap<Key, Arc<Connection>>>,
     /// Those that the last search has found, the next one last.
     next_to_leave: Mutex<Vec<Key>>,
@@ -44,11 +44,11 @@ pub(super) struct Places {
 }
 
 impl Places {
-    pub(super) fn new(count: usize) -> Arc<Self> {
+    pub(super) fn new(count: usize, totals: Totals) -> Arc<Self> {
         Arc::new(Self {
             count,
             free: Arc::new(Semaphore::new(count + (count / 8).clamp(1, SPARE_MAX))),
-            held: Arc::default(),
+            totals: Arc::new(totals),
             connections: Mutex::default(),
             next_to_leave: Mutex::default(),
             sources: Sources::default(),
@@ -68,7 +68,7 @@ impl Places {
             self.connections().values().for_each(|connection| connection.hurry());
             self.displace();
         };
-        let connection = Arc::new(Connection::new(self.held.clone(), self.sources.enter(address.ip())));
+        let connection = Arc::new(Connection::new(self.totals.clone(), self.sources.enter(address.ip())));
         let key = (listener, self.number());
         self.connections().insert(key, connection.clone());
         Place { places: self.clone(), key, address, connection, _permit: permit }

@@ -94,7 +94,11 @@ impl Pass {
         let all =
             RangeRequest { key: "\0".into(), range_end: "\0".into(), count_only: true, ..RangeRequest::default() };
         let keys = quorate_kv::range(state, &all).ok()?.count.unsigned_abs();
-        let leases = quorate_kv::leases(state).len() as u64;
+        let mut leases = 0;
+        quorate_kv::each_lease(state, 0, &mut |_| {
+            leases += 1;
+            true
+        });
         Some(Self { keys, leases, applied, took: begun.elapsed() })
     }
 

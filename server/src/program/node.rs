@@ -37,7 +37,7 @@ fn run(config: &ServerConfig) -> Result<(), (String, u8)> {
     runtime.block_on(crate::serve::serve(config)).map_err(|error| (error.to_string(), error.exit_code()))
 }
 
-/// One core is left for the disk threads and the kernel's part of the network. When all cores are busy, moving a task from one
+/// One core is left for consensus, the disk threads and the kernel's part of the network. When all cores are busy, moving a task from one
 /// worker to another costs more than it gains.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).max(1)

@@ -2,7 +2,6 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use quorate::Node;
 use quorate::inside::Platform;
@@ -21,16 +20,11 @@ pub(crate) struct Api<P: Platform> {
 pub(crate) struct ApiState<P: Platform> {
     pub(crate) node: Node<P>,
     pub(crate) limits: Limits,
-    /// Whether this process has answered a linearizable read. If so, it has caught up with the others.
-    pub(crate) caught_up: AtomicBool,
 }
 
 impl<P: Platform> Api<P> {
     pub(crate) fn new(store: Store<P>, limits: Limits) -> Self {
-        Self {
-            shared: Arc::new(ApiState { node: store.node().clone(), limits, caught_up: AtomicBool::new(false) }),
-            store,
-        }
+        Self { shared: Arc::new(ApiState { node: store.node().clone(), limits }), store }
     }
 
     pub(super) fn with(&self, store: Store<P>) -> Self {

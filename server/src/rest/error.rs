@@ -31,6 +31,9 @@ impl From<Error> for Problem {
                 "this cluster requires no login; send requests without one, or run `quorate auth enable`",
             ),
             Error::Denied(denial) => Self::new(Kind::InvalidRequest, denial.to_string()),
+            Error::ResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
+                Self::new(Kind::TooLarge, error.to_string())
+            }
             Error::NotReady(why) => Self::new(Kind::NotReady, why),
             Error::Unsupported(why) => Self::new(Kind::InvalidRequest, why),
             Error::Broken(why) => Self::new(Kind::Internal, why).with_outcome(Outcome::Unknown),
@@ -69,6 +72,7 @@ impl From<Refusal> for Problem {
                 Kind::TooLarge,
                 "the transaction reads more than 16 MiB; give its reads a limit, or read in another request",
             ),
+            Refusal::TooMuchWork => Self::new(Kind::TooLarge, refusal.to_string()),
             Refusal::TooManyOps => invalid(
                 "the transaction has too many conditions or operations; split it, or raise txn_ops_max with PUT /cluster/limits",
             ),

@@ -3,19 +3,20 @@
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
+use quorate::Bytes;
 use quorate::inside::Platform;
 use quorate_kv::{Refusal, TTL_S_MAX, TTL_S_MIN};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
 
 use super::api::Api;
 use super::item::{lease_id, lease_text};
 use super::problem::{Kind, Problem};
 use super::query::Query;
-use super::response::json;
+use super::response::{json, rendered, write_json};
 use super::write::Write;
 use crate::percent;
-use crate::service::{Error, Living};
+use crate::service::{Error, Living, Remaining};
 
 /// The longest body of a request for a lease or a lock.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
@@ -25,6 +26,20 @@ pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
 #[serde(deny_unknown_fields)]
 struct Grant {
     ttl: i64,
+}
+
+/// The response of `GET /leases/{id}`.
+#[derive(Serialize)]
+struct Shown<'a> {
+    id: String,
+    #[serde(serialize_with = "encoded")]
+    keys: &'a [Bytes],
+    remaining: u64,
+    ttl: i64,
+}
+
+fn encoded<S: Serializer>(keys: &[Bytes], json: S) -> Result<S::Ok, S::Error> {
+    json.collect_seq(keys.iter().map(|key| percent::encode(key)))
 }
 
 pub(crate) async fn grant<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
@@ -52,9 +67,14 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Res
     Query::parse(&uri, &[])?;
     let id = path_id(&uri)?;
     let found = api.store.remaining(id, true).await?;
-    let (lease, remaining) = found.lease.ok_or_else(|| Problem::lease_not_found(id))?;
-    let keys = Vec::from_iter(found.keys.iter().map(|key| percent::encode(key)));
-    Ok(json(&json!({ "id": lease_text(id), "ttl": lease.ttl_s, "remaining": remaining.as_secs(), "keys": keys })))
+    let (lease, remaining) = found.value.lease.ok_or_else(|| Problem::lease_not_found(id))?;
+    let render = move |found: &Remaining, out: &mut Vec<u8>| {
+        write_json(
+            out,
+            &Shown { id: lease_text(id), keys: &found.keys, remaining: remaining.as_secs(), ttl: lease.ttl_s },
+        );
+    };
+    Ok(rendered::<P, _>(found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
 }
 
 pub(crate) async fn renew<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {

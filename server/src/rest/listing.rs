@@ -11,14 +11,14 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use quorate::Consistency;
 use quorate::inside::Platform;
-use quorate_kv::{self as kv, Listed, Listing};
+use quorate_kv::{Listed, Listing};
 
 use super::api::Api;
 use super::item::{self, Item};
 use super::problem::{Kind, Problem};
 use super::query::Query;
 use super::read::seen;
-use super::response::document;
+use super::response::{document, len_of, rendered};
 use super::store;
 use crate::percent;
 use crate::service::{Error, Store};
@@ -41,7 +41,8 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Res
         true => pinned(&api.store, &listing, consistency).await?,
         false => unpinned(&api, &listing, consistency).await?,
     };
-    Ok(seen(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
+    let write = move |page: &Listed, out: &mut Vec<u8>| *out = render(&listing, revision, page, is_pinned);
+    Ok(seen(rendered::<P, _>(page.into(), |page| len_of(&page.kvs), write).await?, consistency, revision))
 }
 
 /// All but the limits, and whether the listing is pinned.
@@ -72,13 +73,9 @@ async fn unpinned<P: Platform>(
     consistency: Consistency,
 ) -> Result<(u64, Listed), Problem> {
     let view = api.store.read_keys(consistency, &item::span_of(&listing.prefix)).await?;
-    // Values that a page leaves out are read too, and its limit of bytes does not count them.
-    if (listing.keys_only || !listing.delimiter.is_empty()) && view.applied().is_some() {
-        let copy = listing.clone();
-        return Ok(api.store.scan(&view, move |state| copy.page(state)).await?);
-    }
-    let (revision, page) = store::query(&view, |state| (kv::revision(state), listing.page(state)))?;
-    Ok((revision, page?))
+    store::query(&view, |_| ())?;
+    let copy = listing.clone();
+    Ok(api.store.scan(&view, move |state| copy.page(state)).await?)
 }
 
 /// A page and its revision, at which further pages can be read.
@@ -139,6 +136,7 @@ impl<P: Platform> Parts<P> {
 
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
         while self.array.is_some() {
+            P::yield_now().await;
             // This node has applied the revision: it has read the first part.
             let (_, page) = pinned(&self.store, &self.listing, Consistency::Stale).await?;
             let part = self.render(Vec::new(), &page);

@@ -15,7 +15,7 @@
 //! | `POST /cluster/nodes/{name}/promote` | makes a learner a voter |
 //! | `POST /cluster/leader` | transfers the leadership |
 //! | `GET`, `PUT /cluster/history` | how far the history goes back |
-//! | `GET`, `PUT /cluster/limits` | the quota, and the longest transaction |
+//! | `GET`, `PUT /cluster/limits` | the quota, and the limits of a transaction |
 //! | `GET /cluster/snapshot?consistency=` | a backup |
 //! | `GET /cluster/slow`, `/cluster/clients` | the latest slow requests, and the loudest clients, of all members |
 //! | `GET /cluster/usage?prefix=&consistency=` | which prefixes are large, and which grow |
@@ -39,7 +39,6 @@
 mod api;
 mod auth;
 pub(crate) mod body;
-mod checks;
 mod cluster;
 pub mod dialect;
 mod error;
@@ -86,7 +85,7 @@ use self::api::Api;
 use self::problem::{Kind, Problem};
 use self::response::uncached;
 use crate::metrics::{Metrics, Paths};
-use crate::service::{Check, Right, Store};
+use crate::service::{Budgets, Check, Right, Store};
 
 /// The REST API over `node`, whose state machine is [`quorate_kv::Kv`]. It has no socket of its own, and can be a part of another router:
 ///
@@ -104,7 +103,13 @@ use crate::service::{Check, Right, Store};
 /// # }
 /// ```
 pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
-    let store = Store::new(node);
+    app_within(node, limits, Budgets::default())
+}
+
+/// As [`app`], with other budgets.
+#[doc(hidden)]
+pub fn app_within<P: Platform>(node: Node<P>, limits: Limits, budgets: Budgets) -> Router {
+    let store = Store::within(node, budgets);
     with_metrics(router(store.clone(), limits), &Metrics::new(store, None))
 }
 
@@ -135,7 +140,7 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
 }
 
 fn open_routes<P: Platform>(api: &Api<P>) -> Router {
-    let (live, ready) = (get(api.gate(Right::Open, checks::live::<P>)), get(api.gate(Right::Open, checks::ready::<P>)));
+    let (live, ready) = (get(api.gate(Right::Open, health::live::<P>)), get(api.gate(Right::Open, health::ready::<P>)));
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
@@ -143,7 +148,7 @@ fn open_routes<P: Platform>(api: &Api<P>) -> Router {
         .route("/ui/", get(ui::file))
         .route("/ui/{file}", get(ui::file))
         .route("/openapi.json", get(openapi::get))
-        .route("/healthz", get(api.gate(Right::Open, health::live::<P>)))
+        .route("/healthz", get(api.gate(Right::Open, health::alive::<P>)))
         .route("/livez", live.clone())
         .route("/livez/{check}", live)
         .route("/readyz", ready.clone())

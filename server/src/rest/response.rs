@@ -3,7 +3,12 @@
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use quorate::inside::Platform;
+use quorate_kv::api::KeyValue;
 use serde::Serialize;
+
+use crate::memory::Reserved;
+use crate::service::{Error, Payload};
 
 /// Forbids caches to keep the answer: after the next write the same request may get another one.
 pub(crate) fn uncached(mut response: Response) -> Response {
@@ -13,7 +18,31 @@ pub(crate) fn uncached(mut response: Response) -> Response {
 
 /// A success with a JSON body.
 pub(crate) fn json(body: &impl Serialize) -> Response {
-    document(serde_json::to_vec(body).expect("a response has no map with keys other than strings"))
+    let mut out = Vec::with_capacity(128);
+    write_json(&mut out, body);
+    document(out)
+}
+
+/// A success with a JSON body that may be large: `write` renders a value of about `len` bytes.
+pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
+    value: Reserved<T>,
+    len: impl FnOnce(&T) -> usize,
+    write: impl FnOnce(&T, &mut Vec<u8>) + Send + 'static,
+) -> Result<Response, Error> {
+    let encode = |value: &T, mut out| {
+        write(value, &mut out);
+        out
+    };
+    Ok(Payload::encode::<P, _>(value, len, encode).await?.respond(document))
+}
+
+pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {
+    serde_json::to_writer(out, body).expect("a response has no map with keys other than strings");
+}
+
+/// About the length of these keys as JSON.
+pub(crate) fn len_of(kvs: &[KeyValue]) -> usize {
+    kvs.iter().map(|kv| 128 + kv.key.len() + kv.value.len()).sum()
 }
 
 /// A success with a body that is already JSON.

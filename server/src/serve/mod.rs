@@ -33,6 +33,7 @@ use self::systemd::Systemd;
 use crate::address::Address;
 use crate::config::{ServerConfig, Settings};
 use crate::http::{Authentication, Clients, Hosts, Tls};
+use crate::memory::Shares;
 use crate::metrics::{CountingKv, Metrics, Paths};
 use crate::recorder::Recorder;
 use crate::rest::{dialect, router, with_metrics};
@@ -113,7 +114,9 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
     let recorder = Recorder::new(&config.name, config.slow_after);
     let authentication = Authentication::default();
     let hosts = Hosts::new(config.own_hosts(), config.allowed_hosts.clone(), authentication.clone());
-    let clients = Clients::new(hosts, recorder.clone());
+    let mut options = config.options;
+    options.budgets.memory_bytes = config.memory_limit();
+    let clients = Clients::new(hosts, recorder.clone(), Shares::of(options.budgets.memory_bytes));
     let mut watch = JoinSet::new();
     watch.spawn(clients.clone().watch());
     let settings = config.settings();
@@ -149,7 +152,7 @@ async fn run(config: &ServerConfig) -> Result<(), ServeError> {
             return failed.map_or(Ok(()), Err);
         }
     };
-    let store = Store::with(node.clone(), config.options);
+    let store = Store::with(node.clone(), options);
     store.set_witness(recorder);
     store.run_on(ThisHost::new(config, tls));
     audit.iter().for_each(|audit| store.audit_to(audit.auditor()));

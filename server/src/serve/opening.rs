@@ -13,6 +13,7 @@ use crate::config::{ServerConfig, Unused};
 /// a wrong flag, sees that it begins without data.
 pub(crate) fn announce(config: &ServerConfig) {
     let version = env!("CARGO_PKG_VERSION");
+    let memory_limit_mib = config.memory_limit() >> 20;
     match &config.storage {
         Storage::Dir(dir) => {
             let data = match has_data(dir) {
@@ -20,10 +21,16 @@ pub(crate) fn announce(config: &ServerConfig) {
                 Ok(false) => "new: this node begins with nothing",
                 Err(_) => "cannot be read",
             };
-            tracing::info!(version, name = config.name, data_dir = %shown(dir), data, "starting");
+            tracing::info!(version, name = config.name, data_dir = %shown(dir), data, memory_limit_mib, "starting");
         }
         Storage::Memory => {
-            tracing::info!(version, name = config.name, data_dir = "none: all is in memory", "starting")
+            tracing::info!(
+                version,
+                name = config.name,
+                data_dir = "none: all is in memory",
+                memory_limit_mib,
+                "starting"
+            )
         }
     }
     if let Some(dir) = config.unused_dir.as_deref().filter(|dir| has_data(dir).unwrap_or(false)) {

@@ -37,10 +37,16 @@ impl<P: Platform> Store<P> {
 
 impl<P: Platform> BackupNote<P> {
     /// The same parts, up to the first error. If all of them are taken and none is an error, the backup is noted.
-    pub(crate) fn after<T, E>(self, parts: impl Iterator<Item = Result<T, E>>) -> impl Stream<Item = Result<T, E>> {
+    /// Each is made on a thread, since it reads the disk.
+    pub(crate) fn after<T: Send + 'static, E: Send + 'static>(
+        self,
+        parts: impl Iterator<Item = Result<T, E>> + Send + 'static,
+    ) -> impl Stream<Item = Result<T, E>> {
         let parts = stream::unfold(Some((self, parts)), |sending| async move {
             let (note, mut parts) = sending?;
-            let Some(part) = parts.next() else {
+            // If this fails, the backup lacks its trailer.
+            let (part, parts) = P::Runtime::spawn_blocking(move || (parts.next(), parts)).await.ok()?;
+            let Some(part) = part else {
                 // They pin pages of the store.
                 drop(parts);
                 note.write().await;

@@ -129,7 +129,7 @@ impl<P: Platform> Store<P> {
     /// With etcd, a restart with another flag changes these.
     fn compare_settings(&self, view: &View) -> Result<(), Error> {
         if let (Some(first), (Some(settings), retention)) = (self.options.first, stored(view)?)
-            && (settings, retention) != (first.settings(), first.retention)
+            && (settings, retention) != (first.settings().with_work_max(settings.work_max), first.retention)
         {
             tracing::warn!(
                 quota_bytes = settings.quota_bytes,

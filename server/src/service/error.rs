@@ -25,6 +25,15 @@ pub(crate) enum Error {
     /// The service refused it.
     #[error(transparent)]
     Denied(#[from] Denial),
+    /// The response to a read does not fit into the memory for reads.
+    #[error("the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise --memory-limit-mib", bytes_max >> 20)]
+    ResponseTooLarge { bytes_max: usize },
+    /// A request does not fit into the memory for decoding. Nothing was changed.
+    #[error(
+        "request not applied: decoding it takes {} MiB, and this node's memory limit allows {} MiB; send fewer operations at once, or raise --memory-limit-mib",
+        bytes.div_ceil(1 << 20), bytes_max >> 20
+    )]
+    RequestTooComplex { bytes: usize, bytes_max: usize },
     /// It was not carried out: trying again is safe.
     #[error("{0}")]
     NotApplied(Reason),
@@ -105,6 +114,10 @@ pub(crate) enum Denial {
     NobodyElected,
     #[error("\"leader\" field must be provided")]
     NoLeaderKey,
+    #[error(
+        "too many watchers for this node's memory limit; cancel some, use another node, or raise --memory-limit-mib"
+    )]
+    TooManyWatchers,
     #[error("unknown service")]
     UnknownService,
 }

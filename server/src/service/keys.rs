@@ -5,7 +5,7 @@ use quorate::{Consistency, View};
 use quorate_core::StateRef;
 use quorate_kv::{Action, Command, Done, Outcome, Put, Refusal, Response, Span};
 
-use super::{Error, Once, Part, Store};
+use super::{Error, Once, Store};
 
 impl<P: Platform> Store<P> {
     /// Has a command committed, and returns what it did.
@@ -35,30 +35,29 @@ impl<P: Platform> Store<P> {
         Ok((Response { revision: header.revision.unsigned_abs(), outcome }, lease))
     }
 
-    /// Reads keys of `span` in a state that keeps its history, on another thread. Returns its revision, too.
+    /// Reads keys of `span` in a state that keeps its history. Returns its revision, too.
     pub(crate) async fn read_history<T: Send + 'static>(
         &self,
         consistency: Consistency,
         span: &Span,
-        read: impl FnOnce(&dyn StateRef) -> Result<T, Refusal> + Send + 'static,
+        read: impl Fn(&dyn StateRef) -> Result<T, Refusal> + Send + Sync + 'static,
     ) -> Result<(u64, T), Error> {
         let view = self.view(consistency).await?;
         self.rights(&view)?.read(span)?;
-        self.scan(&view, |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
+        self.scan(&view, move |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
     }
 
-    /// Reads a state on another thread. Returns its revision, too.
+    /// Reads a state, on another thread if that takes long. Returns its revision, too.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         view: &View,
-        read: impl FnOnce(&dyn StateRef) -> Result<T, Refusal> + Send + 'static,
+        read: impl Fn(&dyn StateRef) -> Result<T, Refusal> + Send + Sync + 'static,
     ) -> Result<(u64, T), Error> {
         let read = move |state: &dyn StateRef| match read(state) {
             Ok(found) => Ok((quorate_kv::revision(state), found)),
             Err(Refusal::Compacted) => Err(Error::Compacted { begins: quorate_kv::compacted(state) }),
             Err(refusal) => Err(refusal.into()),
         };
-        let _timer = self.timer(Part::Scan);
-        self.scans.query(&self.node, view, read).await?
+        self.query(view, read).await?
     }
 }

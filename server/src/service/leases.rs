@@ -1,12 +1,19 @@
-//! The leases of the store, page by page.
+//! Leases.
 
 use std::time::Duration;
 
-use quorate::Consistency;
+use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate_core::StateRef;
+use quorate::{Bytes, Consistency, StateRef, Work};
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::{Action, Done, Lease, Reserve};
+use rand::Rng;
 
-use super::{Error, Store};
+use super::{Error, Once, Store};
+use crate::memory::Reserved;
+
+/// What an id or a key in a list takes in memory, beside the key's bytes.
+const ITEM_BYTES: usize = 64;
 
 /// A lease in a list.
 pub(crate) struct Living {
@@ -15,21 +22,123 @@ pub(crate) struct Living {
     pub(crate) remaining: Duration,
 }
 
+/// A lease as clients see it.
+pub(crate) struct Remaining {
+    pub(crate) header: ResponseHeader,
+    /// The lease, and how long it still lives; `None` if there is no such lease.
+    pub(crate) lease: Option<(Lease, Duration)>,
+    pub(crate) keys: Vec<Bytes>,
+}
+
 impl<P: Platform> Store<P> {
-    /// The first leases after an id, which is compared without a sign. Also whether there are more.
+    /// Makes a lease with this id, or with a new one if it is 0. Returns its id and time to live.
+    pub(crate) async fn grant(&self, id: i64, ttl_s: i64) -> Result<(ResponseHeader, i64, i64), Error> {
+        self.grant_once(id, ttl_s, &Once::default()).await
+    }
+
+    pub(crate) async fn grant_once(
+        &self,
+        id: i64,
+        ttl_s: i64,
+        once: &Once,
+    ) -> Result<(ResponseHeader, i64, i64), Error> {
+        let id = if id == 0 { Self::new_lease_id() } else { id };
+        match self.act_once(&Action::Grant { id, ttl_s }, once, id).await? {
+            (header, Done::Ttls(ttls), id) => Ok((header, id, ttls.first().copied().unwrap_or_default())),
+            _ => Err(Error::other_answer()),
+        }
+    }
+
+    /// Two leases get the same id once in a very long time: then the second one is refused, and nothing else happens.
+    pub(super) fn new_lease_id() -> i64 {
+        (P::Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed()
+    }
+
+    /// Renews leases, and returns the time to live of each; 0 if there is no such lease.
+    pub(crate) async fn renew(&self, ids: Vec<i64>) -> Result<(ResponseHeader, Vec<i64>), Error> {
+        self.renew_once(ids, &Once::default()).await
+    }
+
+    pub(crate) async fn renew_once(&self, ids: Vec<i64>, once: &Once) -> Result<(ResponseHeader, Vec<i64>), Error> {
+        if self.may_ask() && self.node.machine_version() < quorate_kv::BOUNDED {
+            Box::pin(self.check_renewal(ids.clone())).await?;
+        }
+        match self.act_once(&Action::Renew { ids }, once, 0).await? {
+            (header, Done::Ttls(ttls), _) => Ok((header, ttls)),
+            _ => Err(Error::other_answer()),
+        }
+    }
+
+    pub(crate) async fn revoke(&self, id: i64) -> Result<ResponseHeader, Error> {
+        self.revoke_once(id, &Once::default()).await
+    }
+
+    pub(crate) async fn revoke_once(&self, id: i64, once: &Once) -> Result<ResponseHeader, Error> {
+        Ok(self.act_once(&Action::Revoke { id }, once, 0).await?.0)
+    }
+
+    /// Earlier versions of the machine let every user renew every lease.
+    async fn check_renewal(&self, ids: Vec<i64>) -> Result<(), Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        let rights = self.rights(&view)?;
+        Ok(self.query(&view, move |state| ids.iter().try_for_each(|id| rights.write_lease(state, *id))).await??)
+    }
+
+    pub(crate) async fn remaining(&self, id: i64, with_keys: bool) -> Result<Reserved<Remaining>, Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        let (now, rights, header) = (view.now(), self.rights(&view)?, self.header_of(&view)?);
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            let (mut keys, mut bytes) = (Vec::new(), 0);
+            if with_keys {
+                rights.read_lease(state, id)?;
+                quorate_kv::each_attached(state, id, &[], &mut |key| {
+                    // REST may write three characters for a byte.
+                    bytes += ITEM_BYTES + 2 * key.len();
+                    keys.push(key);
+                    reserve(bytes)
+                });
+            }
+            let lease = quorate_kv::lease(state, id).map(|lease| (lease, lease.expires.saturating_sub(now)));
+            Ok(Remaining { header, lease, keys })
+        };
+        self.query_reserving(Work::default(), &view, read).await
+    }
+
+    /// All leases. As in etcd, the caller must be permitted to read the keys of all.
+    pub(crate) async fn leases(&self) -> Result<Reserved<(ResponseHeader, Vec<i64>)>, Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        let (rights, header) = (self.rights(&view)?, self.header_of(&view)?);
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            let (mut ids, mut permitted) = (Vec::new(), Ok(()));
+            quorate_kv::each_lease(state, 0, &mut |id| {
+                permitted = rights.read_lease(state, id);
+                ids.push(id);
+                permitted.is_ok() && reserve(ids.len() * ITEM_BYTES)
+            });
+            Ok(permitted.map(|()| (header, ids))?)
+        };
+        self.query_reserving(Work::default(), &view, read).await
+    }
+
+    /// The first leases after an id, which is compared without a sign, of those whose keys the caller may read. Also whether there are more.
     pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<Living>, bool), Error> {
         let view = self.view(Consistency::Linearizable).await?;
-        self.rights(&view)?;
-        let now = view.now();
+        let (now, rights) = (view.now(), self.rights(&view)?);
         let read = move |state: &dyn StateRef| {
-            let ids = quorate_kv::leases(state);
-            let rest = &ids[ids.partition_point(|id| id.cast_unsigned() <= after.cast_unsigned())..];
-            let living = |id: &i64| {
-                let lease = quorate_kv::lease(state, *id)?;
-                Some(Living { id: *id, ttl_s: lease.ttl_s, remaining: lease.expires.saturating_sub(now) })
-            };
-            (rest.iter().take(limit).filter_map(living).collect(), rest.len() > limit)
+            let mut leases = Vec::new();
+            quorate_kv::each_lease(state, after, &mut |id| {
+                let lease = rights.read_lease(state, id).ok().and_then(|()| quorate_kv::lease(state, id));
+                leases.extend(lease.map(|lease| Living {
+                    id,
+                    ttl_s: lease.ttl_s,
+                    remaining: lease.expires.saturating_sub(now),
+                }));
+                leases.len() <= limit
+            });
+            let more = leases.len() > limit;
+            leases.truncate(limit);
+            (leases, more)
         };
-        Ok(self.scans.query(&self.node, &view, read).await?)
+        Ok(self.query(&view, read).await?)
     }
 }

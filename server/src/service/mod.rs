@@ -9,9 +9,11 @@
 mod access;
 mod alarms;
 mod backup;
+mod coding;
 mod duties;
 mod entry;
 mod error;
+mod finishing;
 mod health;
 mod host;
 mod insight;
@@ -24,8 +26,9 @@ mod options;
 mod questions;
 mod queue;
 mod scans;
-mod short_txn;
 mod sizes;
+mod turns;
+mod txn;
 mod watch;
 
 use std::ops::Deref;
@@ -34,28 +37,28 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use prost::Message as _;
 use quorate::inside::Platform;
-use quorate::{Consistency, Node, Reason, View};
+use quorate::{Consistency, Node, Reason, View, Work};
 use quorate_core::StateRef;
 use quorate_kv::api::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp,
     Response, ResponseHeader, TxnRequest, TxnResponse,
 };
-use quorate_kv::{Action, Answer, Done, Lease, Refusal, Retention, Settings, Span, Usage};
-use rand::Rng;
+use quorate_kv::{Action, Answer, Done, Reserve, Retention, Settings, Usage};
 
 pub(crate) use self::access::{Auditor, Check, Credentials, Event, NewPassword, Right, RootPassword};
+pub(crate) use self::coding::{IsReserved, Payload, json_structure_bytes};
 pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
 pub(crate) use self::host::{Host, Space, Validity};
 pub(crate) use self::insight::{
     CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, Unknown, WRITERS_KEPT, Witness, Writer,
 };
-pub(crate) use self::leases::Living;
+pub(crate) use self::leases::{Living, Remaining};
 pub(crate) use self::lock::{Bid, Tenure, Waited};
 pub(crate) use self::members::{Listed, Roster};
 pub(crate) use self::once::Once;
+pub use self::options::Budgets;
 pub(crate) use self::options::{FirstSettings, Options};
 pub(crate) use self::queue::{LOCK_TTL_S, Observer, Ticket};
 pub(crate) use self::sizes::Sizes;
@@ -64,7 +67,9 @@ pub(crate) use self::watch::{Call, Feed, Position, Progress, Watch, Watched, Wat
 use self::access::{Guard, Visitor};
 use self::insight::Insight;
 use self::scans::Scans;
+use self::turns::Turns;
 use self::watch::Hub;
+use crate::memory::{Pool, Reserved, Shares};
 
 /// Between two looks whether a compaction is complete.
 const LOOKS_EVERY: Duration = Duration::from_millis(10);
@@ -83,6 +88,9 @@ pub(crate) struct Shared<P: Platform> {
     guard: Guard<P>,
     hub: Hub,
     scans: Scans,
+    /// The memory for requests that are decoded.
+    decoding: Pool,
+    heavy_txns: Turns,
     insight: Insight<P>,
     /// This node's; 0 until its state is known to be that of this cluster.
     public_id: AtomicU64,
@@ -110,24 +118,32 @@ pub(crate) struct History {
     pub(crate) retention: Retention,
 }
 
-/// A lease as clients see it.
-pub(crate) struct Remaining {
-    pub(crate) header: ResponseHeader,
-    /// The lease, and how long it still lives; `None` if there is no such lease.
-    pub(crate) lease: Option<(Lease, Duration)>,
-    pub(crate) keys: Vec<quorate::Bytes>,
-}
-
 impl<P: Platform> Store<P> {
     pub(crate) fn new(node: Node<P>) -> Self {
-        Self::with(node, Options::default())
+        Self::within(node, Budgets::default())
+    }
+
+    pub(crate) fn within(node: Node<P>, budgets: Budgets) -> Self {
+        Self::with(node, Options { budgets, ..Options::default() })
     }
 
     pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let guard = Guard::new(options.token_idle);
-        let (host, hub, scans, insight, public_id, is_limited, settled, answered) = Default::default();
-        let shared =
-            Shared { node, options, host, guard, hub, scans, insight, public_id, is_limited, settled, answered };
+        let memory = Shares::of(options.budgets.memory_bytes);
+        let shared = Shared {
+            node,
+            options,
+            host: OnceLock::new(),
+            guard: Guard::new(options.token_idle),
+            hub: Hub::new(memory.watches),
+            scans: Scans::new(memory.reads),
+            decoding: Pool::new(memory.decoding),
+            heavy_txns: Turns::of(1),
+            insight: Insight::default(),
+            public_id: AtomicU64::default(),
+            is_limited: AtomicBool::default(),
+            settled: AtomicBool::default(),
+            answered: AtomicU64::default(),
+        };
         Self { shared: Arc::new(shared), visitor: Visitor::default() }
     }
 
@@ -200,26 +216,24 @@ impl<P: Platform> Store<P> {
         Ok(())
     }
 
-    pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
+    pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<Reserved<RangeResponse>, Error> {
         request.normalize();
         request.check()?;
         self.tell_key(&request.key);
-        let answer = |state: &dyn StateRef, request: &RangeRequest| {
-            (
-                quorate_kv::revision(state),
-                quorate_kv::check_readable(state).and_then(|()| quorate_kv::range(state, request)),
-            )
-        };
         let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
         let view = self.view(consistency).await?;
         self.rights(&view)?.read(&request.span())?;
-        let (revision, response) = if request.range_end.is_empty() {
-            view.query(|state| answer(state, &request))?
-        } else {
-            let _timer = self.timer(Part::Scan);
-            self.scans.query(&self.node, &view, move |state| answer(state, &request)).await?
+        let (header, is_one) = (self.header(0), request.range_end.is_empty() && request.revision <= 0);
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            quorate_kv::check_readable(state)?;
+            let found = quorate_kv::range_within(state, &request, reserve)?;
+            let revision = found.header.unwrap_or_default().revision;
+            Ok(RangeResponse { header: Some(ResponseHeader { revision, ..header }), ..found })
         };
-        Ok(RangeResponse { header: Some(self.header(revision)), ..response? })
+        if is_one {
+            return view.query(|state| read(state, &mut |_| true))?.map(Reserved::from);
+        }
+        Box::pin(self.query_reserving(Work::default(), &view, read)).await
     }
 
     pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
@@ -252,51 +266,6 @@ impl<P: Platform> Store<P> {
         Ok((header.unwrap_or_default(), response.ok_or_else(Error::other_answer)?))
     }
 
-    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
-        self.txn_once(request, &Once::default()).await
-    }
-
-    pub(crate) async fn txn_once(&self, mut request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
-        request.normalize();
-        match request.check() {
-            // The store may allow more. If it allows fewer, it says so itself.
-            Err(Refusal::TooManyOps) => {
-                // Decoded, it may take 64 times as much memory while it waits.
-                let encoded = std::mem::take(&mut request).encode_to_vec();
-                let ops_max = Box::pin(self.usage()).await?.settings.unwrap_or_default().txn_ops_max;
-                request = TxnRequest::decode(&encoded[..]).map_err(|_| Refusal::TooManyOps)?;
-                request.check_within(ops_max)?
-            }
-            checked => checked?,
-        }
-        self.tell_key_of(&request);
-        // Only a write can keep its answer.
-        if request.only_reads() && !once.is_named() {
-            let ranges = request.success.iter().chain(&request.failure);
-            let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
-            let all_stale = !request.success.is_empty() && ranges.into_iter().all(is_stale);
-            let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
-            self.check_txn(&view, &request)?;
-            let read = move |state: &dyn StateRef| (quorate_kv::revision(state), quorate_kv::read_txn(state, &request));
-            let _timer = self.timer(Part::Scan);
-            let (revision, response) = self.scans.query(&self.node, &view, read).await?;
-            return Ok(TxnResponse { header: Some(self.header(revision)), ..response? });
-        }
-        match self.act_once(&Action::Txn(request), once, 0).await? {
-            (header, Done::Txn(response), _) => Ok(TxnResponse { header: Some(header), ..response }),
-            (header, Done::Unanswered { succeeded }, _) => {
-                let (revision, succeeded) = (header.revision.unsigned_abs(), Some(succeeded));
-                Err(Repeat::AnswerNotKept { revision, succeeded }.into())
-            }
-            _ => Err(Error::other_answer()),
-        }
-    }
-
-    fn check_txn(&self, view: &View, txn: &TxnRequest) -> Result<(), Error> {
-        let rights = self.rights(view)?;
-        Ok(view.query(|state| rights.txn(state, txn))??)
-    }
-
     pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader, Error> {
         Ok(self.act(&Action::Compact { revision }).await?.0)
     }
@@ -313,7 +282,7 @@ impl<P: Platform> Store<P> {
         let view = self.best_view().await?;
         self.rights(&view)?.root()?;
         let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
-        let (hash, compacted) = self.scans.query(&self.node, &view, read).await?;
+        let (hash, compacted) = self.survey(&view, read).await?;
         Ok((self.header_of(&view)?, hash?, compacted))
     }
 
@@ -336,70 +305,5 @@ impl<P: Platform> Store<P> {
             begins: quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)),
             retention: Retention::read(state),
         })?)
-    }
-
-    /// Makes a lease with this id, or with a new one if it is 0. Returns its id and time to live.
-    pub(crate) async fn grant(&self, id: i64, ttl_s: i64) -> Result<(ResponseHeader, i64, i64), Error> {
-        self.grant_once(id, ttl_s, &Once::default()).await
-    }
-
-    pub(crate) async fn grant_once(
-        &self,
-        id: i64,
-        ttl_s: i64,
-        once: &Once,
-    ) -> Result<(ResponseHeader, i64, i64), Error> {
-        let id = if id == 0 { Self::new_lease_id() } else { id };
-        match self.act_once(&Action::Grant { id, ttl_s }, once, id).await? {
-            (header, Done::Ttls(ttls), id) => Ok((header, id, ttls.first().copied().unwrap_or_default())),
-            _ => Err(Error::other_answer()),
-        }
-    }
-
-    /// Two leases get the same id once in a very long time: then the second one is refused, and nothing else happens.
-    fn new_lease_id() -> i64 {
-        (P::Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed()
-    }
-
-    /// Renews leases, and returns the time to live of each; 0 if there is no such lease.
-    pub(crate) async fn renew(&self, ids: Vec<i64>) -> Result<(ResponseHeader, Vec<i64>), Error> {
-        self.renew_once(ids, &Once::default()).await
-    }
-
-    pub(crate) async fn renew_once(&self, ids: Vec<i64>, once: &Once) -> Result<(ResponseHeader, Vec<i64>), Error> {
-        match self.act_once(&Action::Renew { ids }, once, 0).await? {
-            (header, Done::Ttls(ttls), _) => Ok((header, ttls)),
-            _ => Err(Error::other_answer()),
-        }
-    }
-
-    pub(crate) async fn revoke(&self, id: i64) -> Result<ResponseHeader, Error> {
-        self.revoke_once(id, &Once::default()).await
-    }
-
-    pub(crate) async fn revoke_once(&self, id: i64, once: &Once) -> Result<ResponseHeader, Error> {
-        Ok(self.act_once(&Action::Revoke { id }, once, 0).await?.0)
-    }
-
-    pub(crate) async fn remaining(&self, id: i64, with_keys: bool) -> Result<Remaining, Error> {
-        let view = self.view(Consistency::Linearizable).await?;
-        let (now, rights) = (view.now(), self.rights(&view)?);
-        let read = move |state: &dyn StateRef| {
-            let keys = if with_keys { quorate_kv::attached(state, id) } else { Vec::new() };
-            (quorate_kv::revision(state), quorate_kv::lease(state, id), keys)
-        };
-        let (revision, lease, keys) =
-            if with_keys { self.scans.query(&self.node, &view, read).await? } else { view.query(read)? };
-        keys.iter().try_for_each(|key| rights.read(&Span::Key(key.clone())))?;
-        let lease = lease.map(|lease| (lease, lease.expires.saturating_sub(now)));
-        Ok(Remaining { header: self.header(revision), lease, keys })
-    }
-
-    pub(crate) async fn leases(&self) -> Result<(ResponseHeader, Vec<i64>), Error> {
-        let view = self.view(Consistency::Linearizable).await?;
-        self.rights(&view)?;
-        let read = |state: &dyn StateRef| (quorate_kv::revision(state), quorate_kv::leases(state));
-        let (revision, ids) = self.scans.query(&self.node, &view, read).await?;
-        Ok((self.header(revision), ids))
     }
 }

@@ -36,6 +36,11 @@ impl Once {
         hash([&named.key_of(caller)[..], &named.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
     }
 
+    /// The key of its receipt.
+    pub(super) fn key(&self, caller: &Caller) -> Option<Bytes> {
+        self.0.as_ref().map(|named| named.key_of(caller))
+    }
+
     pub(crate) fn is_named(&self) -> bool {
         self.0.is_some()
     }

@@ -1,7 +1,8 @@
-//! What etcd's flags set about the store.
+//! What flags set about the store.
 
 use std::time::Duration;
 
+use quorate::Work;
 use quorate_kv::Retention;
 
 /// The settings of one node. Nodes of a cluster may have different ones.
@@ -21,6 +22,36 @@ pub(crate) struct Options {
     pub(crate) token_idle: Duration,
     /// What a cluster gets that has no such settings yet.
     pub(crate) first: Option<FirstSettings>,
+    pub(crate) budgets: Budgets,
+}
+
+/// What a node's requests may take. The simulator makes them so small that small states exceed them.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Budgets {
+    /// The node's memory limit.
+    pub memory_bytes: u64,
+    /// What a task reads before it lets other tasks run.
+    pub step: Work,
+}
+
+impl Default for Budgets {
+    fn default() -> Self {
+        Self { memory_bytes: 16 << 30, step: Work { rows: 512, bytes: 256 << 10 } }
+    }
+}
+
+impl Budgets {
+    /// What is read for one response of a watch. A transaction with more work is a heavy one.
+    pub(super) fn piece(self) -> Work {
+        Work { rows: 8 * self.step.rows, bytes: 4 * self.step.bytes }
+    }
+
+    /// What a read may take without waiting for long ones, and without reserving memory.
+    pub(super) fn short_scan(self) -> Work {
+        Work { rows: 32 * self.step.rows, bytes: 16 * self.step.bytes }
+    }
 }
 
 /// Settings that are replicated.
@@ -43,6 +74,7 @@ impl Default for Options {
             revisions_kept: None,
             token_idle: Duration::from_secs(300),
             first: None,
+            budgets: Budgets::default(),
         }
     }
 }

@@ -48,7 +48,7 @@ impl<P: Platform> Store<P> {
         if first.is_some_and(|first| first.key == ticket.key) {
             return Ok(Some((header, ticket)));
         }
-        let mut waiting = Waiting(Some((self.as_node(), ticket.clone())));
+        let mut waiting = Waiting(Some((self.clone(), ticket.clone())));
         let turn = self.wait_for_turn(&ticket).await?;
         waiting.0 = None;
         Ok(turn.map(|header| (header, ticket)))
@@ -92,7 +92,7 @@ impl<P: Platform> Store<P> {
 
     /// The first of a queue now.
     pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
-        let mut first = self.range(first_of(name)).await?;
+        let mut first = self.range(first_of(name)).await?.value;
         Ok((first.header.unwrap_or_default(), first.kvs.pop()))
     }
 }
@@ -188,7 +188,7 @@ impl<P: Platform> Observer<P> {
             let KeyValue { key, mod_revision: revision, .. } = event.kv.unwrap_or_default();
             if self.holder.as_ref().is_none_or(|holder| holder.key == key) {
                 let then = RangeRequest { revision, serializable: true, ..first_of(&self.name) };
-                return Ok((self.store.header(revision.unsigned_abs()), self.store.range(then).await?.kvs.pop()));
+                return Ok((self.store.header(revision.unsigned_abs()), self.store.range(then).await?.value.kvs.pop()));
             }
         }
     }
@@ -202,22 +202,24 @@ async fn next_events<P: Platform>(watch: &mut Watch<P>) -> Result<Option<Vec<Eve
             Call::NoLeader => return Err(Error::NotApplied(Reason::NoLeader)),
             Call::Ended => return Err(Error::NotApplied(Reason::Stopping)),
         }
-        let mut all = Vec::new();
-        for watched in watch.news().await? {
-            match watched {
-                Watched::Events { events, .. } => all.extend(events),
-                Watched::Compacted { .. } => return Ok(None),
-                Watched::Barred { why, .. } => return Err(why.into()),
-            }
-        }
-        if !all.is_empty() {
-            return Ok(Some(all));
+        match watch.next().await? {
+            Some(Watched::Events { events, .. }) if !events.value.is_empty() => return Ok(Some(events.value)),
+            Some(Watched::Compacted { .. }) => return Ok(None),
+            Some(Watched::Ended { why, .. }) => return Err(why),
+            Some(Watched::Events { .. }) | None => {}
         }
     }
 }
 
 fn after(header: ResponseHeader, span: Span) -> Watcher {
-    Watcher { span, next: header.revision.unsigned_abs() + 1, wants_puts: true, wants_deletes: true, prev_kv: false }
+    Watcher {
+        span,
+        next: header.revision.unsigned_abs() + 1,
+        wants_puts: true,
+        wants_deletes: true,
+        prev_kv: false,
+        takes_fragments: true,
+    }
 }
 
 pub(super) fn first_of(name: &[u8]) -> RangeRequest {

@@ -1,128 +1,160 @@
-//! Reads of many keys take turns. Each needs a thread, and memory for its answer before anybody knows how large that is.
+//! Reads whose size is not known beforehand.
+//!
+//! ```text
+//! attempt       where                 until it has read     memory
+//! first         the caller's task     a step                no more than that
+//! short         8 threads             32 steps
+//! long          4 threads             all                   reserved as it grows
+//! ```
+//!
+//! Each attempt starts over. So a small read needs no thread and waits for no large one, and no task holds its worker for longer than a step.
 
-use std::collections::BTreeMap;
-use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Node, ReadError, View};
-use quorate_core::StateRef;
+use quorate::{Metered, ReadError, Reason, StateRef, View, Work};
+use quorate_kv::Reserve;
 
-const RUNNING_MAX: usize = 32;
-/// Who waits also looks by itself: the one that was woken may be a watch that is not polled, because its client takes nothing.
-const LOOKS_EVERY: Duration = Duration::from_millis(250);
+use super::turns::Turns;
+use super::{Error, Part, Store};
+use crate::memory::{Pool, Reserved};
 
-/// The scans of a node. Cheap to clone.
-#[derive(Clone)]
-pub(super) struct Scans(Arc<Mutex<Line>>);
+/// So long a large read waits for memory.
+const MEMORY_WITHIN: Duration = Duration::from_secs(30);
 
-impl Default for Scans {
-    fn default() -> Self {
-        Self::of(RUNNING_MAX)
-    }
-}
-
-#[derive(Default)]
-struct Line {
-    running_max: usize,
-    running: usize,
-    last_ticket: u64,
-    waiting: BTreeMap<u64, Waker>,
+/// See the module.
+pub(super) struct Scans {
+    short: Turns,
+    long: Turns,
+    /// For passes over the whole store, which would keep the turns of long reads for minutes.
+    surveys: Turns,
+    memory: Pool,
 }
 
 impl Scans {
-    /// A line for other work that needs a thread and much memory.
-    pub(super) fn of(running_max: usize) -> Self {
-        Self(Arc::new(Mutex::new(Line { running_max, ..Line::default() })))
+    pub(super) fn new(memory_bytes: usize) -> Self {
+        Self { short: Turns::of(8), long: Turns::of(4), surveys: Turns::of(1), memory: Pool::new(memory_bytes) }
     }
+}
 
-    /// As [`Node::query`]. The turn lasts until the result is taken, or until the query ends if its caller has gone.
-    pub(super) async fn query<P: Platform, T: Send + 'static>(
+/// A result, and its encoding as protobuf or JSON beside it.
+fn with_encoding(bytes: usize) -> usize {
+    bytes.saturating_mul(5) / 2
+}
+
+impl<P: Platform> Store<P> {
+    /// Runs a read whose result is small.
+    pub(crate) async fn query<T: Send + 'static>(
         &self,
-        node: &Node<P>,
         view: &View,
-        query: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
+        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
-        let turn = self.turn::<P>().await;
-        Ok(node.query(view, move |state| (query(state), turn)).await?.0)
+        self.query_after(Work::default(), view, read).await
     }
 
-    pub(super) async fn turn<P: Platform>(&self) -> Turn {
-        let mut turn = self.join();
-        while !turn.runs {
-            let _ = P::Runtime::timeout(LOOKS_EVERY, poll_fn(|cx| turn.poll_begin(cx))).await;
+    /// The same for a read that also does other work.
+    pub(super) async fn query_after<T: Send + 'static>(
+        &self,
+        other: Work,
+        view: &View,
+        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
+    ) -> Result<T, ReadError> {
+        let read = Arc::new(read);
+        match self.attempt(other, view, read.clone()).await? {
+            Some(found) => Ok(found),
+            None => self.on_thread(&self.scans.long, view, move |state| read(state)).await,
         }
-        turn
     }
 
-    fn join(&self) -> Turn {
-        let mut line = self.lock();
-        let runs = line.running < line.running_max;
-        line.running += usize::from(runs);
-        line.last_ticket += 1;
-        Turn { scans: self.clone(), ticket: line.last_ticket, runs }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Line> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// A place in the line, and then the right to scan.
-pub(super) struct Turn {
-    scans: Scans,
-    ticket: u64,
-    runs: bool,
-}
-
-impl Turn {
-    fn poll_begin(&mut self, cx: &Context<'_>) -> Poll<()> {
-        let mut line = self.scans.lock();
-        if line.running >= line.running_max {
-            line.waiting.insert(self.ticket, cx.waker().clone());
-            return Poll::Pending;
-        }
-        line.waiting.remove(&self.ticket);
-        line.running += 1;
-        self.runs = true;
-        Poll::Ready(())
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        let mut line = self.scans.lock();
-        line.waiting.remove(&self.ticket);
-        line.running -= usize::from(self.runs);
-        if line.running < line.running_max
-            && let Some((_, next)) = line.waiting.pop_first()
+    /// Runs a read whose result may be large. It must ask before it holds more memory, and give up if that is refused.
+    pub(super) async fn query_reserving<T: Send + 'static>(
+        &self,
+        other: Work,
+        view: &View,
+        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, Error> + Send + Sync + 'static,
+    ) -> Result<Reserved<T>, Error> {
+        let read = Arc::new(read);
+        let unlimited = read.clone();
+        if let Some(found) =
+            self.attempt(other, view, Arc::new(move |state: &dyn StateRef| unlimited(state, &mut |_| true))).await?
         {
-            drop(line);
-            next.wake();
+            return found.map(Reserved::from);
+        }
+        let pool = &self.scans.memory;
+        let mut memory = pool.empty();
+        loop {
+            let read = read.clone();
+            let attempt = move |state: &dyn StateRef| {
+                let (mut needed, mut fits) = (0, true);
+                let found = read(state, &mut |bytes| {
+                    needed = needed.max(with_encoding(bytes));
+                    fits = fits
+                        && (needed <= memory.bytes()
+                            || memory.try_raise(needed + needed / 16)
+                            || memory.try_raise(needed));
+                    fits
+                });
+                memory.lower(needed);
+                if fits { Ok(found.map(|value| Reserved { value, memory: Some(memory) })) } else { Err(needed) }
+            };
+            let needed = match self.on_thread(&self.scans.long, view, attempt).await? {
+                Ok(found) => return found,
+                Err(needed) if needed > pool.bytes() => {
+                    return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
+                }
+                Err(needed) => needed,
+            };
+            // Twice as much, so that all attempts together read at most twice.
+            let reserved = P::Runtime::timeout(MEMORY_WITHIN, pool.reserve(needed.saturating_mul(2))).await;
+            memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// Runs a pass over the whole store.
+    pub(super) async fn survey<T: Send + 'static>(
+        &self,
+        view: &View,
+        read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        self.on_thread(&self.scans.surveys, view, read).await
+    }
 
-    #[test]
-    fn a_turn_goes_to_the_first_that_still_waits() {
-        let (scans, cx) = (Scans::default(), Context::from_waker(Waker::noop()));
-        let mut running = Vec::from_iter((0..RUNNING_MAX).map(|_| scans.join()));
-        let mut waiting = [(); 3].map(|()| scans.join());
-        assert!(
-            running.iter().all(|turn| turn.runs) && waiting.iter_mut().all(|turn| turn.poll_begin(&cx).is_pending())
-        );
-        let [first, mut second, mut third] = waiting;
-        drop((running.pop(), first));
-        assert_eq!(Vec::from_iter(scans.lock().waiting.keys()), [&third.ticket], "the others were woken");
-        assert!(second.poll_begin(&cx).is_ready() && third.poll_begin(&cx).is_pending());
-        drop((running, second, third));
-        assert_eq!(scans.lock().running, 0);
+    /// The first two attempts; `None` if the read is longer.
+    async fn attempt<T: Send + 'static>(
+        &self,
+        other: Work,
+        view: &View,
+        read: Arc<impl Fn(&dyn StateRef) -> T + Send + Sync + 'static>,
+    ) -> Result<Option<T>, ReadError> {
+        let within = move |state: &dyn StateRef, limit| {
+            let metered = Metered::new(state, limit);
+            metered.charge(other).then(|| read(&metered)).filter(|_| !metered.is_exhausted())
+        };
+        let budgets = self.options.budgets;
+        // The meter does not see removed rows.
+        if view.tombstones() <= budgets.piece().rows
+            && let Some(found) = view.query(|state| within(state, budgets.step))?
+        {
+            return Ok(Some(found));
+        }
+        Box::pin(self.on_thread(&self.scans.short, view, move |state| within(state, budgets.short_scan()))).await
+    }
+
+    /// The turn lasts until the read ends, also if its caller has gone.
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        turns: &Turns,
+        view: &View,
+        read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let _timer = self.timer(Part::Scan);
+        let turn = turns.turn::<P>().await;
+        let read = move |state: &dyn StateRef| {
+            let _turn = turn;
+            read(state)
+        };
+        self.node.query(view, read).await
     }
 }

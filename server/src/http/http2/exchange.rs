@@ -1,28 +1,29 @@
 //! The task of one stream: it brings the request to the router, and the answer back as fast as the client takes it.
 
 use std::future::{pending, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
+use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderValue, Request, header};
 use axum::response::Response;
-use axum::{BoxError, Router};
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
-use hyper::body::{Frame, SizeHint};
+use hyper::body::Frame;
 use tokio::time::{sleep, timeout};
-use tower::Service;
 
+use super::received::Collector;
 use super::stream::{Piece, Stream};
 use crate::http::account::{SMALL_BYTES, Use};
 use crate::http::call::Interface;
 use crate::http::metered::{Claimed, Metered};
-use crate::recorder::{Trace, body_arrived};
+use crate::recorder::Trace;
 use crate::rest::problem::Unread;
+use crate::service::IsReserved;
 
 /// A client that takes less than [`PROGRESS_BYTES`] of an answer in this time has stalled. The stream is reset if memory is short, or
 /// if the connection is to end.
@@ -36,26 +37,51 @@ const LOOKS_EVERY: Duration = Duration::from_millis(50);
 /// Answers a request. It is dropped as soon as its client takes it back.
 pub(super) async fn exchange(
     stream: Arc<Stream>,
-    mut router: Router,
+    router: Router,
     trace: Trace,
     request: Request<RecvStream>,
-    mut respond: SendResponse<Piece>,
+    respond: SendResponse<Piece>,
 ) {
     let (call, account, claimed) = (stream.call, &stream.all.account, Claimed::default());
-    let missing = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let mut collector = Collector::default();
     let request = request.map(|body| match body.is_end_stream() {
         true => Body::empty(),
-        false => Body::new(Metered::new(Received { body, missing }, call, account.clone(), claimed.clone())),
+        false => {
+            let received = collector.receive(body, length, call, account.clone());
+            Body::new(Metered::new(received, call, account.clone(), claimed.clone()))
+        }
     });
+    let mut handled = pin!(handle(stream, router, trace, request, claimed, respond));
+    poll_fn(|cx| {
+        let handled = handled.as_mut().poll(cx);
+        if handled.is_pending() {
+            collector.collect(cx);
+        }
+        handled
+    })
+    .await;
+}
+
+async fn handle(
+    stream: Arc<Stream>,
+    mut router: Router,
+    trace: Trace,
+    request: Request<Body>,
+    claimed: Claimed,
+    mut respond: SendResponse<Piece>,
+) {
+    let (call, account) = (stream.call, &stream.all.account);
     let mut response = tokio::select! {
         biased;
         _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
-        Ok(response) = trace.follow(router.call(request)) => response,
+        response = trace.follow(call.route(&mut router, request)) => response,
         () = interrupted(&stream) => call.refusal(Unread::Stopping),
     };
     drop(claimed);
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    let may_refuse = call.reads || call.interface != Interface::Rest;
+    let may_refuse =
+        (call.reads || call.interface != Interface::Rest) && response.extensions().get::<IsReserved>().is_none();
     if may_refuse && bytes > SMALL_BYTES && !account.has_room(Use::Answers, bytes) {
         response = call.unsent();
     }
@@ -70,9 +96,10 @@ pub(super) async fn send(stream: Arc<Stream>, response: Response, mut respond: S
     {
         head.headers.insert(header::DATE, date);
     }
-    let is_empty = body.is_end_stream();
+    let (is_empty, is_counted) =
+        (body.is_end_stream(), head.extensions.get::<IsReserved>().is_none() && !stream.call.renews);
     let Ok(out) = respond.send_response(Response::from_parts(head, ()), is_empty) else { return };
-    let mut sending = Sending { stream, out };
+    let mut sending = Sending { stream, out, is_counted };
     if !is_empty && sending.all(body).await.is_none() {
         // After this code, etcd's client resumes a watch.
         sending.out.send_reset(Reason::INTERNAL_ERROR);
@@ -91,6 +118,8 @@ async fn interrupted(stream: &Stream) {
 struct Sending {
     stream: Arc<Stream>,
     out: SendStream<Piece>,
+    /// Whether its pieces count in the account.
+    is_counted: bool,
 }
 
 impl Sending {
@@ -126,7 +155,7 @@ impl Sending {
         };
         let (account, call) = (&self.stream.all.account, self.stream.call);
         let claim = match bytes.len() {
-            ..=SMALL_BYTES => None,
+            len if len <= SMALL_BYTES || !self.is_counted => None,
             // Only gRPC can refuse a request after the head of its answer.
             len if call.interface == Interface::Grpc && !call.lasts => Some(account.claim(Use::Answers, len)?),
             len => Some(account.overdraw(len)?),
@@ -161,44 +190,15 @@ impl Sending {
 /// An endless answer produces nothing while there is no room: one large event for thousands of watchers is sent to some at a time.
 async fn next_frame(stream: &Stream, body: &mut Body) -> Option<Result<Frame<Bytes>, axum::Error>> {
     loop {
-        let frame = poll_fn(|cx| match stream.call.lasts && !stream.all.account.has_room(Use::Answers, 0) {
-            true => Poll::Ready(None),
-            false => Pin::new(&mut *body).poll_frame(cx).map(Some),
+        let frame = poll_fn(|cx| {
+            match stream.call.lasts && !stream.call.renews && !stream.all.account.has_room(Use::Answers, 0) {
+                true => Poll::Ready(None),
+                false => Pin::new(&mut *body).poll_frame(cx).map(Some),
+            }
         });
         match frame.await {
             Some(frame) => return frame,
             None => sleep(LOOKS_EVERY).await,
         }
-    }
-}
-
-/// The body of a request. The client may send as much again as is read.
-struct Received {
-    body: RecvStream,
-    /// What is left of its `content-length`.
-    missing: Option<u64>,
-}
-
-impl HttpBody for Received {
-    type Data = Bytes;
-    type Error = BoxError;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let piece = ready!(self.body.poll_data(cx)?);
-        if piece.is_none() || self.body.is_end_stream() {
-            body_arrived();
-        }
-        let Some(piece) = piece else { return Poll::Ready(None) };
-        self.body.flow_control().release_capacity(piece.len())?;
-        self.missing = self.missing.map(|missing| missing.saturating_sub(piece.len() as u64));
-        Poll::Ready(Some(Ok(Frame::data(piece))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.missing.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

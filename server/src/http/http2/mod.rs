@@ -8,6 +8,8 @@
 
 mod authority;
 mod exchange;
+mod frames;
+mod received;
 mod stream;
 mod wire;
 
@@ -37,8 +39,8 @@ use crate::rest::problem::Unread;
 const STREAMS_MAX: u32 = 20_000;
 /// What a client may send ahead. A stream gets half, so that one that is not read does not stop the others.
 const WINDOW_BYTES: u32 = 1 << 20;
-/// `h2` counts 256 bytes for each small frame that waits. This is enough for a stream's window full of renewals of leases.
-const SMALL_FRAMES_BYTES: usize = 20 << 20;
+/// `h2` counts 256 bytes for each small frame that waits. The task of its stream takes it after the turn in which it is read.
+const SMALL_FRAMES_BYTES: usize = 2 << 20;
 /// So many streams that the server has ended are remembered, since more of their requests may be on the way.
 const ENDED_MAX: usize = 4_096;
 /// How a connection begins; no method of HTTP/1.1 is called like this.

@@ -7,14 +7,21 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
+use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::authority::Mender;
+use super::frames::Frames;
 use crate::http::socket::Socket;
 use crate::recorder::Visitor;
 
-/// After so many bytes, nothing more is read in a turn.
+/// After so many bytes or frames, nothing more is read in a turn. `h2` keeps room for as many frames as ever waited in it.
 const READ_BYTES_MAX: usize = 32 << 10;
+const READ_FRAMES_MAX: usize = 128;
+/// While responses wait for the client, it earns a frame with every so many bytes that it takes, and can save so many. So renewals, pings and
+/// cancellations are read, and a client that takes nothing causes no more responses: even refusals need memory.
+const BYTES_PER_FRAME: usize = 256;
+const CREDIT_FRAMES_MAX: usize = 512;
 /// So many bytes are written without waiting for the end of the turn.
 const GATHERED_BYTES_MAX: usize = 48 << 10;
 
@@ -29,8 +36,13 @@ struct State {
     /// `None` once the client is known not to need it.
     mender: Option<Mender>,
     gathered: Vec<u8>,
-    /// Bytes that were read in this turn.
+    /// Bytes that were read in this turn, and the frames that still may be.
     read: usize,
+    frames_left: usize,
+    credit_bytes: usize,
+    frames: Frames,
+    /// What has arrived behind the last frame that could be read.
+    ahead: Bytes,
     heard: bool,
 }
 
@@ -42,12 +54,17 @@ impl Wire {
             mender: Some(Mender::new()),
             gathered: Vec::new(),
             read: 0,
+            frames_left: READ_FRAMES_MAX,
+            credit_bytes: CREDIT_FRAMES_MAX * BYTES_PER_FRAME,
+            frames: Frames::new(),
+            ahead: Bytes::new(),
             heard: false,
         }))
     }
 
     pub(super) fn begin_turn(&self) {
-        self.state().read = 0;
+        let mut state = self.state();
+        (state.read, state.frames_left) = (0, READ_FRAMES_MAX);
     }
 
     /// Writes what was gathered.
@@ -93,12 +110,36 @@ impl State {
         Poll::Ready(Ok(()))
     }
 
+    /// Reads up to the start of the first frame that is not `allowed`, which must be one at least.
+    fn poll_frames(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+        allowed: &mut usize,
+    ) -> Poll<io::Result<()>> {
+        if !self.ahead.is_empty() {
+            let passed = self.frames.pass(&self.ahead[..self.ahead.len().min(buf.remaining())], allowed);
+            buf.put_slice(&self.ahead[..passed]);
+            self.ahead.advance(passed);
+            return Poll::Ready(Ok(()));
+        }
+        let before = buf.filled().len();
+        ready!(self.poll_receive(cx, buf))?;
+        let end = before + self.frames.pass(&buf.filled()[before..], allowed);
+        self.ahead = Bytes::copy_from_slice(&buf.filled()[end..]);
+        buf.set_filled(end);
+        Poll::Ready(Ok(()))
+    }
+
     /// Writes until fewer than so many bytes are left.
     fn poll_below(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.gathered.len() >= bytes {
             match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.gathered))? {
                 0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-                written => self.visitor.moved(self.gathered.drain(..written).len()),
+                written => {
+                    self.visitor.moved(self.gathered.drain(..written).len());
+                    self.credit_bytes = (self.credit_bytes + written).min(CREDIT_FRAMES_MAX * BYTES_PER_FRAME);
+                }
             }
         }
         Poll::Ready(Ok(()))
@@ -108,14 +149,20 @@ impl State {
 impl AsyncRead for &Wire {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut state = self.state();
-        // A client that takes no answers gets no more of them: even refusals need memory.
-        ready!(state.poll_below(GATHERED_BYTES_MAX, cx))?;
-        if state.read >= READ_BYTES_MAX {
+        let is_blocked = state.poll_below(GATHERED_BYTES_MAX, cx)?.is_pending();
+        if state.read >= READ_BYTES_MAX || state.frames_left == 0 {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let before = buf.filled().len();
-        ready!(state.poll_receive(cx, buf))?;
+        let allowed =
+            if is_blocked { state.frames_left.min(state.credit_bytes / BYTES_PER_FRAME) } else { state.frames_left };
+        if allowed == 0 {
+            return Poll::Pending;
+        }
+        let (before, mut left) = (buf.filled().len(), allowed);
+        ready!(state.poll_frames(cx, buf, &mut left))?;
+        state.frames_left -= allowed - left;
+        state.credit_bytes -= if is_blocked { (allowed - left) * BYTES_PER_FRAME } else { 0 };
         state.read += buf.filled().len() - before;
         state.visitor.moved(buf.filled().len() - before);
         state.heard = true;

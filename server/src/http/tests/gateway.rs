@@ -66,7 +66,7 @@ async fn a_body_stays_open_while_answers_flow_and_only_its_longest_message_count
         client.write_all(chunk.as_bytes()).await.expect("it is connected");
         read_until(&mut client, "}\r\n").await;
     }
-    assert_eq!(server.clients.places.held.bytes(Use::Requests), 0x2000);
+    assert_eq!(server.clients.places.totals.held.bytes(Use::Requests), 0x2000);
     client.write_all(b"0\r\n\r\n").await.expect("it is connected");
     read_until(&mut client, "0\r\n\r\n").await;
     server.ask(&mut client).await;
@@ -85,21 +85,26 @@ async fn half_a_message_and_events_that_nobody_reads_are_cut_off() {
     let _half = send(&server, "watch", &format!("{OPEN}1\r\n{{\r\n")).await;
     let _reads_nothing = send(&server, "election/observe", WHOLE).await;
     sleep(Duration::from_secs(20)).await;
-    assert!(server.clients.places.connections().len() == 2 && server.clients.places.held.bytes(Use::Answers) > 0);
+    assert!(
+        server.clients.places.connections().len() == 2 && server.clients.places.totals.held.bytes(Use::Answers) > 0
+    );
     within(90, "both are cut off", || server.clients.places.connections().is_empty()).await;
-    assert_eq!(server.clients.places.held.bytes(Use::Answers), 0);
+    assert_eq!(server.clients.places.totals.held.bytes(Use::Answers), 0);
 }
 
 #[tokio::test]
 async fn answers_that_nobody_reads_share_a_budget() {
     let server = serving_like_etcd().await;
     let mut crowd = Vec::new();
-    for _ in 0..Use::Answers.bytes_max() / LARGE {
+    for _ in 0..server.clients.places.totals.bytes_max(Use::Answers) / LARGE {
         crowd.push(send(&server, "kv/range", WHOLE).await);
     }
-    within(20, "they use it up", || server.clients.places.held.bytes(Use::Answers) == Use::Answers.bytes_max()).await;
+    within(20, "they use it up", || {
+        server.clients.places.totals.held.bytes(Use::Answers) == server.clients.places.totals.bytes_max(Use::Answers)
+    })
+    .await;
     read_until(&mut send(&server, "kv/range", WHOLE).await, "or at another node\"}").await;
     read_until(&mut send(&server, "kv/put", WHOLE).await, "2 bytes").await;
     drop(crowd);
-    within(20, "it is free again", || server.clients.places.held.bytes(Use::Answers) == 0).await;
+    within(20, "it is free again", || server.clients.places.totals.held.bytes(Use::Answers) == 0).await;
 }

@@ -30,7 +30,7 @@ fn clients_leave_files_for_the_node() {
 
 #[test]
 fn all_connections_share_one_budget_and_small_things_are_free() {
-    let (all, source) = (Arc::new(Held::default()), Arc::new(Source::default()));
+    let (all, source) = (Arc::new(Totals::default()), Arc::new(Source::default()));
     let [a, b] = [(); 2].map(|()| Connection::new(all.clone(), source.clone()));
     assert!(a.hold(63 << 20));
     assert!(a.hold(63 << 20), "these bytes are reserved already");
@@ -64,7 +64,11 @@ async fn serving(places: usize) -> Server {
 async fn serving_with(places: usize, router: Router) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let at = listener.local_addr().expect("its address");
-    let clients = Clients::with_places(places, Hosts::default(), crate::recorder::Recorder::new("n1", Duration::ZERO));
+    let clients = Clients::with_places(
+        Places::new(places, Totals::default()),
+        Hosts::default(),
+        crate::recorder::Recorder::new("n1", Duration::ZERO),
+    );
     let (stop, stopping) = oneshot::channel();
     let serving = clients.clone().serve(listener, None, false, move || router.clone(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();

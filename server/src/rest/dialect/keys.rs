@@ -96,7 +96,12 @@ fn path_key(uri: &Uri) -> Result<String, Problem> {
 async fn commands<P: Platform>(body: Body, api: &Api<P>, values: Values) -> Result<Vec<Command>, Problem> {
     let value_bytes_max = api.limits.value_bytes_max;
     let body = read_body(body, value_bytes_max.saturating_mul(LONGEST_VALUES_MAX)).await?;
-    let Entries(entries) = serde_json::from_slice(&body).map_err(|error| {
+    let bytes = 2 * body.len();
+    api.store.decode(bytes, move || parse(&body, values, value_bytes_max)).await?.value
+}
+
+fn parse(body: &[u8], values: Values, value_bytes_max: usize) -> Result<Vec<Command>, Problem> {
+    let Entries(entries) = serde_json::from_slice(body).map_err(|error| {
         Problem::new(Kind::InvalidRequest, format!("the body is not a JSON object of keys and values: {error}"))
     })?;
     let command = |(key, value): (String, Box<RawValue>)| {

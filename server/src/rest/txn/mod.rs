@@ -4,17 +4,23 @@ mod request;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use prost::Message;
 use quorate::inside::Platform;
-use quorate_kv::api::{self, ResponseOp};
+use quorate_kv::api::{self, ResponseOp, TxnResponse};
 use serde::Serialize;
 
 use self::request::{EXAMPLE, Txn};
 use super::api::Api;
+use super::body::parse_json;
 use super::item::Item;
 use super::problem::Problem;
 use super::query::Query;
-use super::response::json;
+use super::response::{rendered, write_json};
 use super::write::Write;
+use crate::service::json_structure_bytes;
+
+/// A decoded operation takes up to so many times its length.
+const OPERATION_GROWS: usize = 14;
 
 #[derive(Serialize)]
 struct Done<'a> {
@@ -41,10 +47,20 @@ pub(crate) async fn post<P: Platform>(State(api): State<Api<P>>, request: Reques
 }
 
 async fn run<P: Platform>(api: &Api<P>, write: &Write) -> Result<Response, Problem> {
-    let request = write.json::<Txn<'_>>(EXAMPLE)?.parse(&api.limits)?;
-    let done = api.store.short_txn(request, &write.once).await?;
-    let results = done.responses.iter().filter_map(answer).collect();
-    Ok(json(&Done { revision: done.header.unwrap_or_default().revision, succeeded: done.succeeded, results }))
+    let (body, limits) = (write.body.clone(), api.limits);
+    let decode = move || parse_json::<Txn<'_>>(&body, EXAMPLE)?.parse(&limits);
+    // Documents are not taken apart, so the length bounds the operations better than the braces do.
+    let bytes = write.body.len() + json_structure_bytes(&write.body).min(OPERATION_GROWS * write.body.len());
+    let request = api.store.decode(bytes, decode).await?;
+    let done = api.store.short_txn(request.value?, &write.once).await?;
+    let render = |done: &TxnResponse, out: &mut Vec<u8>| {
+        let results = done.responses.iter().filter_map(answer).collect();
+        write_json(
+            out,
+            &Done { revision: done.header.unwrap_or_default().revision, succeeded: done.succeeded, results },
+        );
+    };
+    Ok(rendered::<P, _>(done, Message::encoded_len, render).await?)
 }
 
 fn answer(op: &ResponseOp) -> Option<Answer<'_>> {

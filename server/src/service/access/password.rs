@@ -7,7 +7,7 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use rand::Rng;
 
-use crate::service::scans::Scans;
+use crate::service::turns::Turns;
 use crate::service::{Denial, Error};
 
 /// Each hash takes a thread, and 19 MiB.
@@ -27,11 +27,11 @@ pub(crate) enum NewPassword {
 }
 
 /// Lets few hashes run at a time.
-pub(super) struct Hasher(Scans);
+pub(super) struct Hasher(Turns);
 
 impl Default for Hasher {
     fn default() -> Self {
-        Self(Scans::of(RUNNING_MAX))
+        Self(Turns::of(RUNNING_MAX))
     }
 }
 

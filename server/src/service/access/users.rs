@@ -36,7 +36,7 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn users(&self) -> Result<(ResponseHeader, Vec<(String, User)>), Error> {
-        self.look(Rights::root, |state| Ok(User::all(state))).await
+        self.list(|state| User::all(state)).await
     }
 
     pub(crate) async fn user(&self, name: &str) -> Result<(ResponseHeader, User), Error> {
@@ -52,11 +52,17 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn roles(&self) -> Result<(ResponseHeader, Vec<(String, Role)>), Error> {
-        self.look(Rights::root, |state| Ok(Role::all(state))).await
+        self.list(|state| Role::all(state)).await
     }
 
     pub(crate) async fn role(&self, name: &str) -> Result<(ResponseHeader, Role), Error> {
         self.look(|rights| rights.role(name), |state| Role::read(state, name).ok_or(Rejection::RoleNotFound)).await
+    }
+
+    async fn list<T: Send + 'static>(&self, read: fn(&dyn StateRef) -> T) -> Result<(ResponseHeader, T), Error> {
+        let view = self.read_timed(Consistency::Linearizable).await?;
+        self.rights(&view)?.root()?;
+        Ok((self.header_of(&view)?, self.query(&view, read).await?))
     }
 
     async fn look<T>(

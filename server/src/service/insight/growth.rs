@@ -89,7 +89,7 @@ impl<P: Platform> Store<P> {
         let readable = begins.filter(|begins| *begins > 1).unwrap_or(0);
         let (window, earlier) = self.insight.samples.oldest_from(readable).unwrap_or((Duration::ZERO, revision));
         let scan = move |state: &dyn StateRef| quorate_kv::shares(state, &prefix, earlier, PREFIXES_MAX);
-        let shares = self.scans.query(&self.node, &view, scan).await?;
+        let shares = self.survey(&view, scan).await?;
         Ok(Growth { revision, window, is_exact: begins.is_some(), shares })
     }
 }

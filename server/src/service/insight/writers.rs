@@ -1,7 +1,7 @@
 //! Who has made a revision, or why nobody knows.
 
 use quorate::inside::Platform;
-use quorate::{Consistency, ReadError, View};
+use quorate::{Consistency, StateRef};
 use quorate_kv::LastChange;
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +55,9 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<Writers, Error> {
-        let (current, leases) = leases_deleted(self.read_as_root(read).await?, revisions)?;
+        let asked = revisions.to_vec();
+        let (current, leases) =
+            self.query(&self.read_as_root(read).await?, move |state| leases_deleted(state, &asked)).await?;
         let mut memories = Memories::default();
         for heard in self.ask_all::<Memory>(WRITERS, revisions).await {
             match heard.answer {
@@ -77,11 +79,9 @@ impl<P: Platform> Store<P> {
 }
 
 /// The current revision, and for each of these the lease whose end may have made it.
-fn leases_deleted(view: View, revisions: &[u64]) -> Result<(u64, Vec<Option<String>>), ReadError> {
-    view.query(|state| {
-        let lease = |revision: &u64| quorate_kv::lease_deleted_at(state, *revision).map(|id| format!("{id:016x}"));
-        (quorate_kv::revision(state), revisions.iter().map(lease).collect())
-    })
+fn leases_deleted(state: &dyn StateRef, revisions: &[u64]) -> (u64, Vec<Option<String>>) {
+    let lease = |revision: &u64| quorate_kv::lease_deleted_at(state, *revision).map(|id| format!("{id:016x}"));
+    (quorate_kv::revision(state), revisions.iter().map(lease).collect())
 }
 
 impl Memories {

@@ -6,11 +6,9 @@
 
 mod line;
 
-use std::marker::PhantomData;
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use futures_util::future::BoxFuture;
 use openraft_rt::{AsyncRuntime, Instant, Select2, Select3};
 use quorate::inside::{Moment, Platform};
 use quorate::{Bytes, Consistency, Reason};
@@ -20,6 +18,7 @@ use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Req
 
 pub(crate) use self::line::Line;
 
+use super::finishing::finishing;
 use super::queue::{Ticket, first_of, found, txn};
 use super::{Error, Once, Store};
 
@@ -80,8 +79,9 @@ impl<P: Platform> Store<P> {
             return Ok(Waited::Locked(holder));
         }
         let (client, mut answer) = oneshot::channel();
-        let mut work = Finishing::<P>(Some(Box::pin(serve(self.clone(), bid, identity, client))), PhantomData);
-        let answer = match P::Runtime::select2(&mut answer, work.run()).await {
+        // When the caller has gone, it has to learn what became of a write, and undo it.
+        let work = finishing::<P, _>(serve(self.clone(), bid, identity, client));
+        let answer = match P::Runtime::select2(&mut answer, work).await {
             Select2::First(answer) => answer,
             Select2::Second(()) => answer.await,
         };
@@ -92,7 +92,7 @@ impl<P: Platform> Store<P> {
     pub(crate) async fn line(&self, name: &Bytes, token: i64) -> Result<Line, Error> {
         let (view, name) = (self.view(Consistency::Linearizable).await?, name.clone());
         self.rights(&view)?.read(&first_of(&name).span())?;
-        Ok(self.scans.query(&self.node, &view, move |state: &dyn StateRef| Line::read(state, &name, token)).await?)
+        Ok(self.query(&view, move |state: &dyn StateRef| Line::read(state, &name, token)).await?)
     }
 
     /// Releases a lock. The transaction succeeds if the holder has this token.
@@ -103,27 +103,6 @@ impl<P: Platform> Store<P> {
             holder.map_or_else(|| (Ticket::new(name.clone(), 0).key, -1), |holder| (holder.key, token));
         let ticket = Ticket { name, key, revision, lease: 0 };
         self.txn_once(txn(ticket.is_there(), vec![ticket.delete()], vec![]), once).await
-    }
-}
-
-/// Work that goes on in a task when its caller has gone: it has to learn what became of a write, and undo it. Until then it runs in the task of the
-/// request, where the node knows who writes.
-struct Finishing<P: Platform>(Option<BoxFuture<'static, ()>>, PhantomData<fn() -> P>);
-
-impl<P: Platform> Finishing<P> {
-    async fn run(&mut self) {
-        if let Some(work) = &mut self.0 {
-            work.await;
-        }
-        self.0 = None;
-    }
-}
-
-impl<P: Platform> Drop for Finishing<P> {
-    fn drop(&mut self) {
-        if let Some(work) = self.0.take() {
-            drop(P::Runtime::spawn(work));
-        }
     }
 }
 
@@ -173,7 +152,7 @@ async fn serve<P: Platform>(
         P::Runtime::sleep(KEPT_FOR).await;
     }
     for _ in 0..LEAVE_TRIES {
-        if matches!(place.leave(false).await, Ok(()) | Err(Error::NotApplied(Reason::Stopping))) {
+        if matches!(place.leave(false).await, Ok(()) | Err(Error::NotApplied(Reason::Stopping) | Error::Barred(_))) {
             return;
         }
         P::Runtime::sleep(LEAVE_PAUSE).await;
@@ -215,7 +194,7 @@ impl<'a, P: Platform> Place<'a, P> {
     async fn take(store: &'a Store<P>, bid: &Bid, identity: Option<u64>) -> Result<Self, Error> {
         let (lease, ttl_s, owns_lease) = match bid.tenure {
             Tenure::Lease(id) => {
-                (id, store.remaining(id, false).await?.lease.ok_or(Refusal::LeaseNotFound)?.0.ttl_s, false)
+                (id, store.remaining(id, false).await?.value.lease.ok_or(Refusal::LeaseNotFound)?.0.ttl_s, false)
             }
             Tenure::Seconds(ttl_s) => {
                 let (_, id, ttl_s) = store.grant(0, ttl_s).await.map_err(Error::of_preparation)?;
@@ -298,12 +277,11 @@ impl<'a, P: Platform> Place<'a, P> {
         Ok(true)
     }
 
-    /// If this fails, the key may stay until its lease ends.
+    /// If this fails, or the client has lost its permission, the key stays until its lease ends.
     async fn leave(&self, is_lost: bool) -> Result<(), Error> {
         let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(self.written)));
         let leave = txn(Compare { target, operand, ..self.ticket.is_there() }, vec![self.ticket.delete()], vec![]);
-        // The client may have lost its right.
-        let store = self.store.as_node();
+        let store = self.store;
         let is_gone = is_lost || (self.may_leave && store.txn(leave).await?.succeeded);
         // A repeat that finds no place makes another lease.
         if is_gone && self.owns_lease {

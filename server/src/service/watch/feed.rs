@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant, Select2};
 use quorate::inside::{Moment, Platform};
-use quorate::{Bytes, Consistency, Reason};
-use quorate_core::StateRef;
-use quorate_kv::api::{Event, RangeRequest};
+use quorate::{Consistency, Reason};
+use quorate_kv::api::Event;
 use quorate_kv::{Refusal, Span};
 
-use super::{Call, Progress, Watch, Watched, Watcher, revision_of};
+use super::batch::revision_of;
+use super::{Call, Progress, Watch, Watched, Watcher};
 use crate::service::{Error, Store};
 
 /// A client hears something at least this often, so that it can tell a quiet store from a dead connection.
@@ -28,9 +28,12 @@ pub(crate) struct Position {
 /// See the module.
 pub(crate) struct Feed<P: Platform> {
     watch: Watch<P>,
-    /// Whole revisions, but for what was taken.
     events: VecDeque<Event>,
+    /// Whether the revision of the last of them goes on.
+    is_fragment: bool,
     position: Position,
+    /// The events that the client had when it began, and that have not come yet.
+    seen: Position,
 }
 
 impl<P: Platform> Feed<P> {
@@ -44,22 +47,19 @@ impl<P: Platform> Feed<P> {
         // A node that is behind would take a position from another node for one of the future.
         let view = store.view(Consistency::Linearizable).await?;
         store.rights(&view)?.read(&span)?;
-        let (current, begins) = view.query(|state| (quorate_kv::revision(state), quorate_kv::compacted(state)))?;
+        let current = view.query(|state| quorate_kv::revision(state))?;
         let position = after.unwrap_or(Position { revision: current, events: 0 });
         if position.revision.saturating_add(u64::from(position.events > 0)) > current {
             return Err(Refusal::FutureRevision.into());
         }
         let next = position.revision + 1;
-        if next <= begins {
-            let begins = store.scans.query(store.node(), &view, first_with_events).await??;
-            if next < begins {
-                return Err(Error::Compacted { begins });
-            }
-        }
+        store.check_history(&view, next).await?;
         drop(view);
         let mut watch = Watch::new(store.clone());
-        watch.add(0, Watcher { span, next, wants_puts: true, wants_deletes: true, prev_kv }).await?;
-        Ok((Self { watch, events: VecDeque::new(), position }, current))
+        watch
+            .add(0, Watcher { span, next, wants_puts: true, wants_deletes: true, prev_kv, takes_fragments: true })
+            .await?;
+        Ok((Self { watch, events: VecDeque::new(), is_fragment: false, position, seen: position }, current))
     }
 
     /// After all that was taken.
@@ -72,7 +72,7 @@ impl<P: Platform> Feed<P> {
         let event = self.events.pop_front()?;
         let revision = revision_of(&event);
         let before = if revision == self.position.revision + 1 { self.position.events } else { 0 };
-        self.position = match self.events.front().map(revision_of) == Some(revision) {
+        self.position = match self.events.front().map_or(self.is_fragment, |next| revision_of(next) == revision) {
             true => Position { revision: revision - 1, events: before + 1 },
             false => Position { revision, events: 0 },
         };
@@ -94,20 +94,23 @@ impl<P: Platform> Feed<P> {
     }
 
     async fn read(&mut self) -> Result<(), Error> {
-        for watched in self.watch.news().await? {
-            match watched {
-                Watched::Events { events, .. } => self.events.extend(events),
-                Watched::Compacted { begins, .. } => return Err(Error::Compacted { begins }),
-                Watched::Barred { why, .. } => return Err(why.into()),
+        match self.watch.next().await? {
+            Some(Watched::Events { events, is_fragment, .. }) => {
+                (self.events, self.is_fragment) = (events.value.into(), is_fragment)
             }
+            Some(Watched::Compacted { begins, .. }) => return Err(Error::Compacted { begins }),
+            Some(Watched::Ended { why, .. }) => return Err(why),
+            None => return Ok(()),
         }
-        let Position { revision, events: seen } = self.position;
+        let Position { revision, events: seen } = self.seen;
         let seen = self.events.iter().take(seen).take_while(|event| revision_of(event) == revision + 1).count();
         self.events.drain(..seen);
+        self.seen.events -= seen;
         Ok(())
     }
 
     async fn note_progress(&mut self) -> Result<(), Error> {
+        self.watch.forget_progress();
         if let Progress::All(header) = self.watch.progress().await?
             && header.revision.unsigned_abs() > self.position.revision
         {
@@ -115,19 +118,4 @@ impl<P: Platform> Feed<P> {
         }
         Ok(())
     }
-}
-
-/// The first revision from which no event is missing. A compaction keeps the events of its revision, but the revision at which a store began to keep
-/// its history has none. Only a store that was empty then has lost nothing.
-fn first_with_events(state: &dyn StateRef) -> Result<u64, Refusal> {
-    let begins = quorate_kv::compacted(state);
-    if quorate_kv::events(state, begins, 0)?.events.first().map(revision_of) == Some(begins) {
-        return Ok(begins);
-    }
-    if begins > 1 {
-        return Ok(begins + 1);
-    }
-    let (key, range_end) = (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
-    let all = RangeRequest { key, range_end, revision: 1, count_only: true, ..RangeRequest::default() };
-    Ok(if quorate_kv::range(state, &all)?.count == 0 { 1 } else { 2 })
 }

@@ -1,69 +1,62 @@
-//! Finds who watches a key, without looking at all who watch.
+//! Finds who watches a key. Adding, removing and finding take logarithmic time, whatever the ranges are.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
+use interavl::IntervalTree;
 use quorate::Bytes;
 use quorate_kv::Span;
 
-/// Watched ranges, by the prefix that all their keys have. A key has few prefixes of the lengths that there are, so each is looked up.
-#[derive(Debug)]
-pub(super) struct Index<W> {
-    by_prefix: BTreeMap<Bytes, Vec<(Span, W)>>,
-    /// How many different prefixes there are of each length.
-    lengths: BTreeMap<usize, usize>,
+/// See the module.
+pub(super) struct Index<W>(IntervalTree<Edge, BTreeSet<W>>);
+
+/// An end of a range of keys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Edge {
+    Key(Bytes, Side),
+    Open,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Side {
+    Before,
+    After,
 }
 
 impl<W> Default for Index<W> {
     fn default() -> Self {
-        Self { by_prefix: BTreeMap::new(), lengths: BTreeMap::new() }
+        Self(IntervalTree::default())
     }
 }
 
-impl<W: PartialEq> Index<W> {
-    pub(super) fn add(&mut self, span: Span, who: W) {
-        let prefix = common_prefix(&span);
-        let length = prefix.len();
-        let watched = self.by_prefix.entry(prefix).or_default();
-        if watched.is_empty() {
-            *self.lengths.entry(length).or_default() += 1;
+impl<W: Ord> Index<W> {
+    pub(super) fn add(&mut self, span: &Span, who: W) {
+        let range = range_of(span);
+        match self.0.get_mut(&range) {
+            Some(all) => drop(all.insert(who)),
+            None => drop(self.0.insert(range, BTreeSet::from([who]))),
         }
-        watched.push((span, who));
     }
 
     pub(super) fn remove(&mut self, span: &Span, who: &W) {
-        let prefix = common_prefix(span);
-        let Some(watched) = self.by_prefix.get_mut(&prefix) else { return };
-        watched.retain(|(_, one)| one != who);
-        if watched.is_empty() {
-            self.by_prefix.remove(&prefix);
-            if let Some(count) = self.lengths.get_mut(&prefix.len()) {
-                *count -= 1;
-            }
-            self.lengths.retain(|_, count| *count > 0);
+        let range = range_of(span);
+        if self.0.get_mut(&range).is_some_and(|all| all.remove(who) && all.is_empty()) {
+            self.0.remove(&range);
         }
     }
 
-    /// Everybody.
-    pub(super) fn all(&self) -> impl Iterator<Item = &W> {
-        self.by_prefix.values().flatten().map(|(_, who)| who)
-    }
-
-    /// Who watches a key.
-    pub(super) fn of(&self, key: &[u8]) -> impl Iterator<Item = &W> {
-        let prefixes = self.lengths.range(..=key.len()).filter_map(|(length, _)| self.by_prefix.get(&key[..*length]));
-        prefixes.flatten().filter(|(span, _)| span.contains(key)).map(|(_, who)| who)
+    /// Calls `each` for those who watch a key.
+    pub(super) fn each(&self, key: &Bytes, each: impl FnMut(&W)) {
+        self.0.iter_overlaps(&range_of(&Span::Key(key.clone()))).flat_map(|(_, all)| all).for_each(each);
     }
 }
 
-/// The longest prefix that all keys of a range have.
-fn common_prefix(span: &Span) -> Bytes {
+fn range_of(span: &Span) -> Range<Edge> {
+    let before = |key: &Bytes| Edge::Key(key.clone(), Side::Before);
     match span {
-        Span::Key(key) => key.clone(),
-        Span::From(_) => Bytes::new(),
-        Span::Between(first, end) => {
-            let same = first.iter().zip(end).take_while(|(a, b)| a == b).count();
-            first.slice(..same)
-        }
+        Span::Key(key) => before(key)..Edge::Key(key.clone(), Side::After),
+        Span::From(first) => before(first)..Edge::Open,
+        Span::Between(first, end) => before(first)..before(first.max(end)),
     }
 }
 
@@ -72,27 +65,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exactly_those_whose_range_has_the_key() {
-        let spans =
-            [("a", ""), ("a", "b"), ("a/", "a0"), ("a/x", "a/z"), ("\0", "\0"), ("a/", "\0"), ("", "a"), ("b", "a")];
-        let spans = spans.map(|(first, end)| Span::new(&first.into(), &end.into()));
+    fn a_key_finds_exactly_the_ranges_that_have_it() {
+        let keys = ["", "a", "a\0", "ab", "b", "c"].map(Bytes::from);
+        let pairs = keys.iter().flat_map(|first| keys.iter().map(|end| Span::Between(first.clone(), end.clone())));
+        let singles =
+            keys.iter().flat_map(|key| [Span::Key(key.clone()), Span::Key(key.clone()), Span::From(key.clone())]);
+        let spans: Vec<_> = pairs.chain(singles).collect();
         let mut index = Index::default();
-        for (who, span) in spans.iter().enumerate() {
-            index.add(span.clone(), who);
-        }
-        let keys = ["a", "a/", "a/x", "a/y1", "a/z", "a0", "b", "A", "\0"];
-        let check = |index: &Index<usize>, gone: usize| {
-            for key in keys {
-                let mut found: Vec<_> = index.of(key.as_bytes()).copied().collect();
-                found.sort_unstable();
-                let expected = (gone..spans.len()).filter(|who| spans[*who].contains(key.as_bytes()));
-                assert_eq!(found, expected.collect::<Vec<_>>(), "{key}");
+        spans.iter().enumerate().for_each(|(who, span)| index.add(span, who));
+        for removed in 0..spans.len() {
+            for key in &keys {
+                let mut found = BTreeSet::new();
+                index.each(key, |who| assert!(found.insert(*who)));
+                assert_eq!(found, (removed..spans.len()).filter(|who| spans[*who].contains(key)).collect(), "{key:?}");
             }
-        };
-        for (gone, span) in spans.iter().enumerate() {
-            check(&index, gone);
-            index.remove(span, &gone);
+            index.remove(&spans[removed], &removed);
         }
-        assert!(index.by_prefix.is_empty() && index.lengths.is_empty());
+        assert_eq!(index.0.iter().count(), 0);
     }
 }

@@ -43,6 +43,7 @@ pub(super) fn options(given: &mut Given) -> Result<Options, ConfigError> {
             seconds => Duration::from_secs(seconds.into()),
         },
         first: Some(first),
+        ..Options::default()
     })
 }
 

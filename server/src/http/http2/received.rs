@@ -1,0 +1,137 @@
+//! The body of a request. The client may send as much again as is read.
+//!
+//! A frame that waits in `h2` takes hundreds of bytes, however short it is. So what the handler does not read yet is collected in one buffer,
+//! which counts in the account.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, ready};
+
+use axum::BoxError;
+use axum::body::HttpBody;
+use bytes::Bytes;
+use h2::RecvStream;
+use hyper::body::{Frame, SizeHint};
+
+use crate::http::account::{Account, Claim, SMALL_BYTES, Use};
+use crate::http::call::Call;
+use crate::recorder::body_arrived;
+use crate::rest::problem::Unread;
+
+/// See the [module](self).
+pub(super) struct Received {
+    state: Arc<Mutex<State>>,
+    /// What is left of its `content-length`.
+    missing: Option<u64>,
+}
+
+/// Collects for a body, as long as that is not dropped. Both are polled by the same task.
+#[derive(Default)]
+pub(super) struct Collector(Weak<Mutex<State>>);
+
+struct State {
+    body: RecvStream,
+    collected: Vec<u8>,
+    claim: Option<Claim>,
+    failure: Option<BoxError>,
+    /// Whether the handler waits for the next piece.
+    is_awaited: bool,
+    call: Call,
+    account: Arc<Account>,
+}
+
+impl Collector {
+    pub(super) fn receive(
+        &mut self,
+        body: RecvStream,
+        length: Option<u64>,
+        call: Call,
+        account: Arc<Account>,
+    ) -> Received {
+        let state = State { body, collected: Vec::new(), claim: None, failure: None, is_awaited: false, call, account };
+        let state = Arc::new(Mutex::new(state));
+        self.0 = Arc::downgrade(&state);
+        Received { state, missing: length }
+    }
+
+    /// Takes all frames that have arrived. The task is woken when there are more.
+    pub(super) fn collect(&self, cx: &mut Context<'_>) {
+        let Some(state) = self.0.upgrade() else { return };
+        let mut state = lock(&state);
+        while let Poll::Ready(piece) = state.body.poll_data(cx) {
+            if std::mem::take(&mut state.is_awaited) {
+                cx.waker().wake_by_ref();
+            }
+            match piece {
+                Some(Ok(piece)) => state.keep(&piece),
+                Some(Err(error)) => return state.failure = Some(error.into()),
+                None => return,
+            }
+        }
+    }
+}
+
+impl State {
+    fn keep(&mut self, piece: &[u8]) {
+        if self.failure.is_none() && self.collected.len() + piece.len() > self.collected.capacity() {
+            self.collected.reserve(piece.len());
+            if self.collected.capacity() > SMALL_BYTES {
+                self.claim = None;
+                self.claim = self.account.claim(Use::Requests, self.collected.capacity());
+                self.failure = self.claim.is_none().then(|| self.call.body_error(Unread::Overloaded));
+            }
+        }
+        if self.failure.is_none() {
+            return self.collected.extend_from_slice(piece);
+        }
+        // The other streams of the connection need its window. If this fails, the stream is gone.
+        let _ = self.body.flow_control().release_capacity(std::mem::take(&mut self.collected).len() + piece.len());
+    }
+
+    fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BoxError>>> {
+        if let Some(failure) = self.failure.take() {
+            return Poll::Ready(Some(Err(failure)));
+        }
+        if !self.collected.is_empty() {
+            self.claim = None;
+            return Poll::Ready(Some(Ok(std::mem::take(&mut self.collected).into())));
+        }
+        let polled = self.body.poll_data(cx);
+        self.is_awaited = polled.is_pending();
+        polled.map_err(BoxError::from)
+    }
+
+    fn has_ended(&self) -> bool {
+        self.collected.is_empty() && self.failure.is_none() && self.body.is_end_stream()
+    }
+}
+
+impl HttpBody for Received {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let this = self.get_mut();
+        let mut state = lock(&this.state);
+        let piece = ready!(state.poll_piece(cx)?);
+        if piece.is_none() || state.has_ended() {
+            body_arrived();
+        }
+        let Some(piece) = piece else { return Poll::Ready(None) };
+        state.body.flow_control().release_capacity(piece.len())?;
+        this.missing = this.missing.map(|missing| missing.saturating_sub(piece.len() as u64));
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        lock(&self.state).has_ended()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.missing.map_or_else(SizeHint::default, SizeHint::with_exact)
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,90 @@
+//! The memory limit of a node, and its shares.
+//!
+//! Each share has a bound of its own, so that one kind of load cannot take what another needs: long lists make no write fail.
+
+mod host;
+mod pool;
+
+use quorate::NodeConfig;
+
+pub(crate) use self::host::default_limit;
+pub(crate) use self::pool::{Pool, Reservation, Reserved};
+
+/// The least limit with which the largest request and the largest page still fit.
+pub(crate) const LIMIT_MIB_MIN: u64 = 256;
+/// What the node itself needs with its default caches: for those, for writes in flight, and for its peers.
+const NODE_BYTES: usize = 384 << 20;
+
+/// The shares of a limit, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shares {
+    node: usize,
+    /// The buffers of connections.
+    pub(crate) connections: usize,
+    /// Open streams of HTTP/2.
+    pub(crate) streams: usize,
+    /// Messages of HTTP/2 that arrive.
+    pub(crate) requests: usize,
+    /// Requests that take more memory when they are decoded.
+    pub(crate) decoding: usize,
+    /// Heads, bodies and responses of HTTP/1.1.
+    pub(crate) http1: usize,
+    /// Large reads, from their scan until they are sent.
+    pub(crate) reads: usize,
+    /// Other responses that are not sent yet.
+    pub(crate) responses: usize,
+    /// Watchers, and recent events.
+    pub(crate) watches: usize,
+}
+
+impl Shares {
+    pub(crate) fn of(limit_bytes: u64) -> Self {
+        let limit = usize::try_from(limit_bytes).unwrap_or(usize::MAX);
+        let node = (limit / 8 * 3).min(NODE_BYTES);
+        let eightieths = |parts: usize| (limit - node) / 80 * parts;
+        Self {
+            node,
+            connections: eightieths(12),
+            streams: eightieths(8),
+            requests: eightieths(5),
+            decoding: eightieths(4),
+            http1: eightieths(5),
+            reads: eightieths(30),
+            responses: eightieths(8),
+            watches: eightieths(8),
+        }
+    }
+
+    /// Makes the caches of a node smaller if its share is less than they need.
+    pub(crate) fn fit(self, config: &mut NodeConfig) {
+        let scaled = |bytes: u64| bytes * (self.node >> 20) as u64 / (NODE_BYTES >> 20) as u64;
+        config.store.cache_bytes = scaled(config.store.cache_bytes as u64) as usize;
+        config.store.dirty_bytes_max = scaled(config.store.dirty_bytes_max);
+        config.log.cache_bytes = scaled(config.log.cache_bytes as u64) as usize;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shares_are_the_whole_limit() {
+        for mib in [LIMIT_MIB_MIN, 1024, 65_536] {
+            let Shares { node, connections, streams, requests, decoding, http1, reads, responses, watches } =
+                Shares::of(mib << 20);
+            let sum = node + connections + streams + requests + decoding + http1 + reads + responses + watches;
+            assert!(((mib << 20) - 80..=mib << 20).contains(&(sum as u64)), "{mib} MiB: {sum}");
+        }
+    }
+
+    #[test]
+    fn caches_shrink_below_one_gibibyte_only() {
+        let cache = |mib: u64| {
+            let mut config = NodeConfig::in_memory("n1");
+            Shares::of(mib << 20).fit(&mut config);
+            config.store.cache_bytes >> 20
+        };
+        assert_eq!([256, 1024, 8192].map(cache), [8, 32, 32]);
+    }
+}

@@ -1,0 +1,125 @@
+//! Transactions. One that only reads is a scan. One that may write is applied by every replica while all other writes wait, so its work is measured
+//! before it is proposed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, Reason, StateRef, Work};
+use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
+use quorate_kv::{Action, Done, Refusal, Reserve};
+
+use super::finishing::finishing;
+use super::{Error, Once, Repeat, Store};
+use crate::memory::Reserved;
+
+/// So long a heavy transaction waits for those before it.
+const TURN_WITHIN: Duration = Duration::from_secs(5);
+
+/// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
+type Read = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, Refusal>;
+
+impl<P: Platform> Store<P> {
+    /// A transaction of etcd's API.
+    pub(crate) async fn txn_reserved(&self, request: TxnRequest) -> Result<Reserved<TxnResponse>, Error> {
+        self.run_txn(request, &Once::default(), |state, txn, reserve| quorate_kv::read_txn_within(state, txn, reserve))
+            .await
+    }
+
+    /// A transaction that may read no more than one that writes, even if it only reads.
+    pub(crate) async fn short_txn(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
+        self.run_txn(request, once, |state, txn, reserve| quorate_kv::read_short_txn_within(state, txn, reserve)).await
+    }
+
+    /// A transaction whose response is small.
+    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        Ok(self.txn_reserved(request).await?.value)
+    }
+
+    /// The same for one that may be a retry.
+    pub(super) async fn txn_once(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
+        Ok(self.short_txn(request, once).await?.value)
+    }
+
+    async fn run_txn(&self, mut request: TxnRequest, once: &Once, read: Read) -> Result<Reserved<TxnResponse>, Error> {
+        request.normalize();
+        // A large one is checked on a thread. The store may allow more operations than the default.
+        if request.is_small() || !request.size().exceeds(self.options.budgets.step) {
+            request.check().or_else(|refusal| if refusal == Refusal::TooManyOps { Ok(()) } else { Err(refusal) })?;
+        }
+        self.tell_key_of(&request);
+        // Only a write can keep its response.
+        if request.only_reads() && !once.is_named() {
+            return Box::pin(self.read_txn(request, read)).await;
+        }
+        match request.is_small() {
+            true => self.write_txn(request, once).await,
+            false => Box::pin(self.write_measured(request, once)).await,
+        }
+        .map(Reserved::from)
+    }
+
+    async fn read_txn(&self, request: TxnRequest, read: Read) -> Result<Reserved<TxnResponse>, Error> {
+        let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
+        let all_stale = !request.success.is_empty() && request.success.iter().chain(&request.failure).all(is_stale);
+        let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
+        let (rights, size, header) = (self.rights(&view)?, request.size(), Some(self.header_of(&view)?));
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            rights.txn(state, &request)?;
+            Ok(TxnResponse { header, ..read(state, &request, reserve)? })
+        };
+        self.query_reserving(size, &view, read).await
+    }
+
+    /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet. Of the heavy ones a node
+    /// proposes one at a time, so other writes wait for few of them.
+    async fn write_measured(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
+        let request = Arc::new(request);
+        let work = match self.measure(&request, once, Consistency::Stale).await {
+            // Limits, keys or permissions may have changed at another node a moment ago.
+            Err(Error::Refused(Refusal::TooManyOps | Refusal::TooMuchWork) | Error::Barred(_)) => {
+                self.measure(&request, once, Consistency::Linearizable).await
+            }
+            work => work,
+        }?;
+        let request = Arc::unwrap_or_clone(request);
+        if !work.exceeds(self.options.budgets.piece()) {
+            return self.write_txn(request, once).await;
+        }
+        let turn = P::Runtime::timeout(TURN_WITHIN, self.heavy_txns.turn::<P>()).await;
+        let (turn, store, once) =
+            (turn.map_err(|_| Error::NotApplied(Reason::Overloaded))?, self.clone(), once.clone());
+        finishing::<P, _>(async move {
+            let _turn = turn;
+            store.write_txn(request, &once).await
+        })
+        .await
+    }
+
+    async fn measure(&self, request: &Arc<TxnRequest>, once: &Once, consistency: Consistency) -> Result<Work, Error> {
+        let view = self.view(consistency).await?;
+        let (rights, request, receipt) = (self.rights(&view)?, request.clone(), once.key(self.caller()));
+        let size = request.size();
+        let measure = move |state: &dyn StateRef| {
+            rights.txn(state, &request)?;
+            // A retry of a transaction that was applied gets its response, whatever it would cost now.
+            match receipt.as_ref().is_some_and(|key| quorate_kv::Once::has_receipt(state, key)) {
+                true => Ok(size),
+                false => Ok(quorate_kv::txn_work(state, &request)?),
+            }
+        };
+        self.query_after(size, &view, measure).await?
+    }
+
+    async fn write_txn(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
+        match self.act_once(&Action::Txn(request), once, 0).await? {
+            (header, Done::Txn(response), _) => Ok(TxnResponse { header: Some(header), ..response }),
+            (header, Done::Unanswered { succeeded }, _) => {
+                let (revision, succeeded) = (header.revision.unsigned_abs(), Some(succeeded));
+                Err(Repeat::AnswerNotKept { revision, succeeded }.into())
+            }
+            _ => Err(Error::other_answer()),
+        }
+    }
+}

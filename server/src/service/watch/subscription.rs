@@ -1,0 +1,65 @@
+//! A watcher: what its client wants, and what the node keeps for it.
+
+use std::sync::Arc;
+
+use quorate::Bytes;
+use quorate_kv::api::EventType;
+use quorate_kv::{KEY_BYTES_MAX, Refusal, Span};
+
+use super::mailbox::Mailbox;
+use crate::memory::Reservation;
+
+/// What a watcher takes in memory beside its keys.
+const WATCHER_BYTES: usize = 1 << 10;
+
+/// What a client wants to see.
+#[derive(Clone, Debug)]
+pub(crate) struct Watcher {
+    pub(crate) span: Span,
+    /// No earlier revision is new to it. 0: it begins with the next change.
+    pub(crate) next: u64,
+    pub(crate) wants_puts: bool,
+    pub(crate) wants_deletes: bool,
+    /// Whether it wants to know what was there before.
+    pub(crate) prev_kv: bool,
+    /// Whether a large revision may come in several parts.
+    pub(crate) takes_fragments: bool,
+}
+
+impl Watcher {
+    pub(super) fn wants(&self, kind: EventType) -> bool {
+        if kind == EventType::Put { self.wants_puts } else { self.wants_deletes }
+    }
+
+    /// Copies its keys, which may be slices of a much longer request. Returns the memory that it takes then.
+    pub(super) fn detach(&mut self) -> Result<usize, Refusal> {
+        let (first, end) = match &mut self.span {
+            Span::Key(key) | Span::From(key) => (key, None),
+            Span::Between(first, end) => (first, Some(end)),
+        };
+        // The least key after the longest one has a byte more.
+        if first.len() > KEY_BYTES_MAX || end.as_ref().is_some_and(|end| end.len() > KEY_BYTES_MAX + 1) {
+            return Err(Refusal::KeyTooLong);
+        }
+        let copy = |key: &mut Bytes| {
+            *key = Bytes::copy_from_slice(key);
+            key.len()
+        };
+        Ok(WATCHER_BYTES + copy(first) + end.map_or(0, copy))
+    }
+}
+
+/// Names a watcher at a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    pub(super) client: u64,
+    pub(super) serial: u64,
+}
+
+/// A watcher, shared by its client and the passes that serve it. Its memory is free once all have dropped it.
+pub(super) struct Subscription {
+    pub(super) key: Key,
+    pub(super) watcher: Watcher,
+    pub(super) mailbox: Arc<Mailbox>,
+    pub(super) memory: Reservation,
+}
