@@ -95,14 +95,13 @@ impl<P: Platform> MemberChanges<P> {
         };
         let cluster = self.base.identity.cluster();
         // A member that has just died must not count towards a quorum, and one that is there must not be replaced.
-        let answering = match action {
-            MemberAction::Moved { .. } => None,
+        let (answering, is_outdated) = match action {
+            MemberAction::Moved { .. } => (None, false),
             MemberAction::Join { id, member, .. } => {
                 let (answering, there) = futures_util::join!(self.peers.who_answers(), self.is_there(*id, member));
-                there?;
-                Some(answering)
+                (Some(answering), there?.cluster != 0)
             }
-            _ => Some(self.peers.who_answers().await),
+            _ => (Some(self.peers.who_answers().await), false),
         };
         loop {
             let Some(mut seen) = self.roster() else { return Ok(Attempt::Again(Reason::NoLeader)) };
@@ -117,6 +116,13 @@ impl<P: Platform> MemberChanges<P> {
                 // `at` is there: a membership has members.
                 Verdict::Done => {
                     return Ok(Attempt::Done(MemberDone { cluster, node, at: seen.at.unwrap_or_default() }));
+                }
+                // A retried join must not undo a removal: the node stops when it learns of the removal.
+                Verdict::Propose(_) if is_outdated => {
+                    let text =
+                        format!("node {node} is no member, and was admitted to a cluster after it asked to join");
+                    tracing::info!("refused an outdated request to join: {text}");
+                    return Err(ChangeError::refused(RefusalKind::NotFound, text));
                 }
                 Verdict::Propose(proposal) => Some(proposal),
                 Verdict::Wait if seen.committed => Some(Proposal::Finish),
@@ -145,14 +151,16 @@ impl<P: Platform> MemberChanges<P> {
     }
 
     /// A node that asked to be admitted may be gone when the leader handles its request. Then a node that was started in its place
-    /// could not join.
-    async fn is_there(&self, id: NodeId, member: &Member) -> Result<(), ChangeError> {
+    /// could not join. Returns the node's current announcement.
+    async fn is_there(&self, id: NodeId, member: &Member) -> Result<Announcement, ChangeError> {
         // By its address alone: it may have asked before, from another one.
         let target = Target { node: None, addrs: member.peer_addrs.clone() };
         let ping = Request::Bootstrap(self.cluster.own_announcement());
         let why = match self.base.transport.call(&target, &ping, PING_WITHIN).await {
             Ok(Response::Bootstrap(bytes)) => match Announcement::decode(bytes) {
-                Ok(announcement) if announcement.node_id == id.0 => return self.check_token(&announcement),
+                Ok(announcement) if announcement.node_id == id.0 => {
+                    return self.check_token(&announcement).map(|()| announcement);
+                }
                 Ok(announcement) => format!("node {} answers there", NodeId(announcement.node_id)),
                 Err(error) => error.to_string(),
             },
