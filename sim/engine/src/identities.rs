@@ -306,6 +306,14 @@ impl Identities {
         register.committed().is_none_or(|config| config.members.contains(&id))
     }
 
+    /// Whether both the newest committed configuration and the last one that was proposed name this id. Unlike
+    /// [`Self::is_member`], this is false as soon as a removal is in a log, before any node reports the commit.
+    pub(crate) fn stays_member(&self, id: u64) -> bool {
+        let register = self.lock();
+        let last = register.configs.iter().max_by_key(|((index, term), _)| (*term, *index)).map(|(_, config)| config);
+        [register.committed(), last].into_iter().all(|config| config.is_some_and(|config| config.members.contains(&id)))
+    }
+
     /// Whether a machine was a member at some time.
     pub(crate) fn has_entered(&self, machine: u32) -> bool {
         self.lock().entered.contains(&machine)
@@ -402,6 +410,21 @@ mod tests {
         tells(&identities, 1, 6, &[&[1, 2, 13]], &[], true);
         assert!(minority(&identities, &[2]) && identities.votes(3) && !identities.is_nobody(3));
         assert!(identities.names(3) && !identities.is_member(3) && identities.member_at(3) == Some(13));
+    }
+
+    #[test]
+    fn a_removed_id_stays_a_member_only_after_it_is_added_again_and_committed() {
+        let identities = of(4);
+        assert!(!identities.stays_member(4));
+        tells(&identities, 1, 3, &[&[1, 2, 3]], &[4], true);
+        assert!(identities.stays_member(4));
+        tells(&identities, 1, 4, &[&[1, 2, 3]], &[], false);
+        assert!(identities.is_member(4) && !identities.stays_member(4));
+        tells(&identities, 1, 4, &[&[1, 2, 3]], &[], true);
+        tells(&identities, 1, 5, &[&[1, 2, 3]], &[4], false);
+        assert!(!identities.stays_member(4));
+        tells(&identities, 1, 5, &[&[1, 2, 3]], &[4], true);
+        assert!(identities.stays_member(4));
     }
 
     #[test]

@@ -91,6 +91,12 @@ impl Order {
         Self { index, member: Some(member), back_ns, done }
     }
 
+    /// Forgets the removed member if it has joined again, and returns whether it has. A node that never learned of its admission
+    /// keeps asking to join under the same id. It then counts as any other member that joined on this machine.
+    pub(crate) fn forget_rejoined(&mut self, identities: &Identities) -> bool {
+        self.member.take_if(|member| identities.stays_member(*member)).is_some()
+    }
+
     /// Whether another node has become a member on this machine meanwhile. This can happen without an operator if the machine had
     /// lost its disk before its member was removed.
     pub(crate) fn is_overtaken(&self, machine: u32, identities: &Identities) -> bool {

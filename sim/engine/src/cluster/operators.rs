@@ -76,7 +76,10 @@ impl Cluster {
     pub fn attend(&mut self, now: u64) {
         let is_due = |order: &Order| order.is_done() && order.back_ns <= now;
         while let Some(at) = self.orders.iter().position(is_due) {
-            let order = self.orders.remove(at);
+            let mut order = self.orders.remove(at);
+            if order.forget_rejoined(self.allowed_damage.identities()) {
+                self.witness.reached("removed nodes that joined again under their id");
+            }
             let (index, number) = (order.index, self.members[order.index].machine.node());
             if order.is_overtaken(number, self.allowed_damage.identities()) {
                 self.allowed_damage.expect(number);
