@@ -1,5 +1,6 @@
 //! The service `Lease`.
 
+use futures_util::future::join_all;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use quorate::inside::Platform;
 use tonic::Status;
@@ -65,9 +66,24 @@ fn keep_alive<P: Platform>(
         {
             ids.push(request?.id);
         }
-        let (header, ttls) = store.renew(ids.clone()).await?;
-        let answer = move |(id, ttl)| Ok(LeaseKeepAliveResponse { header: Some(header), id, ttl });
-        Ok::<_, Status>(Some((stream::iter(ids.into_iter().zip(ttls).map(answer)), (store, requests))))
+        let responses = match renew(&store, ids.clone()).await {
+            // The others must not expire for the one that the client may not renew. Its error ends the stream.
+            Err(Error::Barred(_)) if ids.len() > 1 => {
+                let mut singly = join_all(ids.into_iter().map(|id| renew(&store, vec![id]))).await;
+                singly.sort_by_key(Result::is_err);
+                singly
+                    .into_iter()
+                    .map(|one| one?.pop().ok_or_else(|| Status::internal("etcdserver: no response to a renewal")))
+                    .collect()
+            }
+            renewed => Vec::from_iter(renewed?.into_iter().map(Ok)),
+        };
+        Ok::<_, Status>(Some((stream::iter(responses), (store, requests))))
     });
     renewed.try_flatten()
+}
+
+async fn renew<P: Platform>(store: &Store<P>, ids: Vec<i64>) -> Result<Vec<LeaseKeepAliveResponse>, Error> {
+    let (header, ttls) = store.renew(ids.clone()).await?;
+    Ok(ids.into_iter().zip(ttls).map(|(id, ttl)| LeaseKeepAliveResponse { header: Some(header), id, ttl }).collect())
 }

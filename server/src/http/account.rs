@@ -13,6 +13,8 @@ use crate::memory::Shares;
 pub(super) const SMALL_BYTES: usize = 4 << 10;
 /// What a connection may hold for each use even if the node has nothing left.
 const GRANTED_BYTES: usize = 128 << 10;
+/// A larger message counts as this much, and as no more than one connection gets. Otherwise it would exclude all others while it is read.
+const CLAIM_BYTES_MAX: usize = 32 << 20;
 
 /// What memory is held for.
 #[derive(Clone, Copy, Debug)]
@@ -155,6 +157,7 @@ impl Account {
     }
 
     fn book(self: &Arc<Self>, purpose: Use, bytes: usize) -> Claim {
+        let bytes = bytes.min(CLAIM_BYTES_MAX).min(self.all.bytes_max(purpose) / 2);
         self.add(purpose, bytes);
         Claim { account: self.clone(), purpose, bytes }
     }

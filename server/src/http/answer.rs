@@ -19,9 +19,9 @@ use super::call::{Call, Interface};
 use super::connection::{Connection, Instruction, Phase};
 use super::hosts::Hosts;
 use super::metered::{Claimed, Metered};
+use crate::memory::Demand;
 use crate::recorder::body_arrived;
 use crate::rest::problem::Unread;
-use crate::service::IsReserved;
 
 /// Returns the answer of the router, or an error if a browser may not send the request, or if too much memory is in use.
 pub(super) async fn answer(
@@ -91,7 +91,7 @@ fn leaving(connection: &Arc<Connection>, call: Call, response: Response) -> (Res
             response.map(|body| Body::new(Leaving { body: Some(body), connection: connection.clone(), call }));
         return (response, if call.lasts { Phase::Following } else { Phase::Streaming });
     };
-    let counted = if response.extensions().get::<IsReserved>().is_some() {
+    let counted = if response.extensions().get::<Demand>().is_some() {
         Some(response)
     } else if call.interface == Interface::Gateway && bytes > SMALL_BYTES {
         connection.account().claim(Use::Answers, bytes).map(|claim| {

@@ -91,8 +91,10 @@ mod tests {
             (Interface::Rest, b"{}{}", 4, false),
         ] {
             for cut in 1..=body.len() {
-                let mut framing =
-                    Framing::new(Call { interface, lasts: true, is_duplex: true, reads: false, watch: None }, 0);
+                let mut framing = Framing::new(
+                    Call { interface, lasts: true, is_duplex: true, renews: false, reads: false, watch: None },
+                    0,
+                );
                 body.chunks(cut).for_each(|piece| framing.feed(piece));
                 assert_eq!((framing.longest(), framing.is_between_messages()), (longest, is_between), "{body:?}");
             }

@@ -8,7 +8,7 @@ mod pool;
 use quorate::NodeConfig;
 
 pub(crate) use self::host::default_limit;
-pub(crate) use self::pool::{Pool, Reservation, Reserved};
+pub(crate) use self::pool::{Demand, Pool, Reservation, Reserved};
 
 /// The least limit with which the largest request and the largest page still fit.
 pub(crate) const LIMIT_MIB_MIN: u64 = 256;

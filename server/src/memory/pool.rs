@@ -49,6 +49,11 @@ impl Reservation {
         self.0.num_permits() * UNIT_BYTES
     }
 
+    /// Tells whether others wait for memory of its pool: they take all that is free meanwhile.
+    pub(crate) fn demand(&self) -> Demand {
+        Demand(self.0.semaphore().clone())
+    }
+
     /// Makes it at least so large, if that needs no waiting.
     pub(crate) fn try_raise(&mut self, bytes: usize) -> bool {
         let missing = bytes.saturating_sub(self.bytes());
@@ -61,6 +66,16 @@ impl Reservation {
         if let surplus @ 1.. = self.0.num_permits().saturating_sub(units(bytes) as usize) {
             drop(self.0.split(surplus));
         }
+    }
+}
+
+/// See [`Reservation::demand`]. As an extension of a response, it says that the memory of that is reserved until it is sent.
+#[derive(Clone, Debug)]
+pub(crate) struct Demand(Arc<Semaphore>);
+
+impl Demand {
+    pub(crate) fn is_unmet(&self) -> bool {
+        self.0.available_permits() == 0
     }
 }
 

@@ -175,13 +175,19 @@ async fn a_handler_still_learns_why_a_body_was_not_read() {
 async fn a_watcher_is_slow_while_it_needs_the_history() {
     let server = Server::start().await;
     server.call("Put", put("a", 1)).await;
-    let from =
-        |next| Watcher { span: Span::Key("a".into()), next, wants_puts: true, wants_deletes: true, prev_kv: false };
+    let from = |next| Watcher {
+        span: Span::Key("a".into()),
+        next,
+        wants_puts: true,
+        wants_deletes: true,
+        prev_kv: false,
+        takes_fragments: false,
+    };
     let mut watch = Watch::new(server.store.clone());
     watch.add(1, from(0)).await.expect("it watches");
     watch.add(2, from(2)).await.expect("it watches");
     server.shows(&["quorate_watch_streams 1", "quorate_watchers 2", "quorate_slow_watchers 1"]).await;
-    while !watch.news().await.expect("events").is_empty() {}
+    while watch.next().await.expect("events").is_some() {}
     watch.remove(1);
     server.shows(&["quorate_watchers 1", "quorate_slow_watchers 0"]).await;
     // More than the node keeps of recent events, while the client reads nothing.

@@ -8,7 +8,7 @@ use quorate::inside::Platform;
 use quorate::{Bytes, Reason};
 
 use super::{Error, Store};
-use crate::memory::{Reservation, Reserved};
+use crate::memory::{Demand, Reservation, Reserved};
 
 /// A request that takes no more than this when it is decoded needs no reservation: the price of its stream includes that.
 const FREE_BYTES: usize = 8 << 10;
@@ -50,12 +50,9 @@ impl<P: Platform> Store<P> {
 /// An encoded response.
 pub(crate) struct Payload {
     pub(crate) bytes: Bytes,
-    is_reserved: bool,
+    /// `None` if no memory is reserved for it.
+    demand: Option<Demand>,
 }
-
-/// An extension of a response whose memory is reserved until it is sent, and must not be counted again.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct IsReserved;
 
 impl Payload {
     /// Encodes a value of about `len` bytes. `encode` gets an empty buffer.
@@ -66,13 +63,14 @@ impl Payload {
     ) -> Result<Self, Error> {
         let is_inline = memory.as_ref().map_or_else(|| len(&value), Reservation::bytes) <= ENCODED_INLINE_BYTES;
         let encode = move || match memory {
-            None => Self { bytes: encode(&value, Vec::new()).into(), is_reserved: false },
+            None => Self { bytes: encode(&value, Vec::new()).into(), demand: None },
             Some(mut memory) => {
                 // A buffer that grows would be in memory twice. What is not written of this one takes none.
                 let bytes = encode(&value, Vec::with_capacity(memory.bytes() / 5 * 3));
                 drop(value);
                 memory.lower(bytes.len());
-                Self { bytes: Bytes::from_owner(Reserved { value: bytes, memory: Some(memory) }), is_reserved: true }
+                let demand = Some(memory.demand());
+                Self { bytes: Bytes::from_owner(Reserved { value: bytes, memory: Some(memory) }), demand }
             }
         };
         if is_inline {
@@ -85,8 +83,8 @@ impl Payload {
     /// The response that `respond` makes of the bytes.
     pub(crate) fn respond(self, respond: impl FnOnce(Bytes) -> Response) -> Response {
         let mut response = respond(self.bytes);
-        if self.is_reserved {
-            response.extensions_mut().insert(IsReserved);
+        if let Some(demand) = self.demand {
+            response.extensions_mut().insert(demand);
         }
         response
     }

@@ -47,7 +47,7 @@ use quorate_kv::api::{
 use quorate_kv::{Action, Answer, Done, Reserve, Retention, Settings, Usage};
 
 pub(crate) use self::access::{Auditor, Check, Credentials, Event, NewPassword, Right, RootPassword};
-pub(crate) use self::coding::{IsReserved, Payload, json_structure_bytes};
+pub(crate) use self::coding::{Payload, json_structure_bytes};
 pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
 pub(crate) use self::host::{Host, Space, Validity};

@@ -106,8 +106,9 @@ impl<P: Platform> Store<P> {
                 }
                 Err(needed) => needed,
             };
-            // Twice as much, so that all attempts together read at most twice.
-            let reserved = P::Runtime::timeout(MEMORY_WITHIN, pool.reserve(needed.saturating_mul(2))).await;
+            // Up to twice as much, so that there are few attempts; but not all, which one slow client could hold up.
+            let wanted = needed + needed.min((pool.bytes() - needed) / 2);
+            let reserved = P::Runtime::timeout(MEMORY_WITHIN, pool.reserve(wanted)).await;
             memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         }
     }

@@ -76,7 +76,8 @@ pub(crate) async fn start<P: Platform>(
     let (mut sender, receiver) = oneshot::channel();
     platform.clone().spawn(async move {
         let mut begun = Begun::new();
-        let starting = go(platform, config, machine, &mut begun);
+        // The platform outlives the cleanup: its thread ends with the last clone.
+        let starting = go(platform.clone(), config, machine, &mut begun);
         match P::Runtime::select2(starting, sender.cancellation()).await {
             Select2::First(Ok(node)) => {
                 drop(begun);

@@ -21,16 +21,17 @@ use super::stream::{Piece, Stream};
 use crate::http::account::{SMALL_BYTES, Use};
 use crate::http::call::Interface;
 use crate::http::metered::{Claimed, Metered};
+use crate::memory::Demand;
 use crate::recorder::Trace;
 use crate::rest::problem::Unread;
-use crate::service::IsReserved;
 
 /// A client that takes less than [`PROGRESS_BYTES`] of an answer in this time has stalled. The stream is reset if memory is short, or
 /// if the connection is to end.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 const PROGRESS_BYTES: usize = 64 << 10;
-/// Otherwise that happens after so many of these times in a row, and never to a watch.
+/// Otherwise that happens after so many of these times in a row; to a watch only if more than so many bytes wait.
 const STALLS_MAX: u32 = 6;
+const WATCH_HOLDS_BYTES: usize = 4 << 20;
 /// Between two looks of an endless answer for room.
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
 
@@ -81,7 +82,7 @@ async fn handle(
     drop(claimed);
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
     let may_refuse =
-        (call.reads || call.interface != Interface::Rest) && response.extensions().get::<IsReserved>().is_none();
+        (call.reads || call.interface != Interface::Rest) && response.extensions().get::<Demand>().is_none();
     if may_refuse && bytes > SMALL_BYTES && !account.has_room(Use::Answers, bytes) {
         response = call.unsent();
     }
@@ -96,10 +97,9 @@ pub(super) async fn send(stream: Arc<Stream>, response: Response, mut respond: S
     {
         head.headers.insert(header::DATE, date);
     }
-    let (is_empty, is_counted) =
-        (body.is_end_stream(), head.extensions.get::<IsReserved>().is_none() && !stream.call.renews);
+    let (is_empty, reserved) = (body.is_end_stream(), head.extensions.remove::<Demand>());
     let Ok(out) = respond.send_response(Response::from_parts(head, ()), is_empty) else { return };
-    let mut sending = Sending { stream, out, is_counted };
+    let mut sending = Sending { stream, out, reserved };
     if !is_empty && sending.all(body).await.is_none() {
         // After this code, etcd's client resumes a watch.
         sending.out.send_reset(Reason::INTERNAL_ERROR);
@@ -118,8 +118,8 @@ async fn interrupted(stream: &Stream) {
 struct Sending {
     stream: Arc<Stream>,
     out: SendStream<Piece>,
-    /// Whether its pieces count in the account.
-    is_counted: bool,
+    /// If its memory is reserved, it does not count in the account.
+    reserved: Option<Demand>,
 }
 
 impl Sending {
@@ -155,7 +155,7 @@ impl Sending {
         };
         let (account, call) = (&self.stream.all.account, self.stream.call);
         let claim = match bytes.len() {
-            len if len <= SMALL_BYTES || !self.is_counted => None,
+            len if len <= SMALL_BYTES || call.renews || self.reserved.is_some() => None,
             // Only gRPC can refuse a request after the head of its answer.
             len if call.interface == Interface::Grpc && !call.lasts => Some(account.claim(Use::Answers, len)?),
             len => Some(account.overdraw(len)?),
@@ -179,7 +179,10 @@ impl Sending {
             }
             stalls = if stream.take_sent() < PROGRESS_BYTES { stalls + 1 } else { 0 };
             let is_urgent = stream.all.ending.initialized() || !stream.all.account.has_room(Use::Answers, 0);
-            if (stalls > 0 && is_urgent) || (stalls >= STALLS_MAX && !stream.call.lasts) {
+            let is_urgent = is_urgent || self.reserved.as_ref().is_some_and(Demand::is_unmet);
+            if (stalls > 0 && is_urgent)
+                || (stalls >= STALLS_MAX && (!stream.call.lasts || stream.unsent() > WATCH_HOLDS_BYTES))
+            {
                 return None;
             }
         }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::account::{Held, Use};
+use super::account::Use;
 use super::connection::Phase;
 use super::source::Source;
 use super::*;
@@ -38,7 +38,7 @@ fn all_connections_share_one_budget_and_small_things_are_free() {
     b.release();
     a.release();
     a.release();
-    assert_eq!(all.bytes(Use::Exchange), 0);
+    assert_eq!(all.held.bytes(Use::Exchange), 0);
     assert!(!a.hold(usize::MAX) && b.hold(63 << 20));
 }
 
@@ -189,7 +189,7 @@ async fn a_request_that_comes_by_the_byte_is_cut_off() {
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_nobody_reads_is_cut_off_and_gives_its_bytes_back() {
     let server = serving(1).await;
-    let held = || server.clients.places.held.bytes(Use::Exchange);
+    let held = || server.clients.places.totals.held.bytes(Use::Exchange);
     let mut client = server.connect().await;
     client.write_all(b"GET /large HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
     while held() == 0 {

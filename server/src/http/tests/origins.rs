@@ -23,7 +23,7 @@ async fn the_router_learns_the_address_over_both_versions() {
 #[tokio::test]
 async fn a_long_head_counts_until_it_is_answered() {
     let server = serving(1).await;
-    let held = || server.clients.places.held.bytes(Use::Exchange);
+    let held = || server.clients.places.totals.held.bytes(Use::Exchange);
     let mut client = server.connect().await;
     let head = format!("GET / HTTP/1.0\r\nLong: {}", "x".repeat(40 << 10));
     client.write_all(head.as_bytes()).await.expect("it is connected");

@@ -46,9 +46,9 @@ async fn events_and_lists_that_nobody_reads_count_and_are_cut_off() {
         let server = serving_rest(1 << 20).await;
         let _reads_nothing = send(&server, request).await;
         sleep(Duration::from_secs(20)).await;
-        assert!(server.clients.places.held.bytes(Use::Answers) > 0, "{request}");
+        assert!(server.clients.places.totals.held.bytes(Use::Answers) > 0, "{request}");
         within(90, "it is cut off", || server.clients.places.connections().is_empty()).await;
-        assert_eq!(server.clients.places.held.bytes(Use::Answers), 0);
+        assert_eq!(server.clients.places.totals.held.bytes(Use::Answers), 0);
     }
 }
 
@@ -57,7 +57,7 @@ async fn the_answer_to_a_write_counts_and_without_room_its_outcome_is_unknown() 
     let server = serving_rest(40 << 20).await;
     let txn = "POST /txn HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let _reads_nothing = send(&server, txn).await;
-    within(20, "it counts", || server.clients.places.held.bytes(Use::Exchange) >= 40 << 20).await;
+    within(20, "it counts", || server.clients.places.totals.held.bytes(Use::Exchange) >= 40 << 20).await;
     let answer = read_all(&mut send(&server, txn).await).await;
     assert!(answer.starts_with("HTTP/1.1 504") && answer.contains(r#""outcome":"unknown""#), "{answer:.300}");
 }

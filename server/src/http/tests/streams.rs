@@ -56,12 +56,12 @@ async fn watches_and_locks_last_until_the_server_stops_and_do_not_delay_that() {
     let (lock, watch) = (tokio::spawn(read(lock)), tokio::spawn(read(watch)));
     sleep(Duration::from_secs(300)).await;
     assert!(!lock.is_finished() && !watch.is_finished());
-    assert_eq!(server.clients.places.held.bytes(Use::Answers), 1 << 20, "one piece waits for the slow one");
+    assert_eq!(server.clients.places.totals.held.bytes(Use::Answers), 1 << 20, "one piece waits for the slow one");
     server.stop.send(()).expect("it serves");
     timeout(Duration::from_secs(1), server.serving).await.expect("it stops at once").expect("it does not panic");
     assert_eq!(lock.await.expect("no panic"), Ok((0, UNAVAILABLE)));
     assert_eq!(watch.await.expect("no panic"), Ok((EMPTY.len(), UNAVAILABLE)));
-    within(1, "all tasks end", || server.clients.places.held.bytes(Use::Streams) == 0).await;
+    within(1, "all tasks end", || server.clients.places.totals.held.bytes(Use::Streams) == 0).await;
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn a_server_that_stops_completes_a_long_answer() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     let (answer, _) = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
-    within(20, "it has begun", || server.clients.places.held.bytes(Use::Answers) > 0).await;
+    within(20, "it has begun", || server.clients.places.totals.held.bytes(Use::Answers) > 0).await;
     server.stop.send(()).expect("it serves");
     sleep(Duration::from_millis(300)).await;
     assert_eq!(read(answer).await, Ok((LARGE, None)));
@@ -82,9 +82,9 @@ async fn what_is_taken_back_is_forgotten() {
     for method in ["v3lockpb.Lock/Lock", "etcdserverpb.Watch/Watch", "v3electionpb.Election/Observe", "v3/kv/range"] {
         let (_answer, mut out) = call(&client, method, EMPTY, true).await;
         sleep(Duration::from_secs(1)).await;
-        assert!(server.clients.places.held.bytes(Use::Streams) > 0, "{method}");
+        assert!(server.clients.places.totals.held.bytes(Use::Streams) > 0, "{method}");
         out.send_reset(Reason::CANCEL);
-        within(1, method, || server.clients.places.held.bytes(Use::Streams) == 0).await;
+        within(1, method, || server.clients.places.totals.held.bytes(Use::Streams) == 0).await;
     }
 }
 
@@ -95,16 +95,16 @@ async fn a_request_that_does_not_end_is_given_up() {
     let _long = call(&client, "etcdserverpb.Watch/Watch", b"\0\0\x10\0\0", false).await;
     let _open = call(&client, "etcdserverpb.KV/Put", EMPTY, false).await;
     sleep(Duration::from_secs(25)).await;
-    assert_eq!(server.clients.places.held.bytes(Use::Requests), (1 << 20) + 5);
-    within(10, "both end", || server.clients.places.held.bytes(Use::Streams) == 0).await;
-    assert_eq!(server.clients.places.held.bytes(Use::Requests), 0);
+    assert_eq!(server.clients.places.totals.held.bytes(Use::Requests), (1 << 20) + 5);
+    within(10, "both end", || server.clients.places.totals.held.bytes(Use::Streams) == 0).await;
+    assert_eq!(server.clients.places.totals.held.bytes(Use::Requests), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn answers_that_nobody_reads_are_reset_and_sooner_if_memory_is_short() {
     let server = serving_like_etcd().await;
     let (client, mut unread) = (connect(&server).await, Vec::new());
-    let held = || server.clients.places.held.bytes(Use::Answers) / LARGE;
+    let held = || server.clients.places.totals.held.bytes(Use::Answers) / LARGE;
     for _ in 0..4 {
         unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await.0);
     }

@@ -95,6 +95,17 @@ impl Mailbox {
         state.release(queue.runs.len() + held.map_or(0, |held| held.runs.len()));
     }
 
+    pub(super) fn close_all(&self) {
+        let mut state = self.lock();
+        (state.slots, state.ready, state.resuming) = Default::default();
+        let runs = state.runs;
+        state.release(runs);
+    }
+
+    pub(super) fn is_open(&self, serial: u64) -> bool {
+        self.lock().slots.contains_key(&serial)
+    }
+
     /// Adds the runs of a watcher up to a revision: new ones, or those of its past.
     pub(super) fn deliver(&self, serial: u64, runs: impl IntoIterator<Item = Run>, upto: u64, is_past: bool) {
         let mut guard = self.lock();

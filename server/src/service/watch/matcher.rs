@@ -71,6 +71,15 @@ impl Matcher {
         Some(subscription)
     }
 
+    /// Removes a watcher unless its client still wants it. Returns whether it stays.
+    pub(super) fn keep_if_open(&mut self, key: Key) -> bool {
+        let is_open = self.members.get(&key).is_some_and(|member| member.subscription.is_open());
+        if !is_open {
+            self.remove(key);
+        }
+        is_open
+    }
+
     /// A watcher of this client.
     pub(super) fn any_of(&self, client: u64) -> Option<Key> {
         self.members.range(Key { client, serial: 0 }..).next().map(|(key, _)| *key).filter(|key| key.client == client)

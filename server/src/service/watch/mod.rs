@@ -36,7 +36,7 @@ pub(crate) use self::feed::{Feed, Position};
 pub(crate) use self::hub::{Hub, Watching};
 pub(crate) use self::subscription::Watcher;
 
-use self::batch::Batch;
+use self::batch::{Batch, revision_of};
 use self::mailbox::{Mailbox, Run};
 use self::subscription::{Key, Subscription};
 use super::{Denial, Error, Store};
@@ -300,7 +300,7 @@ impl<P: Platform> Watch<P> {
         if batch.value.events.is_empty() && (is_fragment || fragment_of.is_none()) {
             return Ok(None);
         }
-        let revision = fragment_of.unwrap_or(upto);
+        let revision = fragment_of.unwrap_or_else(|| batch.value.events.last().map_or(0, revision_of).max(upto));
         self.told = self.told.max(revision);
         Ok(Some(Watched::Events {
             id,
@@ -413,6 +413,7 @@ impl<P: Platform> Watch<P> {
 impl<P: Platform> Drop for Watch<P> {
     fn drop(&mut self) {
         self.store.hub().watchers.fetch_sub(self.watchers.len(), SeqCst);
+        self.mailbox.close_all();
         self.store.hub().leave(self.last.client);
     }
 }

@@ -115,6 +115,8 @@ impl Passes {
     }
 
     fn admit(&mut self, mut arrived: Vec<Past>) {
+        self.ends.retain(|(_, key)| self.matcher.keep_if_open(*key));
+        self.waiting.retain(|(subscription, _)| subscription.is_open());
         if self.matcher.is_empty() {
             arrived.append(&mut self.waiting);
             self.matcher = Matcher::default();

@@ -63,3 +63,10 @@ pub(super) struct Subscription {
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) memory: Reservation,
 }
+
+impl Subscription {
+    /// Whether its client still wants it.
+    pub(super) fn is_open(&self) -> bool {
+        self.mailbox.is_open(self.key.serial)
+    }
+}

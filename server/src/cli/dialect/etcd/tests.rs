@@ -119,6 +119,7 @@ fn the_flags_of_the_store() {
     );
     let config = config.expect("valid");
     let expected = Options {
+        budgets: Options::default().budgets,
         request_bytes_max: 10 << 20,
         progress_every: Duration::from_secs(5),
         learners_max: 3,
