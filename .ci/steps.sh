@@ -194,6 +194,11 @@ step_load() {
     TLS="off on" LOADS="put range" CLIENTS=64 dist_clients load
 }
 
+step_neighbours() {
+    need_dist_binary
+    tests/neighbours/run "$quorate" "$cache"
+}
+
 # Tests that are ignored because they take minutes; each says why. They run one at a time, because each can keep two cores or the
 # disk busy, and some have deadlines.
 step_long() {
