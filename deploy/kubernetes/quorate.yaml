@@ -107,6 +107,7 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 3
           # More memory than a busy node uses: a machine that runs short evicts the pods that exceed their request first.
+          # The node divides the limit among caches, connections, responses and watchers: see "Memory" in docs/src/reference/limits.md.
           resources:
             requests: {cpu: 250m, memory: 512Mi}
             limits: {memory: 1Gi}

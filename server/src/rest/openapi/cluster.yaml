@@ -104,16 +104,19 @@ paths:
     get:
       operationId: getLimits
       tags: [cluster]
-      summary: Show the quota and the longest transaction
+      summary: Show the quota and the limits of a transaction
       problems: [read]
       responses:
         200: &limits
           description: The limits.
-          content: {application/json: {schema: {$ref: schemas/Limits}, example: {quota_bytes: 0, txn_ops_max: 128, used_bytes: null}}}
+          content:
+            application/json:
+              schema: {$ref: schemas/Limits}
+              example: {quota_bytes: 0, txn_ops_max: 128, txn_rows_max: 100000, txn_bytes_max: 134217728, used_bytes: null}
     put:
       operationId: setLimits
       tags: [cluster]
-      summary: Change the quota or the longest transaction
+      summary: Change the quota or the limits of a transaction
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: schemas/NewLimits}, example: {quota_bytes: 8589934592}}}
@@ -199,12 +202,16 @@ components:
         quota_bytes: *limit
         used_bytes: &used {type: [integer, "null"], format: int64, description: It is null until the limits are set for the first time.}
         txn_ops_max: {$ref: schemas/Count}
+        txn_rows_max: &txnRows {type: integer, format: int64, minimum: 1, description: The rows that a writing transaction may visit.}
+        txn_bytes_max: &txnBytes {type: integer, format: int64, minimum: 1, description: The bytes that a writing transaction may read.}
     NewLimits:
       description: What is missing stays as it is.
       additionalProperties: false
       properties:
         quota_bytes?: *limit
         txn_ops_max?: {type: integer, format: int64, minimum: 1, maximum: 4294967295}
+        txn_rows_max?: *txnRows
+        txn_bytes_max?: *txnBytes
 
     Verdict: {type: string, enum: [healthy, degraded, at-risk, down]}
     Safety: {description: The answer to a question of an operator., properties: {safe: {type: boolean}, text: {type: string}}}

@@ -4,6 +4,7 @@ paths:
       operationId: transact
       tags: [coordination]
       summary: Check conditions and run operations, in one revision
+      description: A transaction that exceeds the work budget of `/cluster/limits` gets `too-large`, and is not applied.
       parameters: [{$ref: parameters/IdempotencyKey}]
       requestBody:
         required: true
@@ -64,6 +65,7 @@ paths:
       operationId: listLeases
       tags: [coordination]
       summary: List the leases
+      description: With authentication, only the leases whose keys the user may all read.
       parameters:
         - {$ref: parameters/Limit}
         - {name: after, in: query, description: The `next` of the page before., schema: {$ref: schemas/LeaseId}}
@@ -96,7 +98,7 @@ paths:
       tags: [coordination]
       summary: Show a lease and its keys
       parameters: [{$ref: parameters/LeaseId}]
-      problems: [read, invalid-query, lease-not-found]
+      problems: [read, invalid-query, lease-not-found, too-large]
       responses:
         200:
           description: The lease.
@@ -121,6 +123,7 @@ paths:
       operationId: renewLease
       tags: [coordination]
       summary: Let the time of a lease begin again
+      description: With authentication, it needs write permission on all keys of the lease.
       parameters: *ofLease
       problems: [once, lease-not-found]
       responses: {200: *granted}

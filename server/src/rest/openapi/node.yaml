@@ -44,7 +44,7 @@ paths:
     get:
       operationId: probeHealth
       tags: [node]
-      summary: The same as `/livez`
+      summary: The same as `/livez` without parameters
       problems: [not-live]
       responses: &ok
         200: {description: "`ok`", content: {text/plain: {schema: {type: string, pattern: ok$}, example: ok}}}
@@ -55,7 +55,7 @@ paths:
       tags: [node]
       summary: Ask whether the process works
       parameters: &checks
-        - &verbose {name: verbose, in: query, description: Run etcd's named checks and list them. The value does not matter., schema: {type: string}}
+        - &verbose {name: verbose, in: query, description: List etcd's named checks. `/livez` runs its check only then. The value does not matter., schema: {type: string}}
         - {name: exclude, in: query, description: Checks to leave out., schema: {type: array, items: {$ref: schemas/Check}}}
       problems: [not-live]
       responses: *ok
@@ -74,6 +74,7 @@ paths:
       operationId: probeReady
       tags: [node]
       summary: Ask whether the node can serve
+      description: It runs all named checks that are not excluded.
       parameters: *checks
       responses: *ok
 
