@@ -6,10 +6,16 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, TxnRequest};
-use quorate_kv::{Action, Alarm, Answer, Kv, Refusal, Roll, Settings, check_readable, hash, revision, usage};
+use quorate_kv::{Action, Alarm, Answer, BOUNDED, Kv, Refusal, Roll, Settings, check_readable, hash, revision, usage};
 
-#[derive(Clone, Default)]
-struct Store(BTreeMap<Bytes, Bytes>);
+/// A state, and the version of its machine.
+struct Store(BTreeMap<Bytes, Bytes>, u32);
+
+impl Default for Store {
+    fn default() -> Self {
+        Self(BTreeMap::new(), 2)
+    }
+}
 
 fn context(version: u32) -> Context {
     Context::new(LogId::new(1, 1)).as_version(version)
@@ -17,7 +23,7 @@ fn context(version: u32) -> Context {
 
 impl Store {
     fn act(&mut self, action: Action) -> Result<(), Refusal> {
-        Answer::decode(&Kv.apply(&context(2), &action.encode(), &mut self.0)).expect("an answer").outcome.map(drop)
+        Answer::decode(&Kv.apply(&context(self.1), &action.encode(), &mut self.0)).expect("an answer").outcome.map(drop)
     }
 
     /// Puts so many bytes, or deletes.
@@ -35,7 +41,7 @@ impl Store {
     }
 
     fn remove_old_rows(&mut self) {
-        Kv.on_deadline(&context(2), &mut self.0);
+        Kv.on_deadline(&context(self.1), &mut self.0);
     }
 }
 
@@ -80,15 +86,16 @@ fn version_1_does_nothing_that_is_new() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), cases: 128, ..ProptestConfig::default() })]
 
     #[test]
     fn bytes_and_hashes_do_not_depend_on_when_they_are_taken(
         steps in prop::collection::vec((0u8..5, prop::option::of(0usize..50), prop::bool::weighted(0.1)), 1..80),
         counts_from in 0usize..80,
+        version in prop::sample::select(vec![2, BOUNDED]),
     ) {
         let configure = Action::Configure(Settings::default());
-        let (mut store, mut lens) = (Store::default(), BTreeMap::new());
+        let (mut store, mut lens) = (Store(BTreeMap::new(), version), BTreeMap::new());
         store.act(Action::Begin { cluster: 1 }).expect("it begins");
         let mut hashes = BTreeMap::new();
         for (at, (key, len, compacts)) in steps.into_iter().enumerate() {

@@ -1,9 +1,15 @@
 //! Compares every operation of the store with a simple model, through the switch to the version that keeps a history, and through compactions.
 
+mod budget;
+mod compaction;
+mod golden;
 mod guard;
+mod leases;
+mod memory;
 mod model;
 mod pages;
 mod retention;
+mod store;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +23,8 @@ use quorate_kv::api::{
     Compare, DeleteRangeRequest, Event, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quorate_kv::{
-    Action, Answer, Command, Condition, Document, Done, Kept, Kv, Once, Put, Refusal, Reply, SKIPPED_BY_NEW_CLUSTER,
-    Span, attached, events, events_in, lease, range, revision,
+    Action, Answer, BOUNDED, Command, Condition, Document, Done, Kept, Kv, Once, Put, Refusal, Reply,
+    SKIPPED_BY_NEW_CLUSTER, Span, attached, events, events_in, lease, range, revision,
 };
 
 type State = BTreeMap<Bytes, Bytes>;
@@ -268,6 +274,21 @@ proptest! {
         }
         for step in &steps {
             both.step(step, 1)?;
+        }
+        both.compare()?;
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
+
+    #[test]
+    fn version_4_does_what_the_model_does_wherever_the_upgrade_is(steps in steps(), upgrade in 0..20_usize) {
+        let mut both = Both::default();
+        // The model refuses these compactions, as version 1 does.
+        let steps = steps.iter().filter(|step| !matches!(step, Step::Act(Action::Compact { revision: ..=1 })));
+        for (at, step) in steps.enumerate() {
+            both.step(step, BOUNDED - u32::from(at < upgrade))?;
         }
         both.compare()?;
     }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::{Action, Command, Document, Kv, Retention, compacted, revision};
+use quorate_kv::{Action, BOUNDED, Command, Document, Kv, Retention, compacted, revision};
 
 type State = BTreeMap<Bytes, Bytes>;
 
 struct Store {
     state: State,
+    version: u32,
     index: u64,
     now: Duration,
     /// The revision at each time.
@@ -19,15 +20,16 @@ struct Store {
 }
 
 impl Store {
-    fn new(retention: Retention) -> Self {
-        let mut store = Self { state: State::new(), index: 0, now: Duration::from_secs(5), revisions: Vec::new() };
+    fn new(retention: Retention, version: u32) -> Self {
+        let mut store =
+            Self { state: State::new(), version, index: 0, now: Duration::from_secs(5), revisions: Vec::new() };
         store.apply(&Action::Retain(retention).encode());
         store
     }
 
     fn context(&mut self) -> Context {
         self.index += 1;
-        Context::new(LogId::new(1, self.index)).as_version(1).at(self.now)
+        Context::new(LogId::new(1, self.index)).as_version(self.version).at(self.now)
     }
 
     fn apply(&mut self, command: &Bytes) {
@@ -70,8 +72,12 @@ fn limits() -> impl Strategy<Value = Retention> {
 
 proptest! {
     #[test]
-    fn the_history_stays_within_its_limits(limits in limits(), steps in prop::collection::vec((0u64..9_000, 0usize..200), 1..200)) {
-        let mut store = Store::new(limits);
+    fn the_history_stays_within_its_limits(
+        limits in limits(),
+        steps in prop::collection::vec((0u64..9_000, 0usize..200), 1..200),
+        version in prop::sample::select(vec![1, BOUNDED]),
+    ) {
+        let mut store = Store::new(limits, version);
         for (ms, bytes) in steps {
             store.pass(Duration::from_millis(ms));
             store.put(bytes);
@@ -94,7 +100,7 @@ proptest! {
 
 #[test]
 fn an_hour_is_kept_unless_somebody_says_otherwise() {
-    let mut store = Store::new(Retention::default());
+    let mut store = Store::new(Retention::default(), 1);
     for _ in 0..100 {
         store.pass(Duration::from_secs(60));
         store.put(10);

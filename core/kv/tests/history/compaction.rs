@@ -1,0 +1,143 @@
+//! Version 4: compaction has the result of version 3, in steps of bounded work.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+use quorate_kv::api::RangeRequest;
+use quorate_kv::{Action, BOUNDED, Retention, compacted, events, hash, range, usage};
+
+use crate::store::{Store, delete, get, key, put, puts};
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// The first key, the number of keys, and the length of their values.
+    Put(usize, usize, usize),
+    Delete(usize, usize),
+    /// So many revisions before the current one.
+    Compact(i64),
+    WriteNothing,
+    Tick,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        5 => (0..16_usize, 1..16_usize, 0..20_usize).prop_map(|(first, keys, len)| Step::Put(first, keys, len)),
+        3 => (0..16_usize, 1..16_usize).prop_map(|(first, keys)| Step::Delete(first, keys)),
+        5 => (0..3_i64).prop_map(Step::Compact),
+        6 => Just(Step::WriteNothing),
+        1 => Just(Step::Tick),
+    ]
+}
+
+fn take(store: &mut Store, step: &Step) {
+    match *step {
+        Step::Put(first, keys, len) => store.write(puts(first..first + keys, len)),
+        Step::Delete(first, keys) => store.write([delete(&key(first), &key(first + keys))]),
+        Step::Compact(back) => drop(store.act(Action::Compact { revision: store.revision() - back })),
+        Step::WriteNothing => store.write_nothing(),
+        Step::Tick => drop(store.tick()),
+    }
+}
+
+/// All that a client can read.
+fn readable(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
+    let (state, begins) = (&store.state.rows, compacted(&store.state.rows));
+    let at = |revision| range(state, &RangeRequest { revision, ..get("k", "l") });
+    let ranges = Vec::from_iter((begins.cast_signed() - 1..=store.revision()).map(at));
+    (begins, ranges, events(state, begins, usize::MAX), hash(state, 0))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(47), cases: 96, ..ProptestConfig::default() })]
+
+    /// The bytes of rows may differ: a key that is put again refers to its tombstone if that is still there.
+    #[test]
+    fn it_ends_as_in_version_3_wherever_the_upgrade_is(steps in prop::collection::vec(step(), 1..50), upgrade in 0..30_usize) {
+        let (mut old, mut new) = (Store::new(BOUNDED - 1), Store::new(BOUNDED - 1));
+        for (at, step) in steps.iter().enumerate() {
+            new.version += u32::from(at == upgrade);
+            take(&mut old, step);
+            take(&mut new, step);
+            if !usage(&old.state).is_compacting && !usage(&new.state).is_compacting {
+                prop_assert_eq!(usage(&new.state), usage(&old.state));
+            }
+        }
+        new.version = BOUNDED;
+        let before = readable(&old);
+        prop_assert_eq!(&readable(&new), &before);
+        old.pass(0);
+        new.pass(0);
+        prop_assert_eq!(&readable(&new), &before);
+        prop_assert_eq!(usage(&new.state), usage(&old.state));
+        prop_assert_eq!(Vec::from_iter(new.state.rows.keys()), Vec::from_iter(old.state.rows.keys()));
+    }
+}
+
+#[test]
+fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
+    let mut start = Store::new(BOUNDED - 1);
+    start.write(puts(0..10, 1));
+    start.write(puts(0..10, 2));
+    start.write([delete(&key(0), &key(7))]);
+    start.write(puts(7..10, 3));
+    for (first, second) in [(3, 4), (3, 5), (4, 5)] {
+        let run = |upgrade, advance| {
+            let mut store = start.clone();
+            store.act(Action::Compact { revision: first }).expect("a compaction");
+            for at in 0..20 {
+                store.version += u32::from(at == upgrade);
+                match at == advance {
+                    true => drop(store.act(Action::Compact { revision: second }).expect("a compaction")),
+                    false => store.write_nothing(),
+                }
+            }
+            assert!(!usage(&store.state).is_compacting);
+            store.state.rows
+        };
+        let expected = run(usize::MAX, 0);
+        for (upgrade, advance) in (0..10).flat_map(|upgrade| (0..10).map(move |advance| (upgrade, advance))) {
+            assert_eq!(run(upgrade, advance), expected, "{first}, {second}: steps {upgrade} and {advance}");
+        }
+    }
+}
+
+#[test]
+fn a_step_visits_few_rows_however_large_a_revision_is() {
+    let mut start = Store::new(BOUNDED - 1);
+    start.write(puts(0..6_000, 0));
+    start.write([delete("k", "l")]);
+    start.write([put("other", 0)]);
+    // The deletion is the compacted revision, or before it.
+    for (revision, version) in [(3, BOUNDED), (4, BOUNDED), (3, BOUNDED - 1), (4, BOUNDED - 1)] {
+        let mut store = Store { version, ..start.clone() };
+        store.act(Action::Compact { revision }).expect("a compaction");
+        let (mut write_max, mut tick_max, mut ticks) = (0, 0, 0);
+        while usage(&store.state.rows).is_compacting {
+            store.state.take_visited();
+            store.write([put("other", 0)]);
+            write_max = write_max.max(store.state.take_visited());
+            store.tick();
+            (tick_max, ticks) = (tick_max.max(store.state.take_visited()), ticks + 1);
+            assert!(ticks <= 13, "12,000 rows take more steps");
+        }
+        // A step of 1,000 changes reads and removes a tombstone for each.
+        let is_bounded = write_max <= 64 && tick_max <= 4_064;
+        assert_eq!(is_bounded, version == BOUNDED, "version {version} at {revision}: {write_max} and {tick_max} rows");
+    }
+}
+
+#[test]
+fn it_keeps_pace_with_batched_writes_without_a_tick() {
+    const LIMIT: usize = 50_000;
+    for (version, keys) in [(BOUNDED, 8), (BOUNDED, 100), (BOUNDED - 1, 100)] {
+        let mut store = Store::new(version);
+        store.act(Action::Retain(Retention { seconds: 0, bytes: LIMIT as u64 })).expect("a retention");
+        for _ in 0..5_000 / keys {
+            store.now += Duration::from_millis(1);
+            store.write(puts(0..keys, 10));
+        }
+        let history = store.state.rows.iter().filter(|(row, _)| row[0] == 0xff);
+        let bytes: usize = history.map(|(row, value)| row.len() + value.len()).sum();
+        assert_eq!(bytes <= 2 * LIMIT, version == BOUNDED, "version {version}, {keys} keys: {bytes} bytes");
+    }
+}

@@ -1,0 +1,179 @@
+//! A store of any machine version that counts the rows it visits.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Work};
+use quorate_kv::access::{Barred, Caller, Edit, Edited, Pair, Password, Permission, Proof, RolePermission};
+use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest};
+use quorate_kv::{Action, Answer, Done, Kv, Refusal, Retention, Settings, revision};
+
+/// As in a node, a scan also passes over the rows that were removed.
+#[derive(Clone, Default)]
+pub struct Counted {
+    pub rows: BTreeMap<Bytes, Bytes>,
+    removed: BTreeSet<Bytes>,
+    visited: Cell<usize>,
+}
+
+impl Counted {
+    /// The rows that were read or written since the last call.
+    pub fn take_visited(&self) -> usize {
+        self.visited.take()
+    }
+
+    fn visit(&self, rows: usize) {
+        self.visited.set(self.visited.get() + rows);
+    }
+}
+
+impl StateRef for Counted {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.visit(1);
+        self.rows.get(key).cloned()
+    }
+
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        let mut rows = self.rows.range::<[u8], _>((from, to)).inspect(|_| self.visit(1));
+        let end = rows.find(|(key, value)| !each(key, value)).map_or(to, |(key, _)| Bound::Included(key));
+        self.visit(self.removed.range::<[u8], _>((from, end)).count());
+    }
+
+    fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        let mut rows = self.rows.range::<[u8], _>((from, to)).rev().inspect(|_| self.visit(1));
+        let start = rows.find(|(key, value)| !each(key, value)).map_or(from, |(key, _)| Bound::Included(key));
+        self.visit(self.removed.range::<[u8], _>((start, to)).count());
+    }
+}
+
+impl StateMut for Counted {
+    fn put(&mut self, key: Bytes, value: Bytes) {
+        self.visit(1);
+        self.removed.remove(&key);
+        self.rows.insert(key, value);
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        self.visit(1);
+        self.removed.extend(self.rows.remove_entry(key).map(|(key, _)| key));
+    }
+
+    fn fail(&mut self, why: String) {
+        panic!("{why}");
+    }
+}
+
+#[derive(Clone)]
+pub struct Store {
+    pub state: Counted,
+    pub version: u32,
+    pub now: Duration,
+}
+
+const OPS_MAX: u32 = 10_000;
+
+impl Store {
+    /// At revision 1. It counts its bytes, and keeps its whole history.
+    pub fn new(version: u32) -> Self {
+        let mut store = Self { state: Counted::default(), version, now: Duration::ZERO };
+        for action in [Action::Retain(Retention::UNLIMITED), Action::Configure(Settings::new(0, OPS_MAX))] {
+            store.act(action).expect("settings");
+        }
+        store
+    }
+
+    pub fn apply(&mut self, caller: &Caller, command: Bytes) -> Result<Bytes, Barred> {
+        let response = Kv.apply(&self.context(), &caller.sign(command), &mut self.state);
+        Barred::from_response(&response).map_or(Ok(response), Err)
+    }
+
+    pub fn act(&mut self, action: Action) -> Result<Done, Refusal> {
+        let response = self.apply(&Caller::Node, action.encode()).expect("a node has all permissions");
+        Answer::decode(&response).expect("a response").outcome
+    }
+
+    pub fn write(&mut self, requests: impl IntoIterator<Item = Request>) {
+        self.act(Action::Txn(txn(requests))).expect("the transaction is applied");
+    }
+
+    /// A write that changes nothing, and so only makes a step of the compaction.
+    pub fn write_nothing(&mut self) {
+        self.act(Action::Renew { ids: Vec::new() }).expect("a renewal");
+    }
+
+    pub fn limit_work(&mut self, work_max: Work) {
+        self.act(Action::Configure(Settings::new(0, OPS_MAX).with_work_max(work_max))).expect("settings");
+    }
+
+    pub fn revision(&self) -> i64 {
+        revision(&self.state.rows).cast_signed()
+    }
+
+    /// Calls `on_deadline` if a deadline has come.
+    pub fn tick(&mut self) -> bool {
+        let is_due = Kv.next_deadline(&self.context(), &self.state).is_some_and(|deadline| deadline <= self.now);
+        if is_due {
+            Kv.on_deadline(&self.context(), &mut self.state);
+        }
+        is_due
+    }
+
+    /// Lets time pass, and does all that is due.
+    pub fn pass(&mut self, seconds: u64) {
+        self.now += Duration::from_secs(seconds);
+        assert!((0..10_000).any(|_| !self.tick()), "the deadline never moves");
+    }
+
+    /// Enables authentication. Returns the user `ann`, who has these permissions.
+    pub fn add_user(&mut self, permissions: impl IntoIterator<Item = Permission>) -> Caller {
+        let password = |name: &str| Password { name: name.to_owned(), hash: "h".to_owned(), secret: "s".into() };
+        let edits = [
+            Edit::BeginWithRoot(password("root")),
+            Edit::AddUser(password("ann")),
+            Edit::AddRole("app".to_owned()),
+            Edit::GrantRole(Pair { user: "ann".to_owned(), role: "app".to_owned() }),
+        ];
+        let grant = |one| Edit::GrantPermission(RolePermission { role: "app".to_owned(), permission: Some(one) });
+        for edit in edits.into_iter().chain(permissions.into_iter().map(grant)) {
+            let response = self.apply(&Caller::Node, edit.into_command()).expect("a node has all permissions");
+            Edited::from_response(&response).expect("a response").accepted().expect("the edit is valid");
+        }
+        Caller::User { name: "ann".to_owned(), proof: Proof::Certificate(()) }
+    }
+
+    fn context(&self) -> Context {
+        Context::new(LogId::new(1, 1)).as_version(self.version).at(self.now)
+    }
+}
+
+pub fn txn(success: impl IntoIterator<Item = Request>) -> TxnRequest {
+    TxnRequest { success: success.into_iter().map(Into::into).collect(), ..TxnRequest::default() }
+}
+
+pub fn bytes(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
+}
+
+/// `k0000`, `k0001`, and so on.
+pub fn key(number: usize) -> String {
+    format!("k{number:04}")
+}
+
+pub fn put(key: &str, len: usize) -> Request {
+    Request::Put(PutRequest { key: bytes(key), value: vec![b'v'; len].into(), ..PutRequest::default() })
+}
+
+pub fn puts(numbers: Range<usize>, len: usize) -> impl Iterator<Item = Request> {
+    numbers.map(move |number| put(&key(number), len))
+}
+
+pub fn delete(key: &str, end: &str) -> Request {
+    Request::DeleteRange(DeleteRangeRequest { key: bytes(key), range_end: bytes(end), prev_kv: false })
+}
+
+pub fn get(key: &str, end: &str) -> RangeRequest {
+    RangeRequest { key: bytes(key), range_end: bytes(end), ..RangeRequest::default() }
+}
