@@ -16,6 +16,7 @@ mod deadlines;
 mod first_node;
 mod force;
 mod host;
+mod isolation;
 mod logged;
 mod members;
 mod modes;

@@ -153,3 +153,23 @@ fn a_follower_takes_no_more_than_it_can_apply_and_follows() {
         until("it has caught up", async || slow.store().applied() == leader.store().applied()).await;
     });
 }
+
+#[test]
+fn a_stuck_command_makes_a_node_not_ready_then_not_live_until_it_ends() {
+    run(async {
+        let config = with(NodeConfig::in_memory("n1"), |config| config.request_timeout = Duration::from_millis(200));
+        let busy = Busy::default();
+        let node = Node::start(config, Machine(busy.0.clone())).await.unwrap();
+        node.ready().await.unwrap();
+        assert!(matches!(node.write("wait".into()).await, Err(WriteError::Unknown(Reason::Timeout))));
+        let is_stuck = |probe: Result<(), String>| probe.is_err_and(|why| why.contains("applying one command"));
+        until("only not ready", async || is_stuck(node.health().ready) && node.health().live.is_ok()).await;
+        until("not live", async || is_stuck(node.health().live)).await;
+        assert!(node.health().ready.is_err());
+
+        busy.go_on();
+        until("it recovers", async || node.health().ready.is_ok() && node.health().live.is_ok()).await;
+        until("it takes writes", async || node.write("next".into()).await.is_ok()).await;
+        node.stop().await.unwrap();
+    });
+}
