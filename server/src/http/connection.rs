@@ -492,3 +492,29 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_client_stays_if_it_moves_enough_in_30_seconds() {
+        for (phase, enough) in [
+            (Phase::Receiving, 512 << 10),
+            (Phase::Answering, 512 << 10),
+            (Phase::Streaming, 8 << 20),
+            (Phase::Following, 64 << 10),
+        ] {
+            for (bytes, instruction) in [(enough, Instruction::Stay), (enough - 1, Instruction::Cut)] {
+                let connection = Connection::new(Arc::default(), Arc::default());
+                connection.enter(phase);
+                connection.blocked.store(true, Relaxed);
+                (0..30).for_each(|_| connection.look());
+                assert_eq!(connection.instruction(), Instruction::Stay, "{phase:?}");
+                connection.moved.store(bytes, Relaxed);
+                connection.look();
+                assert_eq!(connection.instruction(), instruction, "{phase:?}, {bytes} bytes");
+            }
+        }
+    }
+}

@@ -1,6 +1,8 @@
 mod gateway;
+mod limits;
 mod malformed;
 mod origins;
+mod pressure;
 mod rest;
 mod streams;
 

@@ -5,9 +5,9 @@ use h2::{Reason, SendStream};
 
 use super::*;
 
-const EMPTY: &[u8] = &[0; 5];
+pub(super) const EMPTY: &[u8] = &[0; 5];
 
-async fn connect(server: &Server) -> SendRequest<Bytes> {
+pub(super) async fn connect(server: &Server) -> SendRequest<Bytes> {
     let socket = server.connect().await;
     socket.set_nodelay(true).expect("it is a socket");
     let greeted = h2::client::Builder::new().initial_connection_window_size(1 << 30).handshake(socket);
@@ -18,7 +18,7 @@ async fn connect(server: &Server) -> SendRequest<Bytes> {
     client
 }
 
-async fn call(
+pub(super) async fn call(
     client: &SendRequest<Bytes>,
     method: &str,
     body: &'static [u8],
@@ -32,7 +32,7 @@ async fn call(
 }
 
 /// Reads an answer. Returns the length of its body and gRPC's code, or why it was reset.
-async fn read(answer: ResponseFuture) -> Result<(usize, Option<tonic::Code>), Option<Reason>> {
+pub(super) async fn read(answer: ResponseFuture) -> Result<(usize, Option<tonic::Code>), Option<Reason>> {
     let (head, mut body) = answer.await.map_err(|error| error.reason())?.into_parts();
     let mut bytes = 0;
     while let Some(piece) = body.data().await {

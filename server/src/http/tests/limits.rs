@@ -1,0 +1,72 @@
+//! The limits for clients, just below and just above.
+
+use axum::BoxError;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+
+use super::super::account::{Account, Held};
+use super::super::metered::{Claimed, Metered};
+use super::*;
+
+#[test]
+fn an_address_gets_its_limit_for_each_use_and_a_connection_half_of_it() {
+    for (purpose, mib) in [(Use::Streams, 512), (Use::Requests, 128), (Use::Answers, 256)] {
+        let (all, address) = (Arc::new(Totals::default()), Arc::new(Held::default()));
+        let [a, b, c] = [(); 3].map(|()| Account::new(all.clone(), address.clone()));
+        let fill = |one: &Arc<Account>| Vec::from_iter(std::iter::from_fn(|| one.claim(purpose, 1 << 20)));
+        let claims = [fill(&a), fill(&b)];
+        assert_eq!(claims.each_ref().map(Vec::len), [mib / 2; 2], "{purpose:?}");
+        assert!(c.has_room(purpose, 128 << 10) && !c.has_room(purpose, (128 << 10) + 1), "{purpose:?}");
+    }
+}
+
+#[test]
+fn an_exchange_of_http_1_counts_above_16_kib() {
+    let all = Arc::new(Totals::default());
+    let connection = Connection::new(all.clone(), Arc::default());
+    assert!(connection.hold(16 << 10) && all.held.bytes(Use::Exchange) == 0);
+    assert!(connection.hold((16 << 10) + 1) && all.held.bytes(Use::Exchange) > 16 << 10);
+}
+
+#[tokio::test]
+async fn a_head_may_have_a_hundred_headers_and_64_kib() {
+    let server = serving(4).await;
+    let head = |headers: String| format!("GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n{headers}\r\n");
+    let long = |bytes: usize| head(format!("X: {}\r\n", "x".repeat(bytes - head(String::new()).len() - 5)));
+    let many = |headers: usize| head("X: 1\r\n".repeat(headers - 2));
+    // hyper checks the length only of a head that is not complete yet.
+    let unfinished = long((64 << 10) + 1)[..64 << 10].to_owned();
+    for (request, status) in [(many(100), "200"), (many(101), "431"), (long(64 << 10), "200"), (unfinished, "431")] {
+        let mut client = server.connect().await;
+        client.write_all(request.as_bytes()).await.expect("it is connected");
+        assert_eq!(&read_all(&mut client).await[9..12], status, "{} bytes", request.len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_must_end_or_grow_by_512_kib_in_30_seconds() {
+    for (pieces, seconds, bytes, arrives) in
+        [(1, 29, 1, true), (1, 31, 1, false), (3, 29, 512 << 10, true), (2, 29, (512 << 10) - 1, false)]
+    {
+        let body = stream::iter(0..pieces).then(move |_| async move {
+            sleep(Duration::from_secs(seconds)).await;
+            Ok::<_, BoxError>(Frame::data(Bytes::from(vec![0; bytes])))
+        });
+        let call = Call::of(&Request::put("/kv/a").body(()).expect("a request"));
+        let account = Account::new(Arc::default(), Arc::default());
+        let metered = Metered::new(StreamBody::new(body.boxed()), call, account, Claimed::default());
+        assert_eq!(BodyExt::collect(metered).await.is_ok(), arrives, "{bytes} bytes every {seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_of_http_2_counts_above_4_kib() {
+    for (bytes, counted) in [(4 << 10, 0), ((4 << 10) + 1, (4 << 10) + 1)] {
+        let body = stream::iter([Ok::<_, BoxError>(Frame::data(Bytes::from(vec![0; bytes])))]);
+        let call = Call::of(&Request::put("/kv/a").body(()).expect("a request"));
+        let (all, claimed) = (Arc::new(Totals::default()), Claimed::default());
+        let account = Account::new(all.clone(), Arc::default());
+        BodyExt::collect(Metered::new(StreamBody::new(body), call, account, claimed.clone())).await.expect("a body");
+        assert_eq!(all.held.bytes(Use::Requests), counted);
+    }
+}

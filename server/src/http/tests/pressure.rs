@@ -1,0 +1,128 @@
+//! Handlers that panic, and streams of HTTP/2 that are not read.
+
+use axum::routing::any;
+use serde_json::Value;
+use tokio::sync::{Notify, mpsc};
+
+use super::streams::{EMPTY, call, connect, read};
+use super::*;
+
+async fn panics() -> &'static str {
+    tokio::task::yield_now().await;
+    panic!("a bug in a handler")
+}
+
+/// Requests, and what the JSON of their error has beside the status 500.
+const PANICKING: [(&str, &str, &str, &str); 3] = [
+    ("PUT", "/kv/a", "outcome", "\"unknown\""),
+    ("GET", "/kv/a", "outcome", "null"),
+    ("POST", "/v3/kv/put", "code", "13"),
+];
+
+async fn serving_panics() -> Server {
+    serving_with(4, Router::new().route("/", get("here")).fallback(any(panics))).await
+}
+
+#[tokio::test]
+async fn a_panic_in_a_handler_is_an_error_response_over_http_1() {
+    let server = serving_panics().await;
+    for (method, path, field, value) in PANICKING {
+        let mut client = server.connect().await;
+        let head = format!("{method} {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+        client.write_all(head.as_bytes()).await.expect("it is connected");
+        let response = read_all(&mut client).await;
+        let (head, body) = response.split_once("\r\n\r\n").expect("a response");
+        assert!(head.starts_with("HTTP/1.1 500"), "{response}");
+        assert_eq!(serde_json::from_str::<Value>(body).expect("JSON")[field].to_string(), value, "{response}");
+    }
+    server.ask(&mut server.connect().await).await;
+}
+
+/// etcd's Go client retries a write whose stream is reset.
+#[tokio::test]
+async fn a_panic_in_a_handler_resets_no_stream_of_http_2() {
+    let server = serving_panics().await;
+    let client = connect(&server).await;
+    let (response, _) = call(&client, "etcdserverpb.KV/Put", EMPTY, true).await;
+    assert_eq!(read(response).await, Ok((0, Some(tonic::Code::Internal))));
+    for (method, path, field, value) in PANICKING {
+        let request = Request::builder().method(method).uri(format!("http://localhost{path}")).body(());
+        let mut client = client.clone().ready().await.expect("it is connected");
+        let (response, _) = client.send_request(request.expect("a request"), true).expect("it is connected");
+        let mut response = response.await.expect("no reset");
+        let body = response.body_mut().data().await.expect("a body").expect("no reset");
+        assert_eq!(response.status(), 500);
+        assert_eq!(serde_json::from_slice::<Value>(&body).expect("JSON")[field].to_string(), value, "{method} {path}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewals_are_answered_while_unread_responses_have_all_memory_of_the_connection() {
+    let server = serving_like_etcd().await;
+    let (client, mut unread) = (connect(&server).await, Vec::new());
+    let held = || server.clients.places.totals.held.bytes(Use::Answers) / LARGE;
+    for _ in 0..4 {
+        unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await);
+    }
+    within(60, "the responses wait", || held() == 4).await;
+    let (response, mut out) = call(&client, "etcdserverpb.Lease/LeaseKeepAlive", EMPTY, false).await;
+    let mut renewed = response.await.expect("a response").into_body();
+    for _ in 0..3 {
+        assert_eq!(renewed.data().await.expect("it goes on").expect("no reset"), EMPTY);
+        out.send_data(EMPTY.into(), false).expect("it is connected");
+    }
+    assert_eq!(held(), 4, "the renewals have waited until a response was reset");
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewals_are_read_while_the_socket_takes_no_more_responses() {
+    let (arrived, mut arrivals) = mpsc::unbounded_channel();
+    let renews = post(async move |body: Body| {
+        Body::from_stream(body.into_data_stream().inspect(move |_| arrived.send(()).expect("the test listens")))
+    });
+    let router = Router::new().route("/etcdserverpb.KV/Range", post(async || vec![0; LARGE]));
+    let server = serving_with(1, router.route("/etcdserverpb.Lease/LeaseKeepAlive", renews)).await;
+    // The client allows any amount, and never reads its socket.
+    let (socket, (silent, _peer)) = (server.connect().await, tokio::io::duplex(1));
+    socket.set_nodelay(true).expect("it is a socket");
+    let mut builder = h2::client::Builder::new();
+    builder.initial_window_size(1 << 30).initial_connection_window_size(1 << 30);
+    let (client, connection) = builder.handshake(tokio::io::join(silent, socket)).await.expect("it is connected");
+    tokio::spawn(connection);
+    tokio::spawn(within(u64::MAX, "the test ends", || false));
+    let _unread = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
+    let held = || server.clients.places.totals.held.bytes(Use::Answers);
+    within(60, "the response waits", || held() == LARGE).await;
+    // The paused clock moves only when the server can write no more.
+    sleep(Duration::from_secs(1)).await;
+    let (_response, mut out) = call(&client, "etcdserverpb.Lease/LeaseKeepAlive", EMPTY, false).await;
+    for _ in 0..10 {
+        timeout(Duration::from_secs(60), arrivals.recv()).await.expect("the renewal is read");
+        out.send_data(EMPTY.into(), false).expect("it is connected");
+    }
+    assert_eq!(held(), LARGE);
+}
+
+#[tokio::test]
+async fn tiny_frames_that_the_handler_does_not_read_count_as_their_bytes() {
+    // More than `h2` lets wait.
+    const FRAMES: usize = 20_000;
+    let may_read = Arc::new(Notify::new());
+    let gate = may_read.clone();
+    let late = post(async move |body: Body| {
+        gate.notified().await;
+        read_body(body, FRAMES).await
+    });
+    let server = serving_with(1, Router::new().route("/etcdserverpb.KV/Put", late)).await;
+    let client = connect(&server).await;
+    let (response, mut out) = call(&client, "etcdserverpb.KV/Put", &[0], false).await;
+    for frame in 2..=FRAMES {
+        out.send_data(Bytes::from_static(&[0]), frame == FRAMES).expect("it is connected");
+    }
+    let held = || server.clients.places.totals.held.bytes(Use::Requests);
+    within(60, "the frames are collected", || held() >= FRAMES).await;
+    assert!(held() <= 2 * FRAMES, "{} bytes", held());
+    may_read.notify_one();
+    assert_eq!(read(response).await, Ok((FRAMES, None)));
+    within(60, "the memory is free", || held() == 0).await;
+}
