@@ -1,5 +1,8 @@
 //! Calls the services as a client of gRPC does, without a socket.
 
+mod limits;
+mod watches;
+
 use std::time::Duration;
 
 use axum::Router;

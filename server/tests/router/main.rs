@@ -1,12 +1,14 @@
 //! The router, called without a socket.
 
 mod bodies;
+mod bounds;
 mod coordination;
 mod dialects;
 mod gateway;
 mod insight;
 mod keys;
 mod members;
+mod neighbours;
 mod openapi;
 mod preconditions;
 mod repeats;

@@ -183,3 +183,30 @@ async fn bad_requests_for_a_watch() {
         server.call(request("", &[("last-event-id", id)])).await.problem(400, "future-revision");
     }
 }
+
+#[tokio::test]
+async fn a_revision_that_is_read_in_pieces_can_be_resumed_in_each() {
+    let server = Server::start().await.with_small_budgets();
+    let mut live = Watch::open(&server, "prefix=a", &[EVENTS]).await;
+    // The watch has two of every three keys, and not the last one.
+    let keys = Vec::from_iter((0..120).map(|number| format!("{}{number}", ["a", "a", "b"][number % 3])));
+    put_all(&server, &Vec::from_iter(keys.iter().map(String::as_str))).await;
+    put_all(&server, &["a"]).await;
+    let mut all = Vec::new();
+    for _ in 0..82 {
+        all.push(live.event().await);
+    }
+    let ids =
+        [vec!["1".to_owned()], (1..80).map(|events| format!("2.{events}")).collect(), vec!["2".into(), "3".into()]];
+    assert_eq!(Vec::from_iter(all.iter().map(|(id, _)| id.clone())), ids.concat());
+    assert!(all[1..].iter().all(|(id, event)| event.get("last").is_some() != id.contains('.')));
+    let watched = keys.iter().filter(|key| key.starts_with('a'));
+    assert!(all[1..].iter().zip(watched).all(|((_, event), key)| event["key"] == **key));
+    for (at, (id, _)) in all.iter().enumerate().take(81) {
+        let mut resumed = Watch::open(&server, "prefix=a", &[EVENTS, ("last-event-id", id)]).await;
+        assert_eq!(&resumed.event().await.0, id);
+        for expected in &all[at + 1..] {
+            assert_eq!(&resumed.event().await, expected, "after {id}");
+        }
+    }
+}

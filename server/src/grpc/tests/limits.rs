@@ -1,0 +1,116 @@
+//! The limits of requests and responses, just below and just above.
+
+use quorate::Work;
+
+use super::*;
+use crate::service::Budgets;
+
+/// Reads have 1,920 KiB, so a response may have 768 KiB. Decoding has 256 KiB, and watchers have 352 KiB. A watch reads 32 rows at once.
+pub(super) async fn start_small() -> Router {
+    let budgets = Budgets { memory_bytes: 8 << 20, step: Work { rows: 4, bytes: 1 << 10 } };
+    start_with(Options { budgets, ..Options::default() }).await
+}
+
+pub(super) fn key(number: usize) -> Bytes {
+    format!("k{number:03}").into()
+}
+
+fn txn(success: impl IntoIterator<Item = Op>) -> TxnRequest {
+    TxnRequest { success: success.into_iter().map(Into::into).collect(), ..TxnRequest::default() }
+}
+
+/// Puts keys in one revision.
+pub(super) async fn put_all(app: &Router, numbers: impl IntoIterator<Item = usize>, len: usize) {
+    let put = |number| Op::Put(PutRequest { key: key(number), value: vec![0; len].into(), ..PutRequest::default() });
+    let _: TxnResponse = call(app, "KV/Txn", txn(numbers.into_iter().map(put))).await.expect("they are written");
+}
+
+fn first(keys: usize) -> RangeRequest {
+    RangeRequest { range_end: key(keys), ..get("k") }
+}
+
+#[track_caller]
+fn assert_fails<A>(result: Result<A, (String, String)>, code: &str, words: &str) {
+    let (got, why) = result.map(drop).expect_err(words);
+    assert!(got == code && why.contains(words), "{got} {why}");
+}
+
+#[tokio::test]
+async fn a_response_beyond_the_memory_for_reads_is_refused_and_can_be_read_in_pages() {
+    let app = start_small().await;
+    put_all(&app, 0..8, 100_000).await;
+    let gets = |keys| txn((0..keys).map(|number| Op::Range(RangeRequest { key: key(number), ..get("") })));
+    assert_fails(call::<RangeResponse>(&app, "KV/Range", first(8)).await, "8", "the response exceeds");
+    assert_fails(call::<TxnResponse>(&app, "KV/Txn", gets(8)).await, "8", "the response exceeds");
+    assert_eq!(call::<TxnResponse>(&app, "KV/Txn", gets(7)).await.expect("it fits").responses.len(), 7);
+    for (request, keys) in [
+        (first(7), 7),
+        (RangeRequest { limit: 7, ..first(8) }, 7),
+        (RangeRequest { keys_only: true, ..first(8) }, 8),
+        (RangeRequest { count_only: true, ..first(8) }, 0),
+    ] {
+        assert_eq!(call::<RangeResponse>(&app, "KV/Range", request).await.expect("it fits").kvs.len(), keys);
+    }
+}
+
+#[tokio::test]
+async fn a_large_read_waits_for_the_memory_of_an_unsent_response_and_small_requests_do_not() {
+    let app = start_small().await;
+    put_all(&app, 0..7, 100_000).await;
+    let unsent = app.clone().oneshot(request("KV/Range", frame(&first(7)).into())).await.expect("a response");
+    let mut waiting = std::pin::pin!(call::<RangeResponse>(&app, "KV/Range", first(7)));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut waiting).await.is_err(), "it does not wait");
+    let _: PutResponse = call(&app, "KV/Put", put("a", "1")).await.expect("it is written");
+    let small = call::<RangeResponse>(&app, "KV/Range", RangeRequest { range_end: "b".into(), ..get("a") }).await;
+    assert_eq!(small.expect("it needs no reservation").count, 1);
+    drop(unsent);
+    assert_eq!(waiting.await.expect("there is room now").kvs.len(), 7);
+}
+
+#[tokio::test]
+async fn a_transaction_beyond_the_memory_for_decoding_is_not_applied() {
+    let app = start_small().await;
+    // 341 parts of 768 bytes fit.
+    let parts = |parts: usize| TxnRequest {
+        compare: vec![Compare { key: "none".into(), ..Compare::default() }; 128],
+        failure: vec![Op::Range(get("a")).into(); parts - 256],
+        ..txn(std::iter::repeat_n(Op::Range(get("a")), 127).chain([Op::Put(put("a", "1"))]))
+    };
+    assert_fails(call::<TxnResponse>(&app, "KV/Txn", parts(342)).await, "8", "request not applied");
+    let done: TxnResponse = call(&app, "KV/Txn", parts(341)).await.expect("it fits");
+    assert_eq!(revision(done.header), 2);
+}
+
+#[tokio::test]
+async fn a_write_may_have_one_and_a_half_mebibytes_and_a_message_two() {
+    let app = start().await;
+    let long = |len| PutRequest { value: vec![0; len].into(), ..put("a", "") };
+    let overhead = quorate_kv::Action::Txn(txn([Op::Put(long(1 << 20))])).encode().len() - (1 << 20);
+    let _: PutResponse = call(&app, "KV/Put", long((1536 << 10) - overhead)).await.expect("the longest write");
+    assert_fails(call::<Empty>(&app, "KV/Put", long((1536 << 10) - overhead + 1)).await, "3", "request is too large");
+    let longest = (2 << 20) - 7;
+    assert_eq!(long(longest).encoded_len(), 2 << 20);
+    assert_fails(call::<Empty>(&app, "KV/Put", long(longest)).await, "3", "request is too large");
+    assert_fails(call::<Empty>(&app, "KV/Put", long(longest + 1)).await, "8", "larger than max");
+}
+
+#[tokio::test]
+async fn a_request_of_the_gateway_may_be_a_third_longer_than_a_message() {
+    let (app, longest) = (start().await, (2 << 20) * 4 / 3);
+    for (len, status) in [(longest, 200), (longest + 1, 429)] {
+        let mut body = br#"{"key": "YQ=="}"#.to_vec();
+        body.resize(len, b' ');
+        let request = Request::post("/v3/kv/range").body(Body::from(body)).expect("a request");
+        assert_eq!(app.clone().oneshot(request).await.expect("a response").status(), status);
+    }
+}
+
+#[tokio::test]
+async fn transactions_may_be_nested_48_levels_deep() {
+    let app = start().await;
+    let nested = |levels| (0..levels).fold(txn([Op::Put(put("a", "1"))]), |inner, _| txn([Op::Txn(inner)]));
+    assert_eq!(nested(49).check(), Err(quorate_kv::Refusal::TooManyOps));
+    call::<Empty>(&app, "KV/Txn", nested(49)).await.expect_err("too deep");
+    let done: TxnResponse = call(&app, "KV/Txn", nested(48)).await.expect("as deep as may be");
+    assert_eq!(revision(done.header), 2);
+}

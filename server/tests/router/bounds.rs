@@ -1,0 +1,195 @@
+//! What a request may cost, at the real limits where those are small. Also the probes of a node that refuses requests.
+
+use std::time::Duration;
+
+use quorate::{InitialState, NodeConfig, Work};
+use quorate_server::Budgets;
+
+use super::*;
+
+impl Server {
+    /// The same node with the default limits.
+    pub(super) fn unscaled(self) -> Self {
+        Self { app: quorate_server::app(self.node.clone(), Limits::default()), ..self }
+    }
+
+    /// A response may have 768 KiB, decoding may take 256 KiB, and a watch reads 32 rows at once.
+    pub(super) fn with_small_budgets(self) -> Self {
+        let mut budgets = Budgets::default();
+        (budgets.memory_bytes, budgets.step) = (8 << 20, Work { rows: 4, bytes: 1 << 10 });
+        Self { app: quorate_server::app_within(self.node.clone(), Limits::default(), budgets), ..self }
+    }
+
+    /// The status of a request to etcd's gateway.
+    async fn gateway(&self, path: &str, body: Value) -> u16 {
+        let request = Request::post(format!("/v3/{path}")).body(Body::from(body.to_string())).expect("a request");
+        self.app.clone().oneshot(request).await.expect("a response").status().as_u16()
+    }
+}
+
+/// A document of this length.
+pub(super) fn text(len: usize) -> String {
+    format!("\"{}\"", "x".repeat(len - 2))
+}
+
+fn puts(numbers: std::ops::Range<usize>) -> String {
+    let puts = numbers.map(|number| json!({ "put": { "key": format!("k{number}"), "value": 0 } }));
+    json!({ "then": Vec::from_iter(puts) }).to_string()
+}
+
+#[track_caller]
+fn assert_too_large(response: Answer, words: &str) {
+    let problem = response.problem(413, "too-large");
+    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains(words)), "{problem}");
+    assert_ne!(problem["outcome"], "unknown");
+}
+
+#[tokio::test]
+async fn the_work_budget_is_shown_and_changed_field_by_field() {
+    let server = Server::start().await;
+    let shown = async || {
+        let limits = server.get("/cluster/limits").await.ok().json();
+        ["txn_ops_max", "txn_rows_max", "txn_bytes_max"].map(|field| limits[field].as_u64().expect(field))
+    };
+    assert_eq!(shown().await, [128, 100_000, 128 << 20]);
+    for (field, value, limits) in [
+        ("txn_rows_max", 500, [128, 500, 128 << 20]),
+        ("txn_bytes_max", 9_000, [128, 500, 9_000]),
+        ("txn_ops_max", 64, [64, 500, 9_000]),
+        ("txn_rows_max", 100_000, [64, 100_000, 9_000]),
+        ("txn_bytes_max", 128 << 20, [64, 100_000, 128 << 20]),
+    ] {
+        assert_eq!(server.put("/cluster/limits", json!({ field: value }).to_string()).await.ok().json()[field], value);
+        for wrong in [json!(0), json!(-1), json!("1")] {
+            assert_eq!(server.put("/cluster/limits", json!({ field: wrong }).to_string()).await.status, 400);
+        }
+        assert_eq!(shown().await, limits);
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_above_the_work_budget_is_not_applied_and_its_retry_is_once_that_is_raised() {
+    // Nine new keys: seven rows and three bytes for each.
+    for (field, work) in [("txn_rows_max", 63), ("txn_bytes_max", 27)] {
+        let server = Server::start().await;
+        let limit = async |work| server.put("/cluster/limits", json!({ field: work }).to_string()).await.ok();
+        let send = async || {
+            let request = Request::post("/txn").header("idempotency-key", "1");
+            server.call(request.body(puts(0..9).into()).expect("a request")).await
+        };
+        limit(work - 1).await;
+        let problem = send().await.not_applied(413, "too-large");
+        assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains(field)), "{problem}");
+        server.get("/kv/k0").await.problem(404, "key-not-found");
+        limit(work).await;
+        assert_eq!(send().await.ok().header("idempotency-replayed"), None);
+        limit(1).await;
+        assert_eq!(send().await.ok().header("idempotency-replayed"), Some("true"));
+        server.post("/txn", puts(0..8)).await.ok();
+    }
+}
+
+#[tokio::test]
+async fn the_memory_limit_refuses_a_large_response_and_a_complex_request() {
+    let server = Server::start().await.with_small_budgets();
+    for number in 0..8 {
+        server.put(&format!("/kv/k{number}"), text(100_000)).await.ok();
+    }
+    let read = |limit| json!({ "then": [{ "get": { "prefix": "k", "limit": limit } }] }).to_string();
+    server.post("/txn", read(7)).await.ok();
+    assert_too_large(server.post("/txn", read(8)).await, "the response exceeds");
+    assert_too_large(server.post("/txn", puts(0..1_000)).await, "request not applied");
+    server.post("/txn", puts(0..128)).await.ok();
+}
+
+#[tokio::test]
+async fn a_value_may_have_a_mebibyte_with_its_whitespace() {
+    let server = Server::start().await.unscaled();
+    server.put("/kv/a", text(1 << 20)).await.ok();
+    server.put("/kv/a", text(1 << 20) + " ").await.not_applied(413, "too-large");
+}
+
+#[tokio::test]
+async fn a_page_has_a_hundred_items_or_up_to_a_thousand_and_ends_above_four_mebibytes() {
+    let server = Server::start().await.unscaled();
+    let items =
+        async |query: &str| server.get(&format!("/kv?{query}")).await.ok().json()["items"].as_array().map(Vec::len);
+    for first in (0..1_100).step_by(100) {
+        server.post("/txn", puts(first..first + 100)).await.ok();
+    }
+    assert_eq!((items("prefix=k").await, items("limit=1000").await), (Some(100), Some(1_000)));
+    server.get("/kv?limit=1001").await.problem(400, "invalid-query");
+    // An item counts with its key, and 25 bytes for its numbers.
+    let quarter = (1 << 20) - 2 - 25;
+    for (key, len) in [("a1", quarter), ("a2", quarter), ("a3", quarter), ("a5", 2), ("a6", 2)] {
+        server.put(&format!("/kv/{key}"), text(len)).await.ok();
+    }
+    for (len, count) in [(quarter, 5), (quarter + 1, 4)] {
+        server.put("/kv/a4", text(len)).await.ok();
+        assert_eq!(items("prefix=a").await, Some(count));
+    }
+}
+
+#[tokio::test]
+async fn a_lease_may_live_from_one_second_to_nine_billion() {
+    let server = Server::start().await;
+    for (ttl, status) in [(0, 400), (1, 200), (9_000_000_000_i64, 200), (9_000_000_001, 400)] {
+        assert_eq!(server.post("/leases", json!({ "ttl": ttl }).to_string()).await.status, status, "{ttl}");
+    }
+}
+
+#[tokio::test]
+async fn the_key_of_a_watch_may_be_as_long_as_a_key() {
+    let server = Server::start().await;
+    for parameter in ["key", "prefix"] {
+        let uri = |len| format!("/watch?{parameter}={}", "a".repeat(len));
+        let longest = Request::get(uri(KEY_BYTES_MAX)).body(Body::empty()).expect("a request");
+        assert_eq!(server.app.clone().oneshot(longest).await.expect("a response").status(), 200);
+        server.get(&uri(KEY_BYTES_MAX + 1)).await.problem(413, "too-large");
+    }
+}
+
+#[tokio::test]
+async fn plain_readyz_fails_while_the_corrupt_alarm_is_raised() {
+    let server = Server::start().await;
+    for (action, ready) in [("ACTIVATE", 503), ("DEACTIVATE", 200)] {
+        let alarm = json!({ "action": action, "memberID": 7, "alarm": "CORRUPT" });
+        assert_eq!(server.gateway("maintenance/alarm", alarm).await, 200);
+        for (probe, status) in [("/readyz", ready), ("/readyz?exclude=data_corruption", 200), ("/livez", 200)] {
+            assert_eq!(server.get(probe).await.status, status, "{probe} after {action}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn plain_readyz_fails_at_a_learner_until_it_is_promoted() {
+    let start = async |name: &str, initial_state| {
+        let mut config = NodeConfig::in_memory(name).listen("127.0.0.1:0");
+        config.initial_state = initial_state;
+        let node = Node::start(config, Kv).await.expect("it starts");
+        Server { app: quorate_server::app(node.clone(), LIMITS), node }
+    };
+    let (leader, learner) = (start("n1", InitialState::New).await, start("n2", InitialState::Existing).await);
+    leader.node.ready().await.expect("it leads");
+    tokio::spawn(quorate_server::admit_reserved(leader.node.clone()));
+    let member = json!({ "peerURLs": [format!("http://{}", learner.node.peer_addr())], "isLearner": true });
+    assert_eq!(leader.gateway("cluster/member/add", member).await, 200);
+
+    until("all other checks pass", async || learner.get("/readyz?exclude=non_learner").await.status == 200).await;
+    let problem = learner.get("/readyz").await.problem(503, "not-ready");
+    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("non_learner")), "{problem}");
+    learner.get("/livez").await.ok();
+    leader.get("/readyz").await.ok();
+
+    until("it is promoted", async || leader.node.promote_member("n2").await.is_ok()).await;
+    until("it is ready", async || learner.get("/readyz").await.status == 200).await;
+}
+
+pub(super) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+    let reached = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), reached).await.unwrap_or_else(|_| panic!("never: {what}"));
+}
