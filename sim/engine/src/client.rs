@@ -194,7 +194,7 @@ impl<S: Subject> Client<S> {
     pub async fn probe(&self, (machine, live): &ProcessHandle, within: Duration) -> Option<Health> {
         let service = self.service(machine.node(), &live()?);
         let (sender, receiver) = oneshot::channel();
-        machine.spawn(async move { _ = sender.send(S::probe(service).await) })?;
+        machine.serve(&"a health probe", async move { _ = sender.send(S::probe(service).await) })?;
         SimRuntime::timeout(within, receiver).await.ok()?.ok()?
     }
 
@@ -214,7 +214,7 @@ impl<S: Subject> Client<S> {
         let is_write = S::is_write(&op);
         let asked = op.clone();
         let forwarded = is_write && !live.node.leadership().current().is_local;
-        let task = machine.spawn(async move {
+        let task = machine.serve(&asked, async move {
             // The client may have stopped waiting.
             let _ = sender.send(S::ask(service, op).await);
         });

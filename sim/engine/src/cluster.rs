@@ -29,7 +29,7 @@ use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimW
 use crate::process::{Live, ProcessHandle};
 use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME};
 use crate::trace::Trace;
-use crate::witness::{Observed, Witness};
+use crate::witness::{Observed, Witness, WorkMax};
 
 use addresses::refuses;
 use boot::{Boot, log_entry};
@@ -135,6 +135,8 @@ pub struct Cluster {
     upgrades: bool,
     /// See [`Observed::waits_for`].
     waits_for: Option<Duration>,
+    /// See [`Observed::work_max`].
+    work_max: Option<WorkMax>,
     canary: bool,
     /// Operators only do maintenance.
     nothing_goes_wrong: bool,
@@ -222,9 +224,15 @@ impl Cluster {
             has_force_flag: false,
             upgrades: plan.setup.upgrades,
             waits_for: Some(Duration::from_millis(plan.setup.waits_for_ms)).filter(|waits_for| !waits_for.is_zero()),
+            work_max: None,
             canary: plan.canary,
             nothing_goes_wrong: plan.maintenance().is_some(),
         }
+    }
+
+    /// Checks the work of every command in the processes that start from now on.
+    pub(crate) fn limit_commands(&mut self, work_max: WorkMax) {
+        self.work_max = Some(work_max);
     }
 
     /// The state machine of the newest program at this time.
@@ -366,8 +374,9 @@ impl Cluster {
         };
         let (witness, machine) = (self.witness.clone(), machine);
         let (allowed_damage, twice) = (self.allowed_damage.clone(), self.canary && number == 1);
-        let (waits_for, ticked_ns) = (self.waits_for, AtomicU64::default());
-        let machine = Observed { node: number, witness, machine, allowed_damage, twice, waits_for, ticked_ns };
+        let (waits_for, ticked_ns, work_max) = (self.waits_for, AtomicU64::default(), self.work_max.clone());
+        let machine =
+            Observed { node: number, witness, machine, allowed_damage, twice, waits_for, ticked_ns, work_max };
         let mut config = member.config.clone();
         if self.upgrades {
             // The first programs do not know what came later.

@@ -120,8 +120,8 @@
 //! | randomness of the code under test | [`platform::SimRng`] over madsim's seeded generator |
 //! | randomness of disks and links | one [`SplitMix`] stream for each disk and each link, derived from the seed and a label |
 //! | iteration order | `BTreeMap` only |
-//! | threads | none: `spawn_blocking` runs inline, a disk worker is a task |
-//! | state that outlives a run | no statics; two thread locals, the clocks of the thread's only run |
+//! | threads | none: `spawn_blocking` runs inline, a disk worker is a task; [`cost`] models the time that they take |
+//! | state that outlives a run | no statics; thread locals hold the clocks and the meter of the thread's only run |
 //!
 //! [`Trace`] records this: a rolling hash over what took effect, when and where. Two runs of a seed must have the same
 //! hash, in the same process and in another.
@@ -146,6 +146,8 @@ mod client;
 mod cluster;
 #[cfg(madsim)]
 pub mod conformance;
+#[cfg(madsim)]
+pub mod cost;
 #[cfg(madsim)]
 pub mod coverage;
 #[cfg(madsim)]

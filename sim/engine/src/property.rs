@@ -76,3 +76,15 @@ pub const NO_INTRUDERS: &str = "nobody becomes a member whom nobody has ordered"
 /// A survivor leaves its cluster and makes one of its own only if an operator asks for it and a majority of the old one has been
 /// unreachable for about 10 s.
 pub const NEVER_ALONE: &str = "no node goes on alone while a majority of its cluster is there";
+
+/// All later commands wait for the one that is being applied.
+pub const COMMAND_IS_BOUNDED: &str = "a command stays within its work limit";
+
+/// Heartbeats and votes wait for every task on that thread.
+pub const CONSENSUS_POLL_IS_BOUNDED: &str = "a poll on the consensus thread stays within its work limit";
+
+/// The requests of other clients wait for every task on the host runtime.
+pub const HOST_POLL_IS_BOUNDED: &str = "a poll on the host runtime stays within its work limit";
+
+/// Otherwise a few requests exhaust the memory of a node with a large state.
+pub const REQUEST_MEMORY_IS_BOUNDED: &str = "a request stays within its memory limit";

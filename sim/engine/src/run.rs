@@ -17,7 +17,7 @@ use crate::identities::Identities;
 use crate::long_text::{brief, shorten};
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
-use crate::platform::{DiskCounters, NetCounters, SimRuntime, global_now, run as in_simulation};
+use crate::platform::{DiskCounters, NetCounters, SimRuntime, global_now, meter, run as in_simulation};
 use crate::process::ProcessHandle;
 use crate::property::NO_PANIC;
 use crate::scenario::{self, Step};
@@ -170,6 +170,18 @@ async fn execute<S: Subject>(
         Arc::new(Release { machine: machines.machine(), version: S::FIRST_VERSION + newer })
     };
     let mut cluster = Cluster::new(&plan, Box::new(machines), observers, trace.clone());
+    if subject.costs().needs_meter() {
+        let (limits, reporter) = (subject.clone(), witness.clone());
+        meter::start(subject.costs(), move |violation| reporter.report(violation));
+        cluster.limit_commands(Arc::new(move |call| limits.work_max(call)));
+    }
+    if !subject.costs().row_price.is_zero()
+        && steps.is_empty()
+        && plan.faults.is_empty()
+        && plan.maintenance().is_some()
+    {
+        drop(SimRuntime::spawn(keep_first_leader(witness.clone(), Duration::from_millis(plan.setup.heartbeat_ms))));
+    }
     let journal = Journal::<S>::new(trace.clone(), witness.working());
     let mut nemesis = Nemesis::new(&plan, &mut cluster);
     nemesis.boot(&mut cluster);
@@ -264,6 +276,17 @@ async fn execute<S: Subject>(
     let (violation, violated_ns) = witness.violation().unzip();
     let history: History<S> = if violation.is_some() || trace.is_recording() { history } else { Vec::new() };
     Report { seed: plan.seed, plan, file: None, hash, events, violation, violated_ns, history, stats, tail }
+}
+
+/// No load is a reason for an election.
+async fn keep_first_leader(witness: Witness, heartbeat: Duration) {
+    while witness.witnessed().leaders.is_empty() {
+        SimRuntime::sleep(heartbeat).await;
+    }
+    // The first election may still be contested.
+    SimRuntime::sleep(10 * heartbeat).await;
+    witness.reached("runs in which load must not depose the leader");
+    witness.demand_steady();
 }
 
 async fn work<S: Subject>(mut client: Client<S>, plan: Plan, processes: Vec<ProcessHandle>, until_ns: u64) {

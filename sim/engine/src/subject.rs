@@ -13,9 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::{Health, Node};
 use quorate_check::history::{Operation, Violation};
-use quorate_core::{LogId, StateMachine};
+use quorate_core::{LogId, StateMachine, Work};
 
 use crate::SplitMix;
+use crate::cost::{Call, Costs};
 use crate::plan::Workload;
 use crate::platform::SimPlatform;
 
@@ -112,6 +113,17 @@ pub trait Subject: Clone + Send + Sync + 'static {
 
     /// The state machine of a process that starts.
     fn machine(&self) -> Arc<dyn StateMachine>;
+
+    /// The price of work, and its limits.
+    fn costs(&self) -> Costs {
+        Costs::default()
+    }
+
+    /// The work limit of one call of the state machine, for a subject whose limit depends on the command. It is only checked if
+    /// [`costs`](Self::costs) sets a price or a limit.
+    fn work_max(&self, _call: &Call<'_>) -> Work {
+        self.costs().command_max
+    }
 
     /// The interface to a node.
     fn serve(&self, node: &Node<SimPlatform>) -> Self::Service;

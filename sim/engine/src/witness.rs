@@ -24,7 +24,7 @@ use quorate_core::{LogId, StateRef};
 pub(crate) use differences::REPLICAS_DIFFER;
 pub(crate) use memory::{ProcessId, Reach};
 pub use observed::Observed;
-pub(crate) use observed::Release;
+pub(crate) use observed::{Release, WorkMax};
 
 use crate::identities::{Identities, News};
 use crate::platform::{Drive, FileClass, SimRuntime, global_now};

@@ -18,14 +18,17 @@
 mod channels;
 mod clock;
 mod disk;
+pub(crate) mod meter;
 mod net;
 mod runtime;
+mod threads;
 
 use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use madsim::rand::RngCore;
 use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::JoinHandle;
@@ -33,6 +36,8 @@ use quorate::{Node, NodeConfig, StartError};
 use quorate_core::StateMachine;
 
 use crate::trace::{Event, Trace};
+use meter::Thread;
+use threads::OnThread;
 
 pub use channels::{SimMpsc, SimMpscReceiver, SimMpscSender, SimMpscWeakSender, SimMutex, SimMutexGuard};
 pub use channels::{SimOneshot, SimOneshotSender};
@@ -57,6 +62,7 @@ const SKIPPED_BYTES: usize = 64 << 10;
 /// The platform of one process, from its boot to its kill.
 #[derive(Clone, Debug)]
 pub struct SimPlatform {
+    node: u32,
     disk: SimDisk,
     net: SimNet,
 }
@@ -65,6 +71,19 @@ impl quorate::inside::Platform for SimPlatform {
     type Runtime = SimRuntime;
     type Disk = SimDisk;
     type Net = SimNet;
+
+    const ROW_METER: Option<fn(&[u8], Option<Bytes>) -> Option<Bytes>> = Some(meter::row);
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        match meter::is_on() {
+            true => drop(madsim::task::spawn(OnThread::task(Thread::Consensus(self.node), task))),
+            false => drop(madsim::task::spawn(task)),
+        }
+    }
+
+    async fn on_host<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
+        Some(if meter::is_on() { OnThread::task(Thread::Host(self.node), task).await } else { task.await })
+    }
 
     fn disk(&self) -> &SimDisk {
         &self.disk
@@ -213,7 +232,9 @@ impl Machine {
     {
         self.kill();
         self.event("process boot");
-        let platform = SimPlatform { disk: self.0.drive.boot(), net: self.0.network.boot(self.0.node) };
+        let node = self.0.node;
+        meter::free_threads(node);
+        let platform = SimPlatform { node, disk: self.0.drive.boot(), net: self.0.network.boot(node) };
         let mut process = self.process();
         let id = process.handle.id();
         // The old handle would still spawn tasks onto the killed process.
@@ -231,6 +252,18 @@ impl Machine {
     {
         let process = self.process();
         process.running.then(|| process.handle.spawn(task))
+    }
+
+    /// The same for a client's request, which is metered on the host thread.
+    pub(crate) fn serve(
+        &self,
+        request: &dyn fmt::Display,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Option<JoinHandle<()>> {
+        match meter::is_on() {
+            true => self.spawn(OnThread::request(self.node(), request.to_string(), task)),
+            false => self.spawn(task),
+        }
     }
 
     /// Kills the process, if there is one: the disk keeps its cache, and connections are reset.

@@ -15,6 +15,8 @@ use quorate::inside::watch::OrderedWatch;
 
 use super::channels::{SimMpsc, SimMutex, SimOneshot};
 use super::clock::{SimInstant, Sleep, forget_clocks, keep_clock};
+use super::meter;
+use super::threads::{self, OnThread};
 
 /// Tasks, time, channels and randomness of a simulated run. The associated functions act on the run of the current
 /// thread. A value of this type is its own run, for the conformance suite.
@@ -39,6 +41,7 @@ where
         Runtime::with_seed_and_config(seed, madsim::Config::default()).block_on(async move {
             keep_clock();
             let value = main().await;
+            meter::stop();
             forget_clocks();
             value
         })
@@ -123,7 +126,10 @@ impl AsyncRuntime for SimRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        madsim::task::spawn(future)
+        match threads::current() {
+            Some(thread) => madsim::task::spawn(OnThread::task(thread, future)),
+            None => madsim::task::spawn(future),
+        }
     }
 
     fn sleep(duration: Duration) -> Sleep {
@@ -162,12 +168,16 @@ impl AsyncRuntime for SimRuntime {
         self.0.block_on(future)
     }
 
-    /// Runs inline, when first polled: a separate thread would not be deterministic.
+    /// Runs inline, when first polled: a separate thread would not be deterministic. In a metered run the result comes when its work is paid for.
     async fn spawn_blocking<F, T>(f: F) -> Result<T, io::Error>
     where
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        Ok(f())
+        let (value, ends_at) = threads::apart(f);
+        if let Some(ends_at) = ends_at {
+            Sleep::until_global(ends_at).await;
+        }
+        Ok(value)
     }
 }

@@ -6,12 +6,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::{Context, StateMachine, StateMut, StateRef};
+use quorate_check::history::Violation;
+use quorate_core::{Context, StateMachine, StateMut, StateRef, Work};
 
 use super::differences::{Pairs, Sight};
 use super::{AppliedEntry, Witness, hash};
 use crate::allowed_damage::AllowedDamage;
+use crate::cost::{Call, in_words};
+use crate::platform::meter;
+use crate::property::COMMAND_IS_BOUNDED;
 use crate::trace::{fold, fold_bytes};
+
+/// See [`Subject::work_max`](crate::subject::Subject::work_max).
+pub(crate) type WorkMax = Arc<dyn Fn(&Call<'_>) -> Work + Send + Sync>;
 
 /// The state machine that production's code runs, observed.
 pub struct Observed {
@@ -29,6 +36,8 @@ pub struct Observed {
     pub waits_for: Option<Duration>,
     /// The cluster's time at the last tick, in nanoseconds.
     pub ticked_ns: AtomicU64,
+    /// The work limit of each call, in a metered run.
+    pub work_max: Option<WorkMax>,
 }
 
 /// The state machine of one of several program versions, each newer than the one before. All of them do
@@ -76,11 +85,15 @@ impl Observed {
         change: impl FnOnce(&mut dyn StateMut) -> Bytes,
     ) -> Bytes {
         let keeps_pairs = self.witness.trace.is_recording();
-        let mut changes = Changes { state, hashes: Vec::new(), pairs: keeps_pairs.then(Pairs::new) };
+        let (deleted, before) = (self.work_max.is_some().then(Vec::new), meter::work());
+        let mut changes = Changes { state, hashes: Vec::new(), pairs: keeps_pairs.then(Pairs::new), deleted };
         let response = change(&mut changes);
+        if let Some(deleted) = &changes.deleted {
+            self.check_work(context, &Call { command, deleted }, before);
+        }
         let due = context.log_id.index.is_multiple_of(HASHED_EVERY) && self.allowed_damage.has_whole_store(self.node);
         let mut whole = (due && keeps_pairs).then(Pairs::new);
-        let state_hash = due.then(|| state_hash(&changes, whole.as_mut()));
+        let state_hash = due.then(|| meter::unmetered(|| state_hash(&changes, whole.as_mut())));
         let changed = changes.pairs.take().map(|pairs| (Sight::Changes, pairs));
         let seen = [context.version.into(), context.time.as_nanos() as u64];
         let applied = AppliedEntry {
@@ -95,6 +108,17 @@ impl Observed {
         };
         self.witness.applied(self.node, applied);
         response
+    }
+
+    /// `before` is what the meter showed before the call.
+    fn check_work(&self, context: &Context, call: &Call<'_>, before: Work) {
+        let after = meter::work();
+        let work = Work { rows: after.rows - before.rows, bytes: after.bytes - before.bytes };
+        let Some(work_max) = self.work_max.as_ref().map(|of| of(call)).filter(|max| work.exceeds(*max)) else { return };
+        let command = call.command.map_or_else(|| "on_deadline".to_owned(), self.witness.words.command);
+        let (work, work_max, node, at) = (in_words(work), in_words(work_max), self.node, context.log_id);
+        let what = format!("this command visited {work} on n{node}, at entry {at}; the limit is {work_max}: {command}");
+        self.witness.report(Violation::new(COMMAND_IS_BOUNDED, what, []));
     }
 }
 
@@ -144,24 +168,24 @@ pub(super) fn state_hash(state: &dyn StateRef, mut pairs: Option<&mut Pairs>) ->
 /// Passes changes on, and hashes them.
 struct Changes<'a> {
     state: &'a mut dyn StateMut,
-    /// For each key that was changed: a hash of the key, and one of its last value.
+    /// For each change: a hash of the key, and one of its value.
     hashes: Vec<(u64, u64)>,
     /// The keys and values themselves, if the run is recorded.
     pairs: Option<Pairs>,
+    /// The keys that were deleted, if the run is metered.
+    deleted: Option<Vec<Bytes>>,
 }
 
 impl Changes<'_> {
     fn note(&mut self, key: &[u8], value: u64) {
-        let key = hash(&[key]);
-        match self.hashes.iter_mut().find(|(known, _)| *known == key) {
-            Some((_, last)) => *last = value,
-            None => self.hashes.push((key, value)),
-        }
+        self.hashes.push((hash(&[key]), value));
     }
 
-    /// A hash that does not depend on the order of the changes.
+    /// A hash of the last value of each key, which does not depend on the order of the keys.
     fn hash(mut self) -> u64 {
-        self.hashes.sort_unstable();
+        self.hashes.reverse();
+        self.hashes.sort_by_key(|(key, _)| *key);
+        self.hashes.dedup_by_key(|(key, _)| *key);
         self.hashes.iter().fold(0, |hash, (key, value)| fold(fold(hash, *key), *value))
     }
 }
@@ -173,6 +197,19 @@ impl StateRef for Changes<'_> {
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         self.state.range(from, to, each);
+    }
+
+    /// An unmetered run reads the whole range: which blocks are read from the disk is part of its schedule.
+    fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        if meter::is_on() {
+            return self.state.range_back(from, to, each);
+        }
+        let mut pairs = Vec::new();
+        self.state.range(from, to, &mut |key, value| {
+            pairs.push((key.clone(), value.clone()));
+            true
+        });
+        let _ = pairs.iter().rev().all(|(key, value)| each(key, value));
     }
 }
 
@@ -189,6 +226,9 @@ impl StateMut for Changes<'_> {
         self.note(key, hash(&[b"deleted"]));
         if let Some(pairs) = &mut self.pairs {
             pairs.insert(Bytes::copy_from_slice(key), None);
+        }
+        if let Some(deleted) = &mut self.deleted {
+            deleted.push(Bytes::copy_from_slice(key));
         }
         self.state.delete(key);
     }

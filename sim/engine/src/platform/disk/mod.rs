@@ -33,6 +33,7 @@ pub use self::points::{CRASH_POINTS, CrashPoint, FileClass, OperationKind};
 pub use self::state::{DiskFailure, Snapshot, Trap, TrapKind};
 use self::state::{DiskState, Inode};
 use super::clock::{Sleep, global_now, nanos};
+use super::threads;
 use crate::trace::Trace;
 
 /// How often a worker whose disk is slow checks whether the disk has become faster.
@@ -421,11 +422,14 @@ impl SimDisk {
     async fn drive<W: Worker>(self, name: String, wake: SimWake, mut worker: W) {
         loop {
             let Ok(step) = self.live().map(|mut state| state.begin_step(global_now())) else { return };
-            let outcome = worker.work();
+            let (outcome, ends_at) = threads::apart(|| worker.work());
             self.drive.lock().end_step();
             while let Some(due) = self.settle(step) {
                 // The disk may become faster meanwhile.
                 Sleep::until_global(due.min(global_now() + LOOK_EVERY_NS)).await;
+            }
+            if let Some(ends_at) = ends_at {
+                Sleep::until_global(ends_at).await;
             }
             let held_up = self.drive.lock().held_up.filter(|(worker, until)| *worker == name && *until > global_now());
             if let (Step::Done(_), Some((_, until))) = (&outcome, held_up) {

@@ -1,0 +1,178 @@
+//! Counts the rows that the store reports, and attributes them to the step that is running. The simulator's own checks run outside of any step.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use bytes::Bytes;
+use quorate_check::history::Violation;
+use quorate_core::Work;
+
+use super::clock::{global_now, nanos};
+use crate::cost::Costs;
+
+thread_local! {
+    /// Whether `METER` is set. This is all that an unmetered run reads.
+    static IS_ON: Cell<bool> = const { Cell::new(false) };
+
+    /// The meter of this thread's only run.
+    static METER: RefCell<Option<Meter>> = const { RefCell::new(None) };
+}
+
+struct Meter {
+    costs: Costs,
+    report: Rc<dyn Fn(Violation)>,
+    step: Option<Step>,
+    /// The global time at which each thread is free again.
+    busy_until: BTreeMap<Thread, u64>,
+}
+
+/// A thread that several tasks share, and the number of its machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Thread {
+    Consensus(u32),
+    Host(u32),
+}
+
+/// One poll of a task, one blocking call, or one job of a worker.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    /// `None` if it has a thread of its own.
+    pub(super) thread: Option<Thread>,
+    /// The memory of its request, if that is tracked.
+    pub(super) held: Option<Arc<Held>>,
+    /// What counts against limits.
+    pub(super) work: Work,
+    /// How long all of its rows take, in nanoseconds.
+    pub(super) busy_ns: u64,
+}
+
+/// The bytes of values that a request holds.
+#[derive(Debug, Default)]
+pub(super) struct Held {
+    now: AtomicU64,
+    peak: AtomicU64,
+}
+
+impl Held {
+    pub(super) fn peak(&self) -> u64 {
+        self.peak.load(Relaxed)
+    }
+
+    fn track(self: &Arc<Self>, value: Bytes) -> Bytes {
+        let bytes = value.len() as u64;
+        self.peak.fetch_max(self.now.fetch_add(bytes, Relaxed) + bytes, Relaxed);
+        Bytes::from_owner(HeldValue { value, held: self.clone() })
+    }
+}
+
+struct HeldValue {
+    value: Bytes,
+    held: Arc<Held>,
+}
+
+impl AsRef<[u8]> for HeldValue {
+    fn as_ref(&self) -> &[u8] {
+        &self.value
+    }
+}
+
+impl Drop for HeldValue {
+    fn drop(&mut self) {
+        self.held.now.fetch_sub(self.value.len() as u64, Relaxed);
+    }
+}
+
+/// Meters the rest of this thread's run.
+pub(crate) fn start(costs: Costs, report: impl Fn(Violation) + 'static) {
+    METER.set(Some(Meter { costs, report: Rc::new(report), step: None, busy_until: BTreeMap::new() }));
+    IS_ON.set(true);
+}
+
+/// Destructors that run later are not metered.
+pub(super) fn stop() {
+    IS_ON.set(false);
+    drop(METER.take());
+}
+
+pub(crate) fn is_on() -> bool {
+    IS_ON.get()
+}
+
+/// The work of the current step so far.
+pub(crate) fn work() -> Work {
+    with_step(|step| step.work).unwrap_or_default()
+}
+
+/// Runs a check of the simulator inside a step, without counting it.
+pub(crate) fn unmetered<T>(check: impl FnOnce() -> T) -> T {
+    let outer = enter(None);
+    let value = check();
+    enter(outer);
+    value
+}
+
+/// See [`quorate::inside::Platform::ROW_METER`].
+pub(super) fn row(key: &[u8], value: Option<Bytes>) -> Option<Bytes> {
+    if !is_on() {
+        return value;
+    }
+    METER.with_borrow_mut(|meter| {
+        let Some(Meter { costs, step: Some(step), .. }) = meter else { return value };
+        step.busy_ns = step.busy_ns.saturating_add(nanos(costs.row_price));
+        if value.is_some() || matches!(step.thread, Some(Thread::Consensus(_))) || !(costs.exempts_removed)(key) {
+            step.work += Work::row(key.len() + value.as_ref().map_or(0, Bytes::len));
+        }
+        match &step.held {
+            Some(held) => value.map(|value| held.track(value)),
+            None => value,
+        }
+    })
+}
+
+/// Runs a step, and returns it with its counts. Those of a step inside of it are not included.
+pub(super) fn measure<T>(step: Step, run: impl FnOnce() -> T) -> (T, Step) {
+    let outer = enter(Some(step));
+    let value = run();
+    (value, enter(outer).unwrap_or_default())
+}
+
+pub(super) fn with_step<T>(look: impl FnOnce(&Step) -> T) -> Option<T> {
+    with_meter(|meter| meter.step.as_ref().map(look))?
+}
+
+pub(super) fn costs() -> Option<Costs> {
+    with_meter(|meter| meter.costs)
+}
+
+pub(super) fn report(violation: Violation) {
+    if let Some(report) = with_meter(|meter| meter.report.clone()) {
+        report(violation);
+    }
+}
+
+pub(super) fn busy_until(thread: Thread) -> u64 {
+    with_meter(|meter| meter.busy_until.get(&thread).copied()).flatten().unwrap_or(0)
+}
+
+pub(super) fn occupy(thread: Thread, for_ns: u64) {
+    let until = busy_until(thread).max(global_now()).saturating_add(for_ns);
+    with_meter(|meter| meter.busy_until.insert(thread, until));
+}
+
+/// A new process has new threads.
+pub(super) fn free_threads(node: u32) {
+    for thread in [Thread::Consensus(node), Thread::Host(node)] {
+        with_meter(|meter| meter.busy_until.remove(&thread));
+    }
+}
+
+fn enter(step: Option<Step>) -> Option<Step> {
+    with_meter(|meter| std::mem::replace(&mut meter.step, step))?
+}
+
+fn with_meter<T>(change: impl FnOnce(&mut Meter) -> T) -> Option<T> {
+    if is_on() { METER.with_borrow_mut(|meter| meter.as_mut().map(change)) } else { None }
+}
