@@ -17,6 +17,7 @@
 //!   an order that contradicts time. Every response and every answer of a read is compared with the
 //!   model's at its place in the log.
 //! - The [time](Context::time) that comes with every command never goes back, and is never fast. Deadlines come.
+//! - No command does more work than [`Trial::costs`] allows.
 //! - Nothing panics, nodes start after any crash, and a healed cluster serves.
 //!
 //! # What a failure looks like
@@ -52,6 +53,7 @@ pub use subject::TrialSubject;
 pub use typed::{Typed, TypedTrial};
 
 use crate::SplitMix;
+use crate::cost::Costs;
 use crate::explain::{Effort, Explained, explain};
 use crate::plan::Plan;
 use crate::run::{ReportOf, run};
@@ -100,6 +102,11 @@ pub trait Trial: Send + Sync + 'static {
 
     /// The right answer to a query.
     fn expect_read(&self, state: &Self::State, query: &Self::Query) -> Self::Answer;
+
+    /// The price of work, and its limits.
+    fn costs(&self) -> Costs {
+        Costs::default()
+    }
 
     /// A command in words, for people who read a failure.
     fn command_in_words(command: &Bytes) -> String {

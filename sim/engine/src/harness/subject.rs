@@ -12,6 +12,7 @@ use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef};
 
 use super::{Ask, Trial};
 use crate::SplitMix;
+use crate::cost::Costs;
 use crate::plan::Workload;
 use crate::platform::SimPlatform;
 use crate::subject::{Answer, Applied, Committed, Fate, Judgement, Serials, Subject};
@@ -114,6 +115,10 @@ impl<T: Trial> Subject for TrialSubject<T> {
 
     fn machine(&self) -> Arc<dyn StateMachine> {
         Arc::new(WithSerial(self.0.machine()))
+    }
+
+    fn costs(&self) -> Costs {
+        self.0.costs()
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Service<T> {

@@ -8,6 +8,7 @@ use quorate_core::{Context, StateRef};
 
 use super::{Ask, Trial};
 use crate::SplitMix;
+use crate::cost::Costs;
 
 /// This many of 1000 operations are reads.
 const READS_PER_MILLE: u32 = 250;
@@ -47,6 +48,11 @@ pub trait TypedTrial: Send + Sync + 'static {
     fn expect_read(&self, model: &Self::Model) -> String {
         let _ = model;
         String::new()
+    }
+
+    /// The price of work, and its limits.
+    fn costs(&self) -> Costs {
+        Costs::default()
     }
 }
 
@@ -91,6 +97,10 @@ impl<T: TypedTrial> Trial for Typed<T> {
 
     fn expect_read(&self, model: &T::Model, (): &()) -> String {
         self.0.expect_read(model)
+    }
+
+    fn costs(&self) -> Costs {
+        self.0.costs()
     }
 
     fn command_in_words(command: &Bytes) -> String {

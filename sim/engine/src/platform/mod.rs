@@ -28,10 +28,10 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use madsim::rand::RngCore;
 use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::JoinHandle;
+use quorate::inside::RowMeter;
 use quorate::{Node, NodeConfig, StartError};
 use quorate_core::StateMachine;
 
@@ -72,7 +72,7 @@ impl quorate::inside::Platform for SimPlatform {
     type Disk = SimDisk;
     type Net = SimNet;
 
-    const ROW_METER: Option<fn(&[u8], Option<Bytes>) -> Option<Bytes>> = Some(meter::row);
+    const ROW_METER: Option<RowMeter> = Some(meter::row);
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match meter::is_on() {

@@ -1,5 +1,6 @@
-//! The simulator through its public API: the simulated platform, and two example state machines.
+//! The simulator through its public API: the simulated platform, and example state machines.
 
 mod bank;
+mod cost;
 mod leases;
 mod platform;

@@ -1,0 +1,107 @@
+//! A user's state machine whose responses are right, and whose work may grow with its state.
+
+use std::time::Duration;
+
+use quorate_core::Context;
+use quorate_core::typed::{State, StateMachine, Table};
+use quorate_sim::SplitMix;
+use quorate_sim::cost::Costs;
+use quorate_sim::harness::{TrialSubject, Typed, TypedTrial, check, find};
+use quorate_sim::plan::Plan;
+use quorate_sim::property::COMMAND_IS_BOUNDED;
+use quorate_sim::run::run;
+use serde::{Deserialize, Serialize};
+
+/// The rows that one command adds, and the most that it may visit.
+const BATCH: u64 = 10;
+const ROWS_MAX: u64 = 50;
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Command {
+    Append,
+    Count,
+}
+
+const ITEMS: Table<u64, ()> = Table::new("items");
+
+struct List {
+    counts_by_scan: bool,
+}
+
+impl StateMachine for List {
+    type Command = Command;
+    type Response = u64;
+
+    fn apply(&self, _: &Context, command: Command, state: &mut State<'_>) -> u64 {
+        let len = ITEMS.last(state).map_or(0, |(last, ())| last + 1);
+        match command {
+            Command::Append => (len..len + BATCH).for_each(|item| ITEMS.insert(state, &item, &())),
+            Command::Count if self.counts_by_scan => return ITEMS.iter(state).count() as u64,
+            Command::Count => {}
+        }
+        len
+    }
+}
+
+struct Lists {
+    counts_by_scan: bool,
+    costs: Costs,
+}
+
+impl TypedTrial for Lists {
+    type Machine = List;
+    type Model = u64;
+
+    fn machine(&self) -> List {
+        List { counts_by_scan: self.counts_by_scan }
+    }
+
+    fn draw(&self, rng: &mut SplitMix) -> Command {
+        if rng.chance(700) { Command::Append } else { Command::Count }
+    }
+
+    fn expect(&self, _: &Context, len: &mut u64, command: Command) -> u64 {
+        let before = *len;
+        *len += if matches!(command, Command::Append) { BATCH } else { 0 };
+        before
+    }
+
+    fn costs(&self) -> Costs {
+        self.costs
+    }
+}
+
+fn limited(counts_by_scan: bool) -> Typed<Lists> {
+    Typed(Lists { counts_by_scan, costs: Costs::default().with_command_rows_max(ROWS_MAX) })
+}
+
+#[test]
+fn bounded_commands_pass() {
+    check(limited(false), 0..5);
+}
+
+#[test]
+fn a_command_that_scans_the_state_is_reported_with_its_rows() {
+    let violation = find(limited(true), 0..5).and_then(|report| report.violation).expect("it is found");
+    assert_eq!(violation.property, COMMAND_IS_BOUNDED);
+    for part in ["this command visited ", "the limit is 50 rows", "Count"] {
+        assert!(violation.explanation.contains(part), "{part:?} is missing in: {}", violation.explanation);
+    }
+}
+
+#[test]
+fn a_limit_changes_no_schedule_and_a_price_does() {
+    let hash = |costs| {
+        let report = run(&TrialSubject::new(Typed(Lists { counts_by_scan: false, costs })), &quiet_plan(), 0);
+        assert_eq!(report.violation, None);
+        report.hash
+    };
+    let free = Costs::default();
+    assert_eq!(hash(free), hash(free.with_command_rows_max(ROWS_MAX)));
+    assert_ne!(hash(free), hash(free.with_row_price(Duration::from_micros(100))));
+}
+
+/// Too short for a commit of the store, so no row is read from the disk.
+fn quiet_plan() -> Plan {
+    Plan::parse("(seed: 1, nodes: 3, heal_ms: 2000)").expect("it is a plan")
+}
