@@ -4,6 +4,7 @@
 use quorate_sim::plan::{Plan, PlanError};
 use quorate_sim::run::Stats;
 
+use crate::variant::Variant;
 use crate::{etcd, kv, retries, rights, services};
 
 /// An interface of the server.
@@ -47,21 +48,27 @@ impl Api {
     /// # Errors
     /// There is no such one.
     pub fn of(plan: &Plan) -> Result<Self, PlanError> {
-        let named = Self::ALL.into_iter().find(|api| api.name() == plan.workload.api);
+        let name = plan.workload.api.split(' ').next().filter(|_| Variant::of(plan).is_some());
+        let named = Self::ALL.into_iter().find(|api| Some(api.name()) == name);
         let unknown = || PlanError::Field {
             field: "workload.api".to_owned(),
             what: format!(
-                "{:?} is no interface of the server: write \"etcd\", \"services\", \"retries\" or \"rights\", or leave it out",
+                "{:?} is no interface of the server: write \"etcd\", \"services\", \"retries\" or \"rights\", or leave it out; \
+                 `version=N` and `small-steps` may follow the name",
                 plan.workload.api
             ),
         };
         named.ok_or_else(unknown)
     }
 
-    /// The plan of a seed. Apart from the clients, it is the same for every interface.
+    /// The plan of a seed. Apart from the clients and the servers' settings, it is the same for every interface.
     pub fn draw(self, seed: u64) -> Plan {
         let mut plan = Plan::draw(seed);
         self.name().clone_into(&mut plan.workload.api);
+        if self != Self::Rest {
+            let variant = Variant::draw(&plan);
+            plan.workload.api += &variant.to_string();
+        }
         if self == Self::Rights {
             rights::limit(&mut plan.workload);
         }

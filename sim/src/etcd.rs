@@ -23,12 +23,20 @@ use quorate_sim::run::ReportOf;
 use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
+use crate::variant::Variant;
 use memory::Memory;
 pub use rules::REACHED;
 
 /// The store behind etcd's API, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Etcd;
+pub struct Etcd(Variant);
+
+impl Etcd {
+    /// The subject as a plan sets it up.
+    pub fn of(plan: &Plan) -> Self {
+        Self(Variant::of(plan).unwrap_or_default())
+    }
+}
 
 /// The services of a node.
 #[derive(Clone)]
@@ -42,12 +50,12 @@ pub type Report = ReportOf<Etcd>;
 
 /// Runs a plan against the store: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Etcd, plan, trace_keep)
+    quorate_sim::run::run(&Etcd::of(plan), plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Etcd, plan)
+    quorate_sim::run::record(&Etcd::of(plan), plan)
 }
 
 impl Subject for Etcd {
@@ -60,12 +68,16 @@ impl Subject for Etcd {
     /// Before, there were no transactions.
     const FIRST_VERSION: u32 = 1;
 
+    fn first_version(&self) -> u32 {
+        self.0.first_version(Self::FIRST_VERSION)
+    }
+
     fn machine(&self) -> Arc<dyn StateMachine> {
         Arc::new(kv::Kv)
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Services {
-        Services { node: node.clone(), etcd: quorate_server::etcd(node.clone()) }
+        Services { node: node.clone(), etcd: quorate_server::etcd_within(node.clone(), self.0.budgets(node)) }
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {

@@ -26,6 +26,7 @@
 
 pub mod api;
 pub mod crash_states;
+mod entries;
 pub mod etcd;
 mod grpc;
 pub mod kv;
@@ -38,3 +39,4 @@ pub mod rights;
 pub mod run;
 pub mod services;
 pub mod sweep;
+mod variant;

@@ -16,24 +16,32 @@ use quorate_sim::run::ReportOf;
 use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
+use crate::variant::Variant;
 use op::{Kind, Op, Operation, Outcome, Write};
 pub use rules::REACHED;
 
 /// These clients, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Retries;
+pub struct Retries(Variant);
+
+impl Retries {
+    /// The subject as a plan sets it up.
+    pub fn of(plan: &Plan) -> Self {
+        Self(Variant::of(plan).unwrap_or_default())
+    }
+}
 
 /// A run, and its verdict.
 pub type Report = ReportOf<Retries>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Retries, plan, trace_keep)
+    quorate_sim::run::run(&Retries::of(plan), plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Retries, plan)
+    quorate_sim::run::record(&Retries::of(plan), plan)
 }
 
 /// The writes that a client may send again.
@@ -52,12 +60,16 @@ impl Subject for Retries {
     const NOT_APPLIED: Outcome = Outcome::Failed;
     const FIRST_VERSION: u32 = Once::VERSION;
 
+    fn first_version(&self) -> u32 {
+        self.0.first_version(Self::FIRST_VERSION)
+    }
+
     fn machine(&self) -> Arc<dyn StateMachine> {
         Arc::new(quorate_kv::Kv)
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Router {
-        quorate_server::app(node.clone(), Limits::default())
+        quorate_server::app_within(node.clone(), Limits::default(), self.0.budgets(node))
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {

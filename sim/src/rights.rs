@@ -24,6 +24,7 @@ use quorate_sim::run::ReportOf;
 use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
+use crate::variant::Variant;
 use memory::Memory;
 use op::{Op, Operation, Outcome};
 pub use rules::REACHED;
@@ -32,19 +33,26 @@ const OPERATIONS_MAX: u32 = 300;
 
 /// These clients, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Rights;
+pub struct Rights(Variant);
+
+impl Rights {
+    /// The subject as a plan sets it up.
+    pub fn of(plan: &Plan) -> Self {
+        Self(Variant::of(plan).unwrap_or_default())
+    }
+}
 
 /// A run, and its verdict.
 pub type Report = ReportOf<Rights>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Rights, plan, trace_keep)
+    quorate_sim::run::run(&Rights::of(plan), plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Rights, plan)
+    quorate_sim::run::record(&Rights::of(plan), plan)
 }
 
 /// Shortens the bursts of a long workload: an operation has several requests, and the rules compare each with all changes.
@@ -62,12 +70,16 @@ impl Subject for Rights {
     const NOT_APPLIED: Outcome = Outcome::Failed;
     const FIRST_VERSION: u32 = quorate_kv::access::VERSION;
 
+    fn first_version(&self) -> u32 {
+        self.0.first_version(Self::FIRST_VERSION)
+    }
+
     fn machine(&self) -> Arc<dyn StateMachine> {
         Arc::new(quorate_kv::Kv)
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Self::Service {
-        (node.clone(), quorate_server::app(node.clone(), Limits::default()))
+        (node.clone(), quorate_server::app_within(node.clone(), Limits::default(), self.0.budgets(node)))
     }
 
     fn draw(&self, _workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {

@@ -104,10 +104,10 @@ pub fn explain(
     found: impl FnMut(u64, &Plan),
 ) -> Option<Explained> {
     match Api::of(plan.0) {
-        Ok(Api::Etcd) => explain::explain(&etcd::Etcd, plan, effort, commands, found),
-        Ok(Api::Services) => explain::explain(&services::Services, plan, effort, commands, found),
-        Ok(Api::Retries) => explain::explain(&retries::Retries, plan, effort, commands, found),
-        Ok(Api::Rights) => explain::explain(&rights::Rights, plan, effort, commands, found),
+        Ok(Api::Etcd) => explain::explain(&etcd::Etcd::of(plan.0), plan, effort, commands, found),
+        Ok(Api::Services) => explain::explain(&services::Services::of(plan.0), plan, effort, commands, found),
+        Ok(Api::Retries) => explain::explain(&retries::Retries::of(plan.0), plan, effort, commands, found),
+        Ok(Api::Rights) => explain::explain(&rights::Rights::of(plan.0), plan, effort, commands, found),
         _ => explain::explain(&kv::Kv, plan, effort, commands, found),
     }
 }

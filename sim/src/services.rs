@@ -24,9 +24,10 @@ use quorate_core::StateMachine;
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
-use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
+use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject, Versions};
 use quorate_sim::{Recorded, SplitMix};
 
+use crate::variant::Variant;
 use draw::Memory;
 use gateway::Gateway;
 use op::{Op, Operation, Outcome};
@@ -34,19 +35,26 @@ pub use rules::REACHED;
 
 /// These services, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Services;
+pub struct Services(Variant);
+
+impl Services {
+    /// The subject as a plan sets it up.
+    pub fn of(plan: &Plan) -> Self {
+        Self(Variant::of(plan).unwrap_or_default())
+    }
+}
 
 /// A run, and its verdict.
 pub type Report = ReportOf<Services>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Services, plan, trace_keep)
+    quorate_sim::run::run(&Services::of(plan), plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Services, plan)
+    quorate_sim::run::record(&Services::of(plan), plan)
 }
 
 impl Subject for Services {
@@ -58,12 +66,16 @@ impl Subject for Services {
     const NOT_APPLIED: Outcome = Outcome::Failed;
     const FIRST_VERSION: u32 = past::VERSION;
 
+    fn first_version(&self) -> u32 {
+        self.0.first_version(Self::FIRST_VERSION)
+    }
+
     fn machine(&self) -> Arc<dyn StateMachine> {
         Arc::new(quorate_kv::Kv)
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Gateway {
-        Gateway::new(node.clone())
+        Gateway::new(node.clone(), self.0.budgets(node))
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
@@ -112,6 +124,10 @@ impl Subject for Services {
     }
 
     fn judge(&self, history: &[Operation], log: &Applied) -> Judgement {
-        rules::judge(history, log)
+        self.judge_with_versions(history, log, &Versions::new())
+    }
+
+    fn judge_with_versions(&self, history: &[Operation], log: &Applied, versions: &Versions) -> Judgement {
+        rules::judge(history, log, versions)
     }
 }

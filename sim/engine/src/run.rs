@@ -167,7 +167,7 @@ async fn execute<S: Subject>(
     let machines = subject.clone();
     let observers = (witness.clone(), allowed_damage);
     let machines = move |newer| -> Arc<dyn StateMachine> {
-        Arc::new(Release { machine: machines.machine(), version: S::FIRST_VERSION + newer })
+        Arc::new(Release { machine: machines.machine(), version: machines.first_version() + newer })
     };
     let mut cluster = Cluster::new(&plan, Box::new(machines), observers, trace.clone());
     if subject.costs().needs_meter() {
@@ -233,7 +233,7 @@ async fn execute<S: Subject>(
     let simulated_ns = global_now();
     let history = journal.finish();
     let log = witness.all_applied();
-    let judgement = subject.judge(&history, &log);
+    let judgement = subject.judge_with_versions(&history, &log, &witness.versions());
     if let Some(violation) = judgement.violation {
         witness.report(violation);
     }

@@ -83,6 +83,9 @@ pub struct Applied {
     pub ticks: Vec<(LogId, Duration)>,
 }
 
+/// The [version](quorate_core::Context::version) that the members had agreed on at each command and tick, by its index in the log.
+pub type Versions = BTreeMap<u64, u32>;
+
 /// The result of judging a history.
 #[derive(Clone, Debug, Default)]
 pub struct Judgement {
@@ -110,6 +113,11 @@ pub trait Subject: Clone + Send + Sync + 'static {
 
     /// The [version](StateMachine::version) of the machine in the oldest programs that a run has.
     const FIRST_VERSION: u32 = 0;
+
+    /// The same, for a subject whose runs begin at different versions.
+    fn first_version(&self) -> u32 {
+        Self::FIRST_VERSION
+    }
 
     /// The state machine of a process that starts.
     fn machine(&self) -> Arc<dyn StateMachine>;
@@ -179,6 +187,16 @@ pub trait Subject: Clone + Send + Sync + 'static {
 
     /// Judges what clients saw by the commands that were applied, in the order of the log.
     fn judge(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &Applied) -> Judgement;
+
+    /// The same, for a subject that also needs the version of the machine at each command and tick.
+    fn judge_with_versions(
+        &self,
+        history: &[Operation<Self::Op, Self::Outcome>],
+        log: &Applied,
+        _versions: &Versions,
+    ) -> Judgement {
+        self.judge(history, log)
+    }
 }
 
 /// The commands and responses of replicas, in the words of a [`Subject`].

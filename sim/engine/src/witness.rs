@@ -29,7 +29,7 @@ pub(crate) use observed::{Release, WorkMax};
 use crate::identities::{Identities, News};
 use crate::platform::{Drive, FileClass, SimRuntime, global_now};
 use crate::property::{NO_INTRUDERS, ONE_IDENTITY, STEADY, WIPED_STAYS_OUT};
-use crate::subject::{self, Committed, Words};
+use crate::subject::{self, Committed, Versions, Words};
 use crate::trace::{Event, Trace, fold_bytes};
 use differences::{Differences, Pairs, Sight};
 use medium::Medium;
@@ -58,6 +58,7 @@ struct Oracles {
     commands: BTreeMap<u64, Committed>,
     /// The same for ticks.
     ticks: BTreeMap<u64, (LogId, Duration)>,
+    versions: Versions,
     /// The first violation, and when it was reported.
     violation: Option<(Violation, u64)>,
     witnessed: Witnessed,
@@ -173,6 +174,7 @@ impl Oracles {
         self.completeness.observe_committed(at, term, (index, id.term));
         self.on_quorum.observe_committed(at, index, id.term);
         self.stays.observe_applied(at, index);
+        self.versions.entry(index).or_insert(version);
         match command {
             Some(command) => _ = self.commands.entry(index).or_insert(Committed { at: id, time, command, response }),
             None => _ = self.ticks.entry(index).or_insert((id, time)),
@@ -263,6 +265,10 @@ impl Witness {
         let oracles = self.lock();
         let (commands, ticks) = (oracles.commands.values(), oracles.ticks.values());
         subject::Applied { commands: commands.cloned().collect(), ticks: ticks.copied().collect() }
+    }
+
+    pub(crate) fn versions(&self) -> Versions {
+        self.lock().versions.clone()
     }
 
     /// The index of the last tick that was applied.

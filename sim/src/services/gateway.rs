@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use http_body_util::BodyExt;
 use openraft_rt::AsyncRuntime;
 use quorate::Node;
+use quorate_server::Budgets;
 use quorate_sim::platform::{SimPlatform, SimRuntime};
 use serde_json::Value;
 use tower::ServiceExt;
@@ -25,8 +26,8 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    pub(super) fn new(node: Node<SimPlatform>) -> Self {
-        Self { router: quorate_server::etcd(node.clone()), node, duties: Arc::new(Once::new()) }
+    pub(super) fn new(node: Node<SimPlatform>, budgets: Budgets) -> Self {
+        Self { router: quorate_server::etcd_within(node.clone(), budgets), node, duties: Arc::new(Once::new()) }
     }
 
     /// Starts what a server runs beside its routes, once. Call it in the node's process.

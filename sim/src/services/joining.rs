@@ -7,6 +7,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::{Consistency, InitialState, NodeConfig};
 use quorate_kv::{Kv, Roll};
+use quorate_server::Budgets;
 use quorate_sim::platform::{Machine, SimRuntime, World, WorldConfig, global_now, run, start};
 use quorate_sim::{SplitMix, Trace};
 
@@ -185,7 +186,8 @@ async fn boot(machine: &Machine, index: usize) -> Gateway {
     (config.command_bytes_max, config.transport.append_bytes_max) = (64 << 10, 64 << 10);
     config.transport.stream_bytes_max = 256 << 10;
     let process = machine.boot(|platform| async move {
-        let gateway = Gateway::new(start(platform, config, Arc::new(Kv)).await.expect("its disk is whole"));
+        let gateway =
+            Gateway::new(start(platform, config, Arc::new(Kv)).await.expect("its disk is whole"), Budgets::default());
         gateway.begin_duties();
         gateway
     });

@@ -9,7 +9,9 @@ use quorate_check::log_order::FOLLOWS;
 use quorate_core::{Context, StateMachine};
 use quorate_kv::api::{KeyValue, RangeRequest, Request};
 use quorate_kv::{self as kv, Action, Answer, Kv, Refusal, Roll};
-use quorate_sim::subject::{Applied, Committed};
+use quorate_sim::subject::{Applied, Committed, Versions};
+
+use crate::entries::entries;
 
 const COUNTS_BYTES: &str = "a store counts the bytes that it keeps";
 const REFUSES_GROWTH: &str = "a store refuses to grow exactly at its quota or under an alarm";
@@ -41,13 +43,9 @@ impl Revision {
 }
 
 impl Past {
-    pub(super) fn of(log: &Applied) -> Result<Self, Violation> {
-        let commands = log.commands.iter().map(|command| (command.at, command.time, Some(command)));
-        let mut entries: Vec<_> = commands.chain(log.ticks.iter().map(|(at, time)| (*at, *time, None))).collect();
-        entries.sort_by_key(|(at, ..)| at.index);
+    pub(super) fn of(log: &Applied, versions: &Versions) -> Result<Self, Violation> {
         let mut past = Self::default();
-        for (at, time, command) in entries {
-            let context = Context::new(at).at(time).as_version(VERSION);
+        for (context, command) in entries(log, versions) {
             match command {
                 Some(command) => past.apply(&context, command)?,
                 None => Kv.on_deadline(&context, &mut past.state),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_check::history::Violation;
-use quorate_sim::subject::{Applied, Judgement};
+use quorate_sim::subject::{Applied, Judgement, Versions};
 
 use super::op::{Op, Operation, Outcome};
 use super::past::Past;
@@ -33,15 +33,15 @@ const ALARMS: &str = "alarms raised";
 const SHOWS_OWN: &str = "a node shows the writes that it has answered";
 const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
 
-pub(super) fn judge(history: &[Operation], log: &Applied) -> Judgement {
-    let (checked, mut reached) = (check(history, log), reached(history));
+pub(super) fn judge(history: &[Operation], log: &Applied, versions: &Versions) -> Judgement {
+    let (checked, mut reached) = (check(history, log, versions), reached(history));
     reached.insert(COMPARED, checked.as_ref().copied().unwrap_or_default());
     Judgement { violation: checked.err(), reached, written: Vec::new() }
 }
 
 /// Returns how many hashes were compared.
-fn check(history: &[Operation], log: &Applied) -> Result<u64, Violation> {
-    queues::check(&Past::of(log)?, history)?;
+fn check(history: &[Operation], log: &Applied, versions: &Versions) -> Result<u64, Violation> {
+    queues::check(&Past::of(log, versions)?, history)?;
     members::check(history)?;
     if let Some(index) = history.iter().position(|operation| matches!(operation.outcome, Outcome::Unseen(_))) {
         return Err(Violation::new(SHOWS_OWN, "a serializable read came from before it".to_owned(), [index]));

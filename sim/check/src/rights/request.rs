@@ -148,7 +148,7 @@ impl Request {
     /// What it needs besides, to all keys of the leases that it names.
     pub fn needs_of_leases(&self) -> Vec<(Access, i64)> {
         match self {
-            Self::Revoke(id) => vec![(Access::Write, *id)],
+            Self::Renew(id) | Self::Revoke(id) => vec![(Access::Write, *id)],
             Self::Inspect(id) => vec![(Access::Read, *id)],
             _ => self.attaches().into_iter().map(|(_, id)| (Access::Write, id)).collect(),
         }

@@ -1,0 +1,81 @@
+//! How the servers of a run are set up. A plan has it after the name of its interface: `api: "etcd version=4 small-steps"`.
+
+use std::fmt;
+
+use quorate::{Node, Work};
+use quorate_kv::BOUNDED;
+use quorate_server::Budgets;
+use quorate_sim::SplitMix;
+use quorate_sim::plan::Plan;
+use quorate_sim::platform::SimPlatform;
+
+/// This many of 1000 runs begin at the oldest version that has their interface.
+const OLDEST_PER_MILLE: u32 = 350;
+/// Of the other runs that have upgrades, this many of 1000 begin one version before the newest.
+const UPGRADED_PER_MILLE: u32 = 700;
+
+/// See the module. By default a run begins at the oldest version that has its interface, with production's budgets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Variant {
+    /// The version of the machine in the first processes, if it is a later one.
+    version: Option<u32>,
+    /// About half of the nodes read only a few rows at a time.
+    has_small_steps: bool,
+}
+
+impl Variant {
+    pub(crate) fn draw(plan: &Plan) -> Self {
+        let mut rng = SplitMix::labelled(plan.seed, "machine version");
+        let is_oldest = rng.chance(OLDEST_PER_MILLE);
+        let is_upgraded = plan.setup.upgrades && rng.chance(UPGRADED_PER_MILLE);
+        Self { version: (!is_oldest).then_some(BOUNDED - u32::from(is_upgraded)), has_small_steps: true }
+    }
+
+    /// `None` if the plan has an unknown word.
+    pub(crate) fn of(plan: &Plan) -> Option<Self> {
+        plan.workload.api.split(' ').skip(1).try_fold(Self::default(), |variant, word| match word {
+            "small-steps" => Some(Self { has_small_steps: true, ..variant }),
+            _ => Some(Self { version: Some(word.strip_prefix("version=")?.parse().ok()?), ..variant }),
+        })
+    }
+
+    pub(crate) fn first_version(self, oldest: u32) -> u32 {
+        self.version.unwrap_or(oldest).max(oldest)
+    }
+
+    /// A small step has 1 to 4 rows and 64 to 4,096 bytes. It follows from the node's id, so no random number is drawn.
+    pub(crate) fn budgets(self, node: &Node<SimPlatform>) -> Budgets {
+        let (mut budgets, mut rng) = (Budgets::default(), SplitMix::new(node.node_id().0));
+        if self.has_small_steps && rng.chance(500) {
+            budgets.step = Work { rows: rng.between(1, 4), bytes: 64 << rng.below(7) };
+        }
+        budgets
+    }
+}
+
+/// What follows the name of the interface.
+impl fmt::Display for Variant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(version) = self.version {
+            write!(f, " version={version}")?;
+        }
+        f.write_str(if self.has_small_steps { " small-steps" } else { "" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_begin_at_every_version_and_their_plans_say_which() {
+        let mut versions = Vec::new();
+        for mut plan in (0..40).map(Plan::draw) {
+            let variant = Variant::draw(&plan);
+            plan.workload.api = format!("etcd{variant}");
+            assert_eq!(Variant::of(&plan), Some(variant));
+            versions.push(variant.first_version(1));
+        }
+        assert!([1, BOUNDED - 1, BOUNDED].iter().all(|version| versions.contains(version)), "{versions:?}");
+    }
+}
