@@ -227,5 +227,5 @@ step_sweep() {
 
 step_sweep_apis() {
     local api
-    for api in rights services retries etcd; do sweep 1 --api "$api"; done
+    for api in rights services retries etcd cost; do sweep 1 --api "$api"; done
 }

@@ -5,7 +5,7 @@ use quorate_sim::plan::{Plan, PlanError};
 use quorate_sim::run::Stats;
 
 use crate::variant::Variant;
-use crate::{etcd, kv, retries, rights, services};
+use crate::{cost, etcd, kv, retries, rights, services};
 
 /// An interface of the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -21,11 +21,13 @@ pub enum Api {
     Retries,
     /// Both APIs, with users whose rights change.
     Rights,
+    /// That of etcd, with large requests, small budgets, and work that takes time.
+    Cost,
 }
 
 impl Api {
     /// All interfaces.
-    pub const ALL: [Self; 5] = [Self::Rest, Self::Etcd, Self::Services, Self::Retries, Self::Rights];
+    pub const ALL: [Self; 6] = [Self::Rest, Self::Etcd, Self::Services, Self::Retries, Self::Rights, Self::Cost];
 
     /// The name in plans.
     fn name(self) -> &'static str {
@@ -35,6 +37,7 @@ impl Api {
             Self::Services => "services",
             Self::Retries => "retries",
             Self::Rights => "rights",
+            Self::Cost => "cost",
         }
     }
 
@@ -53,7 +56,7 @@ impl Api {
         let unknown = || PlanError::Field {
             field: "workload.api".to_owned(),
             what: format!(
-                "{:?} is no interface of the server: write \"etcd\", \"services\", \"retries\" or \"rights\", or leave it out; \
+                "{:?} is no interface of the server: write \"etcd\", \"services\", \"retries\", \"rights\" or \"cost\", or leave it out; \
                  `version=N` and `small-steps` may follow the name",
                 plan.workload.api
             ),
@@ -61,11 +64,13 @@ impl Api {
         named.ok_or_else(unknown)
     }
 
-    /// The plan of a seed. Apart from the clients and the servers' settings, it is the same for every interface.
+    /// The plan of a seed. Apart from the clients and the servers' settings, it is the same for every interface; some plans of `cost` lose their faults.
     pub fn draw(self, seed: u64) -> Plan {
         let mut plan = Plan::draw(seed);
         self.name().clone_into(&mut plan.workload.api);
-        if self != Self::Rest {
+        if self == Self::Cost {
+            cost::adapt(&mut plan);
+        } else if self != Self::Rest {
             let variant = Variant::draw(&plan);
             plan.workload.api += &variant.to_string();
         }
@@ -89,7 +94,7 @@ impl Api {
     /// The interface that clients used in runs with these figures: every run counts all situations of its clients, also those that it did not meet.
     pub(crate) fn that_ran(stats: &Stats) -> Self {
         let ran = |api: &Self| api.reached().iter().any(|(what, _)| stats.reached.contains_key(what));
-        [Self::Etcd, Self::Services, Self::Retries, Self::Rights].into_iter().find(ran).unwrap_or_default()
+        [Self::Etcd, Self::Services, Self::Retries, Self::Rights, Self::Cost].into_iter().find(ran).unwrap_or_default()
     }
 
     /// How often clients must have met each situation in a thousand seeds.
@@ -100,6 +105,7 @@ impl Api {
             Self::Services => &services::REACHED,
             Self::Retries => &retries::REACHED,
             Self::Rights => &rights::REACHED,
+            Self::Cost => &cost::REACHED,
         }
     }
 }

@@ -7,6 +7,7 @@
 //!                    services: clients of etcd's locks, elections, members and alarms ask production's JSON gateway
 //!                    retries: clients of the REST router repeat their writes under an Idempotency-Key
 //!                    rights: clients of both APIs log in, while an administrator changes what they may do
+//!                    cost: large requests against small budgets, with the work of every step metered
 //!                    replay: the command that runs a failure again
 //!
 //!  short histories ──crash_states──► every state that a power loss can leave on a disk, recovered
@@ -25,6 +26,7 @@
 //! ```
 
 pub mod api;
+pub mod cost;
 pub mod crash_states;
 mod entries;
 pub mod etcd;

@@ -86,6 +86,10 @@ pub(crate) struct WatchCreate {
     pub(crate) progress_notify: bool,
     #[prost(bool, tag = "6")]
     pub(crate) prev_kv: bool,
+    #[prost(int64, tag = "7")]
+    pub(crate) watch_id: i64,
+    #[prost(bool, tag = "8")]
+    pub(crate) fragment: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -111,6 +115,8 @@ pub(crate) struct WatchResponse {
     pub(crate) compact_revision: i64,
     #[prost(string, tag = "6")]
     pub(crate) cancel_reason: String,
+    #[prost(bool, tag = "7")]
+    pub(crate) fragment: bool,
     #[prost(message, repeated, tag = "11")]
     pub(crate) events: Vec<Event>,
 }

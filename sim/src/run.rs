@@ -7,7 +7,7 @@ use quorate_sim::{Recorded, explain, timeline};
 
 use crate::api::Api;
 use crate::replay::commands;
-use crate::{etcd, kv, retries, rights, services};
+use crate::{cost, etcd, kv, retries, rights, services};
 
 /// A run through any interface, with the history as text.
 pub type Report = quorate_sim::run::Report<String>;
@@ -19,6 +19,7 @@ pub fn run(plan: &Plan, trace_keep: usize) -> Report {
         Ok(Api::Services) => services::run(plan, trace_keep).into_text(),
         Ok(Api::Retries) => retries::run(plan, trace_keep).into_text(),
         Ok(Api::Rights) => rights::run(plan, trace_keep).into_text(),
+        Ok(Api::Cost) => cost::run(plan, trace_keep).into_text(),
         _ => kv::run(plan, trace_keep).into_text(),
     }
 }
@@ -42,6 +43,10 @@ pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
             let (report, recorded) = rights::record(plan);
             (report.into_text(), recorded)
         }
+        Ok(Api::Cost) => {
+            let (report, recorded) = cost::record(plan);
+            (report.into_text(), recorded)
+        }
         _ => {
             let (report, recorded) = kv::record(plan);
             (report.into_text(), recorded)
@@ -56,6 +61,7 @@ pub fn failure(plan: &Plan) -> Option<Failure<String>> {
         Ok(Api::Services) => shrink::failure(&services::run(plan, 0)),
         Ok(Api::Retries) => shrink::failure(&retries::run(plan, 0)),
         Ok(Api::Rights) => shrink::failure(&rights::run(plan, 0)),
+        Ok(Api::Cost) => shrink::failure(&cost::run(plan, 0)),
         _ => shrink::failure(&kv::run(plan, 0)),
     }
 }
@@ -87,6 +93,12 @@ pub fn page(plan: &Plan, file: Option<String>) -> (Report, String) {
             let page = timeline::page::<rights::Rights>(&report, recorded, &commands(&report));
             (report.into_text(), page)
         }
+        Ok(Api::Cost) => {
+            let (report, recorded) = cost::record(plan);
+            let report = cost::Report { file, ..report };
+            let page = timeline::page::<cost::Cost>(&report, recorded, &commands(&report));
+            (report.into_text(), page)
+        }
         _ => {
             let (report, recorded) = kv::record(plan);
             let report = kv::Report { file, ..report };
@@ -108,6 +120,7 @@ pub fn explain(
         Ok(Api::Services) => explain::explain(&services::Services::of(plan.0), plan, effort, commands, found),
         Ok(Api::Retries) => explain::explain(&retries::Retries::of(plan.0), plan, effort, commands, found),
         Ok(Api::Rights) => explain::explain(&rights::Rights::of(plan.0), plan, effort, commands, found),
+        Ok(Api::Cost) => explain::explain(&cost::Cost, plan, effort, commands, found),
         _ => explain::explain(&kv::Kv, plan, effort, commands, found),
     }
 }

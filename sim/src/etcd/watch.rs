@@ -64,6 +64,7 @@ fn requests(watch: &Watch) -> impl Stream<Item = Result<bytes::Bytes, std::io::E
         start_revision: i64::try_from(watch.from).unwrap_or(i64::MAX),
         progress_notify: true,
         prev_kv: watch.wants_before,
+        ..WatchCreate::default()
     });
     let first = match is_second(watch) {
         true => vec![WatchKind::Create(other), create, WatchKind::Cancel(WatchCancel { watch_id: 0 })],

@@ -1,5 +1,5 @@
-//! Simulated clusters whose clients speak etcd's API, repeat their writes, or log in. `sim sweep --api etcd` runs more of them; so do `services`, `retries`
-//! and `rights`.
+//! Simulated clusters whose clients speak etcd's API, repeat their writes, or log in. `sim sweep --api etcd` runs more of them; so do `services`, `retries`,
+//! `rights` and `cost`.
 
 use quorate_sim::plan::Plan;
 use sim::api::Api;
@@ -26,6 +26,11 @@ fn a_write_that_is_repeated_under_its_key_takes_effect_once() {
 #[test]
 fn nothing_is_served_after_the_change_that_took_its_right() {
     sweep(Api::Rights);
+}
+
+#[test]
+fn no_request_costs_more_than_its_limits() {
+    sweep(Api::Cost);
 }
 
 #[test]

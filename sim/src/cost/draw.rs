@@ -1,0 +1,114 @@
+//! Draws operations. The fields of a workload have these meanings here:
+//!
+//! | field | selects |
+//! |---|---|
+//! | `read_per_mille` | large reads and herds of watchers |
+//! | `revalidate_per_mille` | herds, among those |
+//! | `delete_per_mille` | range deletes, each followed by a compaction, among the writes |
+//! | `conditional_per_mille` | transactions around the budget, among the other writes |
+//! | `history_s` | a history that is limited in bytes, unless it is 0 |
+
+use quorate_sim::SplitMix;
+use quorate_sim::plan::{Core, Plan, Setup, Workload};
+
+use super::limits::{BATCH_KEYS, BUDGET, DATA_KEYS};
+use super::op::{Herd, Keys, Kind, Scan, Watcher, Way};
+
+/// About so many operations a run has. This and `WATCHERS_MAX` decide what it costs.
+const OPERATIONS: u32 = 72;
+const CLIENTS_MAX: u32 = 4;
+const WATCHERS_MAX: u64 = 20;
+/// This many of 1000 runs have no faults, so the leader must stay.
+const CALM_PER_MILLE: u32 = 350;
+/// The most revisions that a watcher or a read goes back.
+const BACK_MAX: u64 = 24;
+/// A transaction that is far above the budget has so many times as many rows.
+const FAR_ABOVE: u64 = 12;
+
+/// Replaces the workload of a seed, and the faults of some.
+pub(crate) fn adapt(plan: &mut Plan) {
+    let mut rng = SplitMix::labelled(plan.seed, "cost");
+    if rng.chance(CALM_PER_MILLE) {
+        let Setup { snapshot_every_entries, keep_entries, .. } = plan.setup;
+        plan.setup = Setup { snapshot_every_entries, keep_entries, ..Setup::default() };
+        (plan.nodes, plan.spares, plan.heal_ms) = (3, 0, 5_000);
+        (plan.faults, plan.core) = (Vec::new(), Core::default());
+        (plan.workload.bursts_ms, plan.workload.crash_per_mille) = (vec![1_500, 3_000], 0);
+    }
+    let drawn = std::mem::take(&mut plan.workload);
+    let clients = drawn.clients.min(CLIENTS_MAX);
+    plan.workload = Workload {
+        clients,
+        burst_ops: (OPERATIONS / (clients * drawn.bursts_ms.len() as u32).max(1)).max(1),
+        bursts_ms: drawn.bursts_ms,
+        pause_ms_max: drawn.pause_ms_max.min(20),
+        crash_per_mille: drawn.crash_per_mille.min(50),
+        retry_per_mille: drawn.retry_per_mille,
+        read_per_mille: rng.between(50, 250) as u32,
+        revalidate_per_mille: rng.between(200, 600) as u32,
+        delete_per_mille: rng.between(0, 150) as u32,
+        conditional_per_mille: rng.between(100, 500) as u32,
+        history_s: rng.chance(400).into(),
+        // Only for the time that slow disks and links get: a load and the state have about these sizes.
+        padding_bytes: 8 << 10,
+        keys: 40,
+        api: drawn.api,
+        ..Workload::default()
+    };
+}
+
+pub(super) fn draw(workload: &Workload, rng: &mut SplitMix) -> Kind {
+    if rng.chance(workload.read_per_mille) {
+        return if rng.chance(workload.revalidate_per_mille) { Kind::Watch(herd(rng)) } else { read(rng) };
+    }
+    if rng.chance(workload.delete_per_mille) {
+        return Kind::Delete(if rng.chance(600) { Keys::Data(0..DATA_KEYS) } else { batches(rng, 4) });
+    }
+    if rng.chance(workload.conditional_per_mille) {
+        return Kind::Scan(scan(rng));
+    }
+    match rng.below(100) {
+        0..40 => Kind::Load { keys: batches(rng, 2), lease: 0 },
+        40..55 => Kind::Grant { ttl_s: if rng.chance(300) { 1 } else { 600 } },
+        55..60 => Kind::Compact { revision: rng.below(BACK_MAX) },
+        _ => Kind::Put,
+    }
+}
+
+fn batches(rng: &mut SplitMix, count_max: u64) -> Keys {
+    let count = rng.between(1, count_max) as u32;
+    let first = rng.below(u64::from(DATA_KEYS / BATCH_KEYS - count + 1)) as u32;
+    Keys::Data(first * BATCH_KEYS..(first + count) * BATCH_KEYS)
+}
+
+fn scan(rng: &mut SplitMix) -> Scan {
+    let rows = match rng.below(100) {
+        0..30 => BUDGET.rows,
+        30..55 => BUDGET.rows + 1,
+        55..80 => rng.between(BUDGET.rows / 2, 2 * BUDGET.rows),
+        _ => FAR_ABOVE * BUDGET.rows,
+    };
+    let way = [Way::Compare, Way::Count, Way::FirstKey, Way::Past(rng.below(BACK_MAX))][rng.below(4) as usize];
+    Scan { rows, way, is_nested: rng.chance(300), is_direct: rng.chance(300) }
+}
+
+/// All keys fit into a request's memory twice.
+fn read(rng: &mut SplitMix) -> Kind {
+    let times = [1, 1, 2, 3, 16, 32][rng.below(6) as usize];
+    Kind::Read { times, revision: if rng.chance(250) { rng.between(1, BACK_MAX) } else { 0 } }
+}
+
+/// The first watcher wants all data keys, and the others a few.
+fn herd(rng: &mut SplitMix) -> Herd {
+    let count = rng.between(WATCHERS_MAX / 2, WATCHERS_MAX);
+    let watcher = |number| {
+        let (first, keys) = (rng.below(DATA_KEYS.into()) as u32, rng.skewed(1, 60) as u32);
+        Watcher {
+            keys: Keys::Data(if number == 0 { 0..DATA_KEYS } else { first..first + keys }),
+            from: rng.below(if number == 0 { BACK_MAX / 3 } else { BACK_MAX }),
+            takes_fragments: rng.chance(500),
+            prev_kv: rng.chance(500),
+        }
+    };
+    Herd { watchers: (0..count).map(watcher).collect(), listens_ms: rng.between(1, 200) }
+}

@@ -1,0 +1,76 @@
+//! Opens many watchers at once, as clients do that reconnect, and listens until they are up to date.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate_sim::platform::{SimPlatform, SimRuntime};
+
+use super::op::{End, Herd, Outcome, Received, Watcher};
+use crate::grpc::{Answers, frame, open};
+use crate::messages::{WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
+
+const ASKS_EVERY: Duration = Duration::from_millis(50);
+/// Then the client leaves with what it has.
+const UP_TO_DATE_WITHIN: Duration = Duration::from_secs(3);
+/// The id in a response about all watchers, and in a refusal.
+const NO_WATCHER: i64 = -1;
+
+pub(super) async fn follow(etcd: &Router, herd: &Herd) -> Outcome {
+    let mut responses = open(etcd, "Watch/Watch", Body::from_stream(requests(herd))).await;
+    let mut received = vec![Received::default(); herd.watchers.len()];
+    let progress = SimRuntime::timeout(UP_TO_DATE_WITHIN, listen(&mut responses, &mut received)).await;
+    Outcome::Watched { received: received.into(), progress: progress.ok().flatten() }
+}
+
+/// The watchers have ids from 1 on.
+fn requests(herd: &Herd) -> impl Stream<Item = std::io::Result<Bytes>> + Send + use<> {
+    let creates: Vec<_> = herd.watchers.iter().zip(1..).map(|(watcher, id)| create(watcher, id)).collect();
+    let progress = stream::unfold(Duration::from_millis(herd.listens_ms), |pause| async move {
+        SimRuntime::sleep(pause).await;
+        Some((WatchKind::Progress(WatchProgress {}), ASKS_EVERY))
+    });
+    stream::iter(creates).chain(progress).map(|kind| Ok(frame(&WatchRequest { kind: Some(kind) })))
+}
+
+fn create(watcher: &Watcher, watch_id: i64) -> WatchKind {
+    let ((key, range_end), start_revision) = (watcher.keys.bounds(), watcher.from.cast_signed());
+    let (prev_kv, fragment) = (watcher.prev_kv, watcher.takes_fragments);
+    WatchKind::Create(WatchCreate {
+        key,
+        range_end,
+        start_revision,
+        prev_kv,
+        watch_id,
+        fragment,
+        progress_notify: false,
+    })
+}
+
+/// Returns the revision of the first progress notification, if one comes.
+async fn listen(responses: &mut Answers, received: &mut [Received]) -> Option<u64> {
+    let mut created = 0;
+    while received.iter().any(|watcher| watcher.end.is_none()) {
+        let response: WatchResponse = responses.next().await.ok()??;
+        created += usize::from(response.created);
+        let watcher = match response.watch_id {
+            NO_WATCHER if response.created => &mut received[created - 1],
+            NO_WATCHER => return Some(response.header?.revision.unsigned_abs()),
+            id => &mut received[id as usize - 1],
+        };
+        watcher.events.extend(response.events);
+        match response.compact_revision.unsigned_abs() {
+            0 if response.canceled => watcher.end = Some(End::Canceled(response.cancel_reason)),
+            0 if response.fragment => watcher.fragments += 1,
+            0 => watcher.whole_at.push(watcher.events.len()),
+            begins => watcher.end = Some(End::Compacted(begins)),
+        }
+        // The client shares a task with the server's handler, whose next step is a poll of its own.
+        SimPlatform::yield_now().await;
+    }
+    None
+}

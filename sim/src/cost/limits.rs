@@ -1,0 +1,78 @@
+//! The size of the state, the server's budgets, and the limits that follow from them.
+
+use std::time::Duration;
+
+use quorate::Work;
+use quorate_kv::Action;
+use quorate_server::Budgets;
+use quorate_sim::cost::{Call, Costs};
+
+/// Keys that are loaded once and never deleted, so the work of a transaction over them is known.
+pub(super) const FIXED_KEYS: u32 = 200;
+/// Keys that are overwritten and deleted.
+pub(super) const DATA_KEYS: u32 = 500;
+pub(super) const BATCH_KEYS: u32 = 50;
+pub(super) const VALUE_BYTES: usize = 40;
+
+/// The replicated work budget of a transaction.
+pub(super) const BUDGET: Work = Work { rows: 600, bytes: 128 << 10 };
+/// The limit of the history, in runs that have one.
+pub(super) const HISTORY_BYTES: u64 = 24 << 10;
+const STEP: Work = Work { rows: 16, bytes: 4 << 10 };
+const MEMORY_BYTES: u64 = 4 << 20;
+
+/// About a hundred times the real price, as the state is that much smaller.
+const ROW_PRICE: Duration = Duration::from_micros(20);
+/// No row is longer, with its key. Every limit on rows is also one on bytes.
+const ROW_BYTES_MAX: u64 = 256;
+
+/// A node publishes up to 512 rows at once.
+const CONSENSUS_POLL_ROWS: u64 = 512 + 32;
+/// A request may make a few reads of one step each, and looks up revisions and permissions.
+const HOST_POLL_ROWS: u64 = 4 * STEP.rows + 64;
+/// Reads have 30/80 of the 5/8 of the memory that the node leaves. A result gets 2/5 of that, and its encoding the rest.
+const REQUEST_BYTES: u64 = MEMORY_BYTES / 8 * 5 / 80 * 30 / 5 * 2;
+
+/// Every command: counters, permissions, the marks of the history, and a short step of compaction.
+const COMMAND_ROWS: u64 = 128;
+/// Each condition and operation of a transaction that has no budget.
+const PART_ROWS: u64 = 16;
+/// Each deleted key, with its history and the compaction that keeps pace with it.
+const DELETED_KEY_ROWS: u64 = 16;
+/// A transaction reads its ranges to count them, to check them and to respond, and compaction keeps pace with its puts.
+const TXN_ROWS: u64 = 5 * BUDGET.rows;
+/// A tick removes an eighth of the budget from the history, with two or three rows for each.
+const TICK_ROWS: u64 = BUDGET.rows / 2;
+
+/// The first byte of the rows of the history.
+pub(super) const HISTORY_ROW: u8 = 0xff;
+
+pub(super) fn budgets() -> Budgets {
+    let mut budgets = Budgets::default();
+    (budgets.memory_bytes, budgets.step) = (MEMORY_BYTES, STEP);
+    budgets
+}
+
+pub(super) fn costs() -> Costs {
+    let mut costs = Costs::default().with_row_price(ROW_PRICE);
+    (costs.consensus_poll_max, costs.host_poll_max) = (rows(CONSENSUS_POLL_ROWS), rows(HOST_POLL_ROWS));
+    costs.request_bytes_max = Some(REQUEST_BYTES);
+    // A known gap: no budget sees the deleted keys that a scan passes over until the store's next commit. Compaction must pass over none.
+    costs.exempts_removed = |key| key.first() != Some(&HISTORY_ROW);
+    costs
+}
+
+pub(super) fn work_max(call: &Call<'_>) -> Work {
+    let own = match call.command.map(Action::decode) {
+        None => TICK_ROWS,
+        Some(Ok(Action::Txn(txn))) if txn.is_small() => PART_ROWS * txn.size().rows,
+        Some(Ok(Action::Txn(_))) => TXN_ROWS,
+        Some(_) => 0,
+    };
+    let deleted_keys = call.deleted.iter().filter(|row| quorate_kv::is_row_of_key(row)).count() as u64;
+    rows(COMMAND_ROWS + own + DELETED_KEY_ROWS * deleted_keys)
+}
+
+fn rows(rows: u64) -> Work {
+    Work { rows, bytes: rows * ROW_BYTES_MAX }
+}

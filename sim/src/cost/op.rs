@@ -1,0 +1,190 @@
+//! What clients ask for, and what they learn.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_kv::api::Event;
+use quorate_sim::subject::Serials;
+
+pub(super) type Operation = quorate_check::history::Operation<Op, Outcome>;
+
+#[derive(Clone, Debug)]
+pub struct Op {
+    pub(super) client: u64,
+    pub(super) serial: u64,
+    pub(super) kind: Kind,
+    /// An earlier operation of the client has called for it.
+    pub(super) is_follow_up: bool,
+}
+
+/// A revision is drawn as a distance into the past, and the client's memory turns it into a revision.
+#[derive(Clone, Debug)]
+pub(super) enum Kind {
+    /// Sets the work budget, and the limit of the history.
+    Configure {
+        limits_history: bool,
+    },
+    /// Puts the operation's own key.
+    Put,
+    /// Reads that key.
+    Get,
+    /// Puts keys in batches. A lease of 0 is none.
+    Load {
+        keys: Keys,
+        lease: i64,
+    },
+    Delete(Keys),
+    Compact {
+        revision: u64,
+    },
+    /// Grants a lease with the operation's id.
+    Grant {
+        ttl_s: i64,
+    },
+    Revoke {
+        lease: i64,
+    },
+    Scan(Scan),
+    /// Reads all keys so many times in one request. Revision 0 is the current one.
+    Read {
+        times: usize,
+        revision: u64,
+    },
+    Watch(Herd),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Keys {
+    Fixed(Range<u32>),
+    Data(Range<u32>),
+}
+
+/// A transaction that scans the fixed keys, and puts the operation's own key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scan {
+    /// What it counts against the budget once those keys are loaded.
+    pub(super) rows: u64,
+    pub(super) way: Way,
+    pub(super) is_nested: bool,
+    /// It is proposed without the node's own check, as if the state had grown since that.
+    pub(super) is_direct: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Way {
+    Compare,
+    Count,
+    FirstKey,
+    /// The first key at an earlier revision. It may count more than `rows`.
+    Past(u64),
+}
+
+/// Watchers on one stream.
+#[derive(Clone, Debug)]
+pub(super) struct Herd {
+    pub(super) watchers: Vec<Watcher>,
+    /// So long the client listens before it asks for progress.
+    pub(super) listens_ms: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Watcher {
+    pub(super) keys: Keys,
+    pub(super) from: u64,
+    pub(super) takes_fragments: bool,
+    pub(super) prev_kv: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub enum Outcome {
+    #[default]
+    Unknown,
+    /// The last request was not applied. Earlier batches of a load may have been.
+    Failed,
+    Done {
+        revision: u64,
+    },
+    OverBudget,
+    OverMemory,
+    Refused(String),
+    /// What each watcher got, and the revision up to which the node said that this is all.
+    Watched {
+        received: Arc<[Received]>,
+        progress: Option<u64>,
+    },
+}
+
+/// What a watcher got.
+#[derive(Clone, Debug, Default)]
+pub struct Received {
+    pub(super) events: Vec<Event>,
+    /// How many events there were after each response that was not a fragment.
+    pub(super) whole_at: Vec<usize>,
+    pub(super) fragments: u64,
+    pub(super) end: Option<End>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum End {
+    /// The history begins at this revision.
+    Compacted(u64),
+    Canceled(String),
+}
+
+impl Op {
+    pub(super) fn new(kind: Kind, serials: &mut Serials) -> Self {
+        Self { client: serials.client, serial: serials.take(), kind, is_follow_up: false }
+    }
+
+    /// No other operation has it.
+    pub(super) fn id(&self) -> i64 {
+        (self.client << 32 | self.serial).cast_signed()
+    }
+
+    pub(super) fn own_key(&self) -> Bytes {
+        format!("own/{}-{}", self.client, self.serial).into()
+    }
+}
+
+impl Keys {
+    pub(super) fn numbers(&self) -> Range<u32> {
+        let (Self::Fixed(numbers) | Self::Data(numbers)) = self;
+        numbers.clone()
+    }
+
+    pub(super) fn key(&self, number: u32) -> Bytes {
+        format!("{}/{number:04}", if matches!(self, Self::Fixed(_)) { 'f' } else { 'd' }).into()
+    }
+
+    /// The first key, and the one after the last.
+    pub(super) fn bounds(&self) -> (Bytes, Bytes) {
+        (self.key(self.numbers().start), self.key(self.numbers().end))
+    }
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}: ", self.client, self.serial)?;
+        match &self.kind {
+            Kind::Watch(Herd { watchers, .. }) => {
+                let from = watchers.iter().map(|watcher| watcher.from).min().unwrap_or(0);
+                write!(f, "{} watchers from revision {from} or later", watchers.len())
+            }
+            kind => write!(f, "{kind:?}"),
+        }
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Watched { received, progress } => {
+                let events: usize = received.iter().map(|watcher| watcher.events.len()).sum();
+                write!(f, "{events} events, complete up to {progress:?}")
+            }
+            outcome => write!(f, "{outcome:?}"),
+        }
+    }
+}

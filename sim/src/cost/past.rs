@@ -1,0 +1,138 @@
+//! The events of a run, and the rules on what the store keeps. Production's machine applies the log once more for that: [`crate::etcd`] checks
+//! its results.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_check::history::Violation;
+use quorate_check::log_order::FOLLOWS;
+use quorate_core::{Context, StateMachine};
+use quorate_kv::api::{Event, EventType};
+use quorate_kv::{self as kv, Action, Answer, Kv, Refusal, Retention};
+use quorate_sim::subject::{Applied, Committed, Versions};
+
+use super::limits::{BATCH_KEYS, HISTORY_ROW};
+use super::requests::in_words;
+use crate::entries::entries;
+
+pub(super) const CHANGES_NOTHING: &str = "a transaction that is refused for the work budget changes nothing";
+const STAYS_NEAR_LIMIT: &str = "the history stays near its limit under batched writes";
+const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
+
+/// The readable history has at most so many times its limit and the largest entry: it is cut at marks, before a write.
+const HISTORY_TIMES: u64 = 2;
+
+#[derive(Default)]
+pub(super) struct Past {
+    /// All events, in their order.
+    pub(super) events: Vec<Event>,
+    /// Batches that found compacted rows, and revoked leases.
+    pub(super) paced_batches: u64,
+    pub(super) revoked_leases: u64,
+    state: BTreeMap<Bytes, Bytes>,
+    /// The bytes that each entry added to the history, by its last revision.
+    added_bytes: BTreeMap<u64, u64>,
+}
+
+impl Past {
+    pub(super) fn of(log: &Applied, versions: &Versions) -> Result<Self, Violation> {
+        let mut past = Self::default();
+        for (context, command) in entries(log, versions) {
+            past.apply(&context, command).map_err(|(property, what)| {
+                let command = command.map_or_else(|| "a tick".to_owned(), |command| in_words(&command.command));
+                Violation::new(property, format!("at entry {}, {what}: {command}", context.log_id), [])
+            })?;
+        }
+        Ok(past)
+    }
+
+    /// The oldest revision that can be read at the end.
+    pub(super) fn compacted(&self) -> u64 {
+        kv::compacted(&self.state)
+    }
+
+    fn apply(&mut self, context: &Context, command: Option<&Committed>) -> Result<(), Wrong> {
+        let (before, first_event, backlog) = (kv::revision(&self.state).max(1), self.events.len(), self.backlog());
+        let Some(Committed { command, response, .. }) = command else {
+            Kv.on_deadline(context, &mut self.state);
+            self.note_changes(before);
+            return Ok(());
+        };
+        if Kv.apply(context, command, &mut self.state) != *response {
+            return Err((FOLLOWS, format!("a replay does not give the response {:?}", Answer::decode(response))));
+        }
+        self.note_changes(before);
+        let events = &self.events[first_event..];
+        let is_batch = events.len() == BATCH_KEYS as usize && events.iter().all(|it| it.r#type() == EventType::Put);
+        match (Action::decode(command), Answer::decode(response).map(|answer| answer.outcome)) {
+            (_, Ok(Err(Refusal::TooMuchWork))) if !events.is_empty() => {
+                Err((CHANGES_NOTHING, format!("{} keys changed", events.len())))
+            }
+            (Ok(Action::Revoke { id }), Ok(Ok(_))) => self.check_revoked(id),
+            _ if is_batch => self.check_pace(&backlog).and_then(|()| self.check_length()),
+            _ => Ok(()),
+        }
+    }
+
+    fn note_changes(&mut self, before: u64) {
+        let now = kv::revision(&self.state);
+        if now > before {
+            self.events
+                .extend(kv::events(&self.state, before + 1, usize::MAX).expect("it is not compacted yet").events);
+            let rows = self.state.range(history_row(before + 1)..);
+            self.added_bytes.insert(now, rows.map(|(row, change)| (row.len() + change.len()) as u64).sum());
+        }
+    }
+
+    /// The oldest compacted rows that are still there, as many as a batch adds.
+    fn backlog(&self) -> Vec<Bytes> {
+        let rows = self.state.range(history_row(0)..history_row(self.compacted()));
+        rows.take(BATCH_KEYS as usize).map(|(row, _)| row.clone()).collect()
+    }
+
+    fn check_pace(&mut self, backlog: &[Bytes]) -> Result<(), Wrong> {
+        self.paced_batches += u64::from(!backlog.is_empty());
+        match backlog.iter().filter(|row| self.state.contains_key(*row)).count() {
+            0 => Ok(()),
+            left => Err((
+                STAYS_NEAR_LIMIT,
+                format!(
+                    "a write added {BATCH_KEYS} rows, and left {left} of the {} oldest compacted ones",
+                    backlog.len()
+                ),
+            )),
+        }
+    }
+
+    fn check_length(&self) -> Result<(), Wrong> {
+        let (limit, largest) = (Retention::read(&self.state).bytes, self.added_bytes.values().max().unwrap_or(&0));
+        let bytes: u64 = self.added_bytes.range(self.compacted() + 1..).map(|(_, bytes)| bytes).sum();
+        match bytes <= HISTORY_TIMES * (limit + largest) {
+            true => Ok(()),
+            false => Err((
+                STAYS_NEAR_LIMIT,
+                format!("it has {bytes} B; its limit is {limit} B, and the largest entry added {largest} B"),
+            )),
+        }
+    }
+
+    /// `core/kv/src/lease.rs` has the rows of a lease.
+    fn check_revoked(&mut self, id: i64) -> Result<(), Wrong> {
+        self.revoked_leases += 1;
+        let id = id.to_be_bytes();
+        let is_its = |row: &&Bytes| match row.split_first() {
+            Some((b'l' | b'a', rest)) => rest.starts_with(&id),
+            Some((b't', rest)) => rest.ends_with(&id),
+            _ => false,
+        };
+        self.state.keys().find(is_its).map_or(Ok(()), |row| Err((LEAVES_NO_ROWS, format!("the row {row:?} is left"))))
+    }
+}
+
+/// A property, and how it is violated.
+pub(super) type Wrong = (&'static str, String);
+
+/// Before the rows of a revision, and after all earlier ones.
+fn history_row(revision: u64) -> Bytes {
+    [&[HISTORY_ROW][..], &revision.to_be_bytes()].concat().into()
+}

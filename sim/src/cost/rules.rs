@@ -1,0 +1,119 @@
+//! Judges what clients were told, and counts what a run reached. The meter checks [`limits`](super::limits) during the run.
+
+use std::collections::BTreeMap;
+
+use quorate_check::history::Violation;
+use quorate_kv::Refusal;
+use quorate_sim::subject::{Applied, Judgement, Versions};
+
+use super::limits::{BUDGET, DATA_KEYS};
+use super::op::{Keys, Kind, Op, Operation, Outcome, Received, Scan, Way};
+use super::past::{CHANGES_NOTHING, Past, Wrong};
+use super::watchers::{self, revision};
+
+/// How often clients must have met each situation in a thousand seeds.
+pub const REACHED: [(&str, u64); 12] = [
+    (AT_BUDGET, 300),
+    (REFUSED_BY_NODE, 500),
+    (REFUSED_BY_APPLY, 200),
+    (LARGE_READS, 300),
+    (OVER_MEMORY, 200),
+    (LARGE_DELETES, 200),
+    (COMPACTIONS, 300),
+    (PACED, 300),
+    (REVOKED, 200),
+    (UP_TO_DATE, 2_000),
+    (FRAGMENTS, 200),
+    (LARGE_REVISIONS, 20),
+];
+
+const AT_BUDGET: &str = "transactions that used the whole work budget";
+const REFUSED_BY_NODE: &str = "transactions that a node refused for the work budget";
+const REFUSED_BY_APPLY: &str = "transactions that apply refused for the work budget";
+const LARGE_READS: &str = "reads of all keys";
+const OVER_MEMORY: &str = "reads refused for their memory";
+const LARGE_DELETES: &str = "revisions that deleted hundreds of keys";
+const COMPACTIONS: &str = "compactions after a range delete";
+const PACED: &str = "batches that removed compacted rows";
+const REVOKED: &str = "revoked leases";
+const UP_TO_DATE: &str = "resuming watchers that caught up";
+const FRAGMENTS: &str = "fragments of revisions";
+const LARGE_REVISIONS: &str = "watchers that got a revision of hundreds of keys";
+
+const REFUSES_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
+
+/// A revision with so many events has more rows than a node publishes on the consensus thread.
+const LARGE_EVENTS: usize = DATA_KEYS as usize / 2;
+/// What clients may be told because of other clients, or of their own retries.
+const EXPECTED: [Refusal; 3] = [Refusal::Compacted, Refusal::FutureRevision, Refusal::LeaseNotFound];
+
+pub(super) fn judge(history: &[Operation], log: &Applied, versions: &Versions) -> Judgement {
+    let mut reached = REACHED.iter().map(|(what, _)| (*what, 0)).collect();
+    let checked = Past::of(log, versions).and_then(|past| {
+        count(&past, history, &mut reached);
+        let loaded_ns = history.iter().filter(|it| has_loaded_fixed_keys(it)).filter_map(|it| it.complete_ns).min();
+        history.iter().enumerate().try_for_each(|(index, Operation { op, outcome, invoke_ns, .. })| {
+            let is_loaded = loaded_ns.is_some_and(|loaded_ns| loaded_ns < *invoke_ns);
+            check(&past, op, outcome, is_loaded).map_err(|(property, what)| Violation::new(property, what, [index]))
+        })
+    });
+    Judgement { violation: checked.err(), reached, written: Vec::new() }
+}
+
+fn has_loaded_fixed_keys(Operation { op, outcome, .. }: &Operation) -> bool {
+    matches!((&op.kind, outcome), (Kind::Load { keys: Keys::Fixed(_), .. }, Outcome::Done { .. }))
+}
+
+fn check(past: &Past, op: &Op, outcome: &Outcome, is_loaded: bool) -> Result<(), Wrong> {
+    let wrong = |what: &str| Err((REFUSES_AT_LIMIT, format!("{what}; the work budget is {BUDGET}")));
+    match (&op.kind, outcome) {
+        (Kind::Scan(scan), Outcome::Done { .. }) if is_loaded && scan.rows > BUDGET.rows => wrong("it was applied"),
+        (Kind::Scan(Scan { rows, way, .. }), Outcome::OverBudget)
+            if *rows > BUDGET.rows || matches!(way, Way::Past(_)) =>
+        {
+            let key = op.own_key();
+            let put = past.events.iter().find(|event| event.kv.as_ref().is_some_and(|kv| kv.key == key));
+            put.map_or(Ok(()), |put| Err((CHANGES_NOTHING, format!("its key was put at revision {}", revision(put)))))
+        }
+        (Kind::Read { times: 2.., .. }, Outcome::OverMemory) => Ok(()),
+        (_, Outcome::OverBudget) => wrong("it was refused for its work"),
+        (_, Outcome::OverMemory) => wrong("it was refused for its memory"),
+        (_, Outcome::Refused(why)) if !EXPECTED.iter().any(|refusal| refusal.to_string() == *why) => wrong(why),
+        (Kind::Watch(herd), Outcome::Watched { received, progress }) => {
+            herd.watchers.iter().zip(received.iter()).try_for_each(|(watcher, received)| {
+                let checked = watchers::check(past, watcher, received, *progress);
+                checked.map_err(|(property, what)| (property, format!("{watcher:?}: {what}")))
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn count(past: &Past, history: &[Operation], reached: &mut BTreeMap<&'static str, u64>) {
+    let mut add = |what, count: u64| *reached.entry(what).or_default() += count;
+    let large = |events: &[_]| {
+        events.chunk_by(|a, b| revision(a) == revision(b)).filter(|events| events.len() >= LARGE_EVENTS).count() as u64
+    };
+    add(PACED, past.paced_batches);
+    add(REVOKED, past.revoked_leases);
+    add(LARGE_DELETES, large(&past.events));
+    for Operation { op, outcome, .. } in history {
+        match (&op.kind, outcome) {
+            (Kind::Scan(scan), Outcome::Done { .. }) => add(AT_BUDGET, (scan.rows == BUDGET.rows).into()),
+            (Kind::Scan(scan), Outcome::OverBudget) => {
+                add(if scan.is_direct { REFUSED_BY_APPLY } else { REFUSED_BY_NODE }, 1)
+            }
+            (Kind::Read { .. }, Outcome::Done { .. }) => add(LARGE_READS, 1),
+            (Kind::Read { .. }, Outcome::OverMemory) => add(OVER_MEMORY, 1),
+            (Kind::Compact { .. }, Outcome::Done { .. }) => add(COMPACTIONS, op.is_follow_up.into()),
+            (_, Outcome::Watched { received, progress }) => {
+                for Received { events, fragments, end, .. } in received.iter() {
+                    add(UP_TO_DATE, (progress.is_some() && end.is_none()).into());
+                    add(FRAGMENTS, *fragments);
+                    add(LARGE_REVISIONS, large(events).min(1));
+                }
+            }
+            _ => {}
+        }
+    }
+}
