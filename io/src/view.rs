@@ -91,12 +91,6 @@ impl View {
         &self.state.membership().membership
     }
 
-    /// How many removed rows a range may have to pass over, beside those that it finds.
-    #[doc(hidden)]
-    pub fn tombstones(&self) -> u64 {
-        self.state.tombstones()
-    }
-
     /// The value at `key`.
     ///
     /// ```
@@ -160,7 +154,20 @@ impl View {
     /// # Errors
     /// Something that `query` read could not be read from the disk: then its result is not returned.
     pub fn query<T>(&self, query: impl FnOnce(&dyn StateRef) -> T) -> Result<T, ReadError> {
-        let found = query(&self.state);
+        self.checked(query(&self.state))
+    }
+
+    /// As [`View::query`]; `None` if the query passes over more removed rows than so many, which [`Metered`](crate::Metered) does not see.
+    #[doc(hidden)]
+    pub fn query_passing<T>(
+        &self,
+        removed_max: u64,
+        query: impl FnOnce(&dyn StateRef) -> T,
+    ) -> Result<Option<T>, ReadError> {
+        self.checked(self.state.query_passing(removed_max, query))
+    }
+
+    fn checked<T>(&self, found: T) -> Result<T, ReadError> {
         self.state.check().map_err(|error| ReadError(Reason::Storage(error.to_string())))?;
         Ok(found)
     }

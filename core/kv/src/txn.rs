@@ -126,7 +126,7 @@ fn read(
     guard.admits(Counter::default(), false)?;
     let Work { rows, bytes } = guard.work_max();
     let work_max = Work { rows: rows.saturating_mul(READ_ONLY_TIMES), bytes: bytes.saturating_mul(READ_ONLY_TIMES) };
-    let metered = Metered::new(state, work_max);
+    let metered = Metered::new(state, if txn.is_small() { Work::UNLIMITED } else { work_max });
     let response = read_ranges(&metered, &way(&metered, txn), bytes_max, reserve);
     if metered.is_exhausted() { Err(Refusal::TooMuchWork) } else { response }
 }

@@ -1,6 +1,7 @@
 //! The layers above the base, and one immutable view of all of them.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::iter::{self, Peekable};
 use std::ops::{Bound, Range};
@@ -71,7 +72,6 @@ type Change = (Bytes, Option<Bytes>);
 pub(crate) struct Layer {
     map: OrdMap<Bytes, Option<Bytes>>,
     bytes: u64,
-    tombstones: u64,
 }
 
 impl Layer {
@@ -79,9 +79,7 @@ impl Layer {
         let size = |value: &Option<Bytes>| value.as_ref().map_or(0, |v| v.len() as u64);
         let key_len = key.len() as u64;
         self.bytes += key_len + size(&value);
-        self.tombstones += u64::from(value.is_none());
         if let Some(old) = self.map.insert(key, value) {
-            self.tombstones -= u64::from(old.is_none());
             self.bytes -= key_len + size(&old);
         }
     }
@@ -186,9 +184,11 @@ impl StoreView {
         self.position.digest
     }
 
-    /// How many removed rows a range may have to pass over. They go with the next commit.
-    pub(crate) fn tombstones(&self) -> u64 {
-        self.active.tombstones + self.frozen.tombstones
+    /// Runs a query; `None` if its ranges pass over more removed rows than so many. Those stay in the layers until the next commit.
+    pub(crate) fn query_passing<T>(&self, removed_max: u64, query: impl FnOnce(&dyn StateRef) -> T) -> Option<T> {
+        let passing = Passing { view: self, left: Cell::new(Some(removed_max)) };
+        let found = query(&passing);
+        passing.left.get().map(|_| found)
     }
 
     /// Whether everything that was read from this store so far could be read.
@@ -234,12 +234,13 @@ impl StoreView {
         }
     }
 
-    /// Calls `each` for the state machine's pairs in a range, with `changes` laid over them.
+    /// Calls `each` for the state machine's pairs in a range, with `changes` laid over them. It ends at a removed row unless `passes` allows one more.
     fn walk(
         &self,
         changes: &BTreeMap<Bytes, Option<Bytes>>,
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
         direction: Direction,
+        passes: &dyn Fn() -> bool,
         each: &mut dyn FnMut(&Bytes, &Bytes) -> bool,
     ) {
         if is_empty(from, to) {
@@ -258,7 +259,7 @@ impl StoreView {
                 Ok(change) => change,
                 Err(error) => return self.failed(error),
             };
-            if self.metered(&key, value).is_some_and(|value| !each(&key, &value)) {
+            if !self.metered(&key, value).map_or_else(passes, |value| each(&key, &value)) {
                 return;
             }
         }
@@ -288,11 +289,38 @@ impl StateRef for StoreView {
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.walk(&BTreeMap::new(), (from, to), Direction::Up, each);
+        self.walk(&BTreeMap::new(), (from, to), Direction::Up, &|| true, each);
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.walk(&BTreeMap::new(), (from, to), Direction::Down, each);
+        self.walk(&BTreeMap::new(), (from, to), Direction::Down, &|| true, each);
+    }
+}
+
+/// See [`StoreView::query_passing`].
+struct Passing<'a> {
+    view: &'a StoreView,
+    left: Cell<Option<u64>>,
+}
+
+impl Passing<'_> {
+    fn passes(&self) -> bool {
+        self.left.set(self.left.get().and_then(|left| left.checked_sub(1)));
+        self.left.get().is_some()
+    }
+}
+
+impl StateRef for Passing<'_> {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.view.get(key)
+    }
+
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.view.walk(&BTreeMap::new(), (from, to), Direction::Up, &|| self.passes(), each);
+    }
+
+    fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.view.walk(&BTreeMap::new(), (from, to), Direction::Down, &|| self.passes(), each);
     }
 }
 
@@ -388,11 +416,11 @@ impl StateRef for Batch {
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.view.walk(&self.changes, (from, to), Direction::Up, each);
+        self.view.walk(&self.changes, (from, to), Direction::Up, &|| true, each);
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.view.walk(&self.changes, (from, to), Direction::Down, each);
+        self.view.walk(&self.changes, (from, to), Direction::Down, &|| true, each);
     }
 }
 

@@ -8,21 +8,23 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-static LINES: Mutex<Vec<(ThreadId, String)>> = Mutex::new(Vec::new());
+static LINES: Mutex<Vec<(Option<ThreadId>, String)>> = Mutex::new(Vec::new());
 
 /// From now on they are kept.
 pub fn begin() {
     static BEGUN: Once = Once::new();
     BEGUN.call_once(|| {
-        tracing::subscriber::set_global_default(Keeper).unwrap();
-        tracing::callsite::rebuild_interest_cache();
+        tracing::subscriber::set_global_default(Keeper(None)).unwrap();
     });
+    // A node passes the subscriber of this thread on to its own.
+    std::mem::forget(tracing::subscriber::set_default(Keeper(Some(thread::current().id()))));
+    tracing::callsite::rebuild_interest_cache();
 }
 
 /// Those with this text that the tasks of this test's nodes have logged.
 pub fn here(text: &str) -> Vec<String> {
     let lines = LINES.lock().unwrap();
-    let own = lines.iter().filter(|(thread, line)| *thread == thread::current().id() && line.contains(text));
+    let own = lines.iter().filter(|(thread, line)| *thread == Some(thread::current().id()) && line.contains(text));
     own.map(|(_, line)| line.clone()).collect()
 }
 
@@ -31,7 +33,8 @@ pub fn anywhere(text: &str) -> usize {
     LINES.lock().unwrap().iter().filter(|(_, line)| line.contains(text)).count()
 }
 
-struct Keeper;
+/// For the test on this thread, or for all other threads.
+struct Keeper(Option<ThreadId>);
 
 impl Subscriber for Keeper {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -41,7 +44,7 @@ impl Subscriber for Keeper {
     fn event(&self, event: &Event<'_>) {
         let mut line = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| write!(line, "{field}={value:?} ").unwrap());
-        LINES.lock().unwrap().push((thread::current().id(), line));
+        LINES.lock().unwrap().push((self.0, line));
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -34,6 +34,7 @@ use quorate::Node;
 use quorate::inside::Platform;
 
 use self::routes::Routes;
+pub(crate) use self::status::panicked;
 use crate::config::ETCD_VERSION;
 use crate::service::{Budgets, Store};
 

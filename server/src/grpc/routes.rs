@@ -1,6 +1,7 @@
 //! Makes routes of the functions that answer: one for gRPC, and those of the gateway.
 
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use quorate_kv::json::{self, Json};
 use tonic::Status;
 
 use super::method::{Calls, Encoded, Head, Messages, Metadata, Method, Unread};
-use super::status::no_leader;
+use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
 use crate::memory::Reserved;
 use crate::service::{Error, Part, Right, Store};
@@ -144,7 +145,8 @@ impl<P: Platform> Routes<P> {
                     store.audit_begin(&gate.name, "").end(None);
                 }
                 let encode = move |reply: A| async move { Ok(format.encode::<P>(reply.reserved()).await?.bytes) };
-                Ok(answer(store, metadata, requests).and_then(encode).boxed())
+                let responses = AssertUnwindSafe(answer(store, metadata, requests).and_then(encode)).catch_unwind();
+                Ok(responses.map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed())
             };
             answers.boxed()
         };

@@ -44,6 +44,13 @@ impl From<Error> for Status {
     }
 }
 
+/// A handler has panicked.
+pub(crate) fn panicked() -> Status {
+    Status::internal(
+        "etcdserver: the request failed with an internal error, and a write may have been applied; the node's log has the cause",
+    )
+}
+
 pub(super) fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }

@@ -12,14 +12,12 @@ use hyper::body::Frame;
 use tonic::Status;
 use tower::Service;
 
-use crate::grpc::gateway;
+use crate::grpc::{gateway, panicked};
 use crate::rest::problem::{Kind, Outcome, Problem, Unread};
 use crate::rest::watch::Format;
 
 const UNSENT: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
                       read again later, or at another node";
-
-const PANICKED: &str = "etcdserver: the request failed with an internal error, and a write may have been applied; the node's log has the cause";
 
 /// The interface that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,10 +93,10 @@ impl Call {
     pub(super) fn route(self, router: &mut Router, request: Request<Body>) -> impl Future<Output = Response> + use<> {
         AssertUnwindSafe(router.call(request)).catch_unwind().map(move |response| match (response, self.interface) {
             (Ok(Ok(response)), _) => response,
-            (Err(_), Interface::Grpc) => Status::internal(PANICKED).into_http(),
-            (Err(_), Interface::Gateway) => gateway::refusal(&Status::internal(PANICKED)),
+            (Err(_), Interface::Grpc) => panicked().into_http(),
+            (Err(_), Interface::Gateway) => gateway::refusal(&panicked()),
             (Err(_), Interface::Rest) => {
-                let problem = Problem::new(Kind::Internal, PANICKED.trim_start_matches("etcdserver: "));
+                let problem = Problem::new(Kind::Internal, panicked().message().trim_start_matches("etcdserver: "));
                 if self.reads { problem } else { problem.with_outcome(Outcome::Unknown) }.into_response()
             }
         })

@@ -51,20 +51,22 @@ impl<P: Platform> Store<P> {
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
-        self.query_after(Work::default(), view, read).await
+        let found = self.query_within(Work::default(), u64::MAX, view, read).await?;
+        Ok(found.expect("no state has so many removed rows"))
     }
 
-    /// The same for a read that also does other work.
-    pub(super) async fn query_after<T: Send + 'static>(
+    /// The same for a read that also does `other` work. `None` if it passes over more removed rows than so many.
+    pub(super) async fn query_within<T: Send + 'static>(
         &self,
         other: Work,
+        removed_max: u64,
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
-    ) -> Result<T, ReadError> {
+    ) -> Result<Option<T>, ReadError> {
         let read = Arc::new(read);
-        match self.attempt(other, view, read.clone()).await? {
-            Some(found) => Ok(found),
-            None => self.on_thread(&self.scans.long, view, move |state| read(state)).await,
+        match self.attempt(other, removed_max, view, read.clone()).await? {
+            Some(found) => Ok(Some(found)),
+            None => self.on_thread(&self.scans.long, view, move |view| view.query_passing(removed_max, &*read)).await,
         }
     }
 
@@ -77,8 +79,9 @@ impl<P: Platform> Store<P> {
     ) -> Result<Reserved<T>, Error> {
         let read = Arc::new(read);
         let unlimited = read.clone();
-        if let Some(found) =
-            self.attempt(other, view, Arc::new(move |state: &dyn StateRef| unlimited(state, &mut |_| true))).await?
+        if let Some(found) = self
+            .attempt(other, u64::MAX, view, Arc::new(move |state: &dyn StateRef| unlimited(state, &mut |_| true)))
+            .await?
         {
             return found.map(Reserved::from);
         }
@@ -99,7 +102,7 @@ impl<P: Platform> Store<P> {
                 memory.lower(needed);
                 if fits { Ok(found.map(|value| Reserved { value, memory: Some(memory) })) } else { Err(needed) }
             };
-            let needed = match self.on_thread(&self.scans.long, view, attempt).await? {
+            let needed = match self.on_thread(&self.scans.long, view, |view| view.query(attempt)).await? {
                 Ok(found) => return found,
                 Err(needed) if needed > pool.bytes() => {
                     return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
@@ -119,28 +122,31 @@ impl<P: Platform> Store<P> {
         view: &View,
         read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        self.on_thread(&self.scans.surveys, view, read).await
+        self.on_thread(&self.scans.surveys, view, |view| view.query(read)).await
     }
 
     /// The first two attempts; `None` if the read is longer.
     async fn attempt<T: Send + 'static>(
         &self,
         other: Work,
+        removed_max: u64,
         view: &View,
         read: Arc<impl Fn(&dyn StateRef) -> T + Send + Sync + 'static>,
     ) -> Result<Option<T>, ReadError> {
-        let within = move |state: &dyn StateRef, limit| {
-            let metered = Metered::new(state, limit);
-            metered.charge(other).then(|| read(&metered)).filter(|_| !metered.is_exhausted())
+        let within = move |view: &View, limit: Work| {
+            let found = view.query_passing(limit.rows.min(removed_max), |state| {
+                let metered = Metered::new(state, limit);
+                metered.charge(other).then(|| read(&metered)).filter(|_| !metered.is_exhausted())
+            });
+            found.map(Option::flatten)
         };
         let budgets = self.options.budgets;
-        // The meter does not see removed rows.
-        if view.tombstones() <= budgets.piece().rows
-            && let Some(found) = view.query(|state| within(state, budgets.step))?
-        {
-            return Ok(Some(found));
+        match within(view, budgets.step)? {
+            Some(found) => Ok(Some(found)),
+            None => {
+                Box::pin(self.on_thread(&self.scans.short, view, move |view| within(view, budgets.short_scan()))).await
+            }
         }
-        Box::pin(self.on_thread(&self.scans.short, view, move |state| within(state, budgets.short_scan()))).await
     }
 
     /// The turn lasts until the read ends, also if its caller has gone.
@@ -148,14 +154,14 @@ impl<P: Platform> Store<P> {
         &self,
         turns: &Turns,
         view: &View,
-        read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
+        read: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let _timer = self.timer(Part::Scan);
-        let turn = turns.turn::<P>().await;
-        let read = move |state: &dyn StateRef| {
+        let (turn, view) = (turns.turn::<P>().await, view.clone());
+        let found = P::Runtime::spawn_blocking(move || {
             let _turn = turn;
-            read(state)
-        };
-        self.node.query(view, read).await
+            read(&view)
+        });
+        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read ended by itself: {error}"))))?
     }
 }

@@ -16,6 +16,9 @@ use crate::memory::Reserved;
 
 /// So long a heavy transaction waits for those before it.
 const TURN_WITHIN: Duration = Duration::from_secs(5);
+/// A scan also passes over rows that were removed since the store's last commit. They differ between replicas, so only the node can count them: it
+/// allows so many times the rows of the budget.
+const REMOVED_TIMES: u64 = 10;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
 type Read = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, Refusal>;
@@ -109,7 +112,9 @@ impl<P: Platform> Store<P> {
                 false => Ok(quorate_kv::txn_work(state, &request)?),
             }
         };
-        self.query_after(size, &view, measure).await?
+        let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
+        let removed_max = work_max.rows.saturating_mul(REMOVED_TIMES);
+        self.query_within(size, removed_max, &view, measure).await?.ok_or(Refusal::TooMuchWork)?
     }
 
     async fn write_txn(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {

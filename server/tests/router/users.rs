@@ -142,8 +142,8 @@ async fn a_watch_ends_with_its_right_and_one_key_opens_no_range() {
 async fn every_read_names_its_keys() {
     let (server, ann) = (Server::with_users().await, basic("ann", "secret"));
     server.by(&basic("root", "secret"), "PUT", "/kv/other?ttl=600", "1").await.ok();
-    let lease =
-        server.by(&ann, "GET", "/leases", "").await.ok().json()["leases"][0]["id"].as_str().expect("an id").to_owned();
+    let leases = server.by(&basic("root", "secret"), "GET", "/leases", "").await.ok().json();
+    let lease = leases["leases"][0]["id"].as_str().expect("an id");
     for (method, uri) in [
         ("GET", "/kv"),
         ("GET", "/kv?limit=all&revision=now"),

@@ -69,10 +69,10 @@ impl<P: Platform> Feed<P> {
 
     /// The next event, if there is one without waiting.
     pub(crate) fn take(&mut self) -> Option<Event> {
-        let event = self.events.pop_front()?;
+        let event = self.has_event().then(|| self.events.pop_front())??;
         let revision = revision_of(&event);
         let before = if revision == self.position.revision + 1 { self.position.events } else { 0 };
-        self.position = match self.events.front().map_or(self.is_fragment, |next| revision_of(next) == revision) {
+        self.position = match self.events.front().map(revision_of) == Some(revision) {
             true => Position { revision: revision - 1, events: before + 1 },
             false => Position { revision, events: 0 },
         };
@@ -82,7 +82,7 @@ impl<P: Platform> Feed<P> {
     /// Waits until there is an event to take, or until it is time to tell the position.
     pub(crate) async fn wait(&mut self) -> Result<(), Error> {
         let until = Moment::<P>::now() + PROGRESS_EVERY;
-        while self.events.is_empty() {
+        while !self.has_event() {
             match P::Runtime::select2(P::Runtime::sleep_until(until), self.watch.called(true)).await {
                 Select2::First(()) => return self.note_progress().await,
                 Select2::Second(Call::Events) => self.read().await?,
@@ -93,10 +93,16 @@ impl<P: Platform> Feed<P> {
         Ok(())
     }
 
+    /// The last event of a fragment waits until it is known whether its revision ends with it.
+    fn has_event(&self) -> bool {
+        self.events.len() > usize::from(self.is_fragment)
+    }
+
     async fn read(&mut self) -> Result<(), Error> {
         match self.watch.next().await? {
             Some(Watched::Events { events, is_fragment, .. }) => {
-                (self.events, self.is_fragment) = (events.value.into(), is_fragment)
+                self.is_fragment = is_fragment;
+                self.events.extend(events.value);
             }
             Some(Watched::Compacted { begins, .. }) => return Err(Error::Compacted { begins }),
             Some(Watched::Ended { why, .. }) => return Err(why),

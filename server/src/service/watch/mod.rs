@@ -98,7 +98,7 @@ pub(crate) struct Watch<P: Platform> {
     starts: BTreeMap<i64, u64>,
     /// The watcher that has got a fragment, and the revision of that.
     unfinished: Option<(u64, u64)>,
-    /// The latest revision in a response with events.
+    /// The latest revision in a response.
     told: u64,
     /// Whether the hub has caught up for the progress that is still to be told.
     is_synced: bool,
@@ -187,7 +187,7 @@ impl<P: Platform> Watch<P> {
         hub.watchers.fetch_add(1, SeqCst);
         self.watchers.insert(id, subscription);
         self.starts.extend((from > revision).then_some((id, from)));
-        self.is_synced = false;
+        (self.told, self.is_synced) = (self.told.max(revision), false);
         if let Err(begins) = past {
             self.end(id, Watched::Compacted { id, begins });
         }
