@@ -126,21 +126,28 @@ fn read(
     guard.admits(Counter::default(), false)?;
     let Work { rows, bytes } = guard.work_max();
     let work_max = Work { rows: rows.saturating_mul(READ_ONLY_TIMES), bytes: bytes.saturating_mul(READ_ONLY_TIMES) };
-    let metered = Metered::new(state, if txn.is_small() { Work::UNLIMITED } else { work_max });
-    let response = read_ranges(&metered, &way(&metered, txn), bytes_max, reserve);
+    let (work_max, held_max) = if txn.is_small() { (Work::UNLIMITED, u64::MAX) } else { (work_max, bytes) };
+    let metered = Metered::new(state, work_max);
+    let response = read_ranges(&metered, &way(&metered, txn), bytes_max, held_max, reserve);
     if metered.is_exhausted() { Err(Refusal::TooMuchWork) } else { response }
 }
 
+/// One range may be as large as in a request of its own. Those before the last may hold `held_max` bytes: a short request could otherwise
+/// ask for the same keys a hundred times.
 fn read_ranges(
     state: &impl StateRef,
     way: &Way<'_>,
     mut bytes_left: Option<usize>,
+    held_max: u64,
     reserve: Reserve<'_>,
 ) -> Result<TxnResponse, Refusal> {
     let (mut responses, mut held) = (Vec::new(), 0);
     for step in &way.steps {
         let Step::Do(Request::Range(request)) = step else { return Err(Refusal::KeyNotFound) };
         check_negative(state, request.revision)?;
+        if held as u64 > held_max {
+            return Err(Refusal::TooMuchWork);
+        }
         if let Some(left) = &mut bytes_left {
             let one = request.span().one().and_then(|key| history::current(state, key));
             let bytes = one.map_or_else(|| bytes_for(state, request, *left), |record| record.value.len());

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::received::Collector;
 use super::stream::{Piece, Stream};
-use crate::http::account::{SMALL_BYTES, Use};
+use crate::http::account::{Claim, SMALL_BYTES, Use};
 use crate::http::call::Interface;
 use crate::http::metered::{Claimed, Metered};
 use crate::memory::Demand;
@@ -32,6 +32,9 @@ const PROGRESS_BYTES: usize = 64 << 10;
 /// Otherwise that happens after so many of these times in a row; to a watch only if more than so many bytes wait.
 const STALLS_MAX: u32 = 6;
 const WATCH_HOLDS_BYTES: usize = 4 << 20;
+/// `h2` gets so much of a response at a time. It gives a stream as much of the connection's window as that has bytes for, and the short responses of
+/// other streams would wait for seconds.
+const SLICE_BYTES: usize = 128 << 10;
 /// Between two looks of an endless answer for room.
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
 
@@ -134,42 +137,58 @@ impl Sending {
                 frame = next_frame(&self.stream, &mut body) => frame.transpose().ok()?,
             };
             let is_last = frame.as_ref().is_none_or(Frame::is_trailers) || body.is_end_stream();
-            if self.put(frame.unwrap_or_else(|| Frame::data(Bytes::new())), is_last).is_none() {
-                return self.break_off(Unread::Overloaded);
-            }
+            let frame = frame.unwrap_or_else(|| Frame::data(Bytes::new()));
+            let Ok(claim) = self.claim(&frame) else { return self.break_off(Unread::Overloaded) };
+            let frame = match frame.into_data() {
+                Ok(bytes) => Frame::data(self.all_but_a_slice(bytes).await?),
+                Err(trailers) => trailers,
+            };
+            self.put(frame, claim, is_last)?;
             if is_last {
                 drop(body);
-                return self.drained().await;
+                return self.drained(0).await;
             }
             if std::mem::replace(&mut waits, true) {
-                self.drained().await?;
+                self.drained(0).await?;
             }
         }
     }
 
-    /// Also `None` if there is no room for the frame.
-    fn put(&mut self, frame: Frame<Bytes>, is_last: bool) -> Option<()> {
-        let bytes = match frame.into_data() {
-            Ok(bytes) => bytes,
-            Err(frame) => return self.out.send_trailers(frame.into_trailers().ok()?).ok(),
-        };
+    /// Counts a frame in the account, if it has to and there is room.
+    fn claim(&self, frame: &Frame<Bytes>) -> Result<Option<Claim>, Unread> {
         let (account, call) = (&self.stream.all.account, self.stream.call);
-        let claim = match bytes.len() {
-            len if len <= SMALL_BYTES || call.renews || self.reserved.is_some() => None,
+        let claim = match frame.data_ref().map_or(0, Bytes::len) {
+            len if len <= SMALL_BYTES || call.renews || self.reserved.is_some() => return Ok(None),
             // Only gRPC can refuse a request after the head of its answer.
-            len if call.interface == Interface::Grpc && !call.lasts => Some(account.claim(Use::Answers, len)?),
-            len => Some(account.overdraw(len)?),
+            len if call.interface == Interface::Grpc && !call.lasts => account.claim(Use::Answers, len),
+            len => account.overdraw(len),
         };
-        self.out.send_data(self.stream.piece(bytes, claim), is_last).ok()
+        claim.map(Some).ok_or(Unread::Overloaded)
+    }
+
+    /// Sends a long frame slice by slice, and returns the last one.
+    async fn all_but_a_slice(&mut self, mut bytes: Bytes) -> Option<Bytes> {
+        while bytes.len() > SLICE_BYTES {
+            self.put(Frame::data(bytes.split_to(SLICE_BYTES)), None, false)?;
+            self.drained(bytes.len()).await?;
+        }
+        Some(bytes)
+    }
+
+    fn put(&mut self, frame: Frame<Bytes>, claim: Option<Claim>, is_last: bool) -> Option<()> {
+        match frame.into_data() {
+            Ok(bytes) => self.out.send_data(self.stream.piece(bytes, claim), is_last).ok(),
+            Err(frame) => self.out.send_trailers(frame.into_trailers().ok()?).ok(),
+        }
     }
 
     fn break_off(&mut self, why: Unread) -> Option<()> {
         // The last word would wait behind what the client does not take.
-        self.put(self.stream.call.last_frame(why).filter(|_| self.stream.is_drained())?, true)
+        self.put(self.stream.call.last_frame(why).filter(|_| self.stream.is_drained())?, None, true)
     }
 
-    /// Waits until the client has taken nearly all that there is.
-    async fn drained(&mut self) -> Option<()> {
+    /// Waits until the client has taken nearly all that `h2` has. So many more bytes wait behind that.
+    async fn drained(&mut self, behind: usize) -> Option<()> {
         let (stream, mut stalls) = (&self.stream, 0);
         while !stream.is_drained() {
             stream.take_sent();
@@ -180,8 +199,7 @@ impl Sending {
             stalls = if stream.take_sent() < PROGRESS_BYTES { stalls + 1 } else { 0 };
             let is_urgent = stream.all.ending.initialized() || !stream.all.account.has_room(Use::Answers, 0);
             let is_urgent = is_urgent || self.reserved.as_ref().is_some_and(Demand::is_unmet);
-            if (stalls > 0 && is_urgent)
-                || (stalls >= STALLS_MAX && (!stream.call.lasts || stream.unsent() > WATCH_HOLDS_BYTES))
+            if (stalls > 0 && is_urgent) || (stalls >= STALLS_MAX && (!stream.call.lasts || behind > WATCH_HOLDS_BYTES))
             {
                 return None;
             }

@@ -88,12 +88,8 @@ impl Stream {
         self.sent.swap(0, SeqCst)
     }
 
-    pub(super) fn unsent(&self) -> usize {
-        self.unsent.load(SeqCst)
-    }
-
     pub(super) fn is_drained(&self) -> bool {
-        self.unsent() <= SMALL_BYTES
+        self.unsent.load(SeqCst) <= SMALL_BYTES
     }
 
     pub(super) fn poll_drained(&self, cx: &Context<'_>) -> Poll<()> {
