@@ -61,6 +61,11 @@ pub enum Action {
     Put(Put),
     /// Notes a backup. It lets no history begin, and no alarm refuses it.
     NoteBackup(LastBackup),
+    /// Tells a large store what it had before its first settings.
+    Counted {
+        /// The result of [`uncounted_bytes`](crate::uncounted_bytes).
+        bytes: u64,
+    },
 }
 
 /// The machine's answer to an [`Action`].
@@ -115,6 +120,7 @@ impl Action {
     pub fn version(&self) -> u32 {
         match self {
             Self::Configure(settings) if settings.work_max != Settings::WORK_MAX => crate::BOUNDED,
+            Self::Counted { .. } => crate::BOUNDED,
             Self::Configure(_) | Self::Enrol(_) | Self::Put(_) | Self::NoteBackup(_) => crate::GUARDED,
             _ => crate::HISTORY,
         }
@@ -143,6 +149,7 @@ impl Action {
                 ttl_s,
             }),
             Self::NoteBackup(backup) => proto::Kind::NoteBackup(backup),
+            Self::Counted { bytes } => proto::Kind::Counted(bytes),
         };
         proto::Action { kind: Some(action) }.encode_to_vec().into()
     }
@@ -180,6 +187,7 @@ impl Action {
                 Self::Put(Put { key, value, condition: Condition::decoded(condition)?, lease, ttl_s })
             }
             proto::Kind::NoteBackup(backup) => Self::NoteBackup(backup),
+            proto::Kind::Counted(bytes) => Self::Counted { bytes },
         })
     }
 
@@ -240,7 +248,11 @@ impl Action {
                 expiry::revoke(state, id).map(|()| Done::Done)
             }
             Self::Configure(settings) => {
-                survey::configure(state, beginning, settings);
+                survey::configure(state, context.version, beginning, settings);
+                Ok(Done::Done)
+            }
+            Self::Counted { bytes } => {
+                survey::add_uncounted(state, current, beginning, bytes);
                 Ok(Done::Done)
             }
             Self::Put(put) => {
@@ -309,7 +321,7 @@ mod proto {
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct Action {
-        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16")]
         pub(super) kind: Option<Kind>,
     }
 
@@ -337,6 +349,8 @@ mod proto {
         Put(Put),
         #[prost(message, tag = "13")]
         NoteBackup(crate::LastBackup),
+        #[prost(uint64, tag = "16")]
+        Counted(u64),
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

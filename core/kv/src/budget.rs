@@ -13,13 +13,12 @@ use crate::events::each_key;
 use crate::history::{back_to, current};
 use crate::range::{check_revision, each_now};
 use crate::rows::revision;
-use crate::txn::{Step, Way, way};
+use crate::way::{SCAN, Step, Way, way};
 use crate::{Refusal, Span};
 
 /// A transaction with no more conditions and operations than this, each on a single key, has no budget.
 const SMALL_PARTS: u64 = 8;
-/// What it counts to begin a scan, and to write the rows of a put.
-pub(crate) const SCAN: Work = Work::rows(32);
+/// What it counts to write the rows of a put.
 const PUT: Work = Work::rows(5);
 /// A transaction that only reads keeps no other waiting, and has so many times the budget.
 pub(crate) const READ_ONLY_TIMES: u64 = 100;

@@ -4,7 +4,7 @@
 //! settings or an alarm lacks it.
 //!
 //! ```text
-//! quota u64 | freed u64 | excused u64 | operations u32, 0 without settings | alarms u8 | the work budget, unless it is the default: rows u64 | bytes u64
+//! quota u64 | freed u64 | excused u64 | operations u32, 0 without settings | flags u8 | the work budget, unless it is the default: rows u64 | bytes u64
 //! ```
 //!
 //! Each value [weighs](weight) from its put until the history forgets it. So two sums that only grow say what is in use, and both are in rows that
@@ -62,6 +62,8 @@ pub(crate) struct Guard {
     pub(crate) excused: u64,
     pub(crate) no_space: bool,
     pub(crate) corrupt: bool,
+    /// Whether what the store had before its first settings is still missing in the sum of what was added.
+    pub(crate) is_counting: bool,
 }
 
 impl Guard {
@@ -71,7 +73,7 @@ impl Guard {
             bytes.put_u64_le(self.freed);
             bytes.put_u64_le(self.excused);
             bytes.put_u32_le(self.settings.map_or(0, |settings| settings.txn_ops_max));
-            bytes.put_u8(u8::from(self.no_space) | u8::from(self.corrupt) << 1);
+            bytes.put_u8(u8::from(self.no_space) | u8::from(self.corrupt) << 1 | u8::from(self.is_counting) << 2);
             if self.work_max() != Settings::WORK_MAX {
                 bytes.put_u64_le(self.work_max().rows);
                 bytes.put_u64_le(self.work_max().bytes);
@@ -82,11 +84,18 @@ impl Guard {
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         let (quota_bytes, freed) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
         let excused = bytes.try_get_u64_le().ok()?;
-        let (txn_ops_max, alarms) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u8().ok()?);
+        let (txn_ops_max, flags) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u8().ok()?);
         let work_max = bytes.try_get_u64_le().ok().zip(bytes.try_get_u64_le().ok());
         let work_max = work_max.map_or(Settings::WORK_MAX, |(rows, bytes)| Work { rows, bytes });
         let settings = (txn_ops_max > 0).then_some(Settings { quota_bytes, txn_ops_max, work_max });
-        Some(Self { settings, freed, excused, no_space: alarms & 1 != 0, corrupt: alarms & 2 != 0 })
+        Some(Self {
+            settings,
+            freed,
+            excused,
+            no_space: flags & 1 != 0,
+            corrupt: flags & 2 != 0,
+            is_counting: flags & 4 != 0,
+        })
     }
 
     pub(crate) fn txn_ops_max(self) -> u32 {
@@ -105,7 +114,7 @@ impl Guard {
     }
 
     pub(crate) fn used_bytes(self, current: Counter) -> Option<u64> {
-        Some(current.added?.saturating_sub(self.freed + self.excused))
+        Some(current.added.filter(|_| !self.is_counting)?.saturating_sub(self.freed + self.excused))
     }
 
     pub(crate) fn is_over_quota(self, current: Counter) -> bool {

@@ -90,6 +90,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod way;
 
 use std::time::Duration;
 
@@ -121,7 +122,7 @@ pub use roll::{Alarm, Roll, Seat};
 pub use rows::{is_row_of_key, revision};
 pub use shares::{Share, Shares, shares};
 pub use span::Span;
-pub use survey::{Usage, check_readable, hash, usage};
+pub use survey::{Usage, check_readable, hash, uncounted_bytes, usage};
 pub use txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_within};
 
 use beginning::Beginning;

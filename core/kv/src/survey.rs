@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use prost::Message as _;
 
-use quorate_core::{StateMut, StateRef};
+use quorate_core::{Metered, StateMut, StateRef, Work};
 
 use crate::beginning::{Beginning, compacted};
 use crate::compaction::excuse;
@@ -14,7 +14,10 @@ use crate::history::{Before, Change, change_row, place_of};
 use crate::range::{check_revision, each_now};
 use crate::record::{Place, Record};
 use crate::rows::{self, Counter};
-use crate::{Refusal, Span};
+use crate::{BOUNDED, Refusal, Span};
+
+/// So much of a store `apply` counts by itself.
+const COUNTED_AT_ONCE: Work = Work { rows: 10_000, bytes: 16 << 20 };
 
 /// The limits of a store, and how it stands with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +25,7 @@ use crate::{Refusal, Span};
 pub struct Usage {
     /// `None` if it never got any.
     pub settings: Option<Settings>,
-    /// The bytes of keys, values and history. Only a store with settings counts them.
+    /// The bytes of keys, values and history. Only a store with settings counts them, and a large one takes a while [to begin](uncounted_bytes).
     pub used_bytes: Option<u64>,
     /// Whether they have reached the quota.
     pub is_over_quota: bool,
@@ -71,15 +74,43 @@ pub fn hash(state: &(impl StateRef + ?Sized), revision: i64) -> Result<u32, Refu
     Ok(sum)
 }
 
-/// Gives the store new settings. With its first ones it begins to count its bytes, which takes one pass over all of them.
-pub(crate) fn configure(state: &mut dyn StateMut, mut beginning: Beginning, settings: Settings) {
+/// The bytes that a large store had before its first settings, if they are still [to be counted](crate::Action::Counted). It takes a pass over all
+/// of the store, and has the same result in every later state.
+pub fn uncounted_bytes(state: &(impl StateRef + ?Sized)) -> Option<u64> {
+    let guard = Beginning::read(state)?.guard;
+    let added = Counter::read(state)?.added.filter(|_| guard.is_counting)?;
+    Some((weight_of_all(state) + guard.freed).saturating_sub(added))
+}
+
+/// Gives the store new settings. With its first ones it begins to count its bytes. What it has by then is counted here if that is little.
+pub(crate) fn configure(state: &mut dyn StateMut, version: u32, mut beginning: Beginning, settings: Settings) {
     if beginning.guard.settings.replace(settings).is_none() {
-        let mut added = 0;
-        each_value(state, 0, &mut |key, record, _| added += weight(&key, &record.value));
-        Counter { added: Some(added), ..Counter::read(state).unwrap_or_default() }.write(state);
+        let metered = Metered::new(&*state, if version < BOUNDED { Work::UNLIMITED } else { COUNTED_AT_ONCE });
+        let added = weight_of_all(&metered);
+        beginning.guard.is_counting = metered.is_exhausted();
+        let added = Some(if beginning.guard.is_counting { 0 } else { added });
+        Counter { added, ..Counter::read(state).unwrap_or_default() }.write(state);
+        if beginning.guard.is_counting {
+            // The steps of a compaction sum the compacted revision.
+            beginning.removed = beginning.removed.min(beginning.compacted.saturating_sub(1));
+        }
         excuse(state, &mut beginning);
     }
     beginning.write(state);
+}
+
+/// Adds the [uncounted bytes](uncounted_bytes), unless another node was faster.
+pub(crate) fn add_uncounted(state: &mut dyn StateMut, current: Counter, mut beginning: Beginning, bytes: u64) {
+    if std::mem::take(&mut beginning.guard.is_counting) {
+        Counter { added: current.added.map(|added| added.saturating_add(bytes)), ..current }.write(state);
+        beginning.write(state);
+    }
+}
+
+fn weight_of_all(state: &(impl StateRef + ?Sized)) -> u64 {
+    let mut sum = 0;
+    each_value(state, 0, &mut |key, record, _| sum += weight(&key, &record.value));
+    sum
 }
 
 /// Calls `each` for the current values, and for those that were replaced or deleted from a revision on, with the revision that did it.

@@ -6,17 +6,17 @@ use prost::Message as _;
 use quorate_core::{Metered, StateMut, StateRef, Work};
 
 use crate::api::{
-    Compare, CompareResult, CompareTarget, DeleteRangeResponse, KeyValue, Operand, PutRequest, PutResponse, Request,
-    RequestOp, Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    DeleteRangeResponse, KeyValue, PutRequest, PutResponse, Request, Response, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse,
 };
 use crate::beginning::{Beginning, last_compaction};
-use crate::budget::{self, READ_ONLY_TIMES, SCAN};
+use crate::budget::{self, READ_ONLY_TIMES};
 use crate::change::{Changing, New};
 use crate::guard::Guard;
 use crate::range::{bytes_for, check_revision, each_now, memory_of, range, range_within};
-use crate::record::Record;
 use crate::rows::{Counter, revision};
 use crate::span_set::SpanSet;
+use crate::way::{Step, Way, way};
 use crate::{BOUNDED, Done, GUARDED, Refusal, Reserve, Span, history, lease};
 
 /// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
@@ -33,17 +33,6 @@ impl Room {
         self.0 = self.0?.checked_sub(kv.encoded_len());
         self.0.map(|_| kv)
     }
-}
-
-/// A transaction whose way is known.
-pub(crate) struct Way<'a> {
-    succeeded: bool,
-    pub(crate) steps: Vec<Step<'a>>,
-}
-
-pub(crate) enum Step<'a> {
-    Do(&'a Request),
-    Inner(Way<'a>),
 }
 
 /// Carries out a transaction.
@@ -158,66 +147,6 @@ fn read_ranges(
         responses.push(Response::Range(found).into());
     }
     Ok(TxnResponse { header: ResponseHeader::at(revision(state)), succeeded: way.succeeded, responses })
-}
-
-/// Compares the conditions. The result is of no use if they exhaust the meter.
-pub(crate) fn way<'a>(state: &Metered<'_, impl StateRef + ?Sized>, txn: &'a TxnRequest) -> Way<'a> {
-    let succeeded = txn.compare.iter().all(|compare| holds(state, compare));
-    let ops = if succeeded { &txn.success } else { &txn.failure };
-    let step = |op: &'a RequestOp| match op.request.as_ref()? {
-        Request::Txn(inner) => Some(Step::Inner(way(state, inner))),
-        request => Some(Step::Do(request)),
-    };
-    Way { succeeded, steps: ops.iter().filter_map(step).collect() }
-}
-
-/// Whether a condition holds for all keys of its range, or for the key that is not there.
-fn holds(state: &Metered<'_, impl StateRef + ?Sized>, compare: &Compare) -> bool {
-    if !compare.range_end.is_empty() {
-        state.charge(SCAN);
-    }
-    let (mut any, mut all) = (false, true);
-    each_now(state, &Span::new(&compare.key, &compare.range_end), &mut |_, record| {
-        (any, all) = (true, holds_for(compare, Some(&record)));
-        all
-    });
-    if any { all } else { holds_for(compare, None) }
-}
-
-fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
-    let number = |of: fn(&Record) -> u64| record.map_or(0, |record| of(record).cast_signed());
-    let ordering = match (compare.target(), &compare.operand) {
-        (CompareTarget::Value, operand) => {
-            // Whatever the result is to be: a key that is not there has no value to compare.
-            let Some(record) = record else { return false };
-            match operand {
-                Some(Operand::Value(value)) => record.value.cmp(value),
-                _ => record.value[..].cmp(&[]),
-            }
-        }
-        (CompareTarget::Version, operand) => number(|record| record.version).cmp(&match operand {
-            Some(Operand::Version(version)) => *version,
-            _ => 0,
-        }),
-        (CompareTarget::Create, operand) => number(|record| record.create_revision).cmp(&match operand {
-            Some(Operand::CreateRevision(revision)) => *revision,
-            _ => 0,
-        }),
-        (CompareTarget::Mod, operand) => number(|record| record.at.revision).cmp(&match operand {
-            Some(Operand::ModRevision(revision)) => *revision,
-            _ => 0,
-        }),
-        (CompareTarget::Lease, operand) => record.map_or(0, |record| record.lease).cmp(&match operand {
-            Some(Operand::Lease(lease)) => *lease,
-            _ => 0,
-        }),
-    };
-    match compare.result() {
-        CompareResult::Equal => ordering.is_eq(),
-        CompareResult::Greater => ordering.is_gt(),
-        CompareResult::Less => ordering.is_lt(),
-        CompareResult::NotEqual => ordering.is_ne(),
-    }
 }
 
 /// Whether all operations of a way can be carried out. Counts the bytes that they read.

@@ -5,7 +5,6 @@ use axum::http::Uri;
 use axum::response::Response;
 use quorate::inside::Platform;
 use quorate_core::StateRef;
-use quorate_kv::api::KeyValue;
 use quorate_kv::{self as kv, Span, Versions};
 use serde::Serialize;
 
@@ -14,7 +13,7 @@ use super::item::{self, Item};
 use super::problem::Problem;
 use super::query::Query;
 use super::read::seen;
-use super::response::{len_of, rendered, write_json};
+use super::response::json;
 use crate::percent;
 
 #[derive(Serialize)]
@@ -47,12 +46,9 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Res
     };
     let (revision, (begins, Versions { changes, more })) = api.store.read_history(consistency, &span, read).await?;
     let next = changes.last().filter(|_| more).map(|last| last.mod_revision);
-    let render = move |changes: &Vec<KeyValue>, out: &mut Vec<u8>| {
-        let changes = changes.iter().map(|kv| match kv.version {
-            0 => Change::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision },
-            _ => Change::Put(Item::of(kv)),
-        });
-        write_json(out, &Shown { revision, begins, changes: changes.collect(), next });
-    };
-    Ok(seen(rendered::<P, _>(changes.into(), |changes| len_of(changes), render).await?, consistency, revision))
+    let changes = changes.iter().map(|kv| match kv.version {
+        0 => Change::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision },
+        _ => Change::Put(Item::of(kv)),
+    });
+    Ok(seen(json(&Shown { revision, begins, changes: changes.collect(), next }), consistency, revision))
 }

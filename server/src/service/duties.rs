@@ -1,4 +1,5 @@
-//! What the leader does for the store without a request: it admits the nodes of reserved seats, compacts by revisions, and lets tokens age.
+//! What the leader does for the store without a request: it admits the nodes of reserved seats, compacts by revisions, counts a store that has got its first
+//! settings, and lets tokens age.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,6 +38,7 @@ impl<P: Platform> Store<P> {
                 let obstacles = self.fill_seats().await.unwrap_or_default();
                 obstacles.difference(&logged).for_each(|obstacle| tracing::warn!("{obstacle}"));
                 logged = obstacles;
+                drop(self.count_usage(Consistency::Stale).await);
                 if self.may_ask() && told.elapsed() >= TELLS_TIME_EVERY {
                     told = Instant::now();
                     drop(self.write(Edit::Nothing(()).into_command()).await);

@@ -291,7 +291,21 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn configure(&self, settings: Settings) -> Result<(), Error> {
-        self.act(&Action::Configure(settings)).await.map(drop)
+        self.act(&Action::Configure(settings)).await?;
+        self.count_usage(Consistency::Linearizable).await.map_err(Error::after_write)
+    }
+
+    /// Counts what a large store had before its first settings, if that is still to be done. The quota holds from then on.
+    async fn count_usage(&self, consistency: Consistency) -> Result<(), Error> {
+        let view = self.node.read(consistency).await?;
+        let usage = view.query(|state| quorate_kv::usage(state))?;
+        if usage.settings.is_some()
+            && usage.used_bytes.is_none()
+            && let Some(bytes) = self.survey(&view, |state| quorate_kv::uncounted_bytes(state)).await?
+        {
+            self.act(&Action::Counted { bytes }).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn retain(&self, retention: Retention) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use quorate_kv::api::RangeRequest;
-use quorate_kv::{Action, BOUNDED, Retention, compacted, events, hash, range, usage};
+use quorate_kv::{Action, BOUNDED, Retention, Settings, compacted, events, hash, range, uncounted_bytes, usage};
 
 use crate::store::{Store, delete, get, key, put, puts};
 
@@ -139,5 +139,29 @@ fn it_keeps_pace_with_batched_writes_without_a_tick() {
         let history = store.state.rows.iter().filter(|(row, _)| row[0] == 0xff);
         let bytes: usize = history.map(|(row, value)| row.len() + value.len()).sum();
         assert_eq!(bytes <= 2 * LIMIT, version == BOUNDED, "version {version}, {keys} keys: {bytes} bytes");
+    }
+}
+
+#[test]
+fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
+    let [mut old, mut new] = [BOUNDED - 1, BOUNDED].map(Store::without_settings);
+    for store in [&mut old, &mut new] {
+        (0..12_000).step_by(100).for_each(|first| store.write(puts(first..first + 100, 10)));
+        store.write([delete(&key(0), &key(50))]);
+        store.act(Action::Compact { revision: store.revision() }).expect("it is compacted");
+        store.state.take_visited();
+        store.act(Action::Configure(Settings::default())).expect("it has settings");
+    }
+    assert!(old.state.take_visited() > 20_000 && new.state.take_visited() < 10_100);
+    assert_eq!((uncounted_bytes(&old.state), usage(&new.state).used_bytes), (None, None));
+    let bytes = uncounted_bytes(&new.state).expect("it is to be counted");
+    for store in [&mut old, &mut new] {
+        store.write(puts(40..90, 30));
+        store.pass(0);
+    }
+    assert_eq!(uncounted_bytes(&new.state), Some(bytes));
+    for _ in 0..2 {
+        new.act(Action::Counted { bytes }).expect("it is counted");
+        assert_eq!(usage(&new.state), usage(&old.state));
     }
 }

@@ -78,10 +78,14 @@ const OPS_MAX: u32 = 10_000;
 impl Store {
     /// At revision 1. It counts its bytes, and keeps its whole history.
     pub fn new(version: u32) -> Self {
+        let mut store = Self::without_settings(version);
+        store.act(Action::Configure(Settings::new(0, OPS_MAX))).expect("settings");
+        store
+    }
+
+    pub fn without_settings(version: u32) -> Self {
         let mut store = Self { state: Counted::default(), version, now: Duration::ZERO };
-        for action in [Action::Retain(Retention::UNLIMITED), Action::Configure(Settings::new(0, OPS_MAX))] {
-            store.act(action).expect("settings");
-        }
+        store.act(Action::Retain(Retention::UNLIMITED)).expect("a retention");
         store
     }
 

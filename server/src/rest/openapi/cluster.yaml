@@ -200,7 +200,7 @@ components:
     Limits:
       properties:
         quota_bytes: *limit
-        used_bytes: &used {type: [integer, "null"], format: int64, description: It is null until the limits are set for the first time.}
+        used_bytes: &used {type: [integer, "null"], format: int64, description: It is null until the limits are set for the first time and the store is counted.}
         txn_ops_max: {$ref: schemas/Count}
         txn_rows_max: &txnRows {type: integer, format: int64, minimum: 1, description: The rows that a writing transaction may visit.}
         txn_bytes_max: &txnBytes {type: integer, format: int64, minimum: 1, description: The bytes that a writing transaction may read.}
