@@ -220,8 +220,11 @@ fn an_id_that_etcds_api_reserved_outlives_its_leader_and_goes_to_the_node_that_c
     cluster.nodes[leader].kill();
 
     start_alone(&mut new, &["--initial-cluster-state", "existing"]);
-    new.wait_ready();
-    let status = post(&new, "maintenance/status", json!({}));
+    let status = eventually("it is a member", DEADLINE, || {
+        let status = http::Client::new(new.api_port, DEADLINE).send("POST", "/v3/maintenance/status", Some(b"{}"));
+        let status = status.map_err(|error| error.to_string())?.json();
+        status.get("error").map(ToString::to_string).map_or(Ok(status), Err)
+    });
     assert_eq!((&status["header"]["member_id"], &status["isLearner"]), (&id["ID"], &json!(true)));
     let put = || post(&new, "kv/put", json!({ "key": "YQ==" }));
     assert_eq!(put()["message"], "etcdserver: rpc not supported for learner");
@@ -229,6 +232,7 @@ fn an_id_that_etcds_api_reserved_outlives_its_leader_and_goes_to_the_node_that_c
     let succeeded = |answer: serde_json::Value| answer.get("error").map_or(Ok(()), |error| Err(error.to_string()));
     eventually("it is promoted", DEADLINE, || succeeded(post(other, "cluster/member/promote", id.clone())));
     eventually("it takes writes", DEADLINE, || succeeded(put()));
+    new.wait_ready();
     assert_eq!(post(other, "cluster/member/remove", id.clone())["members"].as_array().map(Vec::len), Some(3));
     assert_eq!(new.ended().code(), Some(5));
     assert_eq!(post(other, "cluster/member/remove", id)["message"], "etcdserver: member not found");

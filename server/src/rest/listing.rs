@@ -18,7 +18,7 @@ use super::item::{self, Item};
 use super::problem::{Kind, Problem};
 use super::query::Query;
 use super::read::seen;
-use super::response::{document, len_of, rendered};
+use super::response::document;
 use super::store;
 use crate::percent;
 use crate::service::{Error, Store};
@@ -41,8 +41,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Res
         true => pinned(&api.store, &listing, consistency).await?,
         false => unpinned(&api, &listing, consistency).await?,
     };
-    let write = move |page: &Listed, out: &mut Vec<u8>| *out = render(&listing, revision, page, is_pinned);
-    Ok(seen(rendered::<P, _>(page.into(), |page| len_of(&page.kvs), write).await?, consistency, revision))
+    Ok(seen(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
 }
 
 /// All but the limits, and whether the listing is pinned.

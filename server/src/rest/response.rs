@@ -4,7 +4,6 @@ use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use quorate::inside::Platform;
-use quorate_kv::api::KeyValue;
 use serde::Serialize;
 
 use crate::memory::Reserved;
@@ -38,11 +37,6 @@ pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
 
 pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {
     serde_json::to_writer(out, body).expect("a response has no map with keys other than strings");
-}
-
-/// About the length of these keys as JSON.
-pub(crate) fn len_of(kvs: &[KeyValue]) -> usize {
-    kvs.iter().map(|kv| 128 + kv.key.len() + kv.value.len()).sum()
 }
 
 /// A success with a body that is already JSON.

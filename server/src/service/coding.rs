@@ -8,13 +8,14 @@ use quorate::inside::Platform;
 use quorate::{Bytes, Reason};
 
 use super::{Error, Store};
-use crate::memory::{Demand, Reservation, Reserved};
+use crate::memory::{Demand, Reserved};
 
 /// A request that takes no more than this when it is decoded needs no reservation: the price of its stream includes that.
 const FREE_BYTES: usize = 8 << 10;
-/// A request that takes more is decoded on a thread, and a longer response is encoded on one.
-const DECODED_INLINE_BYTES: usize = 1 << 20;
-const ENCODED_INLINE_BYTES: usize = 256 << 10;
+/// A request that takes more is decoded on a thread, and a response with a larger reservation is encoded on one.
+const INLINE_BYTES: usize = 1 << 20;
+/// The result of a short scan has no reservation. It is encoded at once: while it waited for a thread, nothing would count its memory.
+const UNRESERVED_INLINE_BYTES: usize = 8 << 20;
 /// So long a request waits for memory.
 const MEMORY_WITHIN: Duration = Duration::from_secs(5);
 
@@ -39,7 +40,7 @@ impl<P: Platform> Store<P> {
         }
         let memory = Box::pin(P::Runtime::timeout(MEMORY_WITHIN, self.decoding.reserve(bytes))).await;
         let memory = Some(memory.map_err(|_| Error::NotApplied(Reason::Overloaded))?);
-        if bytes <= DECODED_INLINE_BYTES {
+        if bytes <= INLINE_BYTES {
             return Ok(Reserved { value: decode(), memory });
         }
         let decoded = P::Runtime::spawn_blocking(move || Reserved { value: decode(), memory }).await;
@@ -61,7 +62,9 @@ impl Payload {
         len: impl FnOnce(&T) -> usize,
         encode: impl FnOnce(&T, Vec<u8>) -> Vec<u8> + Send + 'static,
     ) -> Result<Self, Error> {
-        let is_inline = memory.as_ref().map_or_else(|| len(&value), Reservation::bytes) <= ENCODED_INLINE_BYTES;
+        let is_inline = memory
+            .as_ref()
+            .map_or_else(|| len(&value) <= UNRESERVED_INLINE_BYTES, |memory| memory.bytes() <= INLINE_BYTES);
         let encode = move || match memory {
             None => Self { bytes: encode(&value, Vec::new()).into(), demand: None },
             Some(mut memory) => {
