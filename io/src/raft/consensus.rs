@@ -178,13 +178,16 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Has a command committed and applied, if this node leads in `term`.
-    pub(crate) async fn propose(&self, term: u64, command: Command) -> Attempt<AppliedCommand> {
+    pub(crate) async fn propose(&self, platform: &P, term: u64, command: Command) -> Attempt<AppliedCommand> {
         let unknown = |reason| Attempt::Failed(WriteError::Unknown(reason));
         let (responder, answer) = OneshotResponder::new_pair();
-        let taken = self.0.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await;
-        if let Err(fatal) = taken {
-            return unknown(stopped(&fatal));
-        }
+        let raft = self.0.clone();
+        // If consensus has stopped, the responder is dropped.
+        platform
+            .submit(async move {
+                drop(raft.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await)
+            })
+            .await;
         match answer.await {
             Err(_) => unknown(self.why_stopped()),
             Ok(Ok(written)) => Attempt::Done((log_id_from(&written.log_id), written.data.0)),

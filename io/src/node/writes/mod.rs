@@ -189,7 +189,7 @@ impl<P: Platform> Writes<P> {
         }
         // A tick can be proposed again, too.
         let is_repeatable = command.stamp.is_some() || command.is_tick;
-        let proposal = pin!(self.base.consensus.propose(term, self.leaders.timed(term, command)));
+        let proposal = pin!(self.base.consensus.propose(&self.base.platform, term, self.leaders.timed(term, command)));
         let answer = self.requests.answer(self.base.node_id(), is_repeatable, timeout, proposal).await;
         answer.unwrap_or_else(|reason| Attempt::Failed(WriteError::Unknown(reason)))
     }
