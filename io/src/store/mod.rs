@@ -53,6 +53,7 @@
 mod base;
 mod blocks;
 mod error;
+mod gaps;
 mod kept;
 mod layers;
 pub(crate) mod memory;

@@ -31,6 +31,7 @@ use quorate_core::state_keys::is_machines;
 use quorate_core::store_file::{FORMAT_VERSION, StoreFileError, decode_current, encode_current};
 
 use super::blocks::{Backend, Blocks, OpenBlocksError};
+use super::gaps::{Gap, Gaps, LARGE_BYTES, key_of};
 use super::{Freeze, StoreError};
 use crate::jobs::Jobs;
 use crate::reread::{drop_cached, read_decoded};
@@ -201,6 +202,7 @@ pub(crate) struct RedbView {
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
     file: Arc<OpenFile>,
     file_bytes: u64,
+    gaps: Gaps,
 }
 
 impl fmt::Debug for RedbView {
@@ -223,11 +225,18 @@ impl RedbView {
     fn new(file: Arc<OpenFile>) -> Result<Self, StoreError> {
         let read = file.database().begin_read().at(&file.place)?;
         let table = read.open_table(STATE).at(&file.place)?;
-        Ok(Self { table, file_bytes: file.place.blocks.written_bytes(), file })
+        Ok(Self { table, file_bytes: file.place.blocks.written_bytes(), file, gaps: Gaps::default() })
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if self.gaps.around(key).is_some() {
+            return Ok(None);
+        }
+        let large_reads = self.large_reads();
         let found = self.table.get(key).at(&self.file.place)?;
+        if found.is_none() && self.large_reads() != large_reads {
+            self.remember_gap(key)?;
+        }
         Ok(found.map(|value| Bytes::copy_from_slice(value.value())))
     }
 
@@ -236,11 +245,57 @@ impl RedbView {
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> Result<impl DoubleEndedIterator<Item = Result<(Bytes, Bytes), StoreError>> + use<'a>, StoreError> {
-        let pairs = self.table.range((from, to)).at(&self.file.place)?;
-        Ok(pairs.map(|pair| {
+        let pairs = self.gaps.narrow(from, to, |from, to| self.table.range((from, to)));
+        let pairs = pairs.transpose().at(&self.file.place)?;
+        let ends = [from, to].map(|end| key_of(end).map(Bytes::copy_from_slice));
+        let mut search = Search { view: self, ends, large_reads: self.large_reads() };
+        Ok(pairs.into_iter().flatten().map(move |pair| {
             let (key, value) = pair.at(&self.file.place)?;
+            search.found(value.value());
             Ok((Bytes::copy_from_slice(key.value()), Bytes::copy_from_slice(value.value())))
         }))
+    }
+
+    pub(super) fn large_reads(&self) -> u64 {
+        self.file.place.blocks.large_reads()
+    }
+
+    /// Does nothing if the key is present, or its gap is known.
+    fn remember_gap(&self, key: &[u8]) -> Result<(), StoreError> {
+        if self.gaps.around(key).is_some() {
+            return Ok(());
+        }
+        let place = &self.file.place;
+        let before = self.table.range(key..).at(place)?.next().transpose().at(place)?;
+        let before = before.map(|(key, _)| Bytes::copy_from_slice(key.value()));
+        if before.as_deref() != Some(key) {
+            let after = self.table.range(..key).at(place)?.next_back().transpose().at(place)?;
+            self.gaps.insert(Gap { after: after.map(|(key, _)| Bytes::copy_from_slice(key.value())), before });
+        }
+        Ok(())
+    }
+}
+
+/// A range that is being read; redb searches for its ends only then. If that has read a large value in vain, the gaps at the ends are remembered.
+struct Search<'a> {
+    view: &'a RedbView,
+    ends: [Option<Bytes>; 2],
+    /// The count of the file that the values found so far explain.
+    large_reads: u64,
+}
+
+impl Search<'_> {
+    fn found(&mut self, value: &[u8]) {
+        self.large_reads += u64::from(value.len() >= LARGE_BYTES / 2);
+    }
+}
+
+impl Drop for Search<'_> {
+    fn drop(&mut self) {
+        if self.view.large_reads() > self.large_reads && !std::thread::panicking() {
+            // An error recurs in the read that needs the page.
+            let _ = self.ends.iter().flatten().try_for_each(|key| self.view.remember_gap(key));
+        }
     }
 }
 
@@ -512,7 +567,7 @@ fn begin_write(file: &OpenFile) -> Result<WriteTransaction, StoreError> {
 #[derive(Debug)]
 pub(crate) enum Committed {
     /// It is durable, and this is the view of it.
-    Done(RedbView),
+    Done(Arc<RedbView>),
     /// Another commit or an install was faster.
     Superseded,
     /// The disk is full: nothing has changed, and the same freeze has to be committed again, when there may be space.
@@ -553,7 +608,7 @@ pub(crate) fn commit(base: &RedbView, freeze: &Freeze) -> Result<Committed, Stor
             return Ok(Committed::Full);
         }
     }
-    RedbView::new(file.clone()).map(Committed::Done)
+    RedbView::new(file.clone()).map(|view| Committed::Done(Arc::new(view)))
 }
 
 fn flush(file: &OpenFile) -> Result<bool, StoreError> {

@@ -1,7 +1,6 @@
 //! Making the applied state durable. That is all there is to building a snapshot.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -106,7 +105,7 @@ impl<P: Platform> StateMachineStore<P> {
                 BaseView::Memory(_) => Ok(Committed::Superseded),
             });
             match self.remember(committed.await.map_err(StoreError::from).flatten())? {
-                Committed::Done(view) => return Ok(Some(BaseView::Redb(Arc::new(view)))),
+                Committed::Done(view) => return Ok(Some(BaseView::Redb(view))),
                 Committed::Superseded => return Ok(None),
                 Committed::Full => home.mark_full(),
             }

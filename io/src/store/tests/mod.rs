@@ -3,6 +3,7 @@
 mod blocks;
 mod crash;
 mod disk_full;
+mod gaps;
 mod model;
 mod rig;
 mod store;
