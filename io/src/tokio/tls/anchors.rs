@@ -227,7 +227,8 @@ impl Anchor {
         Some(Self {
             der: der.clone(),
             root: store.roots.pop()?,
-            is_authority: certificate.is_ca || parsed.version() != X509Version::V3,
+            is_authority: certificate.is_ca
+                || (parsed.version() != X509Version::V3 && parsed.subject() == parsed.issuer()),
             signs_certificates: key_usage.is_none_or(|usage| usage.flags == 0 || usage.key_cert_sign()),
             has_any_usage: parsed.extended_key_usage().ok()?.is_some_and(|found| found.value.any),
             intermediates_max: path_length.map_or(usize::MAX, |length| length as usize),
