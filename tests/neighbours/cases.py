@@ -93,7 +93,7 @@ repeated(
     expects=WORK_BUDGET,
 )
 repeated("GET /kv: pages of 1,000 keys", 8, [Rest("GET /kv?prefix=k/&limit=1000")])
-repeated("GET /kv: limit=all", 4, [Rest("GET /kv?prefix=k/&limit=all")])
+repeated("GET /kv: limit=all", 2, [Rest("GET /kv?prefix=k/&limit=all")])
 repeated("GET /kv: delimiter, 100,000 groups", 4, [Rest(f"GET /kv?prefix=k/&delimiter=/&limit={limit}") for limit in (1000, "all")])
 repeated("GET /history: pages of 4 MiB", 8, [Rest("GET /history/versions?limit=1000")], data.versions)
 

@@ -55,12 +55,16 @@ impl Shares {
         }
     }
 
-    /// Makes the caches of a node smaller if its share is less than they need.
+    /// Makes the caches of a node, and its limit for writes in flight, smaller if its share is less than they need.
     pub(crate) fn fit(self, config: &mut NodeConfig) {
         let scaled = |bytes: u64| bytes * (self.node >> 20) as u64 / (NODE_BYTES >> 20) as u64;
         config.store.cache_bytes = scaled(config.store.cache_bytes as u64) as usize;
         config.store.dirty_bytes_max = scaled(config.store.dirty_bytes_max);
         config.log.cache_bytes = scaled(config.log.cache_bytes as u64) as usize;
+        // A follower's window of appends must still fit.
+        let window =
+            config.transport.stream_bytes_max + config.transport.append_bytes_max.max(config.command_bytes_max);
+        config.unflushed_bytes_max = (scaled(config.unflushed_bytes_max as u64) as usize).max(window);
     }
 }
 

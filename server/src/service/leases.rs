@@ -9,6 +9,7 @@ use quorate_kv::api::ResponseHeader;
 use quorate_kv::{Action, Done, Lease, Reserve};
 use rand::Rng;
 
+use super::scans::Reader;
 use super::{Error, Once, Store};
 use crate::memory::Reserved;
 
@@ -101,7 +102,7 @@ impl<P: Platform> Store<P> {
             let lease = quorate_kv::lease(state, id).map(|lease| (lease, lease.expires.saturating_sub(now)));
             Ok(Remaining { header, lease, keys })
         };
-        self.query_reserving(Work::default(), &view, read).await
+        self.query_reserving(Reader::Request, Work::default(), &view, read).await
     }
 
     /// All leases. As in etcd, the caller must be permitted to read the keys of all.
@@ -117,7 +118,7 @@ impl<P: Platform> Store<P> {
             });
             Ok(permitted.map(|()| (header, ids))?)
         };
-        self.query_reserving(Work::default(), &view, read).await
+        self.query_reserving(Reader::Request, Work::default(), &view, read).await
     }
 
     /// The first leases after an id, which is compared without a sign, of those whose keys the caller may read. Also whether there are more.

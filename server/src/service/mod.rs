@@ -66,6 +66,7 @@ pub(crate) use self::watch::{Call, Feed, Position, Progress, Watch, Watched, Wat
 
 use self::access::{Guard, Visitor};
 use self::insight::Insight;
+use self::scans::Reader;
 use self::scans::Scans;
 use self::turns::Turns;
 use self::watch::Hub;
@@ -233,7 +234,7 @@ impl<P: Platform> Store<P> {
         if is_one {
             return view.query(|state| read(state, &mut |_| true))?.map(Reserved::from);
         }
-        Box::pin(self.query_reserving(Work::default(), &view, read)).await
+        Box::pin(self.query_reserving(Reader::Request, Work::default(), &view, read)).await
     }
 
     pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {

@@ -19,10 +19,11 @@ use quorate_kv::Reserve;
 
 use super::turns::Turns;
 use super::{Error, Part, Store};
-use crate::memory::{Pool, Reserved};
+use crate::memory::{Pool, Reservation, Reserved};
 
-/// So long a large read waits for memory.
+/// So long a large read waits for memory, and the large response to a write.
 const MEMORY_WITHIN: Duration = Duration::from_secs(30);
+const WRITE_MEMORY_WITHIN: Duration = Duration::from_secs(1);
 
 /// See the module.
 pub(super) struct Scans {
@@ -37,6 +38,15 @@ impl Scans {
     pub(super) fn new(memory_bytes: usize) -> Self {
         Self { short: Turns::of(8), long: Turns::of(4), surveys: Turns::of(1), memory: Pool::new(memory_bytes) }
     }
+}
+
+/// Who waits for a read.
+#[derive(Clone, Copy)]
+pub(super) enum Reader {
+    /// It takes the result as soon as it can. The turn lasts until then, or results would pile up in front of a busy runtime.
+    Request,
+    /// It may not be polled for a long time, because its client does not read. The turn ends with the read.
+    Stream,
 }
 
 /// A result, and its encoding as protobuf or JSON beside it.
@@ -64,15 +74,21 @@ impl<P: Platform> Store<P> {
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<Option<T>, ReadError> {
         let read = Arc::new(read);
-        match self.attempt(other, removed_max, view, read.clone()).await? {
+        match self.attempt(Reader::Stream, other, removed_max, view, read.clone()).await? {
             Some(found) => Ok(Some(found)),
-            None => self.on_thread(&self.scans.long, view, move |view| view.query_passing(removed_max, &*read)).await,
+            None => {
+                self.on_thread(&self.scans.long, Reader::Stream, view, move |view| {
+                    view.query_passing(removed_max, &*read)
+                })
+                .await
+            }
         }
     }
 
     /// Runs a read whose result may be large. It must ask before it holds more memory, and give up if that is refused.
     pub(super) async fn query_reserving<T: Send + 'static>(
         &self,
+        reader: Reader,
         other: Work,
         view: &View,
         read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, Error> + Send + Sync + 'static,
@@ -80,13 +96,19 @@ impl<P: Platform> Store<P> {
         let read = Arc::new(read);
         let unlimited = read.clone();
         if let Some(found) = self
-            .attempt(other, u64::MAX, view, Arc::new(move |state: &dyn StateRef| unlimited(state, &mut |_| true)))
+            .attempt(
+                reader,
+                other,
+                u64::MAX,
+                view,
+                Arc::new(move |state: &dyn StateRef| unlimited(state, &mut |_| true)),
+            )
             .await?
         {
             return found.map(Reserved::from);
         }
         let pool = &self.scans.memory;
-        let mut memory = pool.empty();
+        let (mut memory, mut memory_waits) = (pool.empty(), 0);
         loop {
             let read = read.clone();
             let attempt = move |state: &dyn StateRef| {
@@ -102,18 +124,26 @@ impl<P: Platform> Store<P> {
                 memory.lower(needed);
                 if fits { Ok(found.map(|value| Reserved { value, memory: Some(memory) })) } else { Err(needed) }
             };
-            let needed = match self.on_thread(&self.scans.long, view, |view| view.query(attempt)).await? {
-                Ok(found) => return found,
-                Err(needed) if needed > pool.bytes() => {
-                    return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
-                }
-                Err(needed) => needed,
-            };
-            // Up to twice as much, so that there are few attempts; but not all, which one slow client could hold up.
-            let wanted = needed + needed.min((pool.bytes() - needed) / 2);
+            let needed =
+                match self.on_thread(&self.scans.long, Reader::Stream, view, |view| view.query(attempt)).await? {
+                    Ok(found) => return found,
+                    Err(needed) if needed > pool.bytes() => {
+                        return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
+                    }
+                    Err(needed) => needed,
+                };
+            // Several times as much, so that there are few attempts; but at first not all, which one slow client could hold up.
+            let wanted =
+                if memory_waits < 2 { (needed * 4).min(needed + (pool.bytes() - needed) / 2) } else { pool.bytes() };
+            memory_waits += 1;
             let reserved = P::Runtime::timeout(MEMORY_WITHIN, pool.reserve(wanted)).await;
             memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         }
+    }
+
+    /// Memory for the response to a write, unless that takes long: the write is applied, so its response is sent in any case.
+    pub(super) async fn reserve_response(&self, bytes: usize) -> Option<Reservation> {
+        P::Runtime::timeout(WRITE_MEMORY_WITHIN, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
     }
 
     /// Runs a pass over the whole store.
@@ -122,12 +152,13 @@ impl<P: Platform> Store<P> {
         view: &View,
         read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        self.on_thread(&self.scans.surveys, view, |view| view.query(read)).await
+        self.on_thread(&self.scans.surveys, Reader::Stream, view, |view| view.query(read)).await
     }
 
     /// The first two attempts; `None` if the read is longer.
     async fn attempt<T: Send + 'static>(
         &self,
+        reader: Reader,
         other: Work,
         removed_max: u64,
         view: &View,
@@ -144,24 +175,24 @@ impl<P: Platform> Store<P> {
         match within(view, budgets.step)? {
             Some(found) => Ok(Some(found)),
             None => {
-                Box::pin(self.on_thread(&self.scans.short, view, move |view| within(view, budgets.short_scan()))).await
+                let read = move |view: &View| within(view, budgets.short_scan());
+                Box::pin(self.on_thread(&self.scans.short, reader, view, read)).await
             }
         }
     }
 
-    /// The turn lasts until the read ends, also if its caller has gone.
+    /// The turn lasts at least until the read ends, also if its caller has gone.
     async fn on_thread<T: Send + 'static>(
         &self,
         turns: &Turns,
+        reader: Reader,
         view: &View,
         read: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let _timer = self.timer(Part::Scan);
         let (turn, view) = (turns.turn::<P>().await, view.clone());
-        let found = P::Runtime::spawn_blocking(move || {
-            let _turn = turn;
-            read(&view)
-        });
-        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read ended by itself: {error}"))))?
+        let found =
+            P::Runtime::spawn_blocking(move || (read(&view), matches!(reader, Reader::Request).then_some(turn)));
+        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read ended by itself: {error}"))))?.0
     }
 }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
+use prost::Message as _;
 use quorate::inside::Platform;
 use quorate::{Consistency, Reason, StateRef, Work};
 use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
 use quorate_kv::{Action, Done, Refusal, Reserve};
 
 use super::finishing::finishing;
+use super::scans::Reader;
 use super::{Error, Once, Repeat, Store};
 use crate::memory::Reserved;
 
@@ -19,6 +21,8 @@ const TURN_WITHIN: Duration = Duration::from_secs(5);
 /// A scan also passes over rows that were removed since the store's last commit. They differ between replicas, so only the node can count them: it
 /// allows so many times the rows of the budget.
 const REMOVED_TIMES: u64 = 10;
+/// A small transaction that returns more is a heavy one.
+const LIGHT_RESPONSE_BYTES: usize = 256 << 10;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
 type Read = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, Refusal>;
@@ -57,10 +61,30 @@ impl<P: Platform> Store<P> {
             return Box::pin(self.read_txn(request, read)).await;
         }
         match request.is_small() {
-            true => self.write_txn(request, once).await,
+            true if self.returns_little(&request).await => self.write_txn(request, once).await.map(Reserved::from),
+            true => Box::pin(self.write_heavy(request, once)).await,
             false => Box::pin(self.write_measured(request, once)).await,
         }
-        .map(Reserved::from)
+    }
+
+    /// Whether the values of single keys that a small transaction may return are short, as far as this node knows.
+    async fn returns_little(&self, txn: &TxnRequest) -> bool {
+        let returned = |op: &RequestOp| match op.request.as_ref()? {
+            Request::Range(range) => Some(range.key.clone()),
+            Request::Put(put) if put.prev_kv => Some(put.key.clone()),
+            Request::DeleteRange(delete) if delete.prev_kv => Some(delete.key.clone()),
+            _ => None,
+        };
+        let keys = Vec::from_iter(txn.success.iter().chain(&txn.failure).filter_map(returned));
+        if keys.is_empty() {
+            return true;
+        }
+        let len = |state: &dyn StateRef, key| Some(quorate_kv::stored(state, key, None).ok()??.kv.value.len());
+        let view = self.node.read(Consistency::Stale).await;
+        let bytes =
+            view.and_then(|view| view.query(|state| keys.iter().filter_map(|key| len(state, key)).sum::<usize>()));
+        // A node that cannot read refuses the write, too.
+        bytes.unwrap_or(0) <= LIGHT_RESPONSE_BYTES
     }
 
     async fn read_txn(&self, request: TxnRequest, read: Read) -> Result<Reserved<TxnResponse>, Error> {
@@ -72,12 +96,11 @@ impl<P: Platform> Store<P> {
             rights.txn(state, &request)?;
             Ok(TxnResponse { header, ..read(state, &request, reserve)? })
         };
-        self.query_reserving(size, &view, read).await
+        self.query_reserving(Reader::Request, size, &view, read).await
     }
 
-    /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet. Of the heavy ones a node
-    /// proposes one at a time, so other writes wait for few of them.
-    async fn write_measured(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
+    /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet.
+    async fn write_measured(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
         let request = Arc::new(request);
         let work = match self.measure(&request, once, Consistency::Stale).await {
             // Limits, keys or permissions may have changed at another node a moment ago.
@@ -87,15 +110,23 @@ impl<P: Platform> Store<P> {
             work => work,
         }?;
         let request = Arc::unwrap_or_clone(request);
-        if !work.exceeds(self.options.budgets.piece()) {
-            return self.write_txn(request, once).await;
+        match work.exceeds(self.options.budgets.piece()) {
+            true => self.write_heavy(request, once).await,
+            false => self.write_txn(request, once).await.map(Reserved::from),
         }
+    }
+
+    /// A node proposes one of these at a time: other writes wait for few of them, and few of their responses are in memory without a reservation.
+    async fn write_heavy(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
         let turn = P::Runtime::timeout(TURN_WITHIN, self.heavy_txns.turn::<P>()).await;
         let (turn, store, once) =
             (turn.map_err(|_| Error::NotApplied(Reason::Overloaded))?, self.clone(), once.clone());
         finishing::<P, _>(async move {
             let _turn = turn;
-            store.write_txn(request, &once).await
+            let response = store.write_txn(request, &once).await?;
+            let len = response.encoded_len();
+            let memory = if len > LIGHT_RESPONSE_BYTES { store.reserve_response(len).await } else { None };
+            Ok(Reserved { value: response, memory })
         })
         .await
     }

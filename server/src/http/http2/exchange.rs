@@ -29,7 +29,7 @@ use crate::rest::problem::Unread;
 /// if the connection is to end.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 const PROGRESS_BYTES: usize = 64 << 10;
-/// Otherwise that happens after so many of these times in a row; to a watch only if more than so many bytes wait.
+/// Otherwise that happens after so many of these times in a row; to a watch only if it holds more than so many bytes.
 const STALLS_MAX: u32 = 6;
 const WATCH_HOLDS_BYTES: usize = 4 << 20;
 /// `h2` gets so much of a response at a time. It gives a stream as much of the connection's window as that has bytes for, and the short responses of
@@ -139,23 +139,24 @@ impl Sending {
             let is_last = frame.as_ref().is_none_or(Frame::is_trailers) || body.is_end_stream();
             let frame = frame.unwrap_or_else(|| Frame::data(Bytes::new()));
             let Ok(claim) = self.claim(&frame) else { return self.break_off(Unread::Overloaded) };
+            let len = frame.data_ref().map_or(0, Bytes::len);
             let frame = match frame.into_data() {
-                Ok(bytes) => Frame::data(self.all_but_a_slice(bytes).await?),
+                Ok(bytes) => Frame::data(self.all_but_a_slice(bytes, &claim).await?),
                 Err(trailers) => trailers,
             };
             self.put(frame, claim, is_last)?;
             if is_last {
                 drop(body);
-                return self.drained(0).await;
+                return self.drained(len).await;
             }
             if std::mem::replace(&mut waits, true) {
-                self.drained(0).await?;
+                self.drained(len).await?;
             }
         }
     }
 
     /// Counts a frame in the account, if it has to and there is room.
-    fn claim(&self, frame: &Frame<Bytes>) -> Result<Option<Claim>, Unread> {
+    fn claim(&self, frame: &Frame<Bytes>) -> Result<Option<Arc<Claim>>, Unread> {
         let (account, call) = (&self.stream.all.account, self.stream.call);
         let claim = match frame.data_ref().map_or(0, Bytes::len) {
             len if len <= SMALL_BYTES || call.renews || self.reserved.is_some() => return Ok(None),
@@ -163,19 +164,20 @@ impl Sending {
             len if call.interface == Interface::Grpc && !call.lasts => account.claim(Use::Answers, len),
             len => account.overdraw(len),
         };
-        claim.map(Some).ok_or(Unread::Overloaded)
+        claim.map(|claim| Some(Arc::new(claim))).ok_or(Unread::Overloaded)
     }
 
     /// Sends a long frame slice by slice, and returns the last one.
-    async fn all_but_a_slice(&mut self, mut bytes: Bytes) -> Option<Bytes> {
+    async fn all_but_a_slice(&mut self, mut bytes: Bytes, claim: &Option<Arc<Claim>>) -> Option<Bytes> {
+        let len = bytes.len();
         while bytes.len() > SLICE_BYTES {
-            self.put(Frame::data(bytes.split_to(SLICE_BYTES)), None, false)?;
-            self.drained(bytes.len()).await?;
+            self.put(Frame::data(bytes.split_to(SLICE_BYTES)), claim.clone(), false)?;
+            self.drained(len).await?;
         }
         Some(bytes)
     }
 
-    fn put(&mut self, frame: Frame<Bytes>, claim: Option<Claim>, is_last: bool) -> Option<()> {
+    fn put(&mut self, frame: Frame<Bytes>, claim: Option<Arc<Claim>>, is_last: bool) -> Option<()> {
         match frame.into_data() {
             Ok(bytes) => self.out.send_data(self.stream.piece(bytes, claim), is_last).ok(),
             Err(frame) => self.out.send_trailers(frame.into_trailers().ok()?).ok(),
@@ -187,8 +189,8 @@ impl Sending {
         self.put(self.stream.call.last_frame(why).filter(|_| self.stream.is_drained())?, None, true)
     }
 
-    /// Waits until the client has taken nearly all that `h2` has. So many more bytes wait behind that.
-    async fn drained(&mut self, behind: usize) -> Option<()> {
+    /// Waits until the client has taken nearly all that `h2` has. That is of a frame of this length, all of which is in memory until then.
+    async fn drained(&mut self, len: usize) -> Option<()> {
         let (stream, mut stalls) = (&self.stream, 0);
         while !stream.is_drained() {
             stream.take_sent();
@@ -199,8 +201,7 @@ impl Sending {
             stalls = if stream.take_sent() < PROGRESS_BYTES { stalls + 1 } else { 0 };
             let is_urgent = stream.all.ending.initialized() || !stream.all.account.has_room(Use::Answers, 0);
             let is_urgent = is_urgent || self.reserved.as_ref().is_some_and(Demand::is_unmet);
-            if (stalls > 0 && is_urgent) || (stalls >= STALLS_MAX && (!stream.call.lasts || behind > WATCH_HOLDS_BYTES))
-            {
+            if (stalls > 0 && is_urgent) || (stalls >= STALLS_MAX && (!stream.call.lasts || len > WATCH_HOLDS_BYTES)) {
                 return None;
             }
         }

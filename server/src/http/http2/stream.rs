@@ -77,7 +77,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn piece(self: &Arc<Self>, bytes: Bytes, claim: Option<Claim>) -> Piece {
+    pub(super) fn piece(self: &Arc<Self>, bytes: Bytes, claim: Option<Arc<Claim>>) -> Piece {
         let weight = bytes.len() + ENTRY_BYTES;
         self.unsent.fetch_add(weight, SeqCst);
         Piece { bytes, weight, stream: self.clone(), _claim: claim }
@@ -110,7 +110,8 @@ pub(super) struct Piece {
     bytes: Bytes,
     weight: usize,
     stream: Arc<Stream>,
-    _claim: Option<Claim>,
+    /// Shared by the slices of one buffer, each of which keeps all of it in memory.
+    _claim: Option<Arc<Claim>>,
 }
 
 impl Buf for Piece {

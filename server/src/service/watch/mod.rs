@@ -39,6 +39,7 @@ pub(crate) use self::subscription::Watcher;
 use self::batch::{Batch, revision_of};
 use self::mailbox::{Mailbox, Run};
 use self::subscription::{Key, Subscription};
+use super::scans::Reader;
 use super::{Denial, Error, Store};
 use crate::memory::{Reservation, Reserved};
 
@@ -357,7 +358,7 @@ impl<P: Platform> Watch<P> {
             let batch = Batch::read(state, &subscription.watcher, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
             batch.map_err(|_| Error::Compacted { begins: quorate_kv::compacted(state) })
         };
-        Box::pin(self.store.query_reserving(Work::default(), &view, read)).await
+        Box::pin(self.store.query_reserving(Reader::Stream, Work::default(), &view, read)).await
     }
 
     /// Ends the watchers whose keys the caller may not read any more.
