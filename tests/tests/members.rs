@@ -222,7 +222,7 @@ fn an_id_that_etcds_api_reserved_outlives_its_leader_and_goes_to_the_node_that_c
     start_alone(&mut new, &["--initial-cluster-state", "existing"]);
     let status = eventually("it is a member", DEADLINE, || {
         let status = http::Client::new(new.api_port, DEADLINE).send("POST", "/v3/maintenance/status", Some(b"{}"));
-        let status = status.map_err(|error| error.to_string())?.json();
+        let status = status.map_err(|error| format!("{error:?}"))?.json();
         status.get("error").map(ToString::to_string).map_or(Ok(status), Err)
     });
     assert_eq!((&status["header"]["member_id"], &status["isLearner"]), (&id["ID"], &json!(true)));
