@@ -145,7 +145,7 @@ impl<P: Platform> Store<P> {
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
         let removed_max = work_max.rows.saturating_mul(REMOVED_TIMES);
-        self.query_within(size, removed_max, &view, measure).await?.ok_or(Refusal::TooMuchWork)?
+        self.query_within(size, removed_max, &view, measure).await?.ok_or(Error::NotApplied(Reason::Overloaded))?
     }
 
     async fn write_txn(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
