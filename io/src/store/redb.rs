@@ -292,9 +292,10 @@ impl Search<'_> {
 
 impl Drop for Search<'_> {
     fn drop(&mut self) {
-        if self.view.large_reads() > self.large_reads && !std::thread::panicking() {
-            // An error recurs in the read that needs the page.
-            let _ = self.ends.iter().flatten().try_for_each(|key| self.view.remember_gap(key));
+        if self.view.large_reads() > self.large_reads {
+            // A failure recurs in the read that needs the page. A panic here could be the second one, and would abort the process.
+            let remember = || self.ends.iter().flatten().try_for_each(|key| self.view.remember_gap(key));
+            let _ = catch_unwind(AssertUnwindSafe(remember));
         }
     }
 }

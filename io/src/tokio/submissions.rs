@@ -46,3 +46,31 @@ impl Drop for Flush<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn work_runs_in_order_even_if_the_tasks_that_submit_it_are_dropped() {
+        let runtime = ::tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let (submissions, (done, order)) = (Submissions::default(), mpsc::channel());
+        let mut waiting = Vec::new();
+        for n in 0..3 {
+            let done = done.clone();
+            let mut submit =
+                Box::pin(submissions.submit(runtime.handle(), async move { done.send(n).unwrap() }.boxed()));
+            assert!(submit.as_mut().now_or_never().is_none());
+            waiting.push(submit);
+        }
+        drop(waiting);
+        assert_eq!(runtime.metrics().num_alive_tasks(), 1, "they are handed over together");
+        runtime.block_on(::tokio::task::yield_now());
+        let ran = [(); 3].map(|()| order.try_recv().unwrap());
+        assert_eq!(ran, [0, 1, 2]);
+    }
+}
