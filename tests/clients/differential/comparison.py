@@ -8,11 +8,11 @@ import re
 import time
 
 import servers
-from exemptions import Exemptions
+from exemptions import Exemptions, has_long_key
 from journal import Journal
 from script import request_of, rpc
 from servers import Both
-from stream import Stream
+from stream import BARRIER, Stream
 
 # Whatever a script has left behind is compared, too.
 LAST_STEPS = [{"do": "Range", "request": {"key": "\0", "range_end": "\0"}}, {"do": "LeaseLeases"}, {"do": "Flush"}]
@@ -87,7 +87,10 @@ class Comparison:
                 self._count_watched(answers.etcd)
                 self.exemptions.align_watched(answers, self.journal.compacted)
                 said.quorate[f"stream {number}"], said.etcd[f"stream {number}"] = answers
-        if step["do"] == "Watch" and self._may_be_behind(step, said.etcd):
+        if step["do"] == "Watch" and has_long_key(request_of(step, self._look_up)):
+            # Quorate has spent an automatic id on the refused watcher, so those of later watchers would differ.
+            self._close_stream(number)
+        elif step["do"] == "Watch" and self._may_be_behind(step, said.etcd):
             self.journal.wait_for_old_watchers()
         return said
 
@@ -130,8 +133,8 @@ class Comparison:
         if number not in self.streams or not self.streams[number].etcd.can_send:
             self._close_stream(number)
             self.streams[number] = Both(*(Stream(client, self.journal) for client in self.clients))
-        for stream in self.streams[number]:
-            stream.send(request, step)
+        self.streams[number].quorate.send(request, step)
+        self.streams[number].etcd.send(*((BARRIER, {}) if self.exemptions.is_watcher_refused(request) else (request, step)))
 
     def _may_be_behind(self, step, said):
         """Whether the step has created a watcher in the past, of which etcd has said nothing more."""

@@ -21,6 +21,7 @@ class Exemptions:
     def __init__(self, counts):
         self.counts = counts
         self.slowest_step_s = 0
+        self.expects_refusal = False
 
     def is_refused_on_purpose(self, step, request, ours):
         """Then etcd does not get the request: it would apply it, or crash."""
@@ -57,8 +58,17 @@ class Exemptions:
         if theirs.get("code") == RESOURCE_EXHAUSTED and message.startswith("grpc: received message larger"):
             self._align_words(answers, "open: the words for a message above the limit of gRPC")
 
+    def is_watcher_refused(self, request):
+        """Then etcd gets a request that it refuses too, for another reason."""
+        self.expects_refusal = has_long_key(request)
+        return self.expects_refusal
+
     def align_watched(self, answers, compacted):
         """The same for the answers on a watch stream."""
+        if self.expects_refusal and all("refusals" in one for one in answers):
+            self.expects_refusal = False
+            self.counts["on purpose: a watcher of a key above 4096 bytes is refused"] += 1
+            answers.etcd["refusals"][0]["cancel_reason"] = answers.quorate["refusals"][0].get("cancel_reason")
         for ours in answers.quorate.values():
             for event in (event for answer in ours for event in answer.get("events", [])):
                 if revision_of(event) == compacted and event.pop("prev_kv", None):
@@ -85,6 +95,10 @@ class Exemptions:
             for answer, field in itertools.product(answers, ("message", "error")):
                 if answer.get(field):
                     answer[field] = "(the words of a library)"
+
+
+def has_long_key(watch_request):
+    return len(watch_request.create_request.key) > KEY_BYTES_MAX
 
 
 def _reason_to_refuse(step, request, message):
