@@ -284,14 +284,19 @@ async def _(noise):
 
 @case("/locks: queue of 1,000")
 async def _(noise):
+    async def hold_once(connection):
+        held = await noise.call(connection, Rest("POST /locks/job", {"ttl": LONG_TTL_S, "holder": "h" * 1024}), keep=True)
+        if held.outcome == OK:
+            await noise.call(connection, Rest("GET /locks/job"))
+            await noise.call(connection, Rest(f"DELETE /locks/job?token={json.loads(held.body)['token']}"))
+
     async def client():
         connection = await noise.connect(Http)
         while not connection.is_closed:
-            held = await noise.call(connection, Rest("POST /locks/job", {"ttl": LONG_TTL_S, "holder": "h" * 1024}), keep=True)
-            if held.outcome == OK:
-                await noise.call(connection, Rest("GET /locks/job"))
-                await noise.call(connection, Rest(f"DELETE /locks/job?token={json.loads(held.body)['token']}"))
+            await hold_once(connection)
 
+    # In the queue, the first holder may not get to its release before the deadline.
+    await hold_once(await noise.connect(Http))
     await noise.until_deadline(*(client() for _ in range(scaled(1000))))
 
 

@@ -26,6 +26,7 @@ REASONS = {
     "too many watchers": "watcher memory",
     "no downgrade": "unsupported",
     "overloaded": "overloaded",
+    "the node is busy": "overloaded",
 }
 
 
