@@ -3,12 +3,13 @@
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 use madsim::time::TimeHandle;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
-use tracing::subscriber::DefaultGuard;
-use tracing::{Level, Subscriber};
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
+use tracing::{Dispatch, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -60,6 +61,10 @@ pub fn show(filter: Filter) {
 
 /// Until the guard is dropped, the log lines of this thread's run are part of its recording.
 pub(crate) fn record(trace: &Trace) -> DefaultGuard {
+    // While only one subscriber exists, `tracing` asks just the thread that first reaches a log statement. If that thread does not record, the
+    // statement stays disabled for this one, too.
+    static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
+    LazyLock::force(&SECOND);
     let wanted = Targets::new().with_target("quorate", LevelFilter::INFO);
     tracing_subscriber::registry().with(Recording(trace.clone()).with_filter(wanted)).set_default()
 }
