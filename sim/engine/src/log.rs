@@ -3,7 +3,6 @@
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
-use std::sync::LazyLock;
 
 use madsim::time::TimeHandle;
 use tracing::field::{Field, Visit};
@@ -60,13 +59,12 @@ pub fn show(filter: Filter) {
 }
 
 /// Until the guard is dropped, the log lines of this thread's run are part of its recording.
-pub(crate) fn record(trace: &Trace) -> DefaultGuard {
+pub(crate) fn record(trace: &Trace) -> (DefaultGuard, Dispatch) {
     // While only one subscriber exists, `tracing` asks just the thread that first reaches a log statement. If that thread does not record, the
     // statement stays disabled for this one, too.
-    static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
-    LazyLock::force(&SECOND);
+    let second = Dispatch::new(NoSubscriber::new());
     let wanted = Targets::new().with_target("quorate", LevelFilter::INFO);
-    tracing_subscriber::registry().with(Recording(trace.clone()).with_filter(wanted)).set_default()
+    (tracing_subscriber::registry().with(Recording(trace.clone()).with_filter(wanted)).set_default(), second)
 }
 
 struct Recording(Trace);
