@@ -10,6 +10,7 @@ use quorate_core::snapshot::Manifest;
 use quorate_core::{Digest, LogId, StoredMembership};
 
 use super::StoreError;
+use super::bounds::is_empty;
 use super::redb::RedbView;
 
 /// The last applied entry, the membership in force there, and the digest of all changes up to it.
@@ -68,15 +69,5 @@ impl BaseView {
                 Box::new(map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((key.clone(), value.clone()))))
             }
         }
-    }
-}
-
-/// Whether no key can lie between the bounds. Ordered maps panic when asked for some such ranges.
-pub(super) fn is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
-    use Bound::{Excluded, Included};
-    match (from, to) {
-        (Included(from), Included(to)) => from > to,
-        (Included(from) | Excluded(from), Included(to) | Excluded(to)) => from >= to,
-        _ => false,
     }
 }

@@ -4,12 +4,13 @@
 //! next to such a value reads the value from the file. A view remembers the interval in which that happened, and does not search it again.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
+use std::ops::Bound::{self, Included};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
+use super::bounds::{is_empty, key_of};
 use crate::jobs::lock;
 
 /// A page of this size is large. It holds a value of more than half as much.
@@ -74,18 +75,6 @@ impl Gaps {
             Some(gap) => Included(gap.after.as_deref()?),
             None => to,
         };
-        let is_empty = match (from, to) {
-            (Unbounded, _) | (_, Unbounded) => false,
-            (Included(from), Included(to)) => from > to,
-            (Included(from) | Excluded(from), Included(to) | Excluded(to)) => from >= to,
-        };
-        (!is_empty).then(|| search(from, to))
-    }
-}
-
-pub(super) fn key_of(bound: Bound<&[u8]>) -> Option<&[u8]> {
-    match bound {
-        Included(key) | Excluded(key) => Some(key),
-        Unbounded => None,
+        (!is_empty(from, to)).then(|| search(from, to))
     }
 }

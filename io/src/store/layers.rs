@@ -15,7 +15,8 @@ use quorate_core::state_keys::{shown, stored, stored_bound};
 use quorate_core::{Digest, LogId, Stamp, StateMut, StateRef, StoredMembership};
 
 use super::StoreError;
-use super::base::{BaseView, Position, is_empty};
+use super::base::{BaseView, Position};
+use super::bounds::is_empty;
 use super::kept::{Kept, counts_restores};
 use crate::jobs::lock;
 use crate::platform::RowMeter;

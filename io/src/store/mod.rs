@@ -52,6 +52,7 @@
 
 mod base;
 mod blocks;
+mod bounds;
 mod error;
 mod gaps;
 mod kept;

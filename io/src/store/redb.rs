@@ -31,7 +31,8 @@ use quorate_core::state_keys::is_machines;
 use quorate_core::store_file::{FORMAT_VERSION, StoreFileError, decode_current, encode_current};
 
 use super::blocks::{Backend, Blocks, OpenBlocksError};
-use super::gaps::{Gap, Gaps, LARGE_BYTES, key_of};
+use super::bounds::key_of;
+use super::gaps::{Gap, Gaps, LARGE_BYTES};
 use super::{Freeze, StoreError};
 use crate::jobs::Jobs;
 use crate::reread::{drop_cached, read_decoded};
