@@ -44,10 +44,10 @@ pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Wo
 }
 
 impl TxnRequest {
-    /// Whether its work is bounded by its form: it has at most eight conditions and operations, and reads only single keys.
+    /// Whether its work is bounded by its form: it has at most eight conditions and operations, and reads only the current values of single keys.
     pub fn is_small(&self) -> bool {
         let reads_one = |request: &Option<Request>| match request {
-            Some(Request::Range(range)) => range.range_end.is_empty(),
+            Some(Request::Range(range)) => range.range_end.is_empty() && range.revision <= 0,
             Some(Request::Txn(_)) => false,
             _ => true,
         };

@@ -20,6 +20,8 @@ const LOOKED_AT: &[u8] = b"mlooked";
 /// The row with a time before which there is no deadline, in ns. A state remembers for a while what was removed from it, so to find the first
 /// deadline would mean to pass over those of all leases that were revoked.
 const NEXT: &[u8] = b"mnext";
+/// The time in that row if there is no deadline at all.
+const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
 /// So many leases, and so many of their keys, are looked at in one call at most: other commands wait meanwhile.
 const DUE_MAX: usize = 1_000;
@@ -37,7 +39,7 @@ pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s:
     let is_bounded = context.version >= BOUNDED;
     write(state, id, Lease { ttl_s, expires }, is_bounded.then_some(expires));
     state.put(deadline_row(expires, id), Bytes::new());
-    if is_bounded && time_in(state, NEXT).is_none_or(|next| expires < next) {
+    if time_in(state, NEXT).map_or(is_bounded, |next| expires < next) {
         let next = next_deadline(state).map_or(expires, |next| next.min(expires));
         put_time(state, NEXT, next);
     }
@@ -76,7 +78,10 @@ fn end(state: &mut dyn StateMut, id: i64) -> usize {
 
 /// When a lease has to be looked at.
 pub(crate) fn next_deadline(state: &(impl StateRef + ?Sized)) -> Option<Duration> {
-    time_in(state, NEXT).or_else(|| deadlines(state, 1).first().map(|(time, _)| *time))
+    match time_in(state, NEXT) {
+        Some(next) => (next != NEVER).then_some(next),
+        None => deadlines(state, 1).first().map(|(time, _)| *time),
+    }
 }
 
 /// The first deadlines, each with its lease.
@@ -139,9 +144,7 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context) {
         put_time(state, LOOKED_AT, last);
     }
     if next.is_some() {
-        match deadlines(state, 1).first() {
-            Some((time, _)) => put_time(state, NEXT, *time),
-            None => state.delete(NEXT),
-        }
+        let next = deadlines(state, 1).first().map_or(NEVER, |(time, _)| *time);
+        put_time(state, NEXT, next);
     }
 }

@@ -1,5 +1,6 @@
 //! Leases.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
@@ -81,7 +82,7 @@ impl<P: Platform> Store<P> {
     /// Earlier versions of the machine let every user renew every lease.
     async fn check_renewal(&self, ids: Vec<i64>) -> Result<(), Error> {
         let view = self.view(Consistency::Linearizable).await?;
-        let rights = self.rights(&view)?;
+        let (rights, ids) = (self.rights(&view)?, BTreeSet::from_iter(ids));
         Ok(self.query(&view, move |state| ids.iter().try_for_each(|id| rights.write_lease(state, *id))).await??)
     }
 

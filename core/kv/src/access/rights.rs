@@ -166,7 +166,7 @@ impl Rights {
             None => Command::decode(write).is_ok_and(|one| changes(one.key(), one.condition().is_some())),
             Some(Ok(Action::Txn(txn))) => return self.txn(state, &txn),
             Some(Ok(Action::Renew { ids })) if version >= BOUNDED => {
-                ids.iter().all(|id| limits.allow_lease(state, *id))
+                BTreeSet::from_iter(ids).into_iter().all(|id| limits.allow_lease(state, id))
             }
             Some(Ok(Action::Put(put))) => {
                 changes(&put.key, put.condition.is_some()) && limits.allow_lease(state, put.lease)

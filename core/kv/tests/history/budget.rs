@@ -148,7 +148,8 @@ fn small_transactions_deletes_revocations_and_compactions_are_never_refused() {
     };
     store.act(Action::Txn(eight.clone())).expect("it is small");
     let nine = TxnRequest { success: txn(puts(0..7, 10)).success, ..eight };
-    for large in [nine, comparing(vec![older("x", "y", 99)]), txn([Request::Range(get("x", "y"))])] {
+    let old = txn([Request::Range(RangeRequest { revision: 2, ..get(&key(0), "") })]);
+    for large in [nine, old, comparing(vec![older("x", "y", 99)]), txn([Request::Range(get("x", "y"))])] {
         assert_eq!(store.act(Action::Txn(large)), Err(Refusal::TooMuchWork));
     }
 

@@ -5,7 +5,7 @@ use quorate_kv::access::{Access, Barred, Permission, Rights};
 use quorate_kv::api::{PutRequest, Request};
 use quorate_kv::{Action, BOUNDED, Done, Once, Refusal, TTL_S_MAX, lease};
 
-use crate::store::{Store, bytes, txn};
+use crate::store::{Store, bytes, delete, txn};
 
 fn grant(store: &mut Store, id: i64, ttl_s: i64) {
     store.act(Action::Grant { id, ttl_s }).expect("a lease");
@@ -43,8 +43,22 @@ fn a_revoked_lease_leaves_no_rows_however_often_it_was_renewed_or_granted() {
         revoke(&mut store, 7);
         assert_eq!(lease_rows(&store), "", "{renewals} renewals");
     }
-    store.pass(100);
-    assert!(!store.state.rows.contains_key(&b"mnext"[..]));
+}
+
+#[test]
+fn without_leases_the_next_deadline_passes_over_none_that_was_revoked() {
+    let mut store = Store::new(BOUNDED);
+    for id in 1..500 {
+        grant(&mut store, id, 50);
+        revoke(&mut store, id);
+    }
+    store.pass(50);
+    store.state.take_visited();
+    assert!(!store.tick());
+    assert!(store.state.take_visited() <= 10);
+    grant(&mut store, 1, 50);
+    store.pass(50);
+    assert_eq!(lease_rows(&store), "");
 }
 
 #[test]
@@ -122,6 +136,19 @@ fn the_permission_check_visits_one_key_for_each_permitted_range() {
         }
         assert!(state.take_visited() <= 3 * 3, "{foreign:?}");
     }
+}
+
+#[test]
+fn a_lease_that_is_renewed_many_times_in_one_command_is_checked_once() {
+    let mut store = Store::new(BOUNDED);
+    let ann = store.add_user([permission(Access::ReadWrite, "a", "b")]);
+    grant(&mut store, 7, 60);
+    store.write((0..500).map(|number| attach(&format!("a{number}"), 7)));
+    store.write([delete("a", "b")]);
+    store.state.take_visited();
+    store.apply(&ann, Action::Renew { ids: vec![7; 100] }.encode()).expect("it is permitted");
+    let visited = store.state.take_visited();
+    assert!(visited <= 5_000, "{visited} rows");
 }
 
 #[test]
