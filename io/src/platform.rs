@@ -56,11 +56,6 @@ pub trait Platform: Clone + Debug + Send + Sync + 'static {
         async { Some(task.await) }
     }
 
-    /// Has short work that gives consensus a write done, perhaps later and together with that of other tasks.
-    fn submit(&self, work: impl Future<Output = ()> + Send + 'static) -> impl Future<Output = ()> + Send {
-        work
-    }
-
     /// Lets the other tasks of the current runtime run, also those whose sockets have become ready.
     fn yield_now() -> impl Future<Output = ()> + Send {
         let mut has_yielded = false;

@@ -11,8 +11,8 @@ use openraft::errors::{
 };
 use openraft::impls::OneshotResponder;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
-use openraft::raft::{Precondition, TransferLeaderRequest};
-use openraft::type_config::alias::WatchReceiverOf;
+use openraft::raft::{ClientWriteResult, Precondition, TransferLeaderRequest};
+use openraft::type_config::alias::{OneshotReceiverOf, WatchReceiverOf, WriteResponderOf};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{ChangeMembers, Config, ReadPolicy, ServerState};
 use quorate_core::membership::Proposal;
@@ -39,6 +39,16 @@ pub(crate) enum Attempt<T, E = WriteError> {
 
 /// The entry of a command that was applied, and the response; `None` if another copy had been applied before.
 pub(crate) type AppliedCommand = (LogId, Option<Bytes>);
+
+/// A command on its way to consensus.
+pub(crate) struct Proposed<P: Platform> {
+    term: u64,
+    command: Command,
+    responder: WriteResponderOf<Types<P::Runtime>>,
+}
+
+/// Receives the outcome of a [`Proposed`] command.
+pub(crate) struct Pending<P: Platform>(OneshotReceiverOf<Types<P::Runtime>, ClientWriteResult<Types<P::Runtime>>>);
 
 /// The outcome of a proposal to change the members.
 pub(crate) enum Changed {
@@ -177,17 +187,22 @@ impl<P: Platform> Consensus<P> {
         self.0.trigger().purge_log(upto).await.map_err(|_| Ended)
     }
 
-    /// Has a command committed and applied, if this node leads in `term`.
-    pub(crate) async fn propose(&self, platform: &P, term: u64, command: Command) -> Attempt<AppliedCommand> {
+    /// Prepares a command that is committed and applied if this node leads in `term`, once it is [submitted](Self::submit).
+    pub(crate) fn prepare(term: u64, command: Command) -> (Proposed<P>, Pending<P>) {
+        let (responder, response) = OneshotResponder::new_pair();
+        (Proposed { term, command, responder }, Pending(response))
+    }
+
+    pub(crate) async fn submit(&self, batch: Vec<Proposed<P>>) {
+        for Proposed { term, command, responder } in batch {
+            // If consensus has stopped, the responder is dropped.
+            drop(self.0.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await);
+        }
+    }
+
+    /// Waits for the outcome of a proposal.
+    pub(crate) async fn outcome(&self, Pending(answer): Pending<P>) -> Attempt<AppliedCommand> {
         let unknown = |reason| Attempt::Failed(WriteError::Unknown(reason));
-        let (responder, answer) = OneshotResponder::new_pair();
-        let raft = self.0.clone();
-        // If consensus has stopped, the responder is dropped.
-        platform
-            .submit(async move {
-                drop(raft.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await)
-            })
-            .await;
         match answer.await {
             Err(_) => unknown(self.why_stopped()),
             Ok(Ok(written)) => Attempt::Done((log_id_from(&written.log_id), written.data.0)),

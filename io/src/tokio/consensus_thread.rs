@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle, ThreadId};
+use std::thread::{self, JoinHandle};
 
 use ::tokio::runtime::{Builder, Handle};
 use futures_channel::oneshot;
@@ -14,15 +14,11 @@ use futures_util::future::{FutureExt, Shared};
 use tracing::dispatcher;
 use tracing::subscriber::NoSubscriber;
 
-use super::submissions::Submissions;
-
 /// See the module. Clones are the same.
 #[derive(Clone, Debug)]
 pub(super) struct ConsensusThread {
     pub(super) runtime: Handle,
     pub(super) host: Handle,
-    pub(super) submissions: Arc<Submissions>,
-    thread: ThreadId,
     has_ended: Arc<AtomicBool>,
     /// Completes when the host has ended, and all tasks of the node with it.
     ended: Shared<oneshot::Receiver<()>>,
@@ -47,7 +43,7 @@ impl ConsensusThread {
             }
         })?;
         let runtime = runtime.recv().map_err(io::Error::other)??;
-        let (id, has_ended) = (thread.thread().id(), Arc::new(AtomicBool::new(false)));
+        let has_ended = Arc::new(AtomicBool::new(false));
         let ((used, unused), (alive, ended)) = (oneshot::channel::<()>(), oneshot::channel());
         let guard = Guard { thread: Some(thread), stop: Some(stop), has_ended: has_ended.clone(), _alive: alive };
         drop(host.spawn(async move {
@@ -56,19 +52,7 @@ impl ConsensusThread {
             let _ = unused.await;
             guard.thread = None;
         }));
-        Ok(Self {
-            runtime,
-            host,
-            submissions: Arc::default(),
-            thread: id,
-            has_ended,
-            ended: ended.shared(),
-            _used: Arc::new(used),
-        })
-    }
-
-    pub(super) fn is_current(&self) -> bool {
-        thread::current().id() == self.thread
+        Ok(Self { runtime, host, has_ended, ended: ended.shared(), _used: Arc::new(used) })
     }
 
     pub(super) fn has_ended(&self) -> bool {

@@ -11,7 +11,6 @@ mod net;
 mod protect;
 mod runtime;
 mod stream;
-mod submissions;
 pub mod tls;
 mod token_file;
 mod worker;
@@ -75,13 +74,6 @@ impl Platform for TokioPlatform {
         let mut tasks = JoinSet::new();
         tasks.spawn_on(task, &home.host);
         tasks.join_next().await?.ok()
-    }
-
-    async fn submit(&self, work: impl Future<Output = ()> + Send + 'static) {
-        match &self.home {
-            Some(home) if !home.is_current() => home.submissions.submit(&home.runtime, Box::pin(work)).await,
-            _ => work.await,
-        }
     }
 
     async fn yield_now() {

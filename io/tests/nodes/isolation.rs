@@ -4,6 +4,7 @@ use std::ops::Bound::Unbounded;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use quorate::{Consistency, Context, Node, NodeConfig, Reason, StateMachine, StateMut, StateRef, WriteError};
 use tokio::runtime::Builder;
 
@@ -29,8 +30,10 @@ fn keeps_its_leader() -> bool {
         hosts[leader].spawn(async move { block.send(()).map(|()| released.recv()) });
         is_blocked.await.unwrap();
         tokio::time::sleep(blocked).await;
-        let written = nodes[(leader + 1) % 3].write("key1".into()).await;
-        stays = written.is_ok() && nodes.iter().all(|node| node.leadership().current().term == term);
+        // Enough of them that their batches wait for the blocked runtime.
+        let writes = async |node: &Node| try_join_all((0..20).map(|_| node.write("key1".into()))).await.is_ok();
+        let written = writes(&nodes[(leader + 1) % 3]).await && writes(&nodes[leader]).await;
+        stays = written && nodes.iter().all(|node| node.leadership().current().term == term);
         drop(release);
     });
     stays

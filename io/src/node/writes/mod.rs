@@ -5,6 +5,7 @@
 //! instead of the entry (design: FoundationDB's `commit_unknown_result`, and its idempotency ids).
 
 pub(crate) mod backlog;
+mod batcher;
 mod begin;
 mod forwarded;
 mod limit;
@@ -30,8 +31,9 @@ use super::requests::{Requests, Retry};
 use crate::error::Written;
 use crate::own_writes::{OwnWrite, OwnWrites};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
-use crate::raft::consensus::{AppliedCommand, Attempt};
+use crate::raft::consensus::{AppliedCommand, Attempt, Consensus};
 use crate::transport::CallError;
+use batcher::Batcher;
 use begin::Overload;
 pub use forwarded::SlowForwarded;
 use limit::WriteLimit;
@@ -46,6 +48,7 @@ const DRAIN: Duration = Duration::from_secs(5);
 pub(crate) struct Writes<P: Platform> {
     /// Limits this node's writes, and those that other nodes forward to it.
     limit: Arc<WriteLimit>,
+    batcher: Arc<Batcher<P>>,
     /// Those of its own clients.
     own: Arc<OwnWrites>,
     /// How many of these have ended with an error.
@@ -117,6 +120,7 @@ impl<P: Platform> Writes<P> {
     ) -> Self {
         Self {
             limit: WriteLimit::new(base.config.writes_in_flight_max, base.config.in_flight_bytes_max()),
+            batcher: Batcher::new(base.clone()),
             own,
             failed: AtomicU64::new(0),
             slow_forwarded: SlowForwarded::default(),
@@ -189,7 +193,9 @@ impl<P: Platform> Writes<P> {
         }
         // A tick can be proposed again, too.
         let is_repeatable = command.stamp.is_some() || command.is_tick;
-        let proposal = pin!(self.base.consensus.propose(&self.base.platform, term, self.leaders.timed(term, command)));
+        let (proposed, pending) = Consensus::prepare(term, self.leaders.timed(term, command));
+        self.batcher.add(proposed);
+        let proposal = pin!(self.base.consensus.outcome(pending));
         let answer = self.requests.answer(self.base.node_id(), is_repeatable, timeout, proposal).await;
         answer.unwrap_or_else(|reason| Attempt::Failed(WriteError::Unknown(reason)))
     }
