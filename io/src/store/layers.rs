@@ -18,6 +18,7 @@ use super::StoreError;
 use super::base::{BaseView, Position};
 use super::bounds::is_empty;
 use super::kept::{Kept, counts_restores};
+use super::read_cache::ReadCache;
 use crate::jobs::lock;
 use crate::platform::RowMeter;
 
@@ -185,6 +186,17 @@ impl StoreView {
         self.position.digest
     }
 
+    /// The value of a key as it is stored.
+    fn look_up(&self, key: &[u8]) -> Option<Bytes> {
+        if let Some(change) = self.active.map.get(key).or_else(|| self.frozen.map.get(key)) {
+            return change.clone();
+        }
+        self.base.get(key).unwrap_or_else(|error| {
+            self.failed(error);
+            None
+        })
+    }
+
     /// Runs a query; `None` if its ranges pass over more removed rows than so many. Those stay in the layers until the next commit.
     pub(crate) fn query_passing<T>(&self, removed_max: u64, query: impl FnOnce(&dyn StateRef) -> T) -> Option<T> {
         let passing = Passing { view: self, left: Cell::new(Some(removed_max)) };
@@ -279,14 +291,7 @@ fn only_shown(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&Bytes
 impl StateRef for StoreView {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         let key = &*stored(key);
-        if let Some(change) = self.active.map.get(key).or_else(|| self.frozen.map.get(key)) {
-            return self.metered(key, change.clone());
-        }
-        let value = self.base.get(key).unwrap_or_else(|error| {
-            self.failed(error);
-            None
-        });
-        self.metered(key, value)
+        self.metered(key, self.look_up(key))
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
@@ -331,6 +336,7 @@ impl StateRef for Passing<'_> {
 #[derive(Debug)]
 pub(crate) struct Batch {
     view: StoreView,
+    read_cache: ReadCache,
     changes: BTreeMap<Bytes, Option<Bytes>>,
     /// The active layer with the changes in it, if they are many.
     merged: Option<Layer>,
@@ -345,7 +351,16 @@ pub(crate) struct Batch {
 impl Batch {
     pub(crate) fn new(view: StoreView) -> Self {
         let (position, kept) = (view.position.clone(), view.kept.clone());
-        Self { view, changes: BTreeMap::new(), merged: None, position, kept, command: 0..0, given_up: None }
+        Self {
+            view,
+            read_cache: ReadCache::default(),
+            changes: BTreeMap::new(),
+            merged: None,
+            position,
+            kept,
+            command: 0..0,
+            given_up: None,
+        }
     }
 
     /// The leader of this term had led for so long when it proposed the next command.
@@ -410,10 +425,9 @@ impl Batch {
 
 impl StateRef for Batch {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
-        match self.changes.get(&*stored(key)) {
-            Some(change) => self.view.metered(key, change.clone()),
-            None => self.view.get(key),
-        }
+        let key = &*stored(key);
+        let change = self.changes.get(key).cloned();
+        self.view.metered(key, change.unwrap_or_else(|| self.read_cache.get(key, || self.view.look_up(key))))
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
@@ -509,17 +523,22 @@ impl Layers {
         self.newest.active.bytes + self.newest.frozen.bytes
     }
 
-    /// Makes a batch visible, and returns the active layer if it replaces that. The batch may have begun before a commit, so its frozen layer and
+    /// Makes a batch visible, and returns the layers that are no longer in use. The batch may have begun before a commit, so its frozen layer and
     /// its base are not used. Nothing else changes the active layer while entries are applied.
-    pub(crate) fn publish(&mut self, batch: Batch) -> Option<Layer> {
+    pub(crate) fn publish(&mut self, batch: Batch) -> [Option<Layer>; 2] {
         let Batch { view, changes, merged, position, kept, .. } = batch;
+        let committed = (!view.frozen.map.ptr_eq(&self.newest.frozen.map)).then(|| view.frozen.clone());
         drop(view);
         for (key, value) in changes {
             self.newest.metered(&key, None);
             self.newest.active.set(key, value);
         }
         (self.newest.position, self.newest.kept) = (position, kept);
-        merged.map(|merged| std::mem::replace(&mut self.newest.active, merged))
+        [committed, merged.map(|merged| std::mem::replace(&mut self.newest.active, merged))]
+    }
+
+    pub(crate) fn into_layers(self) -> [Layer; 2] {
+        [self.newest.active, self.newest.frozen]
     }
 
     /// Freezes (D, X]; `None` if that is nothing. While a frozen layer waits for its commit, that one is returned

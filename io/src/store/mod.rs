@@ -58,6 +58,7 @@ mod gaps;
 mod kept;
 mod layers;
 pub(crate) mod memory;
+mod read_cache;
 pub(crate) mod redb;
 #[cfg(test)]
 mod tests;

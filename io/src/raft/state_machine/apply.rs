@@ -61,7 +61,7 @@ impl<P: Platform> StateMachineStore<P> {
             }
             replaced
         };
-        replaced.into_iter().for_each(|layer| self.discard(layer));
+        replaced.into_iter().flatten().for_each(|layer| self.discard(layer));
         self.update_applied();
         self.update_pressure();
         *lock(&self.inner.next_deadline) = answers.next_deadline;

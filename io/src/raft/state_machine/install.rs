@@ -79,7 +79,7 @@ impl<P: Platform> StateMachineStore<P> {
         let layers = Layers::new(generation, base, position, self.inner.fault.clone(), P::ROW_METER);
         let replaced = std::mem::replace(&mut *lock(&self.inner.layers), layers);
         // Not under the lock.
-        drop(replaced);
+        replaced.into_layers().into_iter().for_each(|layer| self.discard(layer));
         // The digests were of another state.
         lock(&self.inner.digests).clear();
         self.update_applied();
