@@ -209,6 +209,13 @@ impl<P: Platform> Node<P> {
         &self.inner.base.store
     }
 
+    /// Starts a commit of this node's store, after which scans no longer pass over the rows that were removed before.
+    #[doc(hidden)]
+    pub async fn start_commit(&self) {
+        // An error only says that consensus has ended.
+        let _ = self.inner.base.consensus.make_snapshot().await;
+    }
+
     /// The version of the state machine that commands are applied with now: the newest that every member has. It never
     /// decreases. Commands that only this version knows may be written from then on: see
     /// [`StateMachine::version`](quorate_core::StateMachine::version). A member that is away holds it back, until it comes back with a

@@ -102,15 +102,15 @@ impl<P: Platform> Store<P> {
     /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet.
     async fn write_measured(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
         let request = Arc::new(request);
-        let work = match self.measure(&request, once, Consistency::Stale).await {
+        let is_heavy = match self.measure(&request, once, Consistency::Stale).await {
             // Limits, keys or permissions may have changed at another node a moment ago.
             Err(Error::Refused(Refusal::TooManyOps | Refusal::TooMuchWork) | Error::Barred(_)) => {
                 self.measure(&request, once, Consistency::Linearizable).await
             }
-            work => work,
+            is_heavy => is_heavy,
         }?;
         let request = Arc::unwrap_or_clone(request);
-        match work.exceeds(self.options.budgets.piece()) {
+        match is_heavy {
             true => self.write_heavy(request, once).await,
             false => self.write_txn(request, once).await.map(Reserved::from),
         }
@@ -131,11 +131,12 @@ impl<P: Platform> Store<P> {
         .await
     }
 
-    async fn measure(&self, request: &Arc<TxnRequest>, once: &Once, consistency: Consistency) -> Result<Work, Error> {
+    /// Returns whether the transaction is heavy.
+    async fn measure(&self, request: &Arc<TxnRequest>, once: &Once, consistency: Consistency) -> Result<bool, Error> {
         let view = self.view(consistency).await?;
         let (rights, request, receipt) = (self.rights(&view)?, request.clone(), once.key(self.caller()));
         let size = request.size();
-        let measure = move |state: &dyn StateRef| {
+        let measure = move |state: &dyn StateRef| -> Result<Work, Error> {
             rights.txn(state, &request)?;
             // A retry of a transaction that was applied gets its response, whatever it would cost now.
             match receipt.as_ref().is_some_and(|key| quorate_kv::Once::has_receipt(state, key)) {
@@ -144,8 +145,16 @@ impl<P: Platform> Store<P> {
             }
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
-        let removed_max = work_max.rows.saturating_mul(REMOVED_TIMES);
-        self.query_within(size, removed_max, &view, measure).await?.ok_or(Error::NotApplied(Reason::Overloaded))?
+        let (removed_max, light) = (work_max.rows.saturating_mul(REMOVED_TIMES), self.options.budgets.piece());
+        if let Some(work) = self.query_within(size, removed_max.min(light.rows), &view, measure.clone()).await? {
+            return Ok(work?.exceeds(light));
+        }
+        if let Some(work) = self.query_within(size, removed_max, &view, measure).await? {
+            return work.map(|_| true);
+        }
+        // A quiet node would not commit, and would refuse every retry.
+        self.node.start_commit().await;
+        Err(Error::NotApplied(Reason::Overloaded))
     }
 
     async fn write_txn(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {

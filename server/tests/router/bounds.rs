@@ -90,6 +90,22 @@ async fn a_transaction_above_the_work_budget_is_not_applied_and_its_retry_is_onc
 }
 
 #[tokio::test]
+async fn a_write_transaction_may_pass_over_ten_times_its_budget_of_deleted_keys() {
+    let server = Server::start().await.unscaled();
+    let limit = async |rows| server.put("/cluster/limits", json!({ "txn_rows_max": rows }).to_string()).await.ok();
+    for first in (0..1_000).step_by(100) {
+        server.post("/txn", puts(first..first + 100)).await.ok();
+    }
+    server.send("DELETE", "/kv?prefix=k", "").await.ok();
+    let txn = json!({ "then": [{ "get": { "prefix": "k" } }, { "put": { "key": "a", "value": 0 } }] }).to_string();
+    limit(100).await;
+    server.post("/txn", txn.clone()).await.ok();
+    limit(99).await;
+    server.post("/txn", txn.clone()).await.not_applied(503, "overloaded");
+    until("a retry succeeds", async || server.post("/txn", txn.clone()).await.status == 200).await;
+}
+
+#[tokio::test]
 async fn the_memory_limit_refuses_a_large_response_and_a_complex_request() {
     let server = Server::start().await.with_small_budgets();
     for number in 0..8 {
