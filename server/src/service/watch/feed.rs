@@ -83,6 +83,8 @@ impl<P: Platform> Feed<P> {
     pub(crate) async fn wait(&mut self) -> Result<(), Error> {
         let until = Moment::<P>::now() + PROGRESS_EVERY;
         while !self.has_event() {
+            // A large batch must not leave its memory with an idle watcher.
+            self.events.shrink_to(4);
             match P::Runtime::select2(P::Runtime::sleep_until(until), self.watch.called(true)).await {
                 Select2::First(()) => return self.note_progress().await,
                 Select2::Second(Call::Events) => self.read().await?,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use quorate::inside::{Moment, Platform};
-use quorate::{Consistency, ReadError, Work};
+use quorate::{Consistency, ReadError, View, Work};
 use quorate_kv::access::Login;
 
 use super::cache::Cache;
@@ -130,6 +130,13 @@ impl Hub {
         synced.await.is_ok()
     }
 
+    /// Waits if the task has more commands than it carries out in a step. Otherwise clients that add and remove watchers could outrun it.
+    pub(super) async fn wait_for_room(&self, step: Work) {
+        if self.desk().commands.len() as u64 > step.rows {
+            self.sync(0).await;
+        }
+    }
+
     pub(super) fn upto(&self) -> u64 {
         self.upto.load(SeqCst)
     }
@@ -239,13 +246,19 @@ async fn run<P: Platform>(store: Store<P>) {
 struct Dispatcher {
     matcher: Matcher,
     syncs: Vec<(u64, oneshot::Sender<()>)>,
+    /// While the matcher is behind, the newest state whose history goes back to it. A compaction that overtook it would end all watchers, also those
+    /// of quiet keys.
+    uncompacted: Option<View>,
 }
 
 impl Dispatcher {
     /// Does a bounded amount of work. Returns whether that was all.
     async fn step<P: Platform>(&mut self, store: &Store<P>) -> Result<bool, ReadError> {
-        let (hub, step, view) =
+        let (hub, step, newest) =
             (store.hub(), store.options().budgets.step, store.node().read(Consistency::Stale).await?);
+        let is_overtaken = newest.query(|state| quorate_kv::compacted(state))? > self.matcher.position().revision;
+        let older = self.uncompacted.take().filter(|_| is_overtaken && !self.matcher.is_empty());
+        let (is_newest, view) = (older.is_none(), older.unwrap_or(newest));
         let mut events = Vec::new();
         let (is_done, users_revision) = view.query(|state| {
             let has_obeyed = self.obey(hub, quorate_kv::revision(state), step);
@@ -261,7 +274,9 @@ impl Dispatcher {
             hub.upto.fetch_max(upto, SeqCst);
             self.syncs.extract_if(.., |(revision, _)| *revision <= upto).for_each(|(_, sender)| _ = sender.send(()));
         }
-        Ok(is_done)
+        let has_more = view.query(|state| quorate_kv::revision(state))? >= self.matcher.position().revision;
+        self.uncompacted = has_more.then_some(view);
+        Ok(is_done && is_newest)
     }
 
     /// Carries out commands, each of which counts as a row. Returns whether there are no more.
@@ -285,3 +300,6 @@ impl Dispatcher {
         false
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -45,6 +45,11 @@ impl<W: Ord> Index<W> {
         }
     }
 
+    /// Those who watch this very range.
+    pub(super) fn exactly(&self, span: &Span) -> impl Iterator<Item = &W> + use<'_, W> {
+        self.0.get(&range_of(span)).into_iter().flatten()
+    }
+
     /// Calls `each` for those who watch a key.
     pub(super) fn each(&self, key: &Bytes, each: impl FnMut(&W)) {
         self.0.iter_overlaps(&range_of(&Span::Key(key.clone()))).flat_map(|(_, all)| all).for_each(each);

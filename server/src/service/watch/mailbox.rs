@@ -37,6 +37,12 @@ impl Run {
         Self { first: Place { revision, sub: 0 }, last, is_cached: false }
     }
 
+    /// Its part from one place to another, if it has any.
+    pub(super) fn within(self, first: Place, last: Place) -> Option<Self> {
+        Some(Self { first: self.first.max(first), last: self.last.min(last), ..self })
+            .filter(|run| run.first <= run.last)
+    }
+
     pub(super) fn extend(&mut self, later: Self) {
         (self.last, self.is_cached) = (later.last, self.is_cached && later.is_cached);
     }

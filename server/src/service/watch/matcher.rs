@@ -1,4 +1,7 @@
 //! One pass over the history for many watchers: it finds the runs of each, in pieces of bounded work.
+//!
+//! Watchers that want the same events form a group, which is matched once. So a change costs as much for thousands of them as for one; only the
+//! delivery at the end of a piece visits each.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -6,17 +9,17 @@ use std::sync::Arc;
 
 use quorate::{Metered, StateRef, Work};
 use quorate_kv::Place;
-use quorate_kv::api::Event;
+use quorate_kv::api::{Event, EventType};
 
 use super::index::Index;
 use super::mailbox::Run;
-use super::subscription::{Key, Subscription};
+use super::subscription::{Key, Subscription, Watcher};
 
-/// A run goes on over so many changes that are not for its watcher.
+/// A run goes on over so many changes that are not for its group.
 const GAP_MAX: u64 = 8;
-/// So many runs a watcher gets in one revision at most. Then the last one grows.
+/// So many runs a group gets in one revision at most. Then the last one grows.
 const RUNS_MAX: usize = 64;
-/// To note a change for so many watchers takes about as long as to read a row.
+/// To note a change for so many groups takes about as long as to read a row.
 const MATCHES_PER_ROW: u64 = 4;
 
 /// See the module.
@@ -24,20 +27,41 @@ const MATCHES_PER_ROW: u64 = 4;
 pub(super) struct Matcher {
     /// The next change to look at.
     position: Place,
+    /// A group is named after its first member.
     index: Index<Key>,
-    members: BTreeMap<Key, Member>,
-    /// Those that have runs which are not delivered yet.
+    groups: BTreeMap<Key, Group>,
+    /// By their group, and their own key.
+    members: BTreeMap<(Key, Key), Member>,
+    group_of: BTreeMap<Key, Key>,
+    /// The groups that have something to deliver.
     touched: Vec<Key>,
     /// How many changes it has looked at.
     changes: u64,
 }
 
-struct Member {
-    subscription: Arc<Subscription>,
-    revisions: RangeInclusive<u64>,
+struct Group {
+    filter: Filter,
     runs: Vec<Run>,
     /// The number of the last change that was for it.
     last_change: u64,
+    is_touched: bool,
+}
+
+struct Member {
+    subscription: Arc<Subscription>,
+    /// The part of the history in which it gets the runs of its group.
+    first: Place,
+    last_revision: u64,
+    /// What the matcher had passed before the watcher came, until that is delivered.
+    missed: Option<Run>,
+}
+
+/// What the watchers of one range of keys can differ in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Filter {
+    puts: bool,
+    deletes: bool,
+    prev_kv: bool,
 }
 
 impl Matcher {
@@ -58,22 +82,36 @@ impl Matcher {
 
     /// Adds a watcher for some revisions. Those that are passed already become one run.
     pub(super) fn add(&mut self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
-        let (key, from) = (subscription.key, *revisions.start());
-        let missed = (Place { revision: from, sub: 0 } < self.position).then(|| Run::between(from, self.position));
-        self.touched.extend(missed.map(|_| key));
-        self.index.add(&subscription.watcher.span, key);
-        self.members.insert(key, Member { subscription, revisions, runs: Vec::from_iter(missed), last_change: 0 });
+        let (key, start) = (subscription.key, Place { revision: *revisions.start(), sub: 0 });
+        let (span, filter) = (&subscription.watcher.span, Filter::of(&subscription.watcher));
+        let same = self.index.exactly(span).find(|name| self.groups[*name].filter == filter).copied();
+        let name = same.unwrap_or(key);
+        self.index.add(span, name);
+        let new = Group { filter, runs: Vec::new(), last_change: 0, is_touched: false };
+        let group = self.groups.entry(name).or_insert(new);
+        let missed = (start < self.position).then(|| Run::between(start.revision, self.position));
+        if missed.is_some() {
+            group.touch(name, &mut self.touched);
+        }
+        let (first, last_revision) = (start.max(self.position), *revisions.end());
+        self.members.insert((name, key), Member { subscription, first, last_revision, missed });
+        self.group_of.insert(key, name);
     }
 
     pub(super) fn remove(&mut self, key: Key) -> Option<Arc<Subscription>> {
-        let Member { subscription, .. } = self.members.remove(&key)?;
-        self.index.remove(&subscription.watcher.span, &key);
+        let name = self.group_of.remove(&key)?;
+        let Member { subscription, .. } = self.members.remove(&(name, key))?;
+        if self.members.range(members_of(name)).next().is_none() {
+            self.groups.remove(&name);
+            self.index.remove(&subscription.watcher.span, &name);
+        }
         Some(subscription)
     }
 
     /// Removes a watcher unless its client still wants it. Returns whether it stays.
     pub(super) fn keep_if_open(&mut self, key: Key) -> bool {
-        let is_open = self.members.get(&key).is_some_and(|member| member.subscription.is_open());
+        let member = self.group_of.get(&key).and_then(|name| self.members.get(&(*name, key)));
+        let is_open = member.is_some_and(|member| member.subscription.is_open());
         if !is_open {
             self.remove(key);
         }
@@ -82,7 +120,7 @@ impl Matcher {
 
     /// A watcher of this client.
     pub(super) fn any_of(&self, client: u64) -> Option<Key> {
-        self.members.range(Key { client, serial: 0 }..).next().map(|(key, _)| *key).filter(|key| key.client == client)
+        self.group_of.range(Key { client, serial: 0 }..).next().map(|(key, _)| *key).filter(|key| key.client == client)
     }
 
     /// Looks at the next changes until it has done about so much work. If there is a `cache`, the events that somebody wants are added to it.
@@ -107,14 +145,12 @@ impl Matcher {
             }
             self.changes += 1;
             let (run, mut matches, mut prev_kv) = (Run { is_cached: cache.is_some(), ..Run::at(at) }, 0, None);
-            self.index.each(key, |who| {
+            self.index.each(key, |name| {
                 matches += 1;
-                let Some(member) = self.members.get_mut(who) else { return };
-                let watcher = &member.subscription.watcher;
-                if member.revisions.contains(&at.revision) && watcher.wants(kind) {
-                    *prev_kv.get_or_insert(false) |= watcher.prev_kv;
-                    self.touched.extend(member.runs.is_empty().then_some(*who));
-                    member.note(run, self.changes);
+                if let Some(group) = self.groups.get_mut(name).filter(|group| group.filter.wants(kind)) {
+                    *prev_kv.get_or_insert(false) |= group.filter.prev_kv;
+                    group.touch(*name, &mut self.touched);
+                    group.note(run, self.changes);
                 }
             });
             metered.charge(Work::rows(matches / MATCHES_PER_ROW));
@@ -133,29 +169,46 @@ impl Matcher {
     /// Gives the runs to their watchers, if a revision has just ended. Returns that revision then.
     pub(super) fn deliver(&mut self, is_past: bool) -> Option<u64> {
         let upto = (self.position.sub == 0).then(|| self.position.revision.saturating_sub(1))?;
-        for key in self.touched.drain(..) {
-            if let Some(Member { subscription, revisions, runs, .. }) = self.members.get_mut(&key) {
-                subscription.mailbox.deliver(key.serial, runs.drain(..), upto.min(*revisions.end()), is_past);
-                runs.shrink_to(4);
+        for name in self.touched.drain(..) {
+            let Some(group) = self.groups.get_mut(&name) else { continue };
+            for ((_, key), member) in self.members.range_mut(members_of(name)) {
+                let last = Place { revision: member.last_revision, sub: u32::MAX };
+                let own = group.runs.iter().filter_map(|run| run.within(member.first, last));
+                let mut runs = member.missed.take().into_iter().chain(own).peekable();
+                if runs.peek().is_some() {
+                    member.subscription.mailbox.deliver(key.serial, runs, upto.min(last.revision), is_past);
+                }
             }
+            group.runs.clear();
+            group.runs.shrink_to(4);
+            group.is_touched = false;
         }
         Some(upto)
     }
 
     /// The history begins after the position. Who needs what is gone gets a run there, and learns it when it reads that.
     fn pass_compacted(&mut self, begins: u64) {
-        for (key, member) in &mut self.members {
-            let first = self.position.max(Place { revision: *member.revisions.start(), sub: 0 });
-            if first.revision < begins && first.revision <= *member.revisions.end() {
-                self.touched.extend(member.runs.is_empty().then_some(*key));
-                member.runs.push(Run::at(first));
-            }
+        let next = Place { revision: begins, sub: 0 };
+        let gone = Run { first: self.position, ..Run::between(0, next) };
+        for (name, group) in &mut self.groups {
+            group.touch(*name, &mut self.touched);
+            group.runs.push(gone);
         }
-        self.position = Place { revision: begins, sub: 0 };
+        self.position = next;
     }
 }
 
-impl Member {
+fn members_of(group: Key) -> RangeInclusive<(Key, Key)> {
+    (group, Key { client: 0, serial: 0 })..=(group, Key { client: u64::MAX, serial: u64::MAX })
+}
+
+impl Group {
+    fn touch(&mut self, name: Key, touched: &mut Vec<Key>) {
+        if !std::mem::replace(&mut self.is_touched, true) {
+            touched.push(name);
+        }
+    }
+
     fn note(&mut self, run: Run, change: u64) {
         let goes_on =
             change - std::mem::replace(&mut self.last_change, change) <= GAP_MAX || self.runs.len() >= RUNS_MAX;
@@ -163,5 +216,15 @@ impl Member {
             Some(last) => last.extend(run),
             None => self.runs.push(run),
         }
+    }
+}
+
+impl Filter {
+    fn of(watcher: &Watcher) -> Self {
+        Self { puts: watcher.wants_puts, deletes: watcher.wants_deletes, prev_kv: watcher.prev_kv }
+    }
+
+    fn wants(self, kind: EventType) -> bool {
+        if kind == EventType::Put { self.puts } else { self.deletes }
     }
 }

@@ -121,13 +121,13 @@ impl<P: Platform> Store<P> {
         if from > compacted {
             return Ok(());
         }
-        let known = &self.hub().first_event_revision;
-        let begins = match known.get().filter(|_| compacted == 1) {
-            Some(begins) => *begins,
-            None => self.query(view, |state| quorate_kv::first_event_revision(state)).await?,
-        };
+        let store = self.clone();
+        // Another watcher may find it out while this one waits for its turn.
+        let known = move || store.hub().first_event_revision.get().copied().filter(|_| compacted == 1);
+        let begins =
+            self.query(view, move |state| known().unwrap_or_else(|| quorate_kv::first_event_revision(state))).await?;
         if compacted == 1 {
-            known.get_or_init(|| begins);
+            self.hub().first_event_revision.get_or_init(|| begins);
         }
         if from < begins { Err(Error::Compacted { begins }) } else { Ok(()) }
     }
@@ -161,6 +161,7 @@ impl<P: Platform> Watch<P> {
     /// Adds a watcher. Returns a revision after which it will see everything.
     pub(crate) async fn add(&mut self, id: i64, mut watcher: Watcher) -> Result<ResponseHeader, Error> {
         let bytes = watcher.detach()?;
+        self.store.hub().wait_for_room(self.store.options().budgets.step).await;
         let view = self.store.view(Consistency::Stale).await?;
         self.store.judge(&view, |rights| rights.read(&watcher.span)).await?;
         let (memory, now) = (self.reserve(bytes)?, self.store.header_of(&view)?);
