@@ -217,7 +217,11 @@ impl<P: Platform> Store<P> {
         Ok(())
     }
 
-    pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<Reserved<RangeResponse>, Error> {
+    pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>, Error>> {
+        self.range_for(Reader::Request, request)
+    }
+
+    async fn range_for(&self, reader: Reader, mut request: RangeRequest) -> Result<Reserved<RangeResponse>, Error> {
         request.normalize();
         request.check()?;
         self.tell_key(&request.key);
@@ -234,7 +238,7 @@ impl<P: Platform> Store<P> {
         if is_one {
             return view.query(|state| read(state, &mut |_| true))?.map(Reserved::from);
         }
-        Box::pin(self.query_reserving(Reader::Request, Work::default(), &view, read)).await
+        Box::pin(self.query_reserving(reader, Work::default(), &view, read)).await
     }
 
     pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {

@@ -12,6 +12,7 @@ use quorate_kv::api::{
 };
 use quorate_kv::{Refusal, Span};
 
+use super::scans::Reader;
 use super::{Call, Denial, Error, Store, Watch, Watched, Watcher};
 
 /// The time to live of the lease that a client gets who brings none.
@@ -92,7 +93,7 @@ impl<P: Platform> Store<P> {
 
     /// The first of a queue now.
     pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
-        let mut first = self.range(first_of(name)).await?.value;
+        let mut first = self.range_for(Reader::Stream, first_of(name)).await?.value;
         Ok((first.header.unwrap_or_default(), first.kvs.pop()))
     }
 }
@@ -182,13 +183,15 @@ impl<P: Platform> Observer<P> {
         };
         loop {
             let Some(event) = self.events.pop_front() else {
+                self.events.shrink_to_fit();
                 self.events = next_events(watch).await?.ok_or(Refusal::Compacted)?.into();
                 continue;
             };
             let KeyValue { key, mod_revision: revision, .. } = event.kv.unwrap_or_default();
             if self.holder.as_ref().is_none_or(|holder| holder.key == key) {
                 let then = RangeRequest { revision, serializable: true, ..first_of(&self.name) };
-                return Ok((self.store.header(revision.unsigned_abs()), self.store.range(then).await?.value.kvs.pop()));
+                let holder = self.store.range_for(Reader::Stream, then).await?.value.kvs.pop();
+                return Ok((self.store.header(revision.unsigned_abs()), holder));
             }
         }
     }

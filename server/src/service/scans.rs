@@ -54,6 +54,12 @@ fn with_encoding(bytes: usize) -> usize {
     bytes.saturating_mul(5) / 2
 }
 
+/// What to wait for after an attempt has needed more than it got. Several times as much, so that there are few attempts; but the whole pool, which one
+/// slow client can hold up, only for a read that is known to need most of it.
+fn next_reservation(needed: usize, pool_bytes: usize) -> usize {
+    if needed > pool_bytes / 4 * 3 { pool_bytes } else { (needed * 4).min(needed + (pool_bytes - needed) / 2) }
+}
+
 impl<P: Platform> Store<P> {
     /// Runs a read whose result is small.
     pub(crate) async fn query<T: Send + 'static>(
@@ -108,7 +114,7 @@ impl<P: Platform> Store<P> {
             return found.map(Reserved::from);
         }
         let pool = &self.scans.memory;
-        let (mut memory, mut memory_waits) = (pool.empty(), 0);
+        let (mut memory, least) = (pool.empty(), with_encoding(self.options.budgets.piece().bytes as usize));
         loop {
             let read = read.clone();
             let attempt = move |state: &dyn StateRef| {
@@ -132,11 +138,8 @@ impl<P: Platform> Store<P> {
                     }
                     Err(needed) => needed,
                 };
-            // Several times as much, so that there are few attempts; but at first not all, which one slow client could hold up.
-            let wanted =
-                if memory_waits < 2 { (needed * 4).min(needed + (pool.bytes() - needed) / 2) } else { pool.bytes() };
-            memory_waits += 1;
-            let reserved = P::Runtime::timeout(MEMORY_WITHIN, pool.reserve(wanted)).await;
+            let reserved = pool.reserve(next_reservation(needed.max(least), pool.bytes()));
+            let reserved = P::Runtime::timeout(MEMORY_WITHIN, reserved).await;
             memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         }
     }
@@ -195,4 +198,10 @@ impl<P: Platform> Store<P> {
             P::Runtime::spawn_blocking(move || (read(&view), matches!(reader, Reader::Request).then_some(turn)));
         found.await.map_err(|error| ReadError(Reason::Failed(format!("the read ended by itself: {error}"))))?.0
     }
+}
+
+#[test]
+fn a_read_waits_for_the_whole_pool_only_if_it_needs_most_of_it() {
+    let reservations = std::iter::successors(Some(2), |got| (*got < 240).then(|| next_reservation(got + 1, 240)));
+    assert_eq!(Vec::from_iter(reservations), [2, 12, 52, 146, 193, 240]);
 }
