@@ -101,10 +101,9 @@ impl Account {
         self.has_room(purpose, bytes).then(|| self.book(purpose, bytes))
     }
 
-    /// For a piece of an endless answer, whose refusal would end the stream: twice the usual limits hold.
-    pub(super) fn overdraw(self: &Arc<Self>, bytes: usize) -> Option<Claim> {
-        self.is_within(Use::Answers, bytes, 2 * self.all.bytes_max(Use::Answers))
-            .then(|| self.book(Use::Answers, bytes))
+    /// For a piece of an endless stream, which a refusal would end: twice the usual limits hold.
+    pub(super) fn overdraw(self: &Arc<Self>, purpose: Use, bytes: usize) -> Option<Claim> {
+        self.is_within(purpose, bytes, 2 * self.all.bytes_max(purpose)).then(|| self.book(purpose, bytes))
     }
 
     /// Takes so many more bytes for [`Use::Exchange`], if all of them fit. They count until [`Account::release`].
@@ -188,7 +187,7 @@ mod tests {
         let fill = |one: &Arc<Account>, bytes| Vec::from_iter(std::iter::from_fn(|| one.claim(Use::Answers, bytes)));
         let claims = [fill(&a, 1 << 20), fill(&b, 32 << 20), fill(&c, 1 << 20), fill(&c, 64 << 10)];
         assert_eq!(claims.each_ref().map(Vec::len), [128, 4, 0, 2]);
-        assert!(a.has_room(Use::Requests, 1 << 20) && a.overdraw(1 << 20).is_some());
+        assert!(a.has_room(Use::Requests, 1 << 20) && a.overdraw(Use::Answers, 1 << 20).is_some());
         drop(claims);
         assert_eq!(all.held.bytes(Use::Answers), 0);
     }

@@ -191,7 +191,7 @@ impl Leaving {
         if bytes <= SMALL_BYTES || self.call.renews {
             return Ok(frame);
         }
-        match self.connection.account().overdraw(bytes) {
+        match self.connection.account().overdraw(Use::Answers, bytes) {
             Some(claim) => Ok(frame.map_data(|bytes| Counted::bytes(bytes, Arc::new(claim)))),
             None => self.break_off(Unread::Overloaded),
         }

@@ -1,7 +1,7 @@
 //! The task of one stream: it brings the request to the router, and the answer back as fast as the client takes it.
 
 use std::future::{pending, poll_fn};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
@@ -16,7 +16,7 @@ use h2::{Reason, RecvStream, SendStream};
 use hyper::body::Frame;
 use tokio::time::{sleep, timeout};
 
-use super::received::Collector;
+use super::received::{Collectors, Received};
 use super::stream::{Piece, Stream};
 use crate::http::account::{Claim, SMALL_BYTES, Use};
 use crate::http::call::Interface;
@@ -39,32 +39,32 @@ const SLICE_BYTES: usize = 128 << 10;
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
 
 /// Answers a request. It is dropped as soon as its client takes it back.
-pub(super) async fn exchange(
+pub(super) fn exchange(
     stream: Arc<Stream>,
     router: Router,
     trace: Trace,
     request: Request<RecvStream>,
     respond: SendResponse<Piece>,
-) {
+    collectors: &mut Collectors,
+) -> impl Future<Output = ()> + use<> {
     let (call, account, claimed) = (stream.call, &stream.all.account, Claimed::default());
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    let mut collector = Collector::default();
+    let mut collector = None;
     let request = request.map(|body| match body.is_end_stream() {
         true => Body::empty(),
         false => {
-            let received = collector.receive(body, length, call, account.clone());
+            let received = Received::new(body, length, call, account.clone());
+            collector = Some(received.collector());
             Body::new(Metered::new(received, call, account.clone(), claimed.clone()))
         }
     });
-    let mut handled = pin!(handle(stream, router, trace, request, claimed, respond));
-    poll_fn(|cx| {
+    collector.iter().filter(|_| call.is_duplex).for_each(|collector| collectors.add(collector.clone()));
+    let mut handled = Box::pin(handle(stream, router, trace, request, claimed, respond));
+    poll_fn(move |cx| {
         let handled = handled.as_mut().poll(cx);
-        if handled.is_pending() {
-            collector.collect(cx);
-        }
+        collector.iter().filter(|_| handled.is_pending()).for_each(|collector| collector.collect(cx));
         handled
     })
-    .await;
 }
 
 async fn handle(
@@ -162,7 +162,7 @@ impl Sending {
             len if len <= SMALL_BYTES || call.renews || self.reserved.is_some() => return Ok(None),
             // Only gRPC can refuse a request after the head of its answer.
             len if call.interface == Interface::Grpc && !call.lasts => account.claim(Use::Answers, len),
-            len => account.overdraw(len),
+            len => account.overdraw(Use::Answers, len),
         };
         claim.map(|claim| Some(Arc::new(claim))).ok_or(Unread::Overloaded)
     }

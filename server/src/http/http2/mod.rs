@@ -24,6 +24,7 @@ use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
 use tokio::time::{sleep, timeout};
 
+use self::received::{COLLECTS_EVERY_FRAMES, Collectors};
 use self::stream::{Piece, Streams};
 use self::wire::Wire;
 use super::call::{Call, Interface};
@@ -39,8 +40,8 @@ use crate::rest::problem::Unread;
 const STREAMS_MAX: u32 = 20_000;
 /// What a client may send ahead. A stream gets half, so that one that is not read does not stop the others.
 const WINDOW_BYTES: u32 = 1 << 20;
-/// `h2` counts 256 bytes for each small frame that waits. The task of its stream takes it after the turn in which it is read.
-const SMALL_FRAMES_BYTES: usize = 2 << 20;
+/// `h2` counts 256 bytes for each small frame that waits to be [collected](received).
+const SMALL_FRAMES_BYTES: usize = 4 * COLLECTS_EVERY_FRAMES * 256;
 /// So many streams that the server has ended are remembered, since more of their requests may be on the way.
 const ENDED_MAX: usize = 4_096;
 /// How a connection begins; no method of HTTP/1.1 is called like this.
@@ -65,7 +66,7 @@ pub(super) async fn serve(
     connection.request(false);
     connection.set_lasting(true);
     let pings = http.ping_pong().expect("it is taken once");
-    let mut has_yielded = false;
+    let (mut has_yielded, mut collectors) = (false, Collectors::default());
     // Errors of the connection are ignored: only its client needs to know them.
     let turns = poll_fn(|cx| {
         connection.register(cx.waker());
@@ -79,8 +80,9 @@ pub(super) async fn serve(
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
             let Some(Ok((mut request, respond))) = accepted else { return Poll::Ready(()) };
             request.extensions_mut().insert(origin.clone());
-            admit(&streams, hosts, visit, routes(), request, respond);
+            admit(&streams, hosts, visit, routes(), request, respond, &mut collectors);
         }
+        collectors.count(wire.frames_in_turn());
         // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
         has_yielded = !has_yielded && streams.count() > 1 && wire.has_gathered();
         if has_yielded {
@@ -121,6 +123,7 @@ fn admit(
     router: Router,
     request: Request<RecvStream>,
     mut respond: SendResponse<Piece>,
+    collectors: &mut Collectors,
 ) {
     if respond.poll_reset(&mut Context::from_waker(Waker::noop())).is_ready() {
         return;
@@ -135,7 +138,7 @@ fn admit(
         };
     };
     match hosts.check(&request) {
-        Ok(()) => tokio::spawn(exchange::exchange(stream, router, trace, request, respond)),
+        Ok(()) => tokio::spawn(exchange::exchange(stream, router, trace, request, respond, collectors)),
         Err(problem) => tokio::spawn(exchange::send(stream, call.problem(problem), respond)),
     };
 }

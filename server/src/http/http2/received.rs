@@ -5,7 +5,7 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use axum::BoxError;
 use axum::body::HttpBody;
@@ -18,6 +18,9 @@ use crate::http::call::Call;
 use crate::recorder::body_arrived;
 use crate::rest::problem::Unread;
 
+/// `h2` ends a connection on which four times as many small frames wait.
+pub(super) const COLLECTS_EVERY_FRAMES: usize = 2_048;
+
 /// See the [module](self).
 pub(super) struct Received {
     state: Arc<Mutex<State>>,
@@ -25,59 +28,93 @@ pub(super) struct Received {
     missing: Option<u64>,
 }
 
-/// Collects for a body, as long as that is not dropped. Both are polled by the same task.
-#[derive(Default)]
+/// Collects for a body, as long as that is not dropped.
+#[derive(Clone)]
 pub(super) struct Collector(Weak<Mutex<State>>);
+
+/// The collectors of the streams of a connection that carry many messages. Their tasks may not run while the connection goes on reading on another
+/// worker, so the connection collects for them at intervals.
+#[derive(Default)]
+pub(super) struct Collectors {
+    all: Vec<Collector>,
+    frames: usize,
+}
 
 struct State {
     body: RecvStream,
     collected: Vec<u8>,
     claim: Option<Claim>,
     failure: Option<BoxError>,
-    /// Whether the handler waits for the next piece.
+    /// The task of the stream, and whether its handler waits for the next piece.
+    task: Waker,
     is_awaited: bool,
     call: Call,
     account: Arc<Account>,
 }
 
-impl Collector {
-    pub(super) fn receive(
-        &mut self,
-        body: RecvStream,
-        length: Option<u64>,
-        call: Call,
-        account: Arc<Account>,
-    ) -> Received {
-        let state = State { body, collected: Vec::new(), claim: None, failure: None, is_awaited: false, call, account };
-        let state = Arc::new(Mutex::new(state));
-        self.0 = Arc::downgrade(&state);
-        Received { state, missing: length }
+impl Received {
+    pub(super) fn new(body: RecvStream, length: Option<u64>, call: Call, account: Arc<Account>) -> Self {
+        let (collected, task) = (Vec::new(), Waker::noop().clone());
+        let state = State { body, collected, claim: None, failure: None, task, is_awaited: false, call, account };
+        Self { state: Arc::new(Mutex::new(state)), missing: length }
     }
 
+    pub(super) fn collector(&self) -> Collector {
+        Collector(Arc::downgrade(&self.state))
+    }
+}
+
+impl Collector {
     /// Takes all frames that have arrived. The task is woken when there are more.
-    pub(super) fn collect(&self, cx: &mut Context<'_>) {
+    pub(super) fn collect(&self, cx: &Context<'_>) {
         let Some(state) = self.0.upgrade() else { return };
         let mut state = lock(&state);
-        while let Poll::Ready(piece) = state.body.poll_data(cx) {
-            if std::mem::take(&mut state.is_awaited) {
-                cx.waker().wake_by_ref();
-            }
-            match piece {
-                Some(Ok(piece)) => state.keep(&piece),
-                Some(Err(error)) => return state.failure = Some(error.into()),
-                None => return,
-            }
+        state.task.clone_from(cx.waker());
+        state.collect();
+    }
+}
+
+impl Collectors {
+    pub(super) fn add(&mut self, collector: Collector) {
+        if self.all.len() == self.all.capacity() {
+            self.all.retain(|collector| collector.0.strong_count() > 0);
+            self.all.reserve(self.all.len());
+        }
+        self.all.push(collector);
+    }
+
+    /// The connection has read so many more frames.
+    pub(super) fn count(&mut self, frames: usize) {
+        self.frames += frames;
+        if self.frames >= COLLECTS_EVERY_FRAMES {
+            self.frames = 0;
+            self.all.retain(|collector| collector.0.upgrade().map(|state| lock(&state).collect()).is_some());
         }
     }
 }
 
 impl State {
+    fn collect(&mut self) {
+        while let Poll::Ready(piece) = self.body.poll_data(&mut Context::from_waker(&self.task)) {
+            if std::mem::take(&mut self.is_awaited) {
+                self.task.wake_by_ref();
+            }
+            match piece {
+                Some(Ok(piece)) => self.keep(&piece),
+                Some(Err(error)) => return self.failure = Some(error.into()),
+                None => return,
+            }
+        }
+    }
+
     fn keep(&mut self, piece: &[u8]) {
         if self.failure.is_none() && self.collected.len() + piece.len() > self.collected.capacity() {
             self.collected.reserve(piece.len());
             if self.collected.capacity() > SMALL_BYTES {
                 self.claim = None;
-                self.claim = self.account.claim(Use::Requests, self.collected.capacity());
+                // Uploads must not end the renewals beside them.
+                let claim = if self.call.renews { Account::overdraw } else { Account::claim };
+                self.claim = claim(&self.account, Use::Requests, self.collected.capacity());
                 self.failure = self.claim.is_none().then(|| self.call.body_error(Unread::Overloaded));
             }
         }
@@ -98,6 +135,9 @@ impl State {
         }
         let polled = self.body.poll_data(cx);
         self.is_awaited = polled.is_pending();
+        if self.is_awaited {
+            self.task.clone_from(cx.waker());
+        }
         polled.map_err(BoxError::from)
     }
 

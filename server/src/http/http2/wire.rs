@@ -67,6 +67,10 @@ impl Wire {
         (state.read, state.frames_left) = (0, READ_FRAMES_MAX);
     }
 
+    pub(super) fn frames_in_turn(&self) -> usize {
+        READ_FRAMES_MAX - self.state().frames_left
+    }
+
     /// Writes what was gathered.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut state = self.state();

@@ -126,3 +126,25 @@ async fn tiny_frames_that_the_handler_does_not_read_count_as_their_bytes() {
     assert_eq!(read(response).await, Ok((FRAMES, None)));
     within(60, "the memory is free", || held() == 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_burst_of_small_messages_does_not_end_the_connection_while_their_task_does_not_run() {
+    const FRAMES: usize = 20_000;
+    let may_run = Arc::new(Notify::new());
+    let gate = may_run.clone();
+    let blocked = post(async move |body: Body| {
+        tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(gate.notified()));
+        read_body(body, FRAMES).await
+    });
+    let server = serving_with(1, Router::new().route("/etcdserverpb.Watch/Watch", blocked)).await;
+    let client = connect(&server).await;
+    let (response, mut out) = call(&client, "etcdserverpb.Watch/Watch", &[0], false).await;
+    for frame in 2..=FRAMES {
+        out.send_data(Bytes::from_static(&[0]), frame == FRAMES).expect("it is connected");
+    }
+    let held = || server.clients.places.totals.held.bytes(Use::Requests);
+    let collected = timeout(Duration::from_secs(60), within(u64::MAX, "", || held() >= FRAMES * 3 / 4)).await;
+    may_run.notify_one();
+    collected.expect("the connection collects the frames");
+    assert_eq!(read(response).await, Ok((FRAMES, None)));
+}
