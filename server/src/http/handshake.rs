@@ -55,7 +55,7 @@ pub(crate) struct Tls {
 /// The handshakes of all listeners.
 #[derive(Debug)]
 pub(super) struct Handshakes {
-    room: Semaphore,
+    pub(super) room: Semaphore,
     turns: Semaphore,
     failures: Mutex<Failures>,
 }

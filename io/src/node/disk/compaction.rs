@@ -151,8 +151,18 @@ impl<P: Platform> Compaction<P> {
         let wanted = self.base.config.compaction.log_bytes_max;
         let (Some(dir), Some(jobs)) = (self.base.config.storage.dir(), &self.base.dir.jobs) else { return wanted };
         let dir = dir.to_owned();
-        let volume = jobs.run(move |disk| disk.volume_bytes(&dir)).await.ok().flatten();
-        let part = volume.and_then(|bytes| usize::try_from(bytes / LOG_PART_OF_VOLUME).ok());
-        part.map_or(wanted, |part| wanted.min(part))
+        within_volume(wanted, jobs.run(move |disk| disk.volume_bytes(&dir)).await.ok().flatten())
     }
+}
+
+fn within_volume(log_bytes: usize, volume_bytes: Option<u64>) -> usize {
+    let part = volume_bytes.and_then(|bytes| usize::try_from(bytes / LOG_PART_OF_VOLUME).ok());
+    part.map_or(log_bytes, |part| log_bytes.min(part))
+}
+
+#[test]
+fn by_default_the_log_takes_512_mib_or_a_quarter_of_its_volume() {
+    let default = crate::CompactionConfig::default().log_bytes_max;
+    let limits = [None, Some((2 << 30) + 4), Some((2 << 30) - 4)].map(|volume| within_volume(default, volume));
+    assert_eq!(limits, [512 << 20, 512 << 20, (512 << 20) - 1]);
 }

@@ -24,6 +24,11 @@ const SPARES_MAX: usize = 16;
 /// They take at most one part in this many of their volume.
 const SPARES_PART_OF_VOLUME: u64 = 16;
 
+fn spares_max(volume_bytes: Option<u64>, segment_bytes: u64) -> usize {
+    let fit = volume_bytes.map(|bytes| bytes / SPARES_PART_OF_VOLUME / segment_bytes.max(1));
+    fit.map_or(SPARES_MAX, |fit| SPARES_MAX.min(fit as usize))
+}
+
 /// Performs flush steps on a directory.
 ///
 /// After [`reuse`](Self::reuse), a segment that is to be deleted becomes a *spare* one: its file gets a name under which
@@ -52,8 +57,7 @@ pub(super) type Hold = Arc<()>;
 impl<D: Disk> Segments<D> {
     pub(super) fn new(disk: D, dir: PathBuf, reserve: Reserve<D>, segment_bytes: u64) -> Self {
         let (retiring, spares) = (BTreeSet::new(), Vec::new());
-        let fit = disk.volume_bytes(&dir).map(|bytes| bytes / SPARES_PART_OF_VOLUME / segment_bytes.max(1));
-        let spares_max = fit.map_or(SPARES_MAX, |fit| SPARES_MAX.min(fit as usize));
+        let spares_max = spares_max(disk.volume_bytes(&dir), segment_bytes);
         Self {
             disk,
             dir,
@@ -385,4 +389,12 @@ impl<P: Platform> Worker for LogWorker<P> {
             }
         }
     }
+}
+
+#[test]
+fn by_default_spare_segments_take_256_mib_or_a_sixteenth_of_the_volume() {
+    let segment = super::LogConfig::default().options.segment_bytes;
+    let bytes = [None, Some(8 << 30), Some(4 << 30), Some((4 << 30) - 1)]
+        .map(|volume| spares_max(volume, segment) as u64 * segment);
+    assert_eq!(bytes, [256 << 20, 256 << 20, 256 << 20, (256 << 20) - segment]);
 }

@@ -70,3 +70,21 @@ async fn a_request_of_http_2_counts_above_4_kib() {
         assert_eq!(all.held.bytes(Use::Requests), counted);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_stops_gives_a_request_ten_seconds() {
+    for (millis, is_served) in [(9_900, true), (10_200, false)] {
+        let slow = move || async move {
+            sleep(Duration::from_millis(millis)).await;
+            "here"
+        };
+        let server = serving_with(1, Router::new().route("/", get(slow))).await;
+        let mut client = server.connect().await;
+        client.write_all(GET).await.expect("it is connected");
+        server.stop.send(()).expect("it serves");
+        let mut response = Vec::new();
+        // The server may have reset the connection.
+        let _ = client.read_to_end(&mut response).await;
+        assert_eq!(response.ends_with(b"here"), is_served, "{millis} ms");
+    }
+}

@@ -1,4 +1,5 @@
 mod gateway;
+mod handshakes;
 mod limits;
 mod malformed;
 mod origins;
