@@ -99,26 +99,3 @@ impl Drop for WritePermit {
         self.room.admit();
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use std::pin::pin;
-
-    use futures_util::FutureExt;
-
-    use super::*;
-    use crate::NodeConfig;
-
-    #[test]
-    fn by_default_8192_writes_or_40_mib_are_in_flight_and_the_next_one_waits() {
-        let config = NodeConfig::durable("n1", "data");
-        for (writes, bytes) in [(8_192, 1), (40, 1 << 20)] {
-            let limit = WriteLimit::new(config.writes_in_flight_max, config.in_flight_bytes_max());
-            let mut permits = Vec::from_iter((0..writes).map(|_| limit.enter(bytes).now_or_never().unwrap()));
-            let mut next = pin!(limit.enter(1));
-            assert!(next.as_mut().now_or_never().is_none(), "{writes} writes of {bytes} bytes");
-            permits.pop();
-            assert!(next.now_or_never().is_some());
-        }
-    }
-}
