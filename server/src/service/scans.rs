@@ -68,27 +68,23 @@ impl<P: Platform> Store<P> {
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
         let found = self.query_within(Work::default(), u64::MAX, view, read).await?;
-        Ok(found.expect("no state has so many removed rows"))
+        Ok(found.expect("no state has so many removed rows").0)
     }
 
-    /// The same for a read that also does `other` work. `None` if it passes over more removed rows than so many.
+    /// The same for a read that also does `other` work; with whether it was a long one. `None` if it passes over more removed rows than so many.
     pub(super) async fn query_within<T: Send + 'static>(
         &self,
         other: Work,
         removed_max: u64,
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
-    ) -> Result<Option<T>, ReadError> {
+    ) -> Result<Option<(T, bool)>, ReadError> {
         let read = Arc::new(read);
-        match self.attempt(Reader::Stream, other, removed_max, view, read.clone()).await? {
-            Some(found) => Ok(Some(found)),
-            None => {
-                self.on_thread(&self.scans.long, Reader::Stream, view, move |view| {
-                    view.query_passing(removed_max, &*read)
-                })
-                .await
-            }
+        if let Some(found) = self.attempt(Reader::Stream, other, removed_max, view, read.clone()).await? {
+            return Ok(Some((found, false)));
         }
+        let long = move |view: &View| view.query_passing(removed_max, &*read);
+        Ok(self.on_thread(&self.scans.long, Reader::Stream, view, long).await?.map(|found| (found, true)))
     }
 
     /// Runs a read whose result may be large. It must ask before it holds more memory, and give up if that is refused.

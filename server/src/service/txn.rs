@@ -145,12 +145,9 @@ impl<P: Platform> Store<P> {
             }
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
-        let (removed_max, light) = (work_max.rows.saturating_mul(REMOVED_TIMES), self.options.budgets.piece());
-        if let Some(work) = self.query_within(size, removed_max.min(light.rows), &view, measure.clone()).await? {
-            return Ok(work?.exceeds(light));
-        }
-        if let Some(work) = self.query_within(size, removed_max, &view, measure).await? {
-            return work.map(|_| true);
+        let removed_max = work_max.rows.saturating_mul(REMOVED_TIMES);
+        if let Some((work, is_long)) = self.query_within(size, removed_max, &view, measure).await? {
+            return Ok(work?.exceeds(self.options.budgets.piece()) || is_long);
         }
         // A quiet node would not commit, and would refuse every retry.
         self.node.start_commit().await;
