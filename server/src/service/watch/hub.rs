@@ -24,6 +24,8 @@ use crate::memory::Pool;
 use crate::service::Store;
 
 const CACHE_BYTES_MAX: usize = 16 << 20;
+/// Most states that the task holds while it is behind. Each can keep layers of the store in memory.
+const VIEWS_MAX: usize = 4;
 /// While nothing is applied, the task looks this often whether there is a leader.
 const LOOKS_EVERY: Duration = Duration::from_secs(1);
 /// After so many looks without a leader, clients are told that there is none.
@@ -246,19 +248,16 @@ async fn run<P: Platform>(store: Store<P>) {
 struct Dispatcher {
     matcher: Matcher,
     syncs: Vec<(u64, oneshot::Sender<()>)>,
-    /// While the matcher is behind, the newest state whose history goes back to it. A compaction that overtook it would end all watchers, also those
-    /// of quiet keys.
-    uncompacted: Option<View>,
+    /// While the matcher is behind, the newest state before each compaction, and the newest of all. A compaction that overtook the matcher would end
+    /// all watchers, also those of quiet keys.
+    views: VecDeque<View>,
 }
 
 impl Dispatcher {
     /// Does a bounded amount of work. Returns whether that was all.
     async fn step<P: Platform>(&mut self, store: &Store<P>) -> Result<bool, ReadError> {
-        let (hub, step, newest) =
-            (store.hub(), store.options().budgets.step, store.node().read(Consistency::Stale).await?);
-        let is_overtaken = newest.query(|state| quorate_kv::compacted(state))? > self.matcher.position().revision;
-        let older = self.uncompacted.take().filter(|_| is_overtaken && !self.matcher.is_empty());
-        let (is_newest, view) = (older.is_none(), older.unwrap_or(newest));
+        let (hub, step) = (store.hub(), store.options().budgets.step);
+        let view = self.view_to_read(store.node().read(Consistency::Stale).await?)?;
         let mut events = Vec::new();
         let (is_done, users_revision) = view.query(|state| {
             let has_obeyed = self.obey(hub, quorate_kv::revision(state), step);
@@ -274,9 +273,19 @@ impl Dispatcher {
             hub.upto.fetch_max(upto, SeqCst);
             self.syncs.extract_if(.., |(revision, _)| *revision <= upto).for_each(|(_, sender)| _ = sender.send(()));
         }
-        let has_more = view.query(|state| quorate_kv::revision(state))? >= self.matcher.position().revision;
-        self.uncompacted = has_more.then_some(view);
-        Ok(is_done && is_newest)
+        if view.query(|state| quorate_kv::revision(state))? < self.matcher.position().revision {
+            self.views.pop_front();
+        }
+        Ok(is_done && self.views.is_empty())
+    }
+
+    fn view_to_read(&mut self, newest: View) -> Result<View, ReadError> {
+        let compacted = |view: &View| view.query(|state| quorate_kv::compacted(state));
+        if self.views.len() >= VIEWS_MAX || self.views.back().map(compacted).transpose()? == Some(compacted(&newest)?) {
+            self.views.pop_back();
+        }
+        self.views.push_back(newest);
+        Ok(self.views[0].clone())
     }
 
     /// Carries out commands, each of which counts as a row. Returns whether there are no more.

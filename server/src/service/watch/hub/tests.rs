@@ -72,16 +72,18 @@ async fn watchers_of_the_same_keys_are_matched_once_and_get_only_their_own_revis
 }
 
 #[tokio::test]
-async fn a_compaction_that_overtakes_the_hub_does_not_end_the_watcher_of_a_quiet_key() {
+async fn compactions_that_overtake_the_hub_do_not_end_the_watcher_of_a_quiet_key() {
     let mut rig = Rig::new().await;
     rig.watch(1, "quiet", 3);
-    for _ in 0..20 {
-        rig.put("k", 128).await;
+    for revision in [22, 42, 62] {
+        for _ in 0..20 {
+            rig.put("k", 128).await;
+        }
+        assert_eq!(rig.dispatcher.step(&rig.store).await, Ok(false));
+        rig.store.compact(revision).await.expect("it is the current revision");
     }
-    assert_eq!(rig.dispatcher.step(&rig.store).await, Ok(false));
-    rig.store.compact(22).await.expect("it is the current revision");
     rig.put("quiet", 1).await;
     rig.catch_up().await;
-    let put = Place { revision: 23, sub: 0 };
+    let put = Place { revision: 63, sub: 0 };
     assert_eq!(rig.runs(1), [(put, put)]);
 }
