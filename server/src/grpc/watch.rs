@@ -17,7 +17,7 @@ use super::method::{Messages, Metadata};
 use super::routes::Routes;
 use super::status::no_leader;
 use crate::memory::Reserved;
-use crate::service::{Call, Denial, Error, Progress, Right, Store, Watch, Watched, Watcher};
+use crate::service::{Call, Denial, Error, Filter, Progress, Right, Store, Watch, Watched, Watcher};
 
 /// A stream checks no more often whether one of its clients has to hear that nothing happened.
 const LOOKS_EVERY_MIN: Duration = Duration::from_millis(10);
@@ -185,9 +185,11 @@ impl<P: Platform> Session<P> {
         let watcher = Watcher {
             span,
             next: create.start_revision.unsigned_abs(),
-            wants_puts: !create.filters.contains(&0),
-            wants_deletes: !create.filters.contains(&1),
-            prev_kv: create.prev_kv,
+            filter: Filter {
+                puts: !create.filters.contains(&0),
+                deletes: !create.filters.contains(&1),
+                prev_kv: create.prev_kv,
+            },
             takes_fragments: create.fragment,
         };
         let id = if create.watch_id == 0 { self.watch.new_id() } else { create.watch_id };

@@ -62,7 +62,7 @@ pub use self::options::Budgets;
 pub(crate) use self::options::{FirstSettings, Options};
 pub(crate) use self::queue::{LOCK_TTL_S, Observer, Ticket};
 pub(crate) use self::sizes::Sizes;
-pub(crate) use self::watch::{Call, Feed, Position, Progress, Watch, Watched, Watcher, Watching};
+pub(crate) use self::watch::{Call, Feed, Filter, Position, Progress, Watch, Watched, Watcher, Watching};
 
 use self::access::{Guard, Visitor};
 use self::insight::Insight;

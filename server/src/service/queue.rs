@@ -13,7 +13,7 @@ use quorate_kv::api::{
 use quorate_kv::{Refusal, Span};
 
 use super::scans::Reader;
-use super::{Call, Denial, Error, Store, Watch, Watched, Watcher};
+use super::{Call, Denial, Error, Filter, Store, Watch, Watched, Watcher};
 
 /// The time to live of the lease that a client gets who brings none.
 pub(crate) const LOCK_TTL_S: i64 = 60;
@@ -76,7 +76,8 @@ impl<P: Platform> Store<P> {
     pub(super) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<(), Error> {
         let mut watch = Watch::new(self.clone());
         for (id, key) in (0..).zip(keys) {
-            watch.add(id, Watcher { wants_puts: false, ..after(header, Span::Key(key.clone())) }).await?;
+            let filter = Filter { puts: false, ..Filter::EVENTS };
+            watch.add(id, Watcher { filter, ..after(header, Span::Key(key.clone())) }).await?;
         }
         next_events(&mut watch).await.map(drop)
     }
@@ -215,14 +216,7 @@ async fn next_events<P: Platform>(watch: &mut Watch<P>) -> Result<Option<Vec<Eve
 }
 
 fn after(header: ResponseHeader, span: Span) -> Watcher {
-    Watcher {
-        span,
-        next: header.revision.unsigned_abs() + 1,
-        wants_puts: true,
-        wants_deletes: true,
-        prev_kv: false,
-        takes_fragments: true,
-    }
+    Watcher { span, next: header.revision.unsigned_abs() + 1, filter: Filter::EVENTS, takes_fragments: true }
 }
 
 pub(super) fn first_of(name: &[u8]) -> RangeRequest {

@@ -50,7 +50,7 @@ impl Batch {
                     batch.cut(at);
                     return false;
                 }
-                if watcher.wants(kind) && watcher.span.contains(key) {
+                if watcher.filter.wants(kind) && watcher.span.contains(key) {
                     changes.push((at, Bytes::copy_from_slice(key), None));
                     held += key.len() + EVENT_BYTES / 4;
                 }
@@ -70,9 +70,9 @@ impl Batch {
                 batch.cut(at);
                 break;
             }
-            batch
-                .events
-                .extend(quorate_kv::event_at(state, at, later, watcher.prev_kv).inspect(|event| bytes += size(event)));
+            batch.events.extend(
+                quorate_kv::event_at(state, at, later, watcher.filter.prev_kv).inspect(|event| bytes += size(event)),
+            );
         }
         reserve(bytes);
         Ok(batch)

@@ -66,8 +66,10 @@ impl Cache {
                 break;
             }
             used += Work::rows(1);
-            if watcher.wants(event.r#type()) && event.kv.as_ref().is_some_and(|kv| watcher.span.contains(&kv.key)) {
-                let prev_kv = event.prev_kv.as_ref().filter(|_| watcher.prev_kv).cloned();
+            if watcher.filter.wants(event.r#type())
+                && event.kv.as_ref().is_some_and(|kv| watcher.span.contains(&kv.key))
+            {
+                let prev_kv = event.prev_kv.as_ref().filter(|_| watcher.filter.prev_kv).cloned();
                 let event = Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv };
                 used.bytes += size(&event) as u64;
                 batch.events.push(event);

@@ -10,7 +10,7 @@ use quorate_kv::api::Event;
 use quorate_kv::{Refusal, Span};
 
 use super::batch::revision_of;
-use super::{Call, Progress, Watch, Watched, Watcher};
+use super::{Call, Filter, Progress, Watch, Watched, Watcher};
 use crate::service::{Error, Store};
 
 /// A client hears something at least this often, so that it can tell a quiet store from a dead connection.
@@ -57,7 +57,7 @@ impl<P: Platform> Feed<P> {
         drop(view);
         let mut watch = Watch::new(store.clone());
         watch
-            .add(0, Watcher { span, next, wants_puts: true, wants_deletes: true, prev_kv, takes_fragments: true })
+            .add(0, Watcher { span, next, filter: Filter { prev_kv, ..Filter::EVENTS }, takes_fragments: true })
             .await?;
         Ok((Self { watch, events: VecDeque::new(), is_fragment: false, position, seen: position }, current))
     }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use quorate::{Metered, StateRef, Work};
 use quorate_kv::Place;
-use quorate_kv::api::{Event, EventType};
+use quorate_kv::api::Event;
 
 use super::index::Index;
 use super::mailbox::Run;
-use super::subscription::{Key, Subscription, Watcher};
+use super::subscription::{Filter, Key, Subscription};
 
 /// A run goes on over so many changes that are not for its group.
 const GAP_MAX: u64 = 8;
@@ -56,14 +56,6 @@ struct Member {
     missed: Option<Run>,
 }
 
-/// What the watchers of one range of keys can differ in.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Filter {
-    puts: bool,
-    deletes: bool,
-    prev_kv: bool,
-}
-
 impl Matcher {
     pub(super) fn position(&self) -> Place {
         self.position
@@ -83,7 +75,7 @@ impl Matcher {
     /// Adds a watcher for some revisions. Those that are passed already become one run.
     pub(super) fn add(&mut self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
         let (key, start) = (subscription.key, Place { revision: *revisions.start(), sub: 0 });
-        let (span, filter) = (&subscription.watcher.span, Filter::of(&subscription.watcher));
+        let (span, filter) = (&subscription.watcher.span, subscription.watcher.filter);
         let same = self.index.exactly(span).find(|name| self.groups[*name].filter == filter).copied();
         let name = same.unwrap_or(key);
         self.index.add(span, name);
@@ -216,15 +208,5 @@ impl Group {
             Some(last) => last.extend(run),
             None => self.runs.push(run),
         }
-    }
-}
-
-impl Filter {
-    fn of(watcher: &Watcher) -> Self {
-        Self { puts: watcher.wants_puts, deletes: watcher.wants_deletes, prev_kv: watcher.prev_kv }
-    }
-
-    fn wants(self, kind: EventType) -> bool {
-        if kind == EventType::Put { self.puts } else { self.deletes }
     }
 }

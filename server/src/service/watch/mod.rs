@@ -34,7 +34,7 @@ use quorate_kv::{Place, Reserve};
 
 pub(crate) use self::feed::{Feed, Position};
 pub(crate) use self::hub::{Hub, Watching};
-pub(crate) use self::subscription::Watcher;
+pub(crate) use self::subscription::{Filter, Watcher};
 
 use self::batch::{Batch, revision_of};
 use self::mailbox::{Mailbox, Run};
@@ -124,8 +124,13 @@ impl<P: Platform> Store<P> {
         let store = self.clone();
         // Another watcher may find it out while this one waits for its turn.
         let known = move || store.hub().first_event_revision.get().copied().filter(|_| compacted == 1);
-        let begins =
-            self.query(view, move |state| known().unwrap_or_else(|| quorate_kv::first_event_revision(state))).await?;
+        let begins = match known() {
+            Some(begins) => begins,
+            None => {
+                self.query(view, move |state| known().unwrap_or_else(|| quorate_kv::first_event_revision(state)))
+                    .await?
+            }
+        };
         if compacted == 1 {
             self.hub().first_event_revision.get_or_init(|| begins);
         }

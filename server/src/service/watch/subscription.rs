@@ -18,19 +18,29 @@ pub(crate) struct Watcher {
     pub(crate) span: Span,
     /// No earlier revision is new to it. 0: it begins with the next change.
     pub(crate) next: u64,
-    pub(crate) wants_puts: bool,
-    pub(crate) wants_deletes: bool,
-    /// Whether it wants to know what was there before.
-    pub(crate) prev_kv: bool,
+    pub(crate) filter: Filter,
     /// Whether a large revision may come in several parts.
     pub(crate) takes_fragments: bool,
 }
 
-impl Watcher {
-    pub(super) fn wants(&self, kind: EventType) -> bool {
-        if kind == EventType::Put { self.wants_puts } else { self.wants_deletes }
-    }
+/// Which events of its keys a watcher gets, and whether with the previous values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Filter {
+    pub(crate) puts: bool,
+    pub(crate) deletes: bool,
+    pub(crate) prev_kv: bool,
+}
 
+impl Filter {
+    /// All events, without previous values.
+    pub(crate) const EVENTS: Self = Self { puts: true, deletes: true, prev_kv: false };
+
+    pub(super) fn wants(self, kind: EventType) -> bool {
+        if kind == EventType::Put { self.puts } else { self.deletes }
+    }
+}
+
+impl Watcher {
     /// Copies its keys, which may be slices of a much longer request. Returns the memory that it takes then.
     pub(super) fn detach(&mut self) -> Result<usize, Refusal> {
         let (first, end) = match &mut self.span {

@@ -5,7 +5,7 @@ use quorate::{Node, NodeConfig};
 use quorate_kv::api::{PutRequest, Request, RequestOp, TxnRequest};
 use quorate_kv::{Kv, Place, Span};
 
-use super::super::Watcher;
+use super::super::{Filter, Watcher};
 use super::*;
 use crate::service::Options;
 
@@ -29,8 +29,7 @@ impl Rig {
 
     fn watch(&mut self, serial: u64, key: &'static str, from: u64) {
         let span = Span::Between(key.into(), format!("{key}~").into());
-        let watcher =
-            Watcher { span, next: from, wants_puts: true, wants_deletes: true, prev_kv: false, takes_fragments: true };
+        let watcher = Watcher { span, next: from, filter: Filter::EVENTS, takes_fragments: true };
         let (mailbox, memory) = (self.mailbox.clone(), self.store.hub().watchers_memory.empty());
         mailbox.open(serial, 0, false);
         let subscription = Subscription { key: Key { client: 1, serial }, watcher, mailbox, memory };
