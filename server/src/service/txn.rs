@@ -102,10 +102,10 @@ impl<P: Platform> Store<P> {
     /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet.
     async fn write_measured(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
         let request = Arc::new(request);
-        let is_heavy = match self.measure(&request, once, Consistency::Stale).await {
+        let is_heavy = match self.is_heavy(&request, once, Consistency::Stale).await {
             // Limits, keys or permissions may have changed at another node a moment ago.
             Err(Error::Refused(Refusal::TooManyOps | Refusal::TooMuchWork) | Error::Barred(_)) => {
-                self.measure(&request, once, Consistency::Linearizable).await
+                self.is_heavy(&request, once, Consistency::Linearizable).await
             }
             is_heavy => is_heavy,
         }?;
@@ -131,8 +131,8 @@ impl<P: Platform> Store<P> {
         .await
     }
 
-    /// Returns whether the transaction is heavy.
-    async fn measure(&self, request: &Arc<TxnRequest>, once: &Once, consistency: Consistency) -> Result<bool, Error> {
+    /// Measures the work of a transaction. Fails if it exceeds the budget.
+    async fn is_heavy(&self, request: &Arc<TxnRequest>, once: &Once, consistency: Consistency) -> Result<bool, Error> {
         let view = self.view(consistency).await?;
         let (rights, request, receipt) = (self.rights(&view)?, request.clone(), once.key(self.caller()));
         let size = request.size();

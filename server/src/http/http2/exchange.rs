@@ -58,11 +58,19 @@ pub(super) fn exchange(
             Body::new(Metered::new(received, call, account.clone(), claimed.clone()))
         }
     });
-    collector.iter().filter(|_| call.is_duplex).for_each(|collector| collectors.add(collector.clone()));
+    if let Some(collector) = &collector
+        && call.is_duplex
+    {
+        collectors.add(collector.clone());
+    }
     let mut handled = Box::pin(handle(stream, router, trace, request, claimed, respond));
     poll_fn(move |cx| {
         let handled = handled.as_mut().poll(cx);
-        collector.iter().filter(|_| handled.is_pending()).for_each(|collector| collector.collect(cx));
+        if let Some(collector) = &collector
+            && handled.is_pending()
+        {
+            collector.collect(cx);
+        }
         handled
     })
 }
