@@ -329,25 +329,32 @@ fn what_waits_for_space_is_unknown_and_says_whose_disk_is_full() {
 /// What a leader had taken before it knew that the others are full stands before the first entry of any new leader.
 #[test]
 fn entries_of_earlier_terms_reach_full_followers_so_that_a_new_leader_can_serve() {
-    TokioRuntime::run(async {
-        let mut cluster = Cluster::start(3).await;
-        let leader = cluster.leader().await;
-        let others = [(leader + 1) % 3, (leader + 2) % 3];
-        others.iter().for_each(|&n| cluster.disks[n].fill());
-        while !others.iter().all(|&n| cluster.nodes[n].disk_full()) {
-            let _ = cluster.write(leader).await;
-        }
-        let raft = cluster.nodes[leader].raft().clone();
-        let late = raft.client_write(command(1_000_000).into());
-        assert!(TokioRuntime::timeout(Duration::from_millis(300), late).await.is_err(), "without a quorum with space");
-        cluster.nodes[leader].stop().await.unwrap();
-        cluster.nodes[leader] = cluster.boot(leader).await;
-        cluster.leader().await;
-        cluster.check(leader).await;
+    // If the restart is slow, the followers elect one of themselves, who may drop the entry.
+    assert!((0..3).any(|_| TokioRuntime::run(a_restarted_leader_commits_its_last_entry())), "it never led again");
+}
+
+/// Returns whether it was the next leader.
+async fn a_restarted_leader_commits_its_last_entry() -> bool {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    others.iter().for_each(|&n| cluster.disks[n].fill());
+    while !others.iter().all(|&n| cluster.nodes[n].disk_full()) {
+        let _ = cluster.write(leader).await;
+    }
+    let raft = cluster.nodes[leader].raft().clone();
+    let late = raft.client_write(command(1_000_000).into());
+    assert!(TokioRuntime::timeout(Duration::from_millis(300), late).await.is_err(), "without a quorum with space");
+    cluster.nodes[leader].stop().await.unwrap();
+    cluster.nodes[leader] = cluster.boot(leader).await;
+    let leads_again = cluster.leader().await == leader;
+    cluster.check(leader).await;
+    if leads_again {
         let view = cluster.nodes[leader].read(Consistency::Linearizable).await.unwrap();
         assert!(view.get(1_000_000_u64.to_be_bytes()).unwrap().is_some(), "no node has a longer log");
-        cluster.stop().await;
-    });
+    }
+    cluster.stop().await;
+    leads_again
 }
 
 #[test]
