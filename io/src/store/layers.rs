@@ -18,6 +18,7 @@ use super::StoreError;
 use super::base::{BaseView, Position};
 use super::bounds::is_empty;
 use super::kept::{Kept, counts_restores};
+use super::key::LayerKey;
 use super::read_cache::ReadCache;
 use crate::jobs::lock;
 use crate::platform::RowMeter;
@@ -67,17 +68,17 @@ impl Fault {
 }
 
 /// A pair, or a tombstone.
-type Change = (Bytes, Option<Bytes>);
+type Change<'a> = (Cow<'a, LayerKey>, Option<Bytes>);
 
 /// Changes since the layer below: values and tombstones, in key order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layer {
-    map: OrdMap<Bytes, Option<Bytes>>,
+    map: OrdMap<LayerKey, Option<Bytes>>,
     bytes: u64,
 }
 
 impl Layer {
-    fn set(&mut self, key: Bytes, value: Option<Bytes>) {
+    fn set(&mut self, key: LayerKey, value: Option<Bytes>) {
         let size = |value: &Option<Bytes>| value.as_ref().map_or(0, |v| v.len() as u64);
         let key_len = key.len() as u64;
         self.bytes += key_len + size(&value);
@@ -90,8 +91,8 @@ impl Layer {
         &self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = Result<Change, StoreError>> {
-        self.map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((key.clone(), value.clone())))
+    ) -> impl DoubleEndedIterator<Item = Result<Change<'_>, StoreError>> {
+        self.map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
     }
 
     /// Whether dropping it takes a noticeable time.
@@ -99,7 +100,7 @@ impl Layer {
         self.map.len() > 16 * ROWS_FEW
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&LayerKey, &Option<Bytes>)> {
         self.map.iter()
     }
 }
@@ -118,17 +119,17 @@ impl Direction {
         iter::from_fn(move || if self == Self::Up { pairs.next() } else { pairs.next_back() })
     }
 
-    fn compare(self, a: &Bytes, b: &Bytes) -> std::cmp::Ordering {
+    fn compare(self, a: &[u8], b: &[u8]) -> std::cmp::Ordering {
         if self == Self::Up { a.cmp(b) } else { b.cmp(a) }
     }
 }
 
 /// `upper` laid over `lower`: both in this order of their keys, and if both have a key, that of `upper` counts.
-fn overlay(
+fn overlay<'a>(
     direction: Direction,
-    upper: impl Iterator<Item = Result<Change, StoreError>>,
-    lower: impl Iterator<Item = Result<Change, StoreError>>,
-) -> impl Iterator<Item = Result<Change, StoreError>> {
+    upper: impl Iterator<Item = Result<Change<'a>, StoreError>>,
+    lower: impl Iterator<Item = Result<Change<'a>, StoreError>>,
+) -> impl Iterator<Item = Result<Change<'a>, StoreError>> {
     let mut upper: Peekable<_> = upper.peekable();
     let mut lower: Peekable<_> = lower.peekable();
     iter::from_fn(move || match (upper.peek(), lower.peek()) {
@@ -250,7 +251,7 @@ impl StoreView {
     /// Calls `each` for the state machine's pairs in a range, with `changes` laid over them. It ends at a removed row unless `passes` allows one more.
     fn walk(
         &self,
-        changes: &BTreeMap<Bytes, Option<Bytes>>,
+        changes: &BTreeMap<LayerKey, Option<Bytes>>,
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
         direction: Direction,
         passes: &dyn Fn() -> bool,
@@ -261,8 +262,11 @@ impl StoreView {
         }
         let (from, to) = (stored_bound(from), stored_bound(to));
         let (from, to) = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
-        let changes = changes.range::<[u8], _>((from, to)).map(|(key, value)| Ok((key.clone(), value.clone())));
-        let base = self.base.range(from, to).map(|pair| pair.map(|(key, value)| (key, Some(value))));
+        let changes = changes.range::<[u8], _>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())));
+        let base = self
+            .base
+            .range(from, to)
+            .map(|pair| pair.map(|(key, value)| (Cow::Owned(LayerKey::Shared(key)), Some(value))));
         let (changes, base) = (direction.of(changes), direction.of(base));
         let (active, frozen) = (direction.of(self.active.range(from, to)), direction.of(self.frozen.range(from, to)));
         let layers = overlay(direction, active, overlay(direction, frozen, base));
@@ -280,9 +284,9 @@ impl StoreView {
 }
 
 /// Passes on what the state machine may see.
-fn only_shown(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&Bytes, &Bytes) -> bool {
+fn only_shown(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&LayerKey, &Bytes) -> bool {
     |key, value| match shown(key) {
-        Some(Cow::Borrowed(_)) => each(key, value),
+        Some(Cow::Borrowed(_)) => each(&key.to_bytes(), value),
         Some(Cow::Owned(key)) => each(&key.into(), value),
         None => true,
     }
@@ -337,7 +341,7 @@ impl StateRef for Passing<'_> {
 pub(crate) struct Batch {
     view: StoreView,
     read_cache: ReadCache,
-    changes: BTreeMap<Bytes, Option<Bytes>>,
+    changes: BTreeMap<LayerKey, Option<Bytes>>,
     /// The active layer with the changes in it, if they are many.
     merged: Option<Layer>,
     position: Position,
@@ -443,8 +447,8 @@ impl StateMut for Batch {
     fn put(&mut self, key: Bytes, value: Bytes) {
         self.position.digest.changed(&key, Some(&value));
         let key = match stored(&key) {
-            Cow::Borrowed(_) => self.apart(key),
-            Cow::Owned(key) => key.into(),
+            Cow::Borrowed(_) => LayerKey::inline(&key).unwrap_or_else(|| LayerKey::Shared(self.apart(key))),
+            Cow::Owned(key) => LayerKey::copy_of(&key),
         };
         let value = self.apart(value);
         if let Some(meter) = self.view.meter {
@@ -456,7 +460,7 @@ impl StateMut for Batch {
     fn delete(&mut self, key: &[u8]) {
         self.position.digest.changed(key, None);
         self.view.metered(key, None);
-        self.changes.insert(Bytes::copy_from_slice(&stored(key)), None);
+        self.changes.insert(LayerKey::copy_of(&stored(key)), None);
     }
 
     fn fail(&mut self, why: String) {
@@ -549,7 +553,7 @@ impl Layers {
                 return None;
             }
             for (key, row) in self.newest.kept.changes(&self.stored) {
-                self.newest.active.set(key, row);
+                self.newest.active.set(LayerKey::copy_of(&key), row);
             }
             self.stored = self.newest.kept.clone();
             self.newest.frozen = std::mem::take(&mut self.newest.active);

@@ -9,8 +9,8 @@ use super::Layer;
 pub(crate) fn merge(mut base: OrdMap<Bytes, Bytes>, layer: &Layer) -> OrdMap<Bytes, Bytes> {
     for (key, change) in layer.iter() {
         match change {
-            Some(value) => drop(base.insert(key.clone(), value.clone())),
-            None => drop(base.remove(key)),
+            Some(value) => drop(base.insert(key.to_bytes().into_owned(), value.clone())),
+            None => drop(base.remove(&**key)),
         }
     }
     base

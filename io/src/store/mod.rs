@@ -56,6 +56,7 @@ mod bounds;
 mod error;
 mod gaps;
 mod kept;
+mod key;
 mod layers;
 pub(crate) mod memory;
 mod read_cache;

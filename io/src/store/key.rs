@@ -1,0 +1,92 @@
+//! The key of a row in a layer. A short key is stored in the node of the map, so that a search follows no pointer to compare it, and a change
+//! allocates nothing for it.
+
+use std::borrow::{Borrow, Cow};
+use std::cmp::Ordering;
+use std::ops::Deref;
+
+use bytes::Bytes;
+
+/// With its length and the discriminant, this fills six words of 64 bits.
+const INLINE_BYTES_MAX: usize = 46;
+
+/// A key in a layer, ordered by its bytes.
+#[derive(Clone, Debug)]
+pub(crate) enum LayerKey {
+    Inline(u8, [u8; INLINE_BYTES_MAX]),
+    Shared(Bytes),
+}
+
+impl LayerKey {
+    /// `None` if the key is too long.
+    pub(super) fn inline(key: &[u8]) -> Option<Self> {
+        let mut bytes = [0; INLINE_BYTES_MAX];
+        bytes.get_mut(..key.len())?.copy_from_slice(key);
+        Some(Self::Inline(key.len() as u8, bytes))
+    }
+
+    pub(super) fn copy_of(key: &[u8]) -> Self {
+        Self::inline(key).unwrap_or_else(|| Self::Shared(Bytes::copy_from_slice(key)))
+    }
+
+    pub(super) fn to_bytes(&self) -> Cow<'_, Bytes> {
+        match self {
+            Self::Inline(..) => Cow::Owned(Bytes::copy_from_slice(self)),
+            Self::Shared(bytes) => Cow::Borrowed(bytes),
+        }
+    }
+}
+
+impl Deref for LayerKey {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Inline(len, bytes) => &bytes[..usize::from(*len)],
+            Self::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl Borrow<[u8]> for LayerKey {
+    fn borrow(&self) -> &[u8] {
+        self
+    }
+}
+
+impl Ord for LayerKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (**self).cmp(other)
+    }
+}
+
+impl PartialOrd for LayerKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for LayerKey {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for LayerKey {}
+
+#[test]
+fn inline_and_shared_keys_keep_their_bytes_and_their_order() {
+    let lens = [0, 1, INLINE_BYTES_MAX - 1, INLINE_BYTES_MAX, INLINE_BYTES_MAX + 1, 256 + 1];
+    let all = Vec::from_iter([0, 0xff].into_iter().flat_map(|byte| lens.map(|len| vec![byte; len])));
+    for one in &all {
+        let key = LayerKey::copy_of(one);
+        assert_eq!(
+            (&key.to_bytes()[..], matches!(key, LayerKey::Inline(..))),
+            (&one[..], one.len() <= INLINE_BYTES_MAX)
+        );
+        for other in &all {
+            assert_eq!(key.cmp(&LayerKey::copy_of(other)), one.cmp(other));
+            assert_eq!(key == LayerKey::Shared(other.clone().into()), one == other);
+        }
+    }
+}
