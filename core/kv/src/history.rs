@@ -48,16 +48,20 @@ impl Change {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let (kind, before) = match &self.before {
-            Before::Nothing => (0, Bytes::new()),
-            Before::Deleted(tombstone) => (1, tombstone.encode()),
-            Before::Record(record) => (if self.deletes { 3 } else { 2 }, record.encode()),
+        let (kind, before_len) = match &self.before {
+            Before::Nothing => (0, 0),
+            Before::Deleted(tombstone) => (1, tombstone.encoded_len()),
+            Before::Record(record) => (if self.deletes { 3 } else { 2 }, record.encoded_len()),
         };
-        let mut bytes = BytesMut::with_capacity(5 + self.key.len() + before.len());
+        let mut bytes = BytesMut::with_capacity(5 + self.key.len() + before_len);
         bytes.put_u8(kind);
         bytes.put_u32_le(self.key.len() as u32);
         bytes.put_slice(&self.key);
-        bytes.put_slice(&before);
+        match &self.before {
+            Before::Nothing => {}
+            Before::Deleted(tombstone) => tombstone.append_to(&mut bytes),
+            Before::Record(record) => record.append_to(&mut bytes),
+        }
         bytes.freeze()
     }
 

@@ -25,6 +25,8 @@ const TRAIL: u8 = 8;
 /// Where the flags are in the third word of a record.
 const FLAGS_SHIFT: u32 = 56;
 const VERSION_MAX: u64 = (1 << FLAGS_SHIFT) - 1;
+/// An encoded [`Place`].
+const PLACE_BYTES: usize = size_of::<u64>() + size_of::<u32>();
 
 /// A change: the revision that made it, and its place among the changes of that revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,8 +81,16 @@ impl Trail {
         self.back.iter().rev().flatten().find(|place| place.revision > revision).copied()
     }
 
+    fn levels(&self) -> usize {
+        self.back.iter().take_while(|back| back.is_some()).count()
+    }
+
+    fn encoded_len(&self) -> usize {
+        size_of::<u64>() + 1 + self.levels() * PLACE_BYTES
+    }
+
     fn encode(&self, to: &mut BytesMut) {
-        let levels = self.back.iter().take_while(|back| back.is_some()).count();
+        let levels = self.levels();
         to.put_u64_le(self.changes);
         to.put_u8(levels as u8);
         for place in self.back.iter().take(levels).flatten() {
@@ -120,14 +130,30 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) fn encode(&self) -> Bytes {
-        // A trail that leads nowhere, and counts what the version counts, says nothing.
-        let has_trail = self.trail != Trail::short(self.version);
+        let mut bytes = BytesMut::with_capacity(self.encoded_len());
+        self.append_to(&mut bytes);
+        bytes.freeze()
+    }
+
+    /// A trail that leads nowhere, and counts what the version counts, says nothing.
+    fn has_trail(&self) -> bool {
+        self.trail != Trail::short(self.version)
+    }
+
+    pub(crate) fn encoded_len(&self) -> usize {
+        let lease = if self.lease != 0 { size_of::<i64>() } else { 0 };
+        let sub = if self.at.sub != 0 { size_of::<u32>() } else { 0 };
+        let trail = if self.has_trail() { self.trail.encoded_len() } else { 0 };
+        3 * size_of::<u64>() + lease + sub + trail + self.value.len()
+    }
+
+    pub(crate) fn append_to(&self, bytes: &mut BytesMut) {
+        let has_trail = self.has_trail();
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(self.lease != 0, LEASE)
             | flag(!self.is_json, BYTES)
             | flag(self.at.sub != 0, PLACE)
             | flag(has_trail, TRAIL);
-        let mut bytes = BytesMut::with_capacity(24 + 8 + 4 + 45 + self.value.len());
         bytes.put_u64_le(self.create_revision);
         bytes.put_u64_le(self.at.revision);
         bytes.put_u64_le(self.version.min(VERSION_MAX) | u64::from(flags) << FLAGS_SHIFT);
@@ -138,10 +164,9 @@ impl Record {
             bytes.put_u32_le(self.at.sub);
         }
         if has_trail {
-            self.trail.encode(&mut bytes);
+            self.trail.encode(bytes);
         }
         bytes.put_slice(&self.value);
-        bytes.freeze()
     }
 
     /// `None` if these bytes are no record that this program knows.
@@ -185,11 +210,19 @@ pub(crate) struct Tombstone {
 
 impl Tombstone {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::new();
+        let mut bytes = BytesMut::with_capacity(self.encoded_len());
+        self.append_to(&mut bytes);
+        bytes.freeze()
+    }
+
+    pub(crate) fn encoded_len(&self) -> usize {
+        PLACE_BYTES + self.trail.encoded_len()
+    }
+
+    pub(crate) fn append_to(&self, bytes: &mut BytesMut) {
         bytes.put_u64_le(self.at.revision);
         bytes.put_u32_le(self.at.sub);
-        self.trail.encode(&mut bytes);
-        bytes.freeze()
+        self.trail.encode(bytes);
     }
 
     /// `None` if these bytes are no tombstone.
@@ -223,8 +256,10 @@ mod tests {
             value in prop::collection::vec(any::<u8>(), 0..40),
         ) {
             let record = Record { create_revision, at, version, lease, is_json, trail, value: value.into() };
+            prop_assert_eq!(record.encode().len(), record.encoded_len());
             prop_assert_eq!(Record::decode(record.encode()), Some(record));
             let tombstone = Tombstone { at, trail };
+            prop_assert_eq!(tombstone.encode().len(), tombstone.encoded_len());
             prop_assert_eq!(Tombstone::decode(tombstone.encode()), Some(tombstone));
         }
 
