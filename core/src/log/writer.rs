@@ -245,7 +245,8 @@ impl LogWriter {
     }
 
     fn data(&mut self, steps: &mut Vec<WriteStep>, placed: &mut Vec<(u64, LogId, RecordLocation)>) {
-        let mut buf = vec![0; BATCH_HEADER_BYTES];
+        let mut buf = Vec::with_capacity(self.expected_batch_len());
+        buf.resize(BATCH_HEADER_BYTES, 0);
         let (mut entries, mut has_vote) = (Vec::new(), false);
         // The base of a roll that this batch needs must not yet contain this batch's records.
         let mut after = self.base.clone();
@@ -286,6 +287,15 @@ impl LogWriter {
         if self.base.purged.is_some() && self.first_needed() > self.oldest() {
             self.roll(0, steps);
         }
+    }
+
+    /// About the length of the next batch, so that its buffer need not grow.
+    fn expected_batch_len(&self) -> usize {
+        let totals = self.queue.iter().scan(0, |total, next| {
+            *total += record::encoded_len(next);
+            Some(*total)
+        });
+        padded_len(totals.take_while(|total| *total <= self.options.batch_bytes_max).last().unwrap_or(0)) as usize
     }
 
     fn oldest(&self) -> u64 {

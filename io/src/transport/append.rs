@@ -231,6 +231,10 @@ pub(crate) fn check_answer(
 
 /// Splits a request so that no piece has much more than `bytes_max` bytes of entries, unless it is a single entry.
 fn split(request: AppendRequest, bytes_max: usize, pieces: &mut VecDeque<AppendRequest>) {
+    let bytes: usize = request.entries.iter().map(AppendRequest::entry_bytes).sum();
+    if bytes <= bytes_max && request.entries.len() <= ENTRIES_MAX {
+        return pieces.push_back(request);
+    }
     let AppendRequest { vote, prev, leader_commit, entries } = request;
     let mut piece = AppendRequest { vote, prev, leader_commit, entries: Vec::new() };
     let mut piece_bytes = 0;

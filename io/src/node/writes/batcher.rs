@@ -70,7 +70,8 @@ impl<P: Platform> Batcher<P> {
     fn take(&self) -> Vec<Proposed<P>> {
         let mut next = lock(&self.next);
         next.previous_len = next.proposals.len();
-        std::mem::take(&mut next.proposals)
+        let room = Vec::with_capacity(next.previous_len.min(FULL_LEN));
+        std::mem::replace(&mut next.proposals, room)
     }
 }
 
