@@ -175,7 +175,7 @@ async fn a_handler_still_learns_why_a_body_was_not_read() {
 async fn a_watcher_is_slow_while_it_needs_the_history() {
     let server = Server::start().await;
     server.call("Put", put("a", 1)).await;
-    let from = |next| Watcher { span: Span::Key("a".into()), next, filter: Filter::EVENTS, takes_fragments: false };
+    let from = |next| Watcher { span: Span::Key("a".into()), next, filter: Filter::ALL_EVENTS, takes_fragments: false };
     let mut watch = Watch::new(server.store.clone());
     watch.add(1, from(0)).await.expect("it watches");
     watch.add(2, from(2)).await.expect("it watches");

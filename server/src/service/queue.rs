@@ -76,7 +76,7 @@ impl<P: Platform> Store<P> {
     pub(super) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<(), Error> {
         let mut watch = Watch::new(self.clone());
         for (id, key) in (0..).zip(keys) {
-            let filter = Filter { puts: false, ..Filter::EVENTS };
+            let filter = Filter { puts: false, ..Filter::ALL_EVENTS };
             watch.add(id, Watcher { filter, ..after(header, Span::Key(key.clone())) }).await?;
         }
         next_events(&mut watch).await.map(drop)
@@ -216,7 +216,7 @@ async fn next_events<P: Platform>(watch: &mut Watch<P>) -> Result<Option<Vec<Eve
 }
 
 fn after(header: ResponseHeader, span: Span) -> Watcher {
-    Watcher { span, next: header.revision.unsigned_abs() + 1, filter: Filter::EVENTS, takes_fragments: true }
+    Watcher { span, next: header.revision.unsigned_abs() + 1, filter: Filter::ALL_EVENTS, takes_fragments: true }
 }
 
 pub(super) fn first_of(name: &[u8]) -> RangeRequest {

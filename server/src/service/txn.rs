@@ -131,7 +131,7 @@ impl<P: Platform> Store<P> {
         .await
     }
 
-    /// Measures the work of a transaction. Fails if it exceeds the budget.
+    /// Returns whether a transaction is heavy. Fails if it exceeds the work budget or lacks a permission.
     async fn is_heavy(&self, request: &Arc<TxnRequest>, once: &Once, consistency: Consistency) -> Result<bool, Error> {
         let view = self.view(consistency).await?;
         let (rights, request, receipt) = (self.rights(&view)?, request.clone(), once.key(self.caller()));

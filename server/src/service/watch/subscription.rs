@@ -33,7 +33,7 @@ pub(crate) struct Filter {
 
 impl Filter {
     /// All events, without previous values.
-    pub(crate) const EVENTS: Self = Self { puts: true, deletes: true, prev_kv: false };
+    pub(crate) const ALL_EVENTS: Self = Self { puts: true, deletes: true, prev_kv: false };
 
     pub(super) fn wants(self, kind: EventType) -> bool {
         if kind == EventType::Put { self.puts } else { self.deletes }

@@ -330,10 +330,10 @@ fn what_waits_for_space_is_unknown_and_says_whose_disk_is_full() {
 #[test]
 fn entries_of_earlier_terms_reach_full_followers_so_that_a_new_leader_can_serve() {
     // If the restart is slow, the followers elect one of themselves, who may drop the entry.
-    assert!((0..3).any(|_| TokioRuntime::run(a_restarted_leader_commits_its_last_entry())), "it never led again");
+    assert!((0..3).any(|_| TokioRuntime::run(a_restarted_leader_commits_its_last_entry())), "the old leader never won");
 }
 
-/// Returns whether it was the next leader.
+/// Returns whether the restarted node was the next leader.
 async fn a_restarted_leader_commits_its_last_entry() -> bool {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

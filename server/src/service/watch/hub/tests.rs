@@ -1,5 +1,8 @@
 //! The steps of the hub, one by one.
 
+use std::pin::pin;
+
+use futures_util::FutureExt;
 use quorate::inside::tokio::TokioPlatform;
 use quorate::{Node, NodeConfig};
 use quorate_kv::api::{PutRequest, Request, RequestOp, TxnRequest};
@@ -29,7 +32,7 @@ impl Rig {
 
     fn watch(&mut self, serial: u64, key: &'static str, from: u64) {
         let span = Span::Between(key.into(), format!("{key}~").into());
-        let watcher = Watcher { span, next: from, filter: Filter::EVENTS, takes_fragments: true };
+        let watcher = Watcher { span, next: from, filter: Filter::ALL_EVENTS, takes_fragments: true };
         let (mailbox, memory) = (self.mailbox.clone(), self.store.hub().watchers_memory.empty());
         mailbox.open(serial, 0, false);
         let subscription = Subscription { key: Key { client: 1, serial }, watcher, mailbox, memory };
@@ -85,4 +88,19 @@ async fn compactions_that_overtake_the_hub_do_not_end_the_watcher_of_a_quiet_key
     rig.catch_up().await;
     let put = Place { revision: 63, sub: 0 };
     assert_eq!(rig.runs(1), [(put, put)]);
+}
+
+#[tokio::test]
+async fn a_client_waits_while_the_hub_has_more_commands_than_one_step_carries_out() {
+    let mut rig = Rig::new().await;
+    let store = rig.store.clone();
+    let (hub, step) = (store.hub(), store.options().budgets.step);
+    hub.desk().is_running = true;
+    (0..step.rows).for_each(|serial| hub.remove(Key { client: 1, serial }));
+    assert!(hub.wait_for_room(step).now_or_never().is_some());
+    hub.remove(Key { client: 1, serial: step.rows });
+    let mut room = pin!(hub.wait_for_room(step));
+    assert!(room.as_mut().now_or_never().is_none());
+    assert_eq!(rig.catch_up().await, 2);
+    assert!(room.now_or_never().is_some());
 }
