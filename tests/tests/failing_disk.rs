@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use e2e::kv::Answer;
-use e2e::{Cluster, Signal, can_trace, http, quorate};
+use e2e::{Cluster, DEADLINE, Signal, can_trace, eventually, http, quorate};
+use rustix::process::{Pid, kill_process};
 
 /// The number of the first call that fails, in each thread of the process. All later calls fail, too.
 const FAILS_FROM: usize = 40;
@@ -16,11 +17,21 @@ const WRITES_MAX: usize = 2_000;
 
 /// Starts a node whose calls of this name fail after a while.
 fn start_failing(cluster: &mut Cluster, index: usize, call: &str, error: &str) {
+    start_injecting(cluster, index, call, &format!("error={error}"));
+}
+
+fn start_injecting(cluster: &mut Cluster, index: usize, call: &str, fault: &str) {
     let mut command = Command::new("strace");
     command.args(["-D", "-f", "-qq", "-o", "/dev/null", "-e", &format!("trace={call}"), "-e"]);
-    command.arg(format!("inject={call}:error={error}:when={FAILS_FROM}+")).arg(quorate().get_program());
+    command.arg(format!("inject={call}:{fault}:when={FAILS_FROM}+")).arg(quorate().get_program());
     cluster.add_flags(&mut command, index);
     cluster.nodes[index].start(command);
+}
+
+fn tracer_of(process: u32) -> Pid {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+    let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:")?.trim().parse().ok());
+    tracer.and_then(Pid::from_raw).expect("it is traced")
 }
 
 /// Writes through node 0 until a write is not acknowledged; returns what was acknowledged, and the last answer.
@@ -66,6 +77,34 @@ fn a_failing_call_stops_the_node(test: &str, call: &str, error: &str) {
         let kept = number(found.get(key).unwrap_or_else(|| panic!("{key} is lost")));
         assert!(kept == number(value) || kept == unknown, "{key}: {kept}, acknowledged {value}");
     }
+}
+
+#[test]
+fn a_node_whose_disk_hangs_stops_before_its_supervisor_would_kill_it() {
+    if !can_trace() {
+        return;
+    }
+    let mut cluster = Cluster::new("hung-disk", 1);
+    start_injecting(&mut cluster, 0, "fdatasync", "delay_enter=60s");
+    cluster.nodes[0].wait_ready();
+    let (acknowledged, last) = write_until_it_fails(&cluster);
+    assert!(matches!(last, Answer::Unknown(_)), "{last:?}");
+    let process = cluster.nodes[0].process();
+    let tracer = tracer_of(process.id());
+    process.signal(Signal::TERM);
+    // Kubernetes waits for as long.
+    eventually("the node gives up on its disk", DEADLINE, || match process.log() {
+        log if log.contains("quorate: the node failed: storage failed: the disk does not answer") => Ok(()),
+        log => Err(log),
+    });
+    // strace holds the delayed thread even when its process exits.
+    kill_process(tracer, Signal::KILL).expect("this test has started it");
+    assert_eq!(cluster.nodes[0].ended().code(), Some(4));
+
+    cluster.start(0);
+    cluster.wait_leader();
+    let found: BTreeMap<_, _> = cluster.list(0).found.into_iter().map(|item| (item.key, item.value)).collect();
+    assert!(acknowledged.iter().all(|(key, value)| found.get(key) == Some(value)), "{found:?}");
 }
 
 #[test]
