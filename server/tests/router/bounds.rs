@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use quorate::{InitialState, NodeConfig, Work};
 use quorate_server::Budgets;
 
@@ -116,6 +117,37 @@ async fn the_memory_limit_refuses_a_large_response_and_a_complex_request() {
     assert_too_large(server.post("/txn", read(8)).await, "the response exceeds");
     assert_too_large(server.post("/txn", puts(0..1_000)).await, "request not applied");
     server.post("/txn", puts(0..128)).await.ok();
+}
+
+#[tokio::test]
+async fn observers_whose_clients_stop_reading_delay_no_scan() {
+    let server = Server::start().await.with_small_budgets();
+    // More candidates than a step reads.
+    for number in 0..10 {
+        server.put(&format!("/kv/e/{number}"), "1").await.ok();
+    }
+    let observe = async || {
+        let request = Request::post("/v3electionpb.Election/Observe").header("content-type", "application/grpc");
+        let request = request.body(Body::from(&b"\0\0\0\0\x03\x0a\x01e"[..])).expect("a request");
+        let frame = server.app.clone().oneshot(request).await.expect("a response").into_body().frame().await;
+        assert!(frame.expect("a frame").expect("no error").is_data());
+    };
+    observe().await;
+    // Each round leaves its observers one await later, until they reach their first response.
+    for polls in 1..100 {
+        // More than there are threads for short scans.
+        let mut observers = Vec::from_iter((0..10).map(|_| Box::pin(observe())));
+        for _ in 0..polls {
+            observers.retain_mut(|observer| observer.now_or_never().is_none());
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let scan = server.post("/txn", json!({ "then": [{ "get": { "prefix": "e/" } }] }).to_string());
+        tokio::time::timeout(Duration::from_secs(60), scan).await.expect("the scan gets a thread").ok();
+        if observers.is_empty() {
+            return;
+        }
+    }
+    panic!("the observers get no response");
 }
 
 #[tokio::test]

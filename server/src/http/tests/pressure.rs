@@ -6,6 +6,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::streams::{EMPTY, call, connect, read};
 use super::*;
+use crate::http::account::Account;
 
 async fn panics() -> &'static str {
     tokio::task::yield_now().await;
@@ -101,6 +102,28 @@ async fn renewals_are_read_while_the_socket_takes_no_more_responses() {
         out.send_data(EMPTY.into(), false).expect("it is connected");
     }
     assert_eq!(held(), LARGE);
+}
+
+#[tokio::test]
+async fn renewals_are_collected_while_uploads_have_all_memory_for_requests() {
+    const RENEWALS: &[u8] = &[0; 100_000];
+    let may_read = Arc::new(Notify::new());
+    let gate = may_read.clone();
+    let late = post(async move |body: Body| {
+        gate.notified().await;
+        read_body(body, RENEWALS.len()).await
+    });
+    let server = serving_with(1, Router::new().route("/etcdserverpb.Lease/LeaseKeepAlive", late)).await;
+    let totals = &server.clients.places.totals;
+    let upload = |bytes| Account::new(totals.clone(), Arc::default()).claim(Use::Requests, bytes);
+    let _uploads = Vec::from_iter(std::iter::from_fn(|| upload(RENEWALS.len())));
+    let uploaded = totals.held.bytes(Use::Requests);
+
+    let client = connect(&server).await;
+    let (response, _) = call(&client, "etcdserverpb.Lease/LeaseKeepAlive", RENEWALS, true).await;
+    within(60, "the renewals are collected", || totals.held.bytes(Use::Requests) > uploaded).await;
+    may_read.notify_one();
+    assert_eq!(read(response).await, Ok((RENEWALS.len(), None)));
 }
 
 #[tokio::test]
