@@ -316,9 +316,12 @@ impl<P: Platform> StateMachineStore<P> {
         check_version(&*self.inner.machine, position)
     }
 
-    /// Remembers a failure that leaves the durable state uncertain.
+    /// Remembers a failure that leaves the durable state uncertain. After [`close`](Self::close) the disk worker is expected to stop.
     fn remember<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
-        result.inspect_err(|error| self.inner.fault.set(error.clone()))
+        result.inspect_err(|error| match error {
+            StoreError::Stopped if self.inner.closed.load(Ordering::Acquire) => {}
+            error => self.inner.fault.set(error.clone()),
+        })
     }
 
     /// Drops a layer, on another thread if that takes long.

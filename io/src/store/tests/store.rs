@@ -43,6 +43,20 @@ fn a_commit_waits_for_the_log_and_an_abandoned_builder_leaves_nothing_behind() {
 }
 
 #[test]
+fn views_stay_readable_if_a_commit_comes_after_the_store_is_closed() {
+    block_on(async {
+        let dir = TempDir::new();
+        let mut rig = Rig::open(Some((&CutDisk::never(), &dir))).await.unwrap();
+        rig.apply(1, &[put("a", "1")]).await;
+        rig.store.close().await;
+        rig.store.staging_place().unwrap().0.jobs.finish().await;
+        let error = rig.build().await.unwrap_err();
+        assert!(error.to_string().contains("stopped"), "{error}");
+        assert_eq!(pairs(&rig.store.view()).len(), 1);
+    });
+}
+
+#[test]
 fn applied_state_is_what_was_durable_when_opened() {
     block_on(async {
         let dir = TempDir::new();
