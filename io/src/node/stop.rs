@@ -72,7 +72,7 @@ impl<P: Platform> Node<P> {
     /// ```
     ///
     /// # Errors
-    /// Why the node had stopped by itself, or why its log could not be closed cleanly. It has stopped all the same.
+    /// Why the node had stopped by itself, or why its log, store or state machine failed meanwhile. It has stopped all the same.
     pub async fn stop(&self) -> Result<(), StopError> {
         let Parts { base, life, .. } = &*self.inner;
         if life.begin_to_stop() {
@@ -115,7 +115,8 @@ impl<P: Platform> Node<P> {
         }
         match (failed, closed) {
             (Some(error), _) => Err(error),
-            (None, Ok(closed)) => closed.map_err(|error| log_failure(&base.config.storage, &error)),
+            (None, Ok(Ok(()))) => base.store.fault().map_or(Ok(()), |error| Err(StopError::from(&error))),
+            (None, Ok(Err(error))) => Err(log_failure(&base.config.storage, &error)),
             (None, Err(_)) => Err(StopError::Storage("the disk does not answer".to_owned())),
         }
     }

@@ -1,5 +1,7 @@
 //! What a program does that runs nodes inside of it: it panics, gives up, and ends runtimes while others go on.
 
+use std::pin::pin;
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -64,6 +66,31 @@ fn a_machine_that_panics_stops_its_node_and_a_corrected_one_goes_on() {
         let node = start(&dir, true).await.unwrap();
         assert!(has(&node, "a").await && has(&node, "fatal").await);
         node.stop().await.unwrap();
+    });
+}
+
+#[test]
+fn a_machine_that_panics_while_its_node_stops_is_the_error_of_the_stop() {
+    /// Meets the test twice, and panics.
+    struct Late(Arc<Barrier>);
+    impl StateMachine for Late {
+        fn apply(&self, _: &Context, _: &Bytes, _: &mut dyn StateMut) -> Bytes {
+            self.0.wait();
+            self.0.wait();
+            panic!("a bug")
+        }
+    }
+    several_threads().block_on(async {
+        let (dir, meeting) = (Dir::new("host-late-panic"), Arc::new(Barrier::new(2)));
+        let node = Node::start(config(&dir), Late(meeting.clone())).await.unwrap();
+        let writer = node.clone();
+        tokio::spawn(async move { writer.write("fatal".into()).await });
+        meeting.wait();
+        let mut stop = pin!(node.stop());
+        assert!(timeout(Duration::from_millis(50), stop.as_mut()).await.is_err(), "it waits for the write");
+        meeting.wait();
+        let stopped = stop.await;
+        assert!(matches!(stopped, Err(StopError::Machine { .. })), "{stopped:?}");
     });
 }
 
