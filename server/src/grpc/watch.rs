@@ -192,12 +192,11 @@ impl<P: Platform> Session<P> {
             },
             takes_fragments: create.fragment,
         };
-        let id = if create.watch_id == 0 { self.watch.new_id() } else { create.watch_id };
-        let header = match self.watch.add(id, watcher).await {
+        let (id, header) = match self.watch.add(Some(create.watch_id).filter(|id| *id != 0), watcher).await {
             Err(
                 why @ (Error::Barred(_) | Error::Refused(Refusal::KeyTooLong) | Error::Denied(Denial::TooManyWatchers)),
             ) => return self.refuse(reason(why)).await,
-            added => Some(added?),
+            added => added?,
         };
         if create.progress_notify {
             self.notified.insert(id, 0);
@@ -205,7 +204,7 @@ impl<P: Platform> Session<P> {
         if create.fragment {
             self.fragmented.insert(id);
         }
-        self.send(WatchResponse { header, watch_id: id, created: true, ..WatchResponse::default() });
+        self.send(WatchResponse { header: Some(header), watch_id: id, created: true, ..WatchResponse::default() });
         Ok(())
     }
 

@@ -177,8 +177,8 @@ async fn a_watcher_is_slow_while_it_needs_the_history() {
     server.call("Put", put("a", 1)).await;
     let from = |next| Watcher { span: Span::Key("a".into()), next, filter: Filter::ALL_EVENTS, takes_fragments: false };
     let mut watch = Watch::new(server.store.clone());
-    watch.add(1, from(0)).await.expect("it watches");
-    watch.add(2, from(2)).await.expect("it watches");
+    watch.add(Some(1), from(0)).await.expect("it watches");
+    watch.add(Some(2), from(2)).await.expect("it watches");
     server.shows(&["quorate_watch_streams 1", "quorate_watchers 2", "quorate_slow_watchers 1"]).await;
     while watch.next().await.expect("events").is_some() {}
     watch.remove(1);

@@ -75,9 +75,9 @@ impl<P: Platform> Store<P> {
     /// Waits until one of these keys may have been deleted after the revision in the header.
     pub(super) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<(), Error> {
         let mut watch = Watch::new(self.clone());
-        for (id, key) in (0..).zip(keys) {
+        for key in keys {
             let filter = Filter { puts: false, ..Filter::ALL_EVENTS };
-            watch.add(id, Watcher { filter, ..after(header, Span::Key(key.clone())) }).await?;
+            watch.add(None, Watcher { filter, ..after(header, Span::Key(key.clone())) }).await?;
         }
         next_events(&mut watch).await.map(drop)
     }
@@ -178,7 +178,7 @@ impl<P: Platform> Observer<P> {
             let (header, holder) = self.store.holder(&self.name).await?;
             self.watch
                 .insert(Watch::new(self.store.clone()))
-                .add(0, after(header, first_of(&self.name).span()))
+                .add(None, after(header, first_of(&self.name).span()))
                 .await?;
             return Ok((header, holder));
         };

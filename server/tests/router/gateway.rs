@@ -105,6 +105,17 @@ async fn an_observer_sees_every_leader_and_every_value() {
 }
 
 #[tokio::test]
+async fn a_refused_watcher_takes_no_id() {
+    let gateway = Gateway::start().await;
+    let too_long = "cXFx".repeat(quorate_kv::KEY_BYTES_MAX / 3 + 1);
+    let requests = [NAME, &too_long, NAME].map(|key| json!({ "create_request": { "key": key } }).to_string());
+    let mut watch = gateway.send("POST", "/v3/watch", requests.concat()).await;
+    for id in [Value::Null, json!("-1"), json!("1")] {
+        assert_eq!(next(&mut watch).await["result"]["watch_id"], id);
+    }
+}
+
+#[tokio::test]
 async fn a_watch_goes_on_after_its_last_request_and_not_from_what_was_compacted() {
     let gateway = Gateway::start().await;
     let from = |start: u8| {

@@ -8,7 +8,7 @@ import re
 import time
 
 import servers
-from exemptions import Exemptions, has_long_key
+from exemptions import Exemptions
 from journal import Journal
 from script import request_of, rpc
 from servers import Both
@@ -87,10 +87,7 @@ class Comparison:
                 self._count_watched(answers.etcd)
                 self.exemptions.align_watched(answers, self.journal.compacted)
                 said.quorate[f"stream {number}"], said.etcd[f"stream {number}"] = answers
-        if step["do"] == "Watch" and has_long_key(request_of(step, self._look_up)):
-            # Quorate has spent an automatic id on the refused watcher, so those of later watchers would differ.
-            self._close_stream(number)
-        elif step["do"] == "Watch" and self._may_be_behind(step, said.etcd):
+        if step["do"] == "Watch" and self._may_be_behind(step, said.etcd):
             self.journal.wait_for_old_watchers()
         return said
 

@@ -60,7 +60,7 @@ class Exemptions:
 
     def is_watcher_refused(self, request):
         """Then etcd gets a request that it refuses too, for another reason."""
-        self.expects_refusal = has_long_key(request)
+        self.expects_refusal = len(request.create_request.key) > KEY_BYTES_MAX
         return self.expects_refusal
 
     def align_watched(self, answers, compacted):
@@ -95,10 +95,6 @@ class Exemptions:
             for answer, field in itertools.product(answers, ("message", "error")):
                 if answer.get(field):
                     answer[field] = "(the words of a library)"
-
-
-def has_long_key(watch_request):
-    return len(watch_request.create_request.key) > KEY_BYTES_MAX
 
 
 def _reason_to_refuse(step, request, message):

@@ -57,7 +57,7 @@ impl<P: Platform> Feed<P> {
         drop(view);
         let mut watch = Watch::new(store.clone());
         watch
-            .add(0, Watcher { span, next, filter: Filter { prev_kv, ..Filter::ALL_EVENTS }, takes_fragments: true })
+            .add(None, Watcher { span, next, filter: Filter { prev_kv, ..Filter::ALL_EVENTS }, takes_fragments: true })
             .await?;
         Ok((Self { watch, events: VecDeque::new(), is_fragment: false, position, seen: position }, current))
     }

@@ -163,8 +163,8 @@ impl<P: Platform> Watch<P> {
         self.store.now().await
     }
 
-    /// Adds a watcher. Returns a revision after which it will see everything.
-    pub(crate) async fn add(&mut self, id: i64, mut watcher: Watcher) -> Result<ResponseHeader, Error> {
+    /// Adds a watcher, by default with a new id. Returns its id, and a revision after which it will see everything.
+    pub(crate) async fn add(&mut self, id: Option<i64>, mut watcher: Watcher) -> Result<(i64, ResponseHeader), Error> {
         let bytes = watcher.detach()?;
         self.store.hub().wait_for_room(self.store.options().budgets.step).await;
         let view = self.store.view(Consistency::Stale).await?;
@@ -180,6 +180,8 @@ impl<P: Platform> Watch<P> {
             },
             false => Ok(Some(Vec::new())),
         };
+        // As in etcd, a watcher that is refused takes no id.
+        let id = id.unwrap_or_else(|| self.new_id());
         self.last.serial += 1;
         self.bytes += memory.bytes();
         let (key, hub) = (self.last, self.store.hub());
@@ -198,7 +200,7 @@ impl<P: Platform> Watch<P> {
         if let Err(begins) = past {
             self.end(id, Watched::Compacted { id, begins });
         }
-        Ok(now)
+        Ok((id, now))
     }
 
     /// A client gets half of what the others leave.
@@ -240,7 +242,7 @@ impl<P: Platform> Watch<P> {
     }
 
     /// An id that no watcher has. It is never given again: a client may still be about to cancel a watcher that has ended.
-    pub(crate) fn new_id(&mut self) -> i64 {
+    fn new_id(&mut self) -> i64 {
         while self.has(self.next_id) {
             self.next_id += 1;
         }
