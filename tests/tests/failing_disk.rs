@@ -28,10 +28,11 @@ fn start_injecting(cluster: &mut Cluster, index: usize, call: &str, fault: &str)
     cluster.nodes[index].start(command);
 }
 
-fn tracer_of(process: u32) -> Pid {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
-    let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:")?.trim().parse().ok());
-    tracer.and_then(Pid::from_raw).expect("it is traced")
+/// A field of `/proc/PID/status`.
+fn status_of(process: u32, field: &str) -> String {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it exists");
+    let value = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    value.expect(field).trim().to_owned()
 }
 
 /// Writes through node 0 until a write is not acknowledged; returns what was acknowledged, and the last answer.
@@ -88,16 +89,16 @@ fn a_node_whose_disk_hangs_stops_before_its_supervisor_would_kill_it() {
     start_injecting(&mut cluster, 0, "fdatasync", "delay_enter=60s");
     cluster.nodes[0].wait_ready();
     let (acknowledged, last) = write_until_it_fails(&cluster);
-    assert!(matches!(last, Answer::Unknown(_)), "{last:?}");
+    assert!(!acknowledged.is_empty() && matches!(last, Answer::Unknown(_)), "{last:?}");
     let process = cluster.nodes[0].process();
-    let tracer = tracer_of(process.id());
+    let tracer = status_of(process.id(), "TracerPid").parse().ok().and_then(Pid::from_raw).expect("it is traced");
     process.signal(Signal::TERM);
-    // Kubernetes waits for as long.
-    eventually("the node gives up on its disk", DEADLINE, || match process.log() {
-        log if log.contains("quorate: the node failed: storage failed: the disk does not answer") => Ok(()),
-        log => Err(log),
+    // Kubernetes waits for as long. The process remains a zombie, because strace holds the delayed thread.
+    eventually("the process exits", DEADLINE, || match status_of(process.id(), "State") {
+        state if state.starts_with('Z') => Ok(()),
+        state => Err(state),
     });
-    // strace holds the delayed thread even when its process exits.
+    assert!(process.log().contains("storage failed: the disk does not answer"), "{}", process.log());
     kill_process(tracer, Signal::KILL).expect("this test has started it");
     assert_eq!(cluster.nodes[0].ended().code(), Some(4));
 

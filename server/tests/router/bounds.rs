@@ -135,8 +135,8 @@ async fn observers_whose_clients_stop_reading_delay_no_scan() {
     observe().await;
     // Each round leaves its observers one await later, until they reach their first response.
     for polls in 1..100 {
-        // More than there are threads for short scans.
-        let mut observers = Vec::from_iter((0..10).map(|_| Box::pin(observe())));
+        // Several for each thread of short scans, because a scan can end before its observer has to wait.
+        let mut observers = Vec::from_iter((0..40).map(|_| Box::pin(observe())));
         for _ in 0..polls {
             observers.retain_mut(|observer| observer.now_or_never().is_none());
             tokio::time::sleep(Duration::from_millis(20)).await;
