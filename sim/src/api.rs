@@ -108,4 +108,32 @@ impl Api {
             Self::Cost => &cost::REACHED,
         }
     }
+
+    /// The general minimums are those of REST clients. These are the lower ones of the other clients: about half of what a thousand seeds reach.
+    pub(crate) fn rarer(self) -> &'static [(&'static str, u64)] {
+        const SLOW_FOLLOWERS: &str = "nodes that knew of a follower that could not keep up";
+        match self {
+            Self::Rest | Self::Retries => &[],
+            // These clients write fewer bytes, and those of `Rights` do not report why a write was refused.
+            Self::Etcd => &[(SLOW_FOLLOWERS, 50)],
+            Self::Services => &[(SLOW_FOLLOWERS, 0), ("torn tails at boot", 10), ("torn tails cut", 5)],
+            Self::Rights => &[
+                (SLOW_FOLLOWERS, 0),
+                ("torn tails at boot", 10),
+                ("torn tails cut", 3),
+                ("writes refused for a full disk", 0),
+            ],
+            // Its runs have few operations, and many have no fault.
+            Self::Cost => &[
+                (SLOW_FOLLOWERS, 0),
+                ("cores that served alone", 100),
+                ("outsiders deaf", 25),
+                ("disks that were full for a while", 25),
+                ("stores rebuilt", 28),
+                ("operations of clients that crashed", 160),
+                ("slow commands among many writers", 3),
+                ("connections stranded", 350),
+            ],
+        }
+    }
 }

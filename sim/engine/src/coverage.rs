@@ -97,7 +97,7 @@ const NET: [(&str, u64); 5] = [
 ];
 
 /// What this many seeds should have reached and have not, one line for each. Empty if there are too few seeds to tell.
-/// `own` is what the clients of this subject must have met in a thousand seeds, and how often.
+/// `own` is what the clients of this subject must have met in a thousand seeds, and how often. It overrides a general minimum of the same name.
 pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
     let mut missing = Vec::new();
     if seeds < SEEDS_MIN {
@@ -110,9 +110,11 @@ pub fn missing(seeds: u64, stats: &Stats, own: &[(&str, u64)]) -> Vec<String> {
         }
     };
     let due = |of_a_thousand: u64| of_a_thousand * seeds / 1_000;
-    REACHED.iter().chain(own).for_each(|(what, least)| demand(&stats.reached, what, due(*least)));
-    DISKS.iter().for_each(|(what, least)| demand(&stats.disk, what, due(*least)));
-    NET.iter().for_each(|(what, least)| demand(&stats.net, what, due(*least)));
+    let mut own = BTreeMap::from_iter(own.iter().copied());
+    for (counts, general) in [(&stats.reached, &REACHED[..]), (&stats.disk, &DISKS), (&stats.net, &NET)] {
+        general.iter().for_each(|(what, least)| demand(counts, what, due(own.remove(what).unwrap_or(*least))));
+    }
+    own.into_iter().for_each(|(what, least)| demand(&stats.reached, what, due(least)));
     fault_classes().into_iter().for_each(|class| demand(&stats.faults, class, due(50)));
     mistakes().for_each(|class| demand(&stats.faults, class, due(10)));
     if seeds >= SEEDS_MIN_FOR_POINTS {
@@ -139,6 +141,16 @@ mod tests {
             points: all(&mut CRASH_POINTS.iter().map(|point| point.name)),
             ..Stats::default()
         }
+    }
+
+    #[test]
+    fn a_subject_overrides_a_general_minimum() {
+        let mut stats = full();
+        stats.reached.remove("purges");
+        stats.net.insert("connections stranded", 6);
+        let own = |least| [("purges", 0), ("connections stranded", least)];
+        assert_eq!(missing(2_000, &stats, &own(3)), Vec::<String>::new());
+        assert_eq!(missing(2_000, &stats, &own(4)), ["connections stranded: 6 times, expected at least 8"]);
     }
 
     #[test]

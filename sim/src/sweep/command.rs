@@ -183,7 +183,7 @@ fn verdict<'a>(
         println!("clean; `sim merge` checks what all shares reached together");
         return ExitCode::SUCCESS;
     }
-    let missing = missing(seeds, stats, api.reached());
+    let missing = missing(seeds, stats, &[api.reached(), api.rarer()].concat());
     if !missing.is_empty() {
         println!("clean, but the sweep did not reach enough of these situations:\n{}", missing.join("\n"));
         return ExitCode::from(3);
