@@ -90,7 +90,12 @@ impl Boot {
         if let StopError::Machine { .. } = &error {
             return self.panicked(&error);
         }
-        let explained = self.allowed_damage.explain_stop(number, &error, self.machine.drive());
+        let explain = || self.allowed_damage.explain_stop(number, &error, self.machine.drive());
+        let explained = explain().or_else(|| {
+            // A leader can commit its own removal and stop before `watch_metrics` has reported that commit.
+            witness.progress(number, self.incarnation, &node.raft().metrics().borrow_watched());
+            explain()
+        });
         self.exit_cause(explained, || format!("n{number} stopped by itself: {error}"));
     }
 
