@@ -70,11 +70,16 @@ impl Process {
         self.child.id()
     }
 
+    /// A field of `/proc/PID/status`.
+    pub fn status_field(&self, field: &str) -> String {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.id())).expect("it exists");
+        let value = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+        value.expect(field).trim().to_owned()
+    }
+
     /// The most memory that it has held, in MiB.
     pub fn peak_mib(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.id())).expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("Linux reports the peak");
-        line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") >> 10
+        self.status_field("VmHWM").trim_end_matches(" kB").parse::<u64>().expect("a number") >> 10
     }
 
     /// Everything in its log.

@@ -28,13 +28,6 @@ fn start_injecting(cluster: &mut Cluster, index: usize, call: &str, fault: &str)
     cluster.nodes[index].start(command);
 }
 
-/// A field of `/proc/PID/status`.
-fn status_of(process: u32, field: &str) -> String {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it exists");
-    let value = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    value.expect(field).trim().to_owned()
-}
-
 /// Writes through node 0 until a write is not acknowledged; returns what was acknowledged, and the last answer.
 fn write_until_it_fails(cluster: &Cluster) -> (BTreeMap<String, String>, Answer<e2e::kv::Put>) {
     let mut client = cluster.nodes[0].client();
@@ -91,10 +84,10 @@ fn a_node_whose_disk_hangs_stops_before_its_supervisor_would_kill_it() {
     let (acknowledged, last) = write_until_it_fails(&cluster);
     assert!(!acknowledged.is_empty() && matches!(last, Answer::Unknown(_)), "{last:?}");
     let process = cluster.nodes[0].process();
-    let tracer = status_of(process.id(), "TracerPid").parse().ok().and_then(Pid::from_raw).expect("it is traced");
+    let tracer = process.status_field("TracerPid").parse().ok().and_then(Pid::from_raw).expect("it is traced");
     process.signal(Signal::TERM);
     // Kubernetes waits for as long. The process remains a zombie, because strace holds the delayed thread.
-    eventually("the process exits", DEADLINE, || match status_of(process.id(), "State") {
+    eventually("the process exits", DEADLINE, || match process.status_field("State") {
         state if state.starts_with('Z') => Ok(()),
         state => Err(state),
     });
