@@ -14,6 +14,9 @@ use crate::types::LogId;
 /// one batch in two hundred brings zeros, so the 99th percentile does not include them. This is off on a full disk: see
 /// [`LogWriter::zero_ahead`].
 const ZEROED_PART: u64 = 16;
+/// Zeros double what is written. So there are none while the recent batches have more bytes than this on average: their syncs are few, and take the
+/// time of their data.
+const ZEROED_BATCH_BYTES_MAX: u64 = 4 * BLOCK_BYTES;
 
 /// Sizes, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -142,6 +145,8 @@ pub struct LogWriter {
     /// The offset up to which the segment has been written, with batches or zeros.
     zeroed: u64,
     zeroes_ahead: bool,
+    /// A moving average of the lengths of batches.
+    batch_bytes: u64,
     sequence: u64,
     prev_crc: u32,
     sealed: bool,
@@ -180,6 +185,7 @@ impl LogWriter {
             offset: previous_end,
             zeroed: 0,
             zeroes_ahead: true,
+            batch_bytes: 0,
             sequence: resume.sequence,
             prev_crc: resume.prev_crc,
             sealed: true,
@@ -348,8 +354,10 @@ impl LogWriter {
         let (mut bytes, crc) = encode_batch(self.log.uuid, kind, segment, offset, self.sequence, self.prev_crc, buf);
         self.prev_crc = crc;
         self.offset += bytes.len() as u64;
+        self.batch_bytes = (7 * self.batch_bytes + bytes.len() as u64) / 8;
         if self.offset > self.zeroed {
-            let part = if self.zeroes_ahead { self.segment_len / ZEROED_PART } else { 0 };
+            let are_small = self.batch_bytes <= ZEROED_BATCH_BYTES_MAX;
+            let part = if self.zeroes_ahead && are_small { self.segment_len / ZEROED_PART } else { 0 };
             let ahead = part.next_multiple_of(BLOCK_BYTES);
             self.zeroed = (self.offset + ahead).min(self.segment_len);
             bytes.resize((self.zeroed - offset) as usize, 0);

@@ -431,6 +431,23 @@ fn zeros_go_ahead_of_batches() {
 }
 
 #[test]
+fn large_batches_are_written_once() {
+    let options = LogOptions { segment_bytes: 4096 * BLOCK_BYTES, ..SMALL };
+    let (mut writer, _) = LogWriter::open(LOG, options, Resume::default());
+    writer.on_done();
+    let mut written = 0;
+    for index in 0..400 {
+        let payload = Payload::Command(Bytes::from(vec![1; 100_000]).into());
+        writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
+        for step in writer.next_batch().expect("a record is queued").steps {
+            written += if let WriteStep::Write { bytes, .. } = step { bytes.len() } else { 0 };
+        }
+        writer.on_done();
+    }
+    assert!(written < 400 * 110_000, "{written} bytes");
+}
+
+#[test]
 fn a_missing_segment_or_log_is_damage_not_an_empty_log() {
     let mut medium = history();
     let oldest = *medium.synced.keys().next().expect("segments");
