@@ -378,7 +378,8 @@ impl<P: Platform> LogStore<P> {
                 ));
             }
         }
-        let committed = state.committed.max(state.purged)?;
+        // An installed snapshot is committed before the purge removes the entries that it replaces, which may never have been.
+        let committed = state.committed.filter(|id| state.id_at(id.index) == Some(*id)).max(state.purged)?;
         let ids = ids.into_iter().take_while(|id| id.index <= committed.index);
         // The terms of a log never fall: that tells of entries that were purged.
         let differs = |own: &LogId, theirs: &LogId| {

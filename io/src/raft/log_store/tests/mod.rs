@@ -181,6 +181,11 @@ fn what_was_committed_is_told_from_what_another_log_has() {
         assert!(reader.limited_get_log_entries(4, 30).await.unwrap().is_empty());
         assert_eq!(reader.limited_get_log_entries(5, 30).await.unwrap().len(), 25);
 
+        for snapshot in [id(5, 25), id(5, 40)] {
+            store.record_snapshot(snapshot).await.unwrap();
+            assert_eq!(store.contradicted_by(&Vote { term: 5, node: NodeId(2), committed: true }, [id(5, 20)]), None);
+        }
+
         store.save_vote(&raft::Vote { committed: true, ..raft::Vote::new(5, NodeId(9)) }).await.unwrap();
         let by = |term| store.contradicted_by(&Vote { term, node: NodeId(2), committed: true }, []);
         assert!(by(5).is_some_and(|what| what.starts_with("leads in term 5, which node ")));
