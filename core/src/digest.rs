@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::value::Value;
+
 /// A hash of every change that was applied and of every response, in order. It is the same on all replicas at the same entry, as
 /// long as their state machines do the same. Cheap to update, unlike a hash of the whole state.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -40,6 +42,11 @@ impl Digest {
             Some(value) => self.add(crc32c::crc32c_append(crc, value), 1 + key.len()),
             None => self.add(!crc, 0),
         }
+    }
+
+    /// As [`changed`](Self::changed) for a key that was set, without reading the value.
+    pub fn put(&mut self, key: &[u8], value: &Value) {
+        self.add(value.crc_after(crc32c::crc32c(key)), 1 + key.len());
     }
 
     /// Adds the response to the command at `index`.

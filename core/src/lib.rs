@@ -74,15 +74,18 @@ pub mod process;
 pub mod snapshot;
 pub mod state_keys;
 pub mod store_file;
+pub mod store_index;
 pub mod typed;
 pub mod wire;
 
 mod classify;
+mod crc;
 mod digest;
 mod machine;
 mod newer;
 mod proto;
 mod types;
+mod value;
 mod work;
 
 // The words of Raft.
@@ -92,6 +95,7 @@ pub use types::{
 
 // What a user implements, and what `apply` is given.
 pub use machine::{Context, StateMachine, StateMut, StateRef, fenced};
+pub use value::{Layout, Tail, Value};
 
 // What reading a state costs.
 pub use work::{Metered, Work};

@@ -28,6 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::types::LogId;
+use crate::value::{Layout, Value};
 
 /// Reads the replicated state: an ordered map of byte strings.
 pub trait StateRef {
@@ -47,12 +48,37 @@ pub trait StateRef {
         });
         let _ = pairs.iter().rev().all(|(key, value)| each(key, value));
     }
+
+    /// As [`get`](Self::get), but a node reads the bytes only when they are needed.
+    fn get_value(&self, key: &[u8]) -> Option<Value> {
+        self.get(key).map(Value::from)
+    }
+
+    /// As [`range`](Self::range), but a node reads the bytes of each value only when they are needed.
+    fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
+        self.range(from, to, &mut |key, value| each(key, value.clone().into()));
+    }
+
+    /// The number of keys from `from` to `to`. It visits them all, unless they are within a [counted prefix](Layout::counted).
+    fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
+        let mut count = 0;
+        self.range_values(from, to, &mut |_, _| {
+            count += 1;
+            true
+        });
+        count
+    }
 }
 
 /// Changes the replicated state. The changes of one `apply` take effect together.
 pub trait StateMut: StateRef {
     /// Sets `key` to `value`.
     fn put(&mut self, key: Bytes, value: Bytes);
+
+    /// As [`put`](Self::put). If the value is from this state, a node neither reads its tail nor stores that again.
+    fn put_value(&mut self, key: Bytes, value: Value) {
+        self.put(key, value.read().unwrap_or_default());
+    }
 
     /// Removes `key`, if it is there.
     fn delete(&mut self, key: &[u8]);
@@ -197,6 +223,11 @@ pub trait StateMachine: Send + Sync + 'static {
     fn version(&self) -> u32 {
         0
     }
+
+    /// Hints that make a large state faster. A node asks once, when it starts.
+    fn layout(&self) -> Layout {
+        Layout::default()
+    }
 }
 
 impl<M: StateMachine + ?Sized> StateMachine for std::sync::Arc<M> {
@@ -214,5 +245,9 @@ impl<M: StateMachine + ?Sized> StateMachine for std::sync::Arc<M> {
 
     fn version(&self) -> u32 {
         (**self).version()
+    }
+
+    fn layout(&self) -> Layout {
+        (**self).layout()
     }
 }

@@ -5,7 +5,7 @@
 //! keeps the order, and leaves room. All other keys are stored as they are.
 
 use std::borrow::Cow;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 
@@ -14,6 +14,9 @@ use crate::types::NodeId;
 const RESERVED: u8 = 0xff;
 const QUORATE: u8 = 0x00;
 const MACHINE: u8 = 0x01;
+
+/// All keys of Quorate itself.
+pub const OWN_KEYS: Range<[u8; 2]> = [RESERVED, QUORATE]..[RESERVED, MACHINE];
 
 /// The beginning of the keys of [applied writes](crate::exactly_once).
 const WRITES: [u8; 3] = [RESERVED, QUORATE, b'w'];

@@ -44,7 +44,7 @@ pub const HEADER_BYTES: usize = 2 * BLOCK_BYTES;
 pub const GROUP_BLOCKS: u64 = BLOCK / 4;
 /// Length of `CURRENT` in bytes.
 pub const CURRENT_BYTES: usize = 20;
-/// The only format version so far, of `CURRENT`, of store files, and of the database in them.
+/// The format version of `CURRENT` and of store files, and the first of the database in them: see [`store_index`](crate::store_index).
 pub const FORMAT_VERSION: u16 = 1;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;

@@ -7,6 +7,10 @@ use std::ops::{AddAssign, Bound};
 use bytes::Bytes;
 
 use crate::machine::StateRef;
+use crate::value::Value;
+
+/// What [`Metered`] charges for a count, whatever its result is.
+const COUNT: Work = Work::rows(32);
 
 /// An amount of work on a state, or a limit for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +55,10 @@ impl fmt::Display for Work {
 
 /// A state that counts the [`Work`] of its readers, and looks empty once that exceeds a limit.
 ///
-/// The count depends only on the contents of the state. So `apply` can use it to refuse a command that would keep all others waiting:
+/// A value counts with its whole length, even if it is not read. [`StateRef::count`] counts as 32 rows: use it only on
+/// [counted prefixes](crate::Layout::counted).
+///
+/// The work depends only on the contents of the state. So `apply` can use it to refuse a command that would keep all others waiting:
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -123,5 +130,24 @@ impl<S: StateRef + ?Sized> StateRef for Metered<'_, S> {
             let row = |key: &Bytes, value: &Bytes| Work::row(key.len() + value.len());
             self.state.range_back(from, to, &mut |key, value| self.charge(row(key, value)) && each(key, value));
         }
+    }
+
+    fn get_value(&self, key: &[u8]) -> Option<Value> {
+        if self.is_exhausted() {
+            return None;
+        }
+        let value = self.state.get_value(key);
+        self.charge(Work::row(key.len() + value.as_ref().map_or(0, Value::len))).then_some(value)?
+    }
+
+    fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
+        if !self.is_exhausted() {
+            let row = |key: &Bytes, value: &Value| Work::row(key.len() + value.len());
+            self.state.range_values(from, to, &mut |key, value| self.charge(row(key, &value)) && each(key, value));
+        }
+    }
+
+    fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
+        if self.charge(COUNT) { self.state.count(from, to) } else { 0 }
     }
 }

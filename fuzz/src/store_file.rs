@@ -1,9 +1,10 @@
-//! The header of a store file, and `CURRENT`, which says which store file is in use.
+//! The header of a store file, `CURRENT`, which says which store file is in use, and the rows of an index.
 
 use quorate_core::store_file::{
     BLOCK_BYTES, CURRENT_BYTES, HEADER_BYTES, Header, block_at, decode_current, decode_headers, encode_current,
     group_at, group_of, runs,
 };
+use quorate_core::store_index::{Row, Usage};
 
 use super::input::Input;
 
@@ -16,6 +17,14 @@ pub fn store_file(data: &[u8]) {
     if let Ok(headers) = decode_headers(data, 7) {
         let whole = headers.newest.encode(7);
         assert!([0, HEADER_BYTES].iter().any(|at| data.get(*at..at + HEADER_BYTES) == Some(&whole[..])));
+    }
+    if let Some(row) = Row::decode(data) {
+        let mut encoded = Vec::new();
+        row.encode(&mut encoded);
+        assert_eq!(encoded, data);
+    }
+    if let Some(usage) = Usage::decode(data) {
+        assert_eq!(usage.encode(), data);
     }
     let mut input = Input(data);
     changed_headers(&mut input);

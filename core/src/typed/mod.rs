@@ -359,6 +359,18 @@ impl StateRef for ReadOnly<'_> {
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         self.0.range_back(from, to, each);
     }
+
+    fn get_value(&self, key: &[u8]) -> Option<crate::Value> {
+        self.0.get_value(key)
+    }
+
+    fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, crate::Value) -> bool) {
+        self.0.range_values(from, to, each);
+    }
+
+    fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
+        self.0.count(from, to)
+    }
 }
 
 impl StateMut for ReadOnly<'_> {

@@ -450,3 +450,19 @@ fn store_files() {
     let sums = [1, 1024, 1025].map(|n| store_file::checksum(7, n, &vec![n as u8; store_file::BLOCK_BYTES]));
     golden("store-sums-v1", &sums.map(u32::to_le_bytes).concat());
 }
+
+#[test]
+fn store_index() {
+    use quorate_core::store_index::{Extent, FileId, Row, Usage};
+
+    let file = FileId::first_of(7).next();
+    assert_eq!(file.name(), "values-7-2");
+    let tail = Extent { file, offset: 4_096, len: 300, crc: 0xdead_beef };
+    for (name, tail) in [("store-row-inline-v2", None), ("store-row-tail-v2", Some(tail))] {
+        let (row, mut bytes) = (Row { head: b"head", tail }, Vec::new());
+        row.encode(&mut bytes);
+        assert_eq!(Row::decode(&golden(name, &bytes)), Some(row));
+    }
+    let usage = Usage { index_bytes: 1_234, live_bytes: [(FileId::first_of(3), 5), (file, 300)].into() };
+    assert_eq!(Usage::decode(&golden("store-usage-v2", &usage.encode())), Some(usage));
+}

@@ -1,0 +1,42 @@
+//! The CRC-32C of a concatenation, from the CRCs of its parts. `crc32c::crc32c_combine` builds its matrices on every call, which takes longer than
+//! reading a value of several kilobytes.
+
+/// CRC-32C's polynomial. As in a CRC, the highest bit is the coefficient of x⁰.
+const POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// At `n`: x to the power of the bits in 2ⁿ bytes.
+const SHIFTS: [u32; usize::BITS as usize] = {
+    let mut shifts = [1 << (31 - 8); usize::BITS as usize];
+    let mut n = 1;
+    while n < shifts.len() {
+        shifts[n] = multiply(shifts[n - 1], shifts[n - 1]);
+        n += 1;
+    }
+    shifts
+};
+
+/// The product of two polynomials, modulo [`POLYNOMIAL`].
+const fn multiply(mut a: u32, mut b: u32) -> u32 {
+    let mut product = 0;
+    while a != 0 {
+        product ^= b * (a >> 31);
+        (a, b) = (a << 1, (b >> 1) ^ (POLYNOMIAL * (b & 1)));
+    }
+    product
+}
+
+/// The CRC of bytes with the CRC `first`, followed by `len` bytes with the CRC `second`.
+pub(crate) fn combine(mut first: u32, second: u32, mut len: usize) -> u32 {
+    while len != 0 {
+        first = multiply(SHIFTS[len.trailing_zeros() as usize], first);
+        len &= len - 1;
+    }
+    first ^ second
+}
+
+#[test]
+fn it_agrees_with_the_library() {
+    for len in [1, 2, 255, 4_096, 12_345, (1 << 31) + 7] {
+        assert_eq!(combine(0xdead_beef, 0x1234_5678, len), crc32c::crc32c_combine(0xdead_beef, 0x1234_5678, len));
+    }
+}

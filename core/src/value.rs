@@ -1,0 +1,224 @@
+//! Values that are read only when their bytes are needed.
+//!
+//! A node stores a large value in two parts: a short *head* in its index, next to the key, and the *tail* in a value file. Code that needs only the
+//! length or the head reads no tail, and a row that gets another row's tail shares it.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+
+use crate::crc;
+
+/// A byte string of the state that may still be on the disk. Cheap to clone.
+///
+/// Its methods have the same results on every replica, wherever the bytes are. Only their cost differs: see [`Layout`].
+///
+/// ```
+/// use std::collections::BTreeMap;
+///
+/// use bytes::Bytes;
+/// use quorate_core::{StateMut, StateRef};
+///
+/// let mut state = BTreeMap::from([(Bytes::from("draft"), Bytes::from("v1:a long text"))]);
+///
+/// // Moves the text to another key and gives it a new header. A node neither reads nor copies the text.
+/// let mut text = state.get_value(b"draft").unwrap();
+/// assert_eq!(text.take(), Some(*b"v1:"));
+/// state.put_value("final".into(), text.prefixed(b"v2:"));
+///
+/// assert_eq!(state[&b"final"[..]], "v2:a long text");
+/// ```
+#[derive(Clone, Default)]
+pub struct Value {
+    head: Bytes,
+    tail: Option<Arc<dyn Tail>>,
+}
+
+/// The end of a [`Value`], as a store holds it.
+#[doc(hidden)]
+pub trait Tail: Any + Send + Sync {
+    /// Its length.
+    fn size(&self) -> usize;
+    /// Its CRC-32C.
+    fn crc(&self) -> u32;
+    /// `None` if the store has failed.
+    fn read(&self) -> Option<Bytes>;
+}
+
+impl Value {
+    /// Its length in bytes.
+    pub fn len(&self) -> usize {
+        self.head.len() + self.tail.as_ref().map_or(0, |tail| tail.size())
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// All its bytes. `None` if the disk cannot be read: the node then discards the result of the `apply` or the query, and stops.
+    pub fn read(&self) -> Option<Bytes> {
+        match &self.tail {
+            None => Some(self.head.clone()),
+            Some(tail) if self.head.is_empty() => tail.read(),
+            Some(tail) => Some([&self.head[..], &tail.read()?].concat().into()),
+        }
+    }
+
+    /// Removes the first `len` bytes and returns them; `None` if it is shorter, or cannot be [read](Self::read).
+    pub fn split_to(&mut self, len: usize) -> Option<Bytes> {
+        self.load(len)?;
+        Some(self.head.split_to(len))
+    }
+
+    /// As [`split_to`](Self::split_to), into an array.
+    pub fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.load(N)?;
+        let taken = *self.head.first_chunk()?;
+        self.head.advance(N);
+        Some(taken)
+    }
+
+    /// `prefix`, followed by this value.
+    #[must_use]
+    pub fn prefixed(&self, prefix: &[u8]) -> Self {
+        Self { head: [prefix, &self.head].concat().into(), tail: self.tail.clone() }
+    }
+
+    /// Makes the head at least so long.
+    fn load(&mut self, len: usize) -> Option<()> {
+        if len > self.head.len() {
+            *self = (len <= self.len()).then(|| self.read())??.into();
+        }
+        Some(())
+    }
+
+    /// Continues a CRC-32C over all its bytes, without reading the tail.
+    pub(crate) fn crc_after(&self, before: u32) -> u32 {
+        let head = crc32c::crc32c_append(before, &self.head);
+        self.tail.as_ref().map_or(head, |tail| crc::combine(head, tail.crc(), tail.size()))
+    }
+
+    #[doc(hidden)]
+    pub fn from_parts(head: Bytes, tail: Option<Arc<dyn Tail>>) -> Self {
+        Self { head, tail }
+    }
+
+    #[doc(hidden)]
+    pub fn into_parts(self) -> (Bytes, Option<Arc<dyn Tail>>) {
+        (self.head, self.tail)
+    }
+
+    #[doc(hidden)]
+    pub fn parts(&self) -> (&Bytes, Option<&dyn Tail>) {
+        (&self.head, self.tail.as_deref())
+    }
+}
+
+impl From<Bytes> for Value {
+    fn from(head: Bytes) -> Self {
+        Self { head, tail: None }
+    }
+}
+
+/// Reads both values if they have the same length.
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.read() == other.read()
+    }
+}
+
+impl Eq for Value {}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Value({} bytes)", self.len())
+    }
+}
+
+/// How a [state machine](crate::StateMachine::layout) uses its rows. It changes what operations cost and never their results, so it may differ
+/// between replicas and between releases.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Layout {
+    /// How many bytes at the start of a large value are kept with its key. [`Value::split_to`] and [`Value::take`] get these without reading the rest.
+    pub head_len: fn(key: &[u8], value: &Bytes) -> usize,
+    /// Within each of these key prefixes, [`StateRef::count`](crate::StateRef::count) does not visit the rows that it counts. In exchange, every
+    /// put and delete there looks its key up.
+    pub counted: &'static [&'static [u8]],
+}
+
+impl Default for Layout {
+    fn default() -> Self {
+        Self { head_len: |_, _| 0, counted: &[] }
+    }
+}
+
+impl Layout {
+    /// Sets [`head_len`](Self::head_len).
+    #[must_use]
+    pub fn with_heads(self, head_len: fn(&[u8], &Bytes) -> usize) -> Self {
+        Self { head_len, ..self }
+    }
+
+    /// Sets [`counted`](Self::counted).
+    #[must_use]
+    pub fn counting(self, counted: &'static [&'static [u8]]) -> Self {
+        Self { counted, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::Digest;
+
+    struct Counting(Bytes, AtomicUsize);
+
+    impl Tail for Counting {
+        fn size(&self) -> usize {
+            self.0.len()
+        }
+
+        fn crc(&self) -> u32 {
+            crc32c::crc32c(&self.0)
+        }
+
+        fn read(&self) -> Option<Bytes> {
+            self.1.fetch_add(1, Relaxed);
+            Some(self.0.clone())
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_split_changes_no_result_and_only_bytes_of_the_tail_read_it(
+            head in vec(any::<u8>(), 0..20),
+            rest in vec(any::<u8>(), 1..600),
+            at in 0..40_usize,
+        ) {
+            let whole = Bytes::from([&head[..], &rest].concat());
+            let tail = Arc::new(Counting(rest.into(), AtomicUsize::new(0)));
+            let mut value = Value::from_parts(head.clone().into(), Some(tail.clone()));
+            let (mut of_bytes, mut of_value) = (Digest::NOTHING, Digest::NOTHING);
+            of_bytes.changed(b"key", Some(&whole));
+            of_value.put(b"key", &value);
+            prop_assert_eq!((of_value, value.prefixed(b"ab").len()), (of_bytes, 2 + whole.len()));
+            prop_assert_eq!(tail.1.load(Relaxed), 0);
+
+            let first = value.split_to(at);
+            prop_assert_eq!(first.as_deref(), whole.get(..at));
+            prop_assert_eq!(tail.1.load(Relaxed), usize::from(head.len() < at && at <= whole.len()));
+            let left = &whole[first.map_or(0, |first| first.len())..];
+            prop_assert_eq!(value.prefixed(b"ab").read(), Some([b"ab", left].concat().into()));
+            prop_assert_eq!(value.take::<8>(), left.first_chunk().copied());
+        }
+    }
+}
