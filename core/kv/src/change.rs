@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use quorate_core::StateMut;
+use quorate_core::{StateMut, Value};
 
 use crate::guard::weight;
 use crate::history::{self, Before, Change, TOMBSTONE};
@@ -22,7 +22,7 @@ pub(crate) struct Changing<'a> {
 
 /// What a put writes.
 pub(crate) struct New {
-    pub(crate) value: Bytes,
+    pub(crate) value: Value,
     /// 0: none.
     pub(crate) lease: i64,
     pub(crate) is_json: bool,
@@ -67,7 +67,7 @@ impl<'a> Changing<'a> {
         if tombstone.is_some() {
             self.state.delete(&row(TOMBSTONE, key));
         }
-        self.state.put(row(RECORD, key).into(), record.encode());
+        self.state.put_value(row(RECORD, key).into(), record.encode());
         lease::moves(self.state, key, old.as_ref().map_or(0, |old| old.lease), lease);
         let before = match (&old, tombstone) {
             (Some(old), _) => Before::Record(old.clone()),
@@ -93,7 +93,7 @@ impl<'a> Changing<'a> {
         let (row, change) = (history::change_row(self.next), change.encode());
         self.written += (row.len() + change.len()) as u64;
         Counter { revision: self.next.revision, written: self.written, added: self.added }.write(self.state);
-        self.state.put(row.to_vec().into(), change);
+        self.state.put_value(row.to_vec().into(), change);
         self.next.sub += 1;
     }
 }

@@ -110,8 +110,8 @@ pub(crate) fn excuse(state: &(impl StateRef + ?Sized), beginning: &mut Beginning
     }
     let [first, last] = [0, u32::MAX].map(|sub| change_row(Place { revision: beginning.compacted, sub }));
     beginning.guard.excused = 0;
-    state.range(Bound::Included(&first), Bound::Included(&last), &mut |_, change| {
-        beginning.guard.excused += Change::decode(change.clone()).as_ref().map_or(0, Change::weight);
+    state.range_values(Bound::Included(&first), Bound::Included(&last), &mut |_, change| {
+        beginning.guard.excused += Change::decode(change).as_ref().map_or(0, Change::weight);
         true
     });
 }
@@ -120,13 +120,13 @@ pub(crate) fn excuse(state: &(impl StateRef + ?Sized), beginning: &mut Beginning
 fn changes(state: &dyn StateMut, from: Place, end: Place, limit: Work) -> (Vec<OldChange>, bool) {
     let (mut changes, mut used, mut is_below) = (Vec::new(), Work::default(), true);
     if from < end {
-        state.range(Bound::Included(&change_row(from)), Bound::Excluded(&change_row(end)), &mut |row, value| {
-            let change = Change::decode(value.clone());
+        state.range_values(Bound::Included(&change_row(from)), Bound::Excluded(&change_row(end)), &mut |row, value| {
+            used += Work::row(value.len());
+            let change = Change::decode(value);
             let weight = change.as_ref().map_or(0, Change::weight);
             // A copy, so that the value is not kept.
             let deleted = change.filter(|change| change.deletes).map(|change| change.key.to_vec());
             changes.extend(place_of(row).map(|at| OldChange { at, weight, deleted }));
-            used += Work::row(value.len());
             is_below = used.rows < limit.rows && used.bytes < limit.bytes;
             is_below
         });

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use quorate_core::StateRef;
+use quorate_core::{StateRef, Value};
 
+use crate::Span;
 use crate::history::{Before, TOMBSTONE};
 use crate::read::after_prefix;
 use crate::record::{Record, Tombstone};
@@ -32,6 +33,12 @@ impl KeyCursor {
         Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, !with_deleted) }
     }
 
+    /// Over the keys of a range that is not a single key, and over its deleted keys.
+    pub(crate) fn of(span: &Span, expected: usize) -> Self {
+        let end = if let Span::Between(_, end) = span { Some(&end[..]) } else { None };
+        Self::new(span.first(), end, true, expected)
+    }
+
     /// The next key, and what its last change has left.
     pub(crate) fn next(&mut self, state: &(impl StateRef + ?Sized)) -> Option<(Bytes, Before)> {
         let is_deleted = match (self.records.peek(state), self.deleted.peek(state)) {
@@ -56,7 +63,7 @@ impl KeyCursor {
 /// The rows of one kind that are not passed yet. They are read some at a time, since a state has no iterators.
 struct Rows {
     kind: u8,
-    ahead: VecDeque<(Bytes, Bytes)>,
+    ahead: VecDeque<(Bytes, Value)>,
     /// The least row that is not read yet.
     from: Vec<u8>,
     end: Vec<u8>,
@@ -75,9 +82,9 @@ impl Rows {
         if self.ahead.is_empty() && !self.is_read && self.from < self.end {
             let mut bytes = 0;
             self.is_read = true;
-            state.range(Bound::Included(&self.from), Bound::Excluded(&self.end), &mut |row, value| {
-                self.ahead.push_back((row.clone(), value.clone()));
+            state.range_values(Bound::Included(&self.from), Bound::Excluded(&self.end), &mut |row, value| {
                 bytes += row.len() + value.len();
+                self.ahead.push_back((row.clone(), value));
                 self.is_read = self.ahead.len() < self.batch && bytes < Self::BATCH_BYTES_MAX;
                 self.is_read
             });

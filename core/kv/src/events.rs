@@ -68,7 +68,7 @@ pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
 /// keep its history has none. Only a store that was empty then has lost nothing: to find that out may take a pass over all keys.
 pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
     let begins = compacted(state);
-    if state.get(&change_row(Place { revision: begins, sub: 0 })).is_some() {
+    if state.get_value(&change_row(Place { revision: begins, sub: 0 })).is_some() {
         return begins;
     }
     let mut was_empty = begins <= 1;
@@ -91,8 +91,8 @@ pub fn each_change(
     if from.revision < compacted(state) {
         return Err(Refusal::Compacted);
     }
-    state.range(Bound::Included(&change_row(from)), Bound::Unbounded, &mut |row, value| {
-        let Some((at, change)) = place_of(row).zip(Change::decode(value.clone())) else { return true };
+    state.range_values(Bound::Included(&change_row(from)), Bound::Unbounded, &mut |row, value| {
+        let Some((at, change)) = place_of(row).zip(Change::decode(value)) else { return true };
         each(at, &change.key, if change.deletes { EventType::Delete } else { EventType::Put })
     });
     Ok(())
@@ -109,7 +109,7 @@ pub fn changes_of(state: &(impl StateRef + ?Sized), span: &Span, from: u64) -> V
                 _ => return true,
             };
             // The revision at which a store began to keep a history has no rows.
-            let Some(change) = state.get(&change_row(at)).and_then(Change::decode) else { return true };
+            let Some(change) = state.get_value(&change_row(at)).and_then(Change::decode) else { return true };
             changes.push(at);
             known = change.before;
         }
@@ -120,7 +120,7 @@ pub fn changes_of(state: &(impl StateRef + ?Sized), span: &Span, from: u64) -> V
 
 /// The event of a change; `None` if the history does not have it. `later` may name the next change of the same key, which makes it cheaper.
 pub fn event_at(state: &(impl StateRef + ?Sized), at: Place, later: Option<Place>, prev_kv: bool) -> Option<Event> {
-    let Change { key, deletes, before } = Change::decode(state.get(&change_row(at))?)?;
+    let Change { key, deletes, before } = Change::decode(state.get_value(&change_row(at))?)?;
     // A copy, so that the previous value is kept only for those who want it.
     let key = Bytes::copy_from_slice(&key);
     let prev_kv = match before {
@@ -140,12 +140,12 @@ pub fn event_at(state: &(impl StateRef + ?Sized), at: Place, later: Option<Place
 pub(crate) fn each_key(state: &(impl StateRef + ?Sized), span: &Span, each: &mut dyn FnMut(Before) -> bool) {
     let mut goes_on = true;
     span.scan(state, RECORD, &mut |_, now| {
-        goes_on = each(Record::decode(now.clone()).map_or(Before::Nothing, Before::Record));
+        goes_on = each(Record::decode(now).map_or(Before::Nothing, Before::Record));
         goes_on
     });
     if goes_on {
         span.scan(state, TOMBSTONE, &mut |_, now| {
-            each(Tombstone::decode(now.clone()).map_or(Before::Nothing, Before::Deleted))
+            each(Tombstone::decode(now).map_or(Before::Nothing, Before::Deleted))
         });
     }
 }

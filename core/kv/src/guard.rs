@@ -133,6 +133,6 @@ impl Guard {
 }
 
 /// What a value counts against the quota: with its key, and about what its rows need besides.
-pub(crate) fn weight(key: &[u8], value: &[u8]) -> u64 {
+pub(crate) fn weight(key: &[u8], value: &quorate_core::Value) -> u64 {
     (key.len() + value.len()) as u64 + 64
 }

@@ -10,9 +10,9 @@
 //! This order costs no random write: the new rows are always the last ones, and compaction removes the first ones. No row of the store comes after
 //! them, because a B-tree fills its pages only if it grows at its very end; elsewhere they would stay half empty.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 
-use quorate_core::StateRef;
+use quorate_core::{StateRef, Value};
 
 use crate::guard::weight;
 use crate::record::{Place, Record, Tombstone};
@@ -47,31 +47,32 @@ impl Change {
         if let Before::Record(record) = &self.before { weight(&self.key, &record.value) } else { 0 }
     }
 
-    pub(crate) fn encode(&self) -> Bytes {
+    /// The row shares the value that was replaced.
+    pub(crate) fn encode(&self) -> Value {
         let (kind, before_len) = match &self.before {
             Before::Nothing => (0, 0),
             Before::Deleted(tombstone) => (1, tombstone.encoded_len()),
-            Before::Record(record) => (if self.deletes { 3 } else { 2 }, record.encoded_len()),
+            Before::Record(record) => (if self.deletes { 3 } else { 2 }, record.header_len()),
         };
-        let mut bytes = BytesMut::with_capacity(5 + self.key.len() + before_len);
+        let mut bytes = Vec::with_capacity(5 + self.key.len() + before_len);
         bytes.put_u8(kind);
         bytes.put_u32_le(self.key.len() as u32);
         bytes.put_slice(&self.key);
         match &self.before {
             Before::Nothing => {}
             Before::Deleted(tombstone) => tombstone.append_to(&mut bytes),
-            Before::Record(record) => record.append_to(&mut bytes),
+            Before::Record(record) => {
+                record.append_header(&mut bytes);
+                return record.value.prefixed(&bytes);
+            }
         }
-        bytes.freeze()
+        Bytes::from(bytes).into()
     }
 
-    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
-        let kind = bytes.try_get_u8().ok()?;
-        let key_len = bytes.try_get_u32_le().ok()? as usize;
-        if bytes.len() < key_len {
-            return None;
-        }
-        let key = bytes.split_to(key_len);
+    pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
+        let [kind] = bytes.take()?;
+        let key_len = u32::from_le_bytes(bytes.take()?) as usize;
+        let key = bytes.split_to(key_len)?;
         let before = match kind {
             0 => Before::Nothing,
             1 => Before::Deleted(Tombstone::decode(bytes)?),
@@ -99,12 +100,12 @@ pub(crate) fn place_of(row: &[u8]) -> Option<Place> {
 
 /// The record of a key, now.
 pub(crate) fn current(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
-    Record::decode(state.get(&row(RECORD, key))?)
+    Record::decode(state.get_value(&row(RECORD, key))?)
 }
 
 /// The tombstone of a key that was deleted.
 pub(crate) fn tombstone(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Tombstone> {
-    Tombstone::decode(state.get(&row(TOMBSTONE, key))?)
+    Tombstone::decode(state.get_value(&row(TOMBSTONE, key))?)
 }
 
 /// What the last change of a key has left.
@@ -115,7 +116,7 @@ pub(crate) fn latest(state: &(impl StateRef + ?Sized), key: &[u8]) -> Before {
 
 /// What a change replaced. Every change after a revision that can be read has its row.
 pub(crate) fn replaced_at(state: &(impl StateRef + ?Sized), at: Place) -> Before {
-    state.get(&change_row(at)).and_then(Change::decode).map_or(Before::Nothing, |change| change.before)
+    state.get_value(&change_row(at)).and_then(Change::decode).map_or(Before::Nothing, |change| change.before)
 }
 
 /// What the last change of a key up to a revision has left, from what it has now. The store must be readable at that revision.

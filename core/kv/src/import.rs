@@ -90,9 +90,10 @@ impl Import {
             lease: kv.lease,
             is_json: false,
             trail: Trail::short(version),
-            value: kv.value.clone(),
+            value: kv.value.clone().into(),
         };
-        let mut rows = BTreeMap::from([(Bytes::from(row(RECORD, &kv.key)), record.encode())]);
+        let mut rows = BTreeMap::new();
+        quorate_core::StateMut::put_value(&mut rows, row(RECORD, &kv.key).into(), record.encode());
         lease::moves(&mut rows, &kv.key, 0, kv.lease);
         Ok(rows)
     }

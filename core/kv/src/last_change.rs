@@ -23,7 +23,7 @@ pub fn last_change(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<LastC
 
 /// The lease whose end may be what made a revision: that of the key which it deleted first. `None` if the history does not have the revision.
 pub fn lease_deleted_at(state: &(impl StateRef + ?Sized), revision: u64) -> Option<i64> {
-    match Change::decode(state.get(&change_row(Place { revision, sub: 0 }))?)? {
+    match Change::decode(state.get_value(&change_row(Place { revision, sub: 0 }))?)? {
         Change { deletes: true, before: Before::Record(record), .. } if record.lease != 0 => Some(record.lease),
         _ => None,
     }

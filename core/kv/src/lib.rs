@@ -61,6 +61,7 @@ mod command;
 mod compaction;
 mod condition;
 mod contents;
+mod count;
 mod cursor;
 mod document;
 mod events;
@@ -71,12 +72,14 @@ mod import;
 #[doc(hidden)]
 pub mod json;
 mod last_change;
+mod layout;
 mod lease;
 mod listing;
 mod once;
 mod past;
 mod put;
 mod range;
+mod range_stream;
 mod read;
 mod record;
 mod refusal;
@@ -103,6 +106,7 @@ pub use budget::txn_work;
 pub use command::{Command, Malformed, Outcome, Response};
 pub use condition::Condition;
 pub use contents::Contents;
+pub use count::Remaining;
 pub use document::{DEPTH_MAX, Document, NotJson};
 pub use events::{Events, changes_of, compacted, each_change, event_at, events, events_in, first_event_revision};
 pub use guard::Settings;
@@ -111,9 +115,10 @@ pub use last_change::{LastChange, last_change, lease_deleted_at};
 pub use lease::{Lease, TTL_S_MAX, TTL_S_MIN, attached, each_attached, each_lease, lease, leases};
 pub use listing::{Listed, Listing};
 pub use once::{Kept, Once, Reply};
-pub use past::{Stored, Versions, stored, versions};
+pub use past::{Stored, Versions, stored, value_len, versions};
 pub use put::Put;
-pub use range::{Reserve, range, range_within};
+pub use range::{Reserve, range, range_page, range_within};
+pub use range_stream::RangeStream;
 pub use read::{KeyValue, Page, Scan, get, list};
 pub use record::Place;
 pub use refusal::Refusal;
@@ -128,7 +133,7 @@ pub use txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_within};
 use beginning::Beginning;
 use change::{Changing, New};
 use compaction::Step;
-use quorate_core::{Context, StateMachine, StateMut, StateRef};
+use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef, Value};
 use record::{Record, Trail};
 use retention::limit_history;
 use rows::Counter;
@@ -179,6 +184,10 @@ impl StateMachine for Kv {
 
     fn version(&self) -> u32 {
         BOUNDED
+    }
+
+    fn layout(&self) -> Layout {
+        layout::layout()
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
@@ -249,14 +258,14 @@ fn run(command: Command, current: Counter, keeps_history: bool, state: &mut dyn 
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
         return Response::invalid(current.revision, "the key is empty or too long");
     }
-    let old = get(state, key);
-    let mod_revision = old.as_ref().map(|kv| kv.mod_revision);
+    let old = history::current(state, key);
+    let mod_revision = old.as_ref().map(|old| old.at.revision);
     if command.condition().is_some_and(|condition| !condition.holds(mod_revision)) {
         return Response { revision: current.revision, outcome: Outcome::Missed { mod_revision } };
     }
     match command {
         Command::Put { key, document, .. } => {
-            let new = New { value: document.into_bytes(), lease: 0, is_json: true };
+            let new = New { value: document.into_bytes().into(), lease: 0, is_json: true };
             let record = match keeps_history {
                 false => put_without_history(state, &key, current.revision + 1, old.as_ref(), new.value),
                 true => Changing::new(state, current).put(&key, new).0,
@@ -283,13 +292,13 @@ fn put_without_history(
     state: &mut dyn StateMut,
     key: &[u8],
     revision: u64,
-    old: Option<&KeyValue>,
-    value: Bytes,
+    old: Option<&Record>,
+    value: Value,
 ) -> Record {
-    let (create_revision, version) = old.map_or((revision, 1), |kv| (kv.create_revision, kv.version + 1));
+    let (create_revision, version) = old.map_or((revision, 1), |old| (old.create_revision, old.version + 1));
     let (at, trail) = (Place { revision, sub: 0 }, Trail::short(version));
     let record = Record { create_revision, at, version, lease: 0, is_json: true, trail, value };
-    state.put(rows::row(rows::RECORD, key).into(), record.encode());
+    state.put_value(rows::row(rows::RECORD, key).into(), record.encode());
     Counter { revision, ..Counter::default() }.write(state);
     record
 }

@@ -65,9 +65,9 @@ impl Listing {
                 bytes += group.len();
                 page.groups.push(last.insert(group).clone());
             } else {
-                let value = if self.keys_only { Bytes::new() } else { record.value.clone() };
-                bytes += key.len() + value.len() + NUMBERS_BYTES;
-                page.kvs.push(KeyValue { value, ..record.shown(last.insert(key).clone()) });
+                let record = if self.keys_only { record.without_value() } else { record };
+                bytes += key.len() + record.value.len() + NUMBERS_BYTES;
+                page.kvs.push(record.shown(last.insert(key).clone()));
             }
         }
         Ok(page)

@@ -31,6 +31,11 @@ pub fn stored(state: &(impl StateRef + ?Sized), key: &Bytes, revision: Option<u6
     Ok(record.map(|record| Stored { is_document: record.is_json, kv: record.shown(key.clone()) }))
 }
 
+/// The length of a key's current value. It does not read the value.
+pub fn value_len(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<usize> {
+    history::current(state, key).map(|record| record.value.len())
+}
+
 /// Changes of one key, the newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions {

@@ -44,7 +44,7 @@ impl Put {
         } else if lease != 0 && lease::lease(state, lease).is_none() {
             return Err(Refusal::LeaseNotFound);
         }
-        let (record, _) = Changing::new(state, current).put(&key, New { value, lease, is_json: false });
+        let (record, _) = Changing::new(state, current).put(&key, New { value: value.into(), lease, is_json: false });
         Ok(Ok((record.create_revision, record.version)))
     }
 }

@@ -8,14 +8,17 @@ use quorate_core::StateRef;
 
 use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use crate::beginning::compacted;
+use crate::count::{Remaining, count};
 use crate::cursor::KeyCursor;
-use crate::history::{Before, back_to, latest};
+use crate::history::{back_to, latest};
 use crate::record::Record;
 use crate::rows::{self, RECORD};
 use crate::{Refusal, Span};
 
 /// What a key in a response takes in memory beside its bytes and those of its value.
 const KV_BYTES: usize = 160;
+/// So many keys are read before it is known whether the memory for a response is granted.
+const KEYS_AT_FIRST: usize = 64;
 
 /// Is asked before a read holds more memory, with the bytes that it would hold in all. If it returns `false`, the read ends.
 pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
@@ -37,11 +40,36 @@ pub fn range_within(
     request: &RangeRequest,
     reserve: Reserve<'_>,
 ) -> Result<RangeResponse, Refusal> {
+    range_page(state, request, None, reserve)
+}
+
+/// As [`range_within`], for a page of a list. With what an earlier page has left, its count costs nothing, however much was written since the
+/// revision of the list.
+///
+/// # Errors
+/// As [`range_within`].
+pub fn range_page(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+    earlier: Option<&Remaining>,
+    reserve: Reserve<'_>,
+) -> Result<RangeResponse, Refusal> {
+    find(state, request, earlier, usize::MAX, reserve).map(|(response, _)| response)
+}
+
+/// Also returns whether the keys have reached `bytes_max` before the limit, and more follow. The response then has neither `more` nor its count.
+pub(crate) fn find(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+    earlier: Option<&Remaining>,
+    bytes_max: usize,
+    reserve: Reserve<'_>,
+) -> Result<(RangeResponse, bool), Refusal> {
     request.check()?;
     let current = rows::revision(state);
     check_revision(state, current, request.revision)?;
     let at = u64::try_from(request.revision).ok().filter(|revision| *revision > 0 && *revision < current);
-    let mut found = Found::new(request, reserve);
+    let mut found = Found::new(request, bytes_max, reserve);
     let span = request.span();
     match (span.one(), at) {
         // A single key is looked up, which is cheaper than a range.
@@ -51,10 +79,16 @@ pub fn range_within(
         (Some(key), Some(at)) => {
             back_to(state, at, latest(state, key)).into_iter().for_each(|then| found.add(key.clone(), then))
         }
+        (None, _) if request.count_only => found.cut = Some(Cut::Uncounted),
         (None, None) => find_now(state, &span, &mut found),
         (None, Some(at)) => find_at(state, &span, at, &mut found),
     }
-    found.response(current)
+    if found.cut == Some(Cut::Uncounted) {
+        let known = earlier.filter(|earlier| earlier.serves(request)).map(|earlier| earlier.count(state, request, at));
+        found.count = known.unwrap_or_else(|| count(state, &span, at)).cast_signed();
+    }
+    let is_full = found.cut == Some(Cut::Full);
+    Ok((found.response(current)?, is_full))
 }
 
 /// The memory that the keys of a response take.
@@ -87,7 +121,7 @@ pub(crate) fn each_now(state: &(impl StateRef + ?Sized), span: &Span, each: &mut
     match span.one() {
         Some(key) => drop(crate::history::current(state, key).map(|record| each(key.clone(), record))),
         None => span.scan(state, RECORD, &mut |row, value| {
-            Record::decode(value.clone()).is_none_or(|record| each(row.slice(1..), record))
+            Record::decode(value).is_none_or(|record| each(row.slice(1..), record))
         }),
     }
 }
@@ -109,27 +143,20 @@ pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest
 
 /// Finds the keys that are there now, in their order.
 fn find_now(state: &(impl StateRef + ?Sized), span: &Span, found: &mut Found<'_>) {
-    span.scan(state, RECORD, &mut |row, value| {
-        if found.only_counts() {
-            // What a key has does not matter: a list of many pages counts all keys for each of them.
-            found.count += 1;
-        } else if let Some(record) = Record::decode(value.clone()) {
-            found.add(row.slice(1..), record);
-        }
-        found.fits
+    each_now(state, span, &mut |key, record| {
+        found.add(key, record);
+        found.goes_on()
     });
 }
 
 /// Finds the keys that were there at a revision, in their order.
 fn find_at(state: &(impl StateRef + ?Sized), span: &Span, revision: u64, found: &mut Found<'_>) {
-    let end = if let Span::Between(_, end) = span { Some(&end[..]) } else { None };
-    let mut keys = KeyCursor::new(span.first(), end, true, 64);
-    while found.fits
+    let mut keys = KeyCursor::of(span, found.limit.saturating_add(1).min(KEYS_AT_FIRST));
+    while found.goes_on()
         && let Some((key, now)) = keys.next(state)
     {
-        match now {
-            Before::Record(now) if found.only_counts() && now.create_revision <= revision => found.count += 1,
-            now => back_to(state, revision, now).into_iter().for_each(|record| found.add(key.clone(), record)),
+        if let Some(record) = back_to(state, revision, now) {
+            found.add(key, record);
         }
     }
 }
@@ -147,29 +174,51 @@ fn sort_of(request: &RangeRequest) -> Option<(SortTarget, SortOrder)> {
     }
 }
 
-/// What was found for a request so far.
+/// Why the rest of a range is not visited.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cut {
+    /// Only the number of its keys is still needed.
+    Uncounted,
+    /// It belongs to the next chunk.
+    Full,
+}
+
+/// What was found for a request so far. Values are read at the end, and only those of the response.
 struct Found<'a> {
     request: &'a RangeRequest,
     limit: usize,
     sort: Option<(SortTarget, SortOrder)>,
     count: i64,
     more: bool,
-    kvs: Vec<KeyValue>,
-    /// The memory of `kvs`, and whether `reserve` has allowed it.
+    cut: Option<Cut>,
+    bytes_max: usize,
+    records: Vec<(Bytes, Record)>,
+    /// The memory of `records` with their values, and whether `reserve` has allowed it.
     bytes: usize,
     fits: bool,
     reserve: Reserve<'a>,
 }
 
 impl<'a> Found<'a> {
-    fn new(request: &'a RangeRequest, reserve: Reserve<'a>) -> Self {
-        let (limit, sort) = (limit_of(request), sort_of(request));
-        Self { request, limit, sort, count: 0, more: false, kvs: Vec::new(), bytes: 0, fits: true, reserve }
+    fn new(request: &'a RangeRequest, bytes_max: usize, reserve: Reserve<'a>) -> Self {
+        let (limit, sort, records) = (limit_of(request), sort_of(request), Vec::new());
+        Self {
+            request,
+            limit,
+            sort,
+            count: 0,
+            more: false,
+            cut: None,
+            bytes_max,
+            records,
+            bytes: 0,
+            fits: true,
+            reserve,
+        }
     }
 
-    /// Whether it does not matter any more what the keys have.
-    fn only_counts(&self) -> bool {
-        self.request.count_only || (self.more && self.sort.is_none())
+    fn goes_on(&self) -> bool {
+        self.fits && self.cut.is_none()
     }
 
     fn add(&mut self, key: Bytes, mut record: Record) {
@@ -179,60 +228,72 @@ impl<'a> Found<'a> {
             let revision = revision.cast_signed();
             (min <= 0 || revision >= min) && (max <= 0 || revision <= max)
         };
-        if self.only_counts()
+        if request.count_only
             || !is_within(record.at.revision, request.min_mod_revision, request.max_mod_revision)
             || !is_within(record.create_revision, request.min_create_revision, request.max_create_revision)
         {
             return;
         }
-        if self.sort.is_none() && self.kvs.len() >= self.limit {
-            self.more = true;
+        if self.sort.is_none() && self.records.len() >= self.limit {
+            (self.more, self.cut) = (true, Some(Cut::Uncounted));
             return;
         }
-        if self.kvs.len() >= self.limit.saturating_mul(2) {
+        if self.bytes >= self.bytes_max.max(1) {
+            self.cut = Some(Cut::Full);
+            return;
+        }
+        if self.records.len() >= self.limit.saturating_mul(2) {
             self.keep_first();
         }
-        if request.keys_only && !matches!(self.sort, Some((SortTarget::Value, _))) {
-            record.value = Bytes::new();
+        if matches!(self.sort, Some((SortTarget::Value, _))) {
+            record.value = record.read_value().into();
+        } else if request.keys_only {
+            record = record.without_value();
         }
-        let kv = record.shown(key);
-        self.bytes += memory_of(&kv);
+        let found = (key, record);
+        self.bytes += memory_for(&found);
         self.fits = (self.reserve)(self.bytes);
-        self.kvs.push(kv);
+        self.records.push(found);
     }
 
     /// Sorts the keys, and drops those beyond the limit.
     fn keep_first(&mut self) {
         let Some((target, order)) = self.sort else { return };
         // Stable: equal ones stay in the order of their keys.
-        self.kvs.sort_by(|a, b| {
+        self.records.sort_by(|a, b| {
             let ordering = compare(target, a, b);
             if order == SortOrder::Descend { ordering.reverse() } else { ordering }
         });
-        if self.kvs.len() > self.limit {
+        if self.records.len() > self.limit {
             self.more = true;
-            self.bytes -= self.kvs.drain(self.limit..).map(|kv| memory_of(&kv)).sum::<usize>();
+            self.bytes -= self.records.drain(self.limit..).map(|found| memory_for(&found)).sum::<usize>();
         }
     }
 
     fn response(mut self, revision: u64) -> Result<RangeResponse, Refusal> {
-        if !self.fits {
+        // Once more: a caller that has given up on this attempt saves the reading of the values.
+        if !self.fits || !(self.reserve)(self.bytes) {
             return Err(Refusal::TooLarge);
         }
         self.keep_first();
-        if self.request.keys_only {
-            self.kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
-        }
-        Ok(RangeResponse { header: ResponseHeader::at(revision), kvs: self.kvs, more: self.more, count: self.count })
+        let keys_only = self.request.keys_only;
+        let shown = |(key, record): (_, Record)| if keys_only { record.without_value() } else { record }.shown(key);
+        let kvs = self.records.into_iter().map(shown).collect();
+        Ok(RangeResponse { header: ResponseHeader::at(revision), kvs, more: self.more, count: self.count })
     }
 }
 
-fn compare(target: SortTarget, a: &KeyValue, b: &KeyValue) -> Ordering {
+/// As [`memory_of`], before the value is read.
+fn memory_for((key, record): &(Bytes, Record)) -> usize {
+    KV_BYTES + key.len() + record.value.len()
+}
+
+fn compare(target: SortTarget, (a_key, a): &(Bytes, Record), (b_key, b): &(Bytes, Record)) -> Ordering {
     match target {
-        SortTarget::Key => a.key.cmp(&b.key),
+        SortTarget::Key => a_key.cmp(b_key),
         SortTarget::Version => a.version.cmp(&b.version),
         SortTarget::Create => a.create_revision.cmp(&b.create_revision),
-        SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
-        SortTarget::Value => a.value.cmp(&b.value),
+        SortTarget::Mod => a.at.revision.cmp(&b.at.revision),
+        SortTarget::Value => a.read_value().cmp(&b.read_value()),
     }
 }

@@ -51,7 +51,7 @@ pub struct Page {
 
 /// The value at `key`, if there is one.
 pub fn get(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<KeyValue> {
-    let record = state.get(&row(RECORD, key))?;
+    let record = state.get_value(&row(RECORD, key))?;
     decode(Bytes::copy_from_slice(key), record)
 }
 
@@ -68,13 +68,13 @@ pub fn list(state: &(impl StateRef + ?Sized), scan: Scan<'_>) -> Page {
     };
     let mut page = Page::default();
     let mut bytes = 0;
-    state.range(from, Bound::Excluded(&end), &mut |key, record| {
+    state.range_values(from, Bound::Excluded(&end), &mut |key, record| {
         if page.items.len() >= scan.items_max || bytes > scan.bytes_max {
             page.more = true;
             return false;
         }
         bytes += key.len() + record.len();
-        page.items.extend(decode(key.slice(1..), record.clone()));
+        page.items.extend(decode(key.slice(1..), record));
         true
     });
     page
@@ -89,14 +89,15 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// A value that was written as any bytes, and is no JSON document, becomes one: `{"base64": "…"}`.
-fn document(Record { value, is_json, .. }: Record) -> Bytes {
-    let is_document = is_json || Document::parse(&value).is_ok_and(|document| document.into_bytes() == value);
+fn document(record: &Record) -> Bytes {
+    let value = record.read_value();
+    let is_document = record.is_json || Document::parse(&value).is_ok_and(|document| document.into_bytes() == value);
     if is_document { value } else { format!(r#"{{"base64":"{}"}}"#, STANDARD.encode(&value)).into() }
 }
 
 /// `None` for a record that this program does not know: it never wrote such a one.
-fn decode(key: Bytes, record: Bytes) -> Option<KeyValue> {
+fn decode(key: Bytes, record: quorate_core::Value) -> Option<KeyValue> {
     let record = Record::decode(record)?;
     let (create_revision, mod_revision, version) = (record.create_revision, record.at.revision, record.version);
-    Some(KeyValue { key, value: document(record), create_revision, mod_revision, version })
+    Some(KeyValue { key, value: document(&record), create_revision, mod_revision, version })
 }

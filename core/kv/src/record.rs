@@ -9,7 +9,8 @@
 //! All integers are little-endian. A JSON document that is alone in its revision, without a lease and with a short history, has no flags. So
 //! its record has the same bytes as in programs that knew none.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
+use quorate_core::Value;
 
 use crate::api::KeyValue;
 
@@ -89,7 +90,7 @@ impl Trail {
         size_of::<u64>() + 1 + self.levels() * PLACE_BYTES
     }
 
-    fn encode(&self, to: &mut BytesMut) {
+    fn encode(&self, to: &mut Vec<u8>) {
         let levels = self.levels();
         to.put_u64_le(self.changes);
         to.put_u8(levels as u8);
@@ -99,9 +100,9 @@ impl Trail {
         }
     }
 
-    fn decode(from: &mut Bytes) -> Option<Self> {
-        let mut trail = Self { changes: from.try_get_u64_le().ok()?, back: [None; 3] };
-        let levels = from.try_get_u8().ok()?;
+    fn decode(from: &mut Value) -> Option<Self> {
+        let mut trail = Self { changes: u64::from_le_bytes(from.take()?), back: [None; 3] };
+        let [levels] = from.take()?;
         for back in trail.back.get_mut(..levels.into())? {
             *back = Some(decode_place(from)?);
         }
@@ -109,8 +110,8 @@ impl Trail {
     }
 }
 
-fn decode_place(from: &mut Bytes) -> Option<Place> {
-    Some(Place { revision: from.try_get_u64_le().ok()?, sub: from.try_get_u32_le().ok()? })
+fn decode_place(from: &mut Value) -> Option<Place> {
+    Some(Place { revision: u64::from_le_bytes(from.take()?), sub: u32::from_le_bytes(from.take()?) })
 }
 
 /// A key that is there.
@@ -125,14 +126,14 @@ pub(crate) struct Record {
     /// Whether the value was checked to be a JSON document.
     pub(crate) is_json: bool,
     pub(crate) trail: Trail,
-    pub(crate) value: Bytes,
+    pub(crate) value: Value,
 }
 
 impl Record {
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::with_capacity(self.encoded_len());
-        self.append_to(&mut bytes);
-        bytes.freeze()
+    pub(crate) fn encode(&self) -> Value {
+        let mut header = Vec::with_capacity(self.header_len());
+        self.append_header(&mut header);
+        self.value.prefixed(&header)
     }
 
     /// A trail that leads nowhere, and counts what the version counts, says nothing.
@@ -140,14 +141,15 @@ impl Record {
         self.trail != Trail::short(self.version)
     }
 
-    pub(crate) fn encoded_len(&self) -> usize {
+    /// The length of all that comes before the value.
+    pub(crate) fn header_len(&self) -> usize {
         let lease = if self.lease != 0 { size_of::<i64>() } else { 0 };
         let sub = if self.at.sub != 0 { size_of::<u32>() } else { 0 };
         let trail = if self.has_trail() { self.trail.encoded_len() } else { 0 };
-        3 * size_of::<u64>() + lease + sub + trail + self.value.len()
+        3 * size_of::<u64>() + lease + sub + trail
     }
 
-    pub(crate) fn append_to(&self, bytes: &mut BytesMut) {
+    pub(crate) fn append_header(&self, bytes: &mut Vec<u8>) {
         let has_trail = self.has_trail();
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(self.lease != 0, LEASE)
@@ -166,19 +168,18 @@ impl Record {
         if has_trail {
             self.trail.encode(bytes);
         }
-        bytes.put_slice(&self.value);
     }
 
     /// `None` if these bytes are no record that this program knows.
-    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
-        let (create_revision, revision) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?);
-        let third = bytes.try_get_u64_le().ok()?;
+    pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
+        let mut word = || bytes.take().map(u64::from_le_bytes);
+        let (create_revision, revision, third) = (word()?, word()?, word()?);
         let (version, flags) = (third & VERSION_MAX, (third >> FLAGS_SHIFT) as u8);
         if flags & !(LEASE | BYTES | PLACE | TRAIL) != 0 {
             return None;
         }
-        let lease = if flags & LEASE != 0 { bytes.try_get_i64_le().ok()? } else { 0 };
-        let sub = if flags & PLACE != 0 { bytes.try_get_u32_le().ok()? } else { 0 };
+        let lease = if flags & LEASE != 0 { i64::from_le_bytes(bytes.take()?) } else { 0 };
+        let sub = if flags & PLACE != 0 { u32::from_le_bytes(bytes.take()?) } else { 0 };
         let trail = match flags & TRAIL {
             0 => Trail::short(version),
             _ => Trail::decode(&mut bytes)?,
@@ -187,14 +188,23 @@ impl Record {
         Some(Self { create_revision, at, version, lease, is_json, trail, value: bytes })
     }
 
-    /// What clients see of it.
+    /// Reads its value. If the disk fails, the node discards whatever is made of the result.
+    pub(crate) fn read_value(&self) -> Bytes {
+        self.value.read().unwrap_or_default()
+    }
+
+    pub(crate) fn without_value(self) -> Self {
+        Self { value: Value::default(), ..self }
+    }
+
+    /// What clients see of it. This reads the value.
     pub(crate) fn shown(self, key: Bytes) -> KeyValue {
         KeyValue {
             key,
             create_revision: self.create_revision.cast_signed(),
             mod_revision: self.at.revision.cast_signed(),
             version: self.version.cast_signed(),
-            value: self.value,
+            value: self.read_value(),
             lease: self.lease,
         }
     }
@@ -210,23 +220,23 @@ pub(crate) struct Tombstone {
 
 impl Tombstone {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::with_capacity(self.encoded_len());
+        let mut bytes = Vec::with_capacity(self.encoded_len());
         self.append_to(&mut bytes);
-        bytes.freeze()
+        bytes.into()
     }
 
     pub(crate) fn encoded_len(&self) -> usize {
         PLACE_BYTES + self.trail.encoded_len()
     }
 
-    pub(crate) fn append_to(&self, bytes: &mut BytesMut) {
+    pub(crate) fn append_to(&self, bytes: &mut Vec<u8>) {
         bytes.put_u64_le(self.at.revision);
         bytes.put_u32_le(self.at.sub);
         self.trail.encode(bytes);
     }
 
     /// `None` if these bytes are no tombstone.
-    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
+    pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
         Some(Self { at: decode_place(&mut bytes)?, trail: Trail::decode(&mut bytes)? })
     }
 }
@@ -255,17 +265,17 @@ mod tests {
             (lease, is_json, trail) in (any::<i64>(), any::<bool>(), trail()),
             value in prop::collection::vec(any::<u8>(), 0..40),
         ) {
-            let record = Record { create_revision, at, version, lease, is_json, trail, value: value.into() };
-            prop_assert_eq!(record.encode().len(), record.encoded_len());
+            let record = Record { create_revision, at, version, lease, is_json, trail, value: Bytes::from(value).into() };
+            prop_assert_eq!(record.encode().len(), record.header_len() + record.value.len());
             prop_assert_eq!(Record::decode(record.encode()), Some(record));
             let tombstone = Tombstone { at, trail };
             prop_assert_eq!(tombstone.encode().len(), tombstone.encoded_len());
-            prop_assert_eq!(Tombstone::decode(tombstone.encode()), Some(tombstone));
+            prop_assert_eq!(Tombstone::decode(tombstone.encode().into()), Some(tombstone));
         }
 
         #[test]
         fn decoding_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
-            let bytes = Bytes::from(bytes);
+            let bytes = Value::from(Bytes::from(bytes));
             let _ = (Record::decode(bytes.clone()), Tombstone::decode(bytes));
         }
     }

@@ -42,9 +42,9 @@ pub struct Shares {
 pub fn shares(state: &(impl StateRef + ?Sized), prefix: &[u8], earlier: u64, prefixes_max: usize) -> Shares {
     let mut tally = Tally { prefix, prefixes_max, shares: BTreeMap::new(), others: None };
     let (first, is_exact) = (row(RECORD, prefix), keeps_history(state));
-    state.range(Included(&first), Unbounded, &mut |row, value| {
+    state.range_values(Included(&first), Unbounded, &mut |row, value| {
         let is_below = row.starts_with(&first);
-        if is_below && let Some(record) = Record::decode(value.clone()) {
+        if is_below && let Some(record) = Record::decode(value) {
             let (key, bytes) = (&row[1..], weight(&row[1..], &record.value));
             let is_new = earlier < if is_exact { record.at.revision } else { record.create_revision };
             let growth_bytes = if is_new { bytes.cast_signed() } else { 0 };
@@ -52,9 +52,8 @@ pub fn shares(state: &(impl StateRef + ?Sized), prefix: &[u8], earlier: u64, pre
         }
         is_below
     });
-    state.range(Included(&[CHANGE]), Unbounded, &mut |row, value| {
-        if let Some((at, Change { key, before: Before::Record(old), .. })) =
-            place_of(row).zip(Change::decode(value.clone()))
+    state.range_values(Included(&[CHANGE]), Unbounded, &mut |row, value| {
+        if let Some((at, Change { key, before: Before::Record(old), .. })) = place_of(row).zip(Change::decode(value))
             && key.starts_with(prefix)
         {
             let history_bytes = weight(&key, &old.value);

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use quorate_core::StateRef;
+use quorate_core::{StateRef, Value};
 
 /// A range of keys, as etcd writes it: a first key, and an end that is not part of it.
 ///
@@ -58,14 +58,9 @@ impl Span {
     }
 
     /// Calls `each` for the rows of a kind that have these keys, until it returns `false`.
-    pub(crate) fn scan(
-        &self,
-        state: &(impl StateRef + ?Sized),
-        kind: u8,
-        each: &mut dyn FnMut(&Bytes, &Bytes) -> bool,
-    ) {
+    pub(crate) fn scan(&self, state: &(impl StateRef + ?Sized), kind: u8, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
         if let Some((from, to)) = self.rows(kind) {
-            state.range(Bound::Included(&from), to.as_ref().map(Vec::as_slice), each);
+            state.range_values(Bound::Included(&from), to.as_ref().map(Vec::as_slice), each);
         }
     }
 

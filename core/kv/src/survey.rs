@@ -121,8 +121,8 @@ fn each_value(state: &(impl StateRef + ?Sized), from: u64, each: &mut dyn FnMut(
         true
     });
     let first = change_row(Place { revision: from, sub: 0 });
-    state.range(Bound::Included(&first), Bound::Unbounded, &mut |row, change| {
-        if let Some(Change { key, before: Before::Record(record), .. }) = Change::decode(change.clone()) {
+    state.range_values(Bound::Included(&first), Bound::Unbounded, &mut |row, change| {
+        if let Some(Change { key, before: Before::Record(record), .. }) = Change::decode(change) {
             each(key, record, place_of(row).map(|at| at.revision));
         }
         true

@@ -124,7 +124,7 @@ fn read(
 /// One range may be as large as in a request of its own. Those before the last may hold `held_max` bytes: a short request could otherwise
 /// ask for the same keys a hundred times.
 fn read_ranges(
-    state: &impl StateRef,
+    state: &Metered<'_, impl StateRef + ?Sized>,
     way: &Way<'_>,
     mut bytes_left: Option<usize>,
     held_max: u64,
@@ -143,6 +143,8 @@ fn read_ranges(
             *left = left.checked_sub(bytes).ok_or(Refusal::TooLarge)?;
         }
         let found = range_within(state, request, &mut |bytes| reserve(held + bytes))?;
+        // A node that is not converted yet visits the keys that it counts.
+        state.charge(Work::rows(found.count.unsigned_abs().saturating_sub(found.kvs.len() as u64)));
         held += found.kvs.iter().map(memory_of).sum::<usize>();
         responses.push(Response::Range(found).into());
     }
@@ -218,7 +220,7 @@ fn carry_out_one(
         Request::Put(put) => {
             let old =
                 if put.ignore_value || put.ignore_lease { history::current(changing.state(), &put.key) } else { None };
-            let mut new = New { value: put.value.clone(), lease: put.lease, is_json: false };
+            let mut new = New { value: put.value.clone().into(), lease: put.lease, is_json: false };
             if let Some(old) = old {
                 if put.ignore_value {
                     (new.value, new.is_json) = (old.value, old.is_json);

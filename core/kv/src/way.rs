@@ -52,8 +52,8 @@ fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
             // Whatever the result is to be: a key that is not there has no value to compare.
             let Some(record) = record else { return false };
             match operand {
-                Some(Operand::Value(value)) => record.value.cmp(value),
-                _ => record.value[..].cmp(&[]),
+                Some(Operand::Value(value)) => record.read_value().cmp(value),
+                _ => record.value.len().cmp(&0),
             }
         }
         (CompareTarget::Version, operand) => number(|record| record.version).cmp(&match operand {

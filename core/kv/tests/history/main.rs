@@ -5,6 +5,7 @@ mod compaction;
 mod golden;
 mod guard;
 mod leases;
+mod lists;
 mod memory;
 mod model;
 mod pages;
