@@ -188,7 +188,8 @@ pub struct StoredMembership {
 /// | 1 | [stamps](Stamp) on commands |
 /// | 2 | the [time](crate::cluster_time) in commands, and ticks |
 /// | 3 | the number of [restores](crate::Context::restores) |
-pub const FEATURE_LEVEL: u32 = 3;
+/// | 4 | [store format 2](crate::store_index), to which each node converts its own store |
+pub const FEATURE_LEVEL: u32 = 4;
 
 /// Says which write of a client a command is: see [`exactly_once`](crate::exactly_once).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use quorate_core::log::recovery::{DamageKind, Found, FoundBatch, Recovered, Segm
 use crate::node::{HALF_RESTORED, RealDisk};
 use crate::raft::log_store::scan_dir;
 use crate::store::StoreError;
-use crate::store::redb;
+use crate::store::open;
 
 /// What [`inspect`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -221,7 +221,7 @@ impl Report {
 
     /// Returns what the store has applied, for the log to be compared with; `None` if that cannot be read.
     fn store<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<Option<Option<LogId>>> {
-        match redb::inspect(disk, &dir.join("store")) {
+        match open::inspect(disk, &dir.join("store")) {
             Ok(None) => {
                 self.line("store", "none: the first start of this node was interrupted");
                 Ok(Some(None))

@@ -126,16 +126,16 @@ pub use quorate_core::bootstrap::{BootstrapError, InitialCluster};
 pub use quorate_core::config::{Timing, TimingError};
 pub use quorate_core::log::writer::LogOptions;
 pub use quorate_core::{
-    ClusterId, Context, LogId, Member, MemberStatus, Metered, NodeId, NodeStatus, StateMachine, StateMut, StateRef,
-    Work,
+    ClusterId, Context, Layout, LogId, Member, MemberStatus, Metered, NodeId, NodeStatus, StateMachine, StateMut,
+    StateRef, Value, Work,
 };
 
 pub use error::{Consistency, ReadError, Written};
 pub use inspect::{Inspection, inspect};
 pub use node::{
-    Applied, ClusterStatus, Fence, Health, InitialState, Leadership, LeadershipWatch, MemberError, Metrics,
-    MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError, Storage,
-    exit_code, restore,
+    Applied, ClusterStatus, DefragmentError, Fence, Health, InitialState, Leadership, LeadershipWatch, MemberError,
+    Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError,
+    Storage, exit_code, restore, restore_with_layout,
 };
 pub use protection::{PeerMode, PeerToken, TlsFiles};
 pub use quorate_core::wire::{Reason, WriteError};

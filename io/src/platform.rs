@@ -19,8 +19,9 @@ pub type WatchOf<P> = <<P as Platform>::Runtime as AsyncRuntime>::Watch;
 /// Changes a value that others follow.
 pub type SenderOf<P, T> = <WatchOf<P> as Watch>::Sender<T>;
 
-/// Is called for each row of the state that is read, passed over or written, with its key and its value. Readers get the value that it returns.
-pub type RowMeter = fn(&[u8], Option<Bytes>) -> Option<Bytes>;
+/// Is called for each row of the state that is read, passed over or written, with its key and the head of its value; and without a key for
+/// each tail that is read. Readers get the bytes that it returns.
+pub type RowMeter = fn(Option<&[u8]>, Option<Bytes>) -> Option<Bytes>;
 
 /// What a node runs on: tokio, files and sockets in production, the simulator's world in a simulation. Everything
 /// else in this crate is generic over it, and is the same code in both.

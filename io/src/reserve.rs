@@ -187,6 +187,11 @@ impl<D: Disk> Reserve<D> {
         self.inner.bytes.saturating_add(self.inner.margin)
     }
 
+    /// How much of that is not allocated now.
+    pub(crate) fn bytes_lacking(&self) -> u64 {
+        self.bytes_needed().saturating_sub(if self.is_sparse() { 0 } else { self.left() })
+    }
+
     /// Runs an operation that must succeed: when there is no space, gives back a piece of the reserve and tries again. `op` may
     /// be called several times.
     ///

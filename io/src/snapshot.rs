@@ -6,15 +6,14 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use imbl::OrdMap;
-use quorate_core::Digest;
+use quorate_core::disk::Disk;
 use quorate_core::snapshot::{ChunkVerifier, ChunkWriter, Manifest, ResumePoint, Trailer};
 use quorate_core::state_keys::is_machines;
+use quorate_core::{Digest, Layout};
 
 use crate::jobs::lock;
 use crate::platform::Platform;
-use crate::store::redb::{Building, Built, StoreDirectory};
-use crate::store::{BaseView, Fault, StoreError};
+use crate::store::{BaseView, Building, Built, Fault, MemoryBase, StoreDirectory, StoreError, layout_for};
 
 /// openraft's snapshot data: a view at the snapshot's entry, to be sent; or what a peer sent, to be installed.
 pub struct SnapshotData(pub(crate) Source);
@@ -27,9 +26,9 @@ pub(crate) enum Source {
 /// A complete snapshot, in a form in which it can replace the store's base at once.
 pub(crate) enum Received {
     /// For a store in memory, with its manifest.
-    Memory(OrdMap<Bytes, Bytes>, Manifest),
+    Memory(MemoryBase, Manifest),
     /// A store file that does not count yet. Removed when dropped.
-    File(Built),
+    File(Box<Built>),
 }
 
 impl Received {
@@ -177,25 +176,24 @@ impl SnapshotParts {
 
 /// Where the pairs of a snapshot that is being received go.
 enum Staging<P: Platform> {
-    Memory(OrdMap<Bytes, Bytes>),
+    Memory(MemoryBase),
     Disk {
         home: StoreDirectory<P::Disk>,
         generation: u64,
+        layout: Option<Layout>,
         /// Shared with the jobs: it is not lost if a caller stops waiting for one.
-        file: Arc<Mutex<Filling>>,
+        file: Arc<Mutex<Filling<P::Disk>>>,
     },
 }
 
 /// The state of a store file that is being received.
-#[derive(Default)]
-enum Filling {
+enum Filling<D: Disk> {
     /// The first chunk creates it.
-    #[default]
     Absent,
     /// Lost after an error, which perhaps no caller has seen, or handed over: no transfer can go on from it.
     Lost,
-    Begun(Box<Building>),
-    Whole(Built),
+    Begun(Box<Building<D>>),
+    Whole(Box<Built>),
 }
 
 /// Takes a snapshot from a peer, chunk by chunk. Dropping it abandons the transfer.
@@ -222,12 +220,18 @@ impl<P: Platform> fmt::Debug for SnapshotReceiver<P> {
 impl<P: Platform> SnapshotReceiver<P> {
     /// Begins to receive a snapshot with this manifest into a map.
     pub(crate) fn into_memory(manifest: Manifest) -> Self {
-        Self::into(Staging::Memory(OrdMap::new()), manifest)
+        Self::into(Staging::Memory(MemoryBase::default()), manifest)
     }
 
-    /// Begins to receive a snapshot into a store file.
-    pub(crate) fn into_file(home: StoreDirectory<P::Disk>, generation: u64, manifest: Manifest) -> Self {
-        Self::into(Staging::Disk { home, generation, file: Arc::default() }, manifest)
+    /// Begins to receive a snapshot into a new generation. Without the state machine's layout it gets format 1, which the node converts.
+    pub(crate) fn into_file(
+        home: StoreDirectory<P::Disk>,
+        generation: u64,
+        manifest: Manifest,
+        layout: Option<Layout>,
+    ) -> Self {
+        let layout = layout.and_then(|layout| layout_for(&manifest, layout));
+        Self::into(Staging::Disk { home, generation, layout, file: Arc::new(Mutex::new(Filling::Absent)) }, manifest)
     }
 
     fn into(staging: Staging<P>, manifest: Manifest) -> Self {
@@ -265,17 +269,17 @@ impl<P: Platform> SnapshotReceiver<P> {
         let pairs = self.verifier.chunk(&bytes).inspect_err(|_| self.is_spent = true)?;
         let count = pairs.iter().filter(|(key, _)| is_machines(key)).count() as u64;
         match &mut self.staging {
-            Staging::Memory(map) => map.extend(pairs),
-            Staging::Disk { home, generation, file } => {
-                let (file, owner, generation) = (file.clone(), home.clone(), *generation);
+            Staging::Memory(map) => map.add(pairs),
+            Staging::Disk { home, generation, layout, file } => {
+                let (file, owner, generation, layout) = (file.clone(), home.clone(), *generation, *layout);
                 let added = home.jobs.run(move |disk| {
                     let mut file = lock(&file);
                     let mut building = match std::mem::replace(&mut *file, Filling::Lost) {
                         Filling::Begun(building) => building,
-                        Filling::Absent => Box::new(Building::begin(disk, &owner, generation)?),
+                        Filling::Absent => Box::new(Building::begin(disk, &owner, generation, layout)?),
                         Filling::Lost | Filling::Whole(_) => return Err(StoreError::Stopped),
                     };
-                    building.add(&pairs).inspect_err(|error| owner.note_full(error))?;
+                    building.add(disk, pairs).inspect_err(|error| owner.note_full(error))?;
                     *file = Filling::Begun(building);
                     Ok(())
                 });
@@ -298,14 +302,16 @@ impl<P: Platform> SnapshotReceiver<P> {
         let manifest = self.manifest.clone();
         let received = match &mut self.staging {
             Staging::Memory(map) => Received::Memory(std::mem::take(map), manifest),
-            Staging::Disk { home, generation, file } => {
-                let (shared, owner, generation) = (file.clone(), home.clone(), *generation);
+            Staging::Disk { home, generation, layout, file } => {
+                let (shared, owner, generation, layout) = (file.clone(), home.clone(), *generation, *layout);
                 let built = home.jobs.run(move |disk| {
                     let mut file = lock(&shared);
                     let built = match std::mem::replace(&mut *file, Filling::Lost) {
                         Filling::Whole(built) => built,
-                        Filling::Begun(building) => building.finish(&manifest).inspect_err(|e| owner.note_full(e))?,
-                        Filling::Absent => Building::begin(disk, &owner, generation)?.finish(&manifest)?,
+                        Filling::Begun(building) => {
+                            building.finish(&manifest).inspect_err(|e| owner.note_full(e))?.into()
+                        }
+                        Filling::Absent => Building::begin(disk, &owner, generation, layout)?.finish(&manifest)?.into(),
                         Filling::Lost => return Err(StoreError::Stopped),
                     };
                     *file = Filling::Whole(built);

@@ -10,8 +10,9 @@ use e2e::kv::Answer;
 use e2e::{Cluster, DEADLINE, Signal, can_trace, eventually, http, quorate};
 use rustix::process::{Pid, kill_process};
 
-/// The number of the first call that fails, in each thread of the process. All later calls fail, too.
-const FAILS_FROM: usize = 40;
+/// The number of the first call that fails, in each thread of the process. All later calls fail, too. To create and convert an empty store
+/// takes fewer, so it is the log that fails.
+const FAILS_FROM: usize = 100;
 /// The node must fail before this many writes.
 const WRITES_MAX: usize = 2_000;
 
@@ -181,7 +182,7 @@ fn a_read_that_brings_nothing_is_no_damage() {
     let calls = std::fs::read_to_string(calls).expect("it was traced");
     for call in ["preadv2", "pread64"] {
         let hit =
-            calls.lines().filter(|line| line.contains(call) && line.contains("/store-") && line.contains("INJECTED"));
+            calls.lines().filter(|line| line.contains(call) && line.contains("/store/") && line.contains("INJECTED"));
         let hit = hit.count();
         println!("{hit} of the calls of {call} for the store returned no bytes");
         assert!(hit > 0, "{call} was never called for the store, or not often enough");

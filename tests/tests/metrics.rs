@@ -81,15 +81,19 @@ fn the_numbers_follow_writes_and_the_loss_of_leader_and_quorum() {
 }
 
 #[test]
-fn the_size_is_that_of_the_file() {
+fn the_size_is_that_of_the_files() {
     let cluster = Cluster::started("metrics-size", 1);
-    let (port, store) = (cluster.nodes[0].api_port, cluster.nodes[0].data_dir.join("store/store-1.db"));
-    // More than a node keeps in memory.
+    let (port, store) = (cluster.nodes[0].api_port, cluster.nodes[0].data_dir.join("store"));
     for key in 0..20 {
         cluster.put(0, &format!("k{key}"), &format!("\"{}\"", "x".repeat(1_000_000)));
     }
+    // A backup commits the store.
+    assert_eq!(http::get(port, "/cluster/snapshot").expect("a backup").status, 200);
     wait(port, "etcd_disk_backend_commit_duration_seconds_count", |commits| commits >= 1.0);
-    let length = || fs::metadata(&store).expect("it is there").len() as f64;
+    let length = || {
+        let files = fs::read_dir(&store).expect("it is there").flatten().filter(|file| file.file_name() != "CURRENT");
+        files.filter_map(|file| file.metadata().ok()).map(|file| file.len() as f64).sum::<f64>()
+    };
     wait(port, "quorate_store_file_bytes", |bytes| bytes > 16e6 && bytes == length());
 }
 

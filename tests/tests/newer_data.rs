@@ -26,7 +26,7 @@ const KINDS: [Kind; 8] = [
     ("admission", record),
     ("promise", record),
     ("store/CURRENT", |file| version_at(file, 0, 4, 16)),
-    ("store/store-1.db", |file| {
+    ("store/store-", |file| {
         for copy in [0, 8192] {
             file[copy + 4] = 2;
             let crc = crc32c::crc32c_append(crc32c::crc32c(&file[copy..copy + 32]), &file[copy + 4096..copy + 8192]);
@@ -60,6 +60,10 @@ fn path(dir: &Path, name: &str) -> PathBuf {
         names.filter_map(|name| name.to_str().filter(|name| parse_segment_name(name).is_some()).map(str::to_owned));
     match name {
         "log-" => dir.join(segments.max().expect("a log")),
+        "store/store-" => {
+            let current = fs::read(dir.join("store/CURRENT")).expect("readable");
+            dir.join(format!("{name}{}.db", quorate_core::store_file::decode_current(&current).expect("it is whole")))
+        }
         _ => dir.join(name),
     }
 }

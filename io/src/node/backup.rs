@@ -24,7 +24,7 @@ use futures_util::{Stream, StreamExt};
 use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
 use quorate_core::disk::{Disk, File, OpenMode};
 use quorate_core::snapshot::{Manifest, Part, PartReader, SnapshotError};
-use quorate_core::{ClusterId, FEATURE_LEVEL, LogId, NodeId, StoredMembership};
+use quorate_core::{ClusterId, FEATURE_LEVEL, Layout, LogId, NodeId, StoredMembership};
 
 use crate::error::{Consistency, ReadError};
 use crate::jobs::Jobs;
@@ -33,9 +33,8 @@ use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf};
 use crate::raft::log_store::{self, LogDir};
 use crate::reserve::{Reserve, replace_spending};
-use crate::snapshot::{Received, SnapshotParts, SnapshotReceiver};
-use crate::store::StoreError;
-use crate::store::redb::StoreDirectory;
+use crate::snapshot::{ChunkReader, Received, SnapshotParts, SnapshotReceiver};
+use crate::store::{StoreDirectory, StoreError};
 use quorate_core::wire::Reason;
 
 /// Longest wait for the state to be durable up to where a backup begins.
@@ -67,12 +66,17 @@ impl<P: Platform> Node<P> {
     /// As of a [read](Self::read); or the state does not become durable, for example because the disk is full.
     pub async fn backup(&self, consistency: Consistency) -> Result<SnapshotParts, ReadError> {
         let wanted = self.read(consistency).await?.applied();
+        self.durable_state(wanted).await.map(SnapshotParts::new)
+    }
+
+    /// Waits until the durable state has an entry that is applied.
+    pub(super) async fn durable_state(&self, wanted: Option<LogId>) -> Result<(Manifest, ChunkReader), ReadError> {
         let mut snapshots = self.inner.base.consensus.snapshots();
         let begun = Moment::<P>::now();
         loop {
             let state = self.inner.base.store.durable_state();
             if state.0.applied >= wanted {
-                return Ok(SnapshotParts::new(state));
+                return Ok(state);
             }
             let waited = begun.elapsed();
             if self.disk_full() && waited >= SPACE_WITHIN {
@@ -146,6 +150,7 @@ pub struct Restored {
 pub(crate) async fn restore_on<P: Platform>(
     platform: &P,
     config: &NodeConfig,
+    layout: Option<Layout>,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
     let config = &config.clone().settled()?;
@@ -155,7 +160,7 @@ pub(crate) async fn restore_on<P: Platform>(
     config.check_reserve()?;
     let jobs = Jobs::start(platform.disk(), "store");
     let held = Held::<P> { lock: Some(lock_dir::<P>(&jobs, dir).await?), jobs: jobs.clone() };
-    let restored = restore_into(platform, config, dir, &jobs, backup).await;
+    let restored = restore_into(platform, config, layout, dir, &jobs, backup).await;
     jobs.finish().await;
     drop(held);
     restored
@@ -177,6 +182,7 @@ impl<P: Platform> Drop for Held<P> {
 async fn restore_into<P: Platform>(
     platform: &P,
     config: &NodeConfig,
+    layout: Option<Layout>,
     dir: &Path,
     jobs: &Jobs<P::Disk>,
     backup: impl Stream<Item = io::Result<Bytes>>,
@@ -197,7 +203,7 @@ async fn restore_into<P: Platform>(
         disk.create_dir_all(&store)
     });
     kept.await.map_err(io::Error::other).flatten().map_err(io_error)?;
-    let pairs = take_backup::<P>(&home, dir, &record, backup).await?;
+    let pairs = take_backup::<P>(&home, layout, dir, &record, backup).await?;
     make_log(platform, config, dir, &reserve, fresh).await?;
     let place = dir.clone();
     let unmarked =
@@ -234,6 +240,7 @@ fn take_place<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
 /// it has.
 async fn take_backup<P: Platform>(
     home: &StoreDirectory<P::Disk>,
+    layout: Option<Layout>,
     dir: &Path,
     record: &BootstrapRecord,
     backup: impl Stream<Item = io::Result<Bytes>>,
@@ -252,7 +259,7 @@ async fn take_backup<P: Platform>(
             match (part, receiver.take()) {
                 (Part::Manifest(manifest), _) => {
                     let manifest = restored(&manifest, record);
-                    receiver = Some(SnapshotReceiver::<P>::into_file(home.clone(), 1, manifest));
+                    receiver = Some(SnapshotReceiver::<P>::into_file(home.clone(), 1, manifest, layout));
                 }
                 (Part::Chunk(chunk), Some(mut taking)) => {
                     pairs += taking.take(chunk).await.map_err(failed)?;

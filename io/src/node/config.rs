@@ -14,6 +14,7 @@ use crate::protection::{PeerMode, PeerToken, TlsFiles};
 use crate::raft::config::CompactionConfig;
 use crate::raft::log_store::LogConfig;
 use crate::raft::state_machine::StoreConfig;
+use crate::store::Thresholds;
 use crate::transport::TransportConfig;
 
 /// Any free port, for peers on the same machine.
@@ -147,6 +148,9 @@ pub struct NodeConfig {
     /// What this program is taken to know: see [`FEATURE_LEVEL`]. The simulator has nodes that know less.
     #[doc(hidden)]
     pub feature_level: u32,
+    /// The simulator has smaller ones.
+    #[doc(hidden)]
+    pub store_thresholds: Thresholds,
     /// An invalid value that a method of this type was given: the start returns it as an error.
     mistake: Option<String>,
     /// A listener that is open already.
@@ -191,6 +195,7 @@ impl NodeConfig {
             compaction: CompactionConfig::default(),
             transport: TransportConfig::default(),
             feature_level: FEATURE_LEVEL,
+            store_thresholds: Thresholds::default(),
             mistake: None,
             listener: None,
         }

@@ -61,7 +61,20 @@ pub async fn restore(
     config: &NodeConfig,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
-    restore_on(&TokioPlatform::default(), config, backup).await
+    restore_on(&TokioPlatform::default(), config, None, backup).await
+}
+
+/// As [`restore`], with the [layout](quorate_core::StateMachine::layout) of the state machine. Without it, the node rewrites the whole state once
+/// after its first start, which takes time and as much disk space again.
+///
+/// # Errors
+/// As [`restore`].
+pub async fn restore_with_layout(
+    config: &NodeConfig,
+    layout: quorate_core::Layout,
+    backup: impl Stream<Item = io::Result<Bytes>>,
+) -> Result<Restored, RestoreError> {
+    restore_on(&TokioPlatform::default(), config, Some(layout), backup).await
 }
 
 /// Neither generic nor `async`, so that the code of a node is compiled with this crate, and not again with every program that

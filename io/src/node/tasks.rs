@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::disk::reclaim;
 use super::parts::Parts;
 use crate::platform::Platform;
 
@@ -17,6 +18,9 @@ impl<P: Platform> Parts<P> {
         self.run(|node| async move { node.peers.watch_identity().await });
         self.run(|node| async move { node.peers.compare_lists().await });
         self.run(|node| async move { node.compaction.compact().await });
+        if self.base.config.storage.dir().is_some() {
+            self.run(|node| async move { reclaim(&node.base).await });
+        }
         self.run(|node| async move { node.members.watch_members().await });
         self.run(|node| async move { node.members.follow_up().await });
         self.run(|node| async move { node.leaders.campaign_or_not(quiet).await });

@@ -1,12 +1,13 @@
 //! openraft's state machine over `crate::store`.
 //!
 //! This file has what can be asked of the state. It changes in three ways: `apply` adds entries in memory, `commit` makes them
-//! durable, and `install` replaces all of it by a snapshot.
+//! durable, and `install` replaces all of it by a snapshot. `rewrite` changes only its files.
 
 mod apply;
 mod commit;
 mod install;
 mod open;
+mod rewrite;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -31,8 +32,7 @@ use crate::platform::{Instant, Moment, Platform, Watch, WatchOf, WatchSender};
 use crate::raft::log_store::LogStore;
 use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
 use crate::snapshot::{ChunkReader, SnapshotData, Source};
-use crate::store::redb::StoreDirectory;
-use crate::store::{BaseView, Fault, Layer, Layers, Position, StoreError, StoreView, redb};
+use crate::store::{BaseView, Fault, Layer, Layers, Position, Setup, StoreDirectory, StoreError, StoreView, Writer};
 use crate::timings::Histogram;
 use crate::transfer::{PartialSnapshots, Sending};
 
@@ -99,7 +99,9 @@ impl<P: Platform> Owner<P> {
 
 struct Inner<P: Platform> {
     layers: Mutex<Layers>,
-    location: Location<P::Disk>,
+    /// `None` in memory.
+    disk: Option<OnDisk<P::Disk>>,
+    setup: Arc<Setup>,
     dirty_bytes_max: u64,
     machine: Arc<dyn StateMachine>,
     durable: DurableWatch<P>,
@@ -107,8 +109,10 @@ struct Inner<P: Platform> {
     // In a mutex because a sender need not be `Sync`.
     pressure: Mutex<<WatchOf<P> as Watch>::Sender<bool>>,
     applied: Mutex<<WatchOf<P> as Watch>::Sender<Option<LogId>>>,
-    /// Number of the next store file. No number is used twice.
-    next_generation: AtomicU64,
+    /// Number of the next generation. No number is used twice.
+    next_generation: Arc<AtomicU64>,
+    /// Whether a rewrite may have begun and not ended.
+    is_rewriting: AtomicBool,
     sending: Sending<P::Runtime>,
     partial_snapshots: PartialSnapshots<P>,
     closed: AtomicBool,
@@ -127,6 +131,24 @@ struct Inner<P: Platform> {
     fault: Fault,
 }
 
+/// The directory of a store, and what writes there.
+struct OnDisk<D: Disk> {
+    home: StoreDirectory<D>,
+    /// Only the directory's worker locks it.
+    writer: Arc<Mutex<Writer<D>>>,
+}
+
+impl<D: Disk> OnDisk<D> {
+    /// Runs a job of the writer, after all that are queued.
+    async fn write<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Writer<D>, &D) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let writer = self.writer.clone();
+        self.home.jobs.run(move |disk| job(&mut lock(&writer), disk)).await?
+    }
+}
+
 /// What a store counts and times: see [`Metrics`](crate::Metrics).
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
@@ -143,7 +165,7 @@ impl<P: Platform> Clone for StateMachineStore<P> {
 
 impl<P: Platform> fmt::Debug for StateMachineStore<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "StateMachineStore({:?})", self.inner.location)
+        write!(f, "StateMachineStore({:?})", self.inner.disk.as_ref().map(|disk| &disk.home))
     }
 }
 
@@ -243,7 +265,7 @@ impl<P: Platform> StateMachineStore<P> {
         (layers.newest().applied(), layers.dirty_bytes())
     }
 
-    /// Bytes of keys and values that are applied but not in the durable state.
+    /// The memory of the rows that are applied but not in the durable state.
     pub fn dirty_bytes(&self) -> u64 {
         lock(&self.inner.layers).dirty_bytes()
     }
@@ -253,10 +275,10 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.pressure).subscribe()
     }
 
-    /// The length of the file of the durable state; 0 in memory. O(1), and waits for no disk.
+    /// The length of the files of the durable state; 0 in memory. It waits for no disk.
     pub fn file_bytes(&self) -> u64 {
         match lock(&self.inner.layers).durable().1 {
-            BaseView::Redb(view) => view.file_bytes(),
+            BaseView::Disk(view) => view.file_bytes(),
             BaseView::Memory(_) => 0,
         }
     }
@@ -277,14 +299,10 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// If the store was found damaged, records that durably for the next start.
     pub(crate) async fn mark_damaged(&self) {
-        let generation = lock(&self.inner.layers).generation();
-        let (Location::Dir(home), Some(StoreError::Damaged { what, .. })) = (&self.inner.location, self.fault()) else {
-            return;
-        };
-        let marking = home.clone();
-        let marked = home.jobs.run(move |disk| redb::mark_damaged(disk, &marking, generation, &what)).await;
+        let (Some(disk), Some(StoreError::Damaged { what, .. })) = (&self.inner.disk, self.fault()) else { return };
+        let marked = disk.write(move |writer, disk| writer.mark_damaged(disk, &what)).await;
         // Without the record the next start finds the damage only when it reads there.
-        if let Err(error) = marked.map_err(StoreError::from).flatten() {
+        if let Err(error) = marked {
             tracing::warn!(%error, "the state machine's store is damaged, and this could not be recorded for the next start");
         }
     }
@@ -295,10 +313,13 @@ impl<P: Platform> StateMachineStore<P> {
         self.inner.closed.store(true, Ordering::Release);
         self.inner.partial_snapshots.close();
         self.mark_damaged().await;
-        let base = lock(&self.inner.layers).durable().1.clone();
-        if let (Location::Dir(home), BaseView::Redb(view)) = (&self.inner.location, base) {
-            // After everything that is queued. If the worker has stopped, nothing can write any more.
-            let _ = home.jobs.run(move |_| view.fence()).await;
+        if let Some(disk) = &self.inner.disk {
+            let close = |writer: &mut Writer<_>, _: &_| {
+                writer.close();
+                Ok(())
+            };
+            // If the worker has stopped, nothing can write any more.
+            let _ = disk.write(close).await;
         }
     }
 

@@ -5,13 +5,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::OrdMap;
 use quorate_core::snapshot::Manifest;
 use quorate_core::{Digest, LogId, StoredMembership};
 
 use super::StoreError;
 use super::bounds::is_empty;
-use super::redb::RedbView;
+use super::index::{IndexRow, IndexView};
+use super::memory::MemoryBase;
 
 /// The last applied entry, the membership in force there, and the digest of all changes up to it.
 #[derive(Clone, Debug, Default)]
@@ -37,37 +37,59 @@ impl From<&Position> for Manifest {
 /// The base as it was at one D: immutable, even if something is committed or installed later.
 #[derive(Clone, Debug)]
 pub(crate) enum BaseView {
-    /// A read transaction of the store's file.
-    Redb(Arc<RedbView>),
+    /// A read transaction of the index, and its value files.
+    Disk(Arc<IndexView>),
     /// A map.
-    Memory(OrdMap<Bytes, Bytes>),
+    Memory(MemoryBase),
 }
 
+type Pairs<'a, V> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, V), StoreError>> + 'a>;
+
 impl BaseView {
+    /// The whole value of a key.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self {
-            Self::Redb(view) => view.get(key),
-            Self::Memory(map) => Ok(map.get(key).cloned()),
-        }
+        self.row(key)?.map(IndexRow::read).transpose()
     }
 
     /// The pairs from `from` to `to` in order, read lazily. An error ends the iterator.
-    pub(crate) fn range<'a>(
-        &'a self,
-        from: Bound<&[u8]>,
-        to: Bound<&[u8]>,
-    ) -> Box<dyn DoubleEndedIterator<Item = Result<(Bytes, Bytes), StoreError>> + 'a> {
+    pub(crate) fn range<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Pairs<'a, Bytes> {
+        Box::new(self.rows(from, to).map(|pair| pair.and_then(|(key, row)| Ok((key, row.read()?)))))
+    }
+
+    /// As [`get`](Self::get), without reading the tail.
+    pub(super) fn row(&self, key: &[u8]) -> Result<Option<IndexRow>, StoreError> {
+        match self {
+            Self::Disk(view) => view.get(key),
+            Self::Memory(base) => Ok(base.rows.get(key).cloned().map(IndexRow::from)),
+        }
+    }
+
+    /// As [`range`](Self::range), without reading the tails.
+    pub(super) fn rows<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Pairs<'a, IndexRow> {
         if is_empty(from, to) {
             return Box::new(iter::empty());
         }
         match self {
-            Self::Redb(view) => match view.range(from, to) {
+            Self::Disk(view) => match view.rows(from, to) {
                 Ok(pairs) => Box::new(pairs),
                 Err(error) => Box::new(iter::once(Err(error))),
             },
-            Self::Memory(map) => {
-                Box::new(map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((key.clone(), value.clone()))))
-            }
+            Self::Memory(base) => Box::new(
+                base.rows.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((key.clone(), value.clone().into()))),
+            ),
         }
+    }
+
+    /// The number of rows in a range that is not empty, and how many were visited to find it; `None` if the base keeps no counts.
+    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>, StoreError> {
+        match self {
+            Self::Disk(view) => view.count(from, to),
+            Self::Memory(base) => base.counts.count(base, from, to).map(Some),
+        }
+    }
+
+    /// Whether it has value files.
+    pub(super) fn splits_values(&self) -> bool {
+        matches!(self, Self::Disk(view) if view.summary.is_some())
     }
 }

@@ -22,7 +22,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use ::redb::{BackendError, StorageBackend};
@@ -32,7 +32,6 @@ use quorate_core::store_file::{
     group_at, group_of, runs,
 };
 
-use super::gaps::LARGE_BYTES;
 use crate::jobs::lock;
 use crate::reread::read_checked;
 use crate::reserve::is_full;
@@ -156,7 +155,6 @@ pub(super) struct Blocks {
     spills: AtomicBool,
     /// The first damage that was found.
     damage: OnceLock<String>,
-    large_reads: AtomicU64,
 }
 
 /// Lets redb write for as long as it lives.
@@ -206,13 +204,7 @@ impl Blocks {
             gate: AtomicU8::new(CLOSED),
             spills: AtomicBool::new(false),
             damage: OnceLock::new(),
-            large_reads: AtomicU64::new(0),
         }
-    }
-
-    /// How often redb has read a large page.
-    pub(super) fn large_reads(&self) -> u64 {
-        self.large_reads.load(Ordering::Relaxed)
     }
 
     /// Writes both copies of the header as they are, so that they are on the medium even if an earlier sync failed. May be
@@ -603,9 +595,6 @@ impl StorageBackend for Backend {
         let end = offset.checked_add(out.len() as u64);
         if end.is_none_or(|end| end > lock(&self.0.state).header.len) {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
-        }
-        if out.len() >= LARGE_BYTES {
-            self.0.large_reads.fetch_add(1, Ordering::Relaxed);
         }
         if is_whole(offset, out.len()) {
             return Ok(self.0.get(offset / BLOCK, out)?);

@@ -11,9 +11,26 @@ pub(super) fn is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     }
 }
 
-pub(super) fn key_of(bound: Bound<&[u8]>) -> Option<&[u8]> {
-    match bound {
-        Included(key) | Excluded(key) => Some(key),
+/// The least key that is not below a range.
+pub(super) fn start_of(from: Bound<&[u8]>) -> Vec<u8> {
+    match from {
+        Included(key) => key.to_vec(),
+        Excluded(key) => [key, &[0]].concat(),
+        Unbounded => Vec::new(),
+    }
+}
+
+/// The least key above a range, if there is one.
+pub(super) fn end_of(to: Bound<&[u8]>) -> Option<Vec<u8>> {
+    match to {
+        Included(key) => Some([key, &[0]].concat()),
+        Excluded(key) => Some(key.to_vec()),
         Unbounded => None,
     }
+}
+
+/// Whether all keys between the bounds begin with `prefix`.
+pub(super) fn is_within(prefix: &[u8], from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
+    let after = prefix.iter().rposition(|byte| *byte != 0xff).map(|at| [&prefix[..at], &[prefix[at] + 1]].concat());
+    start_of(from).starts_with(prefix) && after.is_none_or(|after| end_of(to).is_some_and(|end| end <= after))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_core::snapshot::SnapshotError;
 use quorate_core::store_file::FORMAT_VERSION;
-use quorate_core::{LogId, newer_format};
+use quorate_core::{LogId, newer_format, store_index};
 
 use crate::jobs::JobsStopped;
 use crate::reserve::is_full;
@@ -33,7 +33,7 @@ pub enum StoreError {
         what: String,
     },
     /// Written by a program that is newer than this one.
-    #[error("{}: {}", file.display(), newer_format(version, FORMAT_VERSION))]
+    #[error("{}: {}", file.display(), newer_format(version, newest_before(*version)))]
     UnknownVersion {
         /// Where.
         file: PathBuf,
@@ -72,9 +72,22 @@ pub enum StoreError {
     Stopped,
 }
 
+/// The index has a second version. The other parts of a store have only their first.
+fn newest_before(version: u64) -> u16 {
+    if version > store_index::FORMAT_VERSION.into() { store_index::FORMAT_VERSION } else { FORMAT_VERSION }
+}
+
 impl StoreError {
     pub(crate) fn io(file: &Path, source: io::Error) -> Self {
         Self::Io { file: file.to_owned(), source: Arc::new(source) }
+    }
+
+    /// The error without advice, for one that does not stop the node.
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::Io { file, source } => format!("{}: {source}", file.display()),
+            other => other.to_string(),
+        }
     }
 
     /// Whether the error is a lack of disk space.

@@ -1,17 +1,46 @@
 //! The base in memory: nothing on disk, nothing left after the process.
 
+use std::ops::Bound::{self, Included};
+use std::sync::Arc;
+
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::Layer;
+use super::StoreError;
+use super::counts::{Counts, CountsWriter, Keys};
+use super::thresholds::Thresholds;
 
-/// `base` with a frozen layer merged into it. Shares with `base` what did not change.
-pub(crate) fn merge(mut base: OrdMap<Bytes, Bytes>, layer: &Layer) -> OrdMap<Bytes, Bytes> {
-    for (key, change) in layer.iter() {
-        match change {
-            Some(value) => drop(base.insert(key.to_bytes().into_owned(), value.clone())),
-            None => drop(base.remove(&**key)),
-        }
+/// See the module. Clones share what does not change.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MemoryBase {
+    pub(super) rows: OrdMap<Bytes, Bytes>,
+    pub(super) counts: Arc<Counts>,
+}
+
+impl MemoryBase {
+    pub(crate) fn add(&mut self, pairs: Vec<(Bytes, Bytes)>) {
+        self.change(pairs.into_iter().map(|(key, value)| (key, Some(value))));
     }
-    base
+
+    /// Sets keys, and removes those without a value.
+    pub(crate) fn change(&mut self, changes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) {
+        let mut counts = CountsWriter::new(&self.counts, Thresholds::default().bucket_rows);
+        for (key, change) in changes {
+            let exists = change.is_some();
+            let old = match change {
+                Some(value) => self.rows.insert(key.clone(), value),
+                None => self.rows.remove(&key),
+            };
+            counts.note(&key, old.is_some(), exists);
+        }
+        counts.balance(self).expect("memory can be read");
+        self.counts = Arc::new(counts.counts());
+    }
+}
+
+impl Keys for MemoryBase {
+    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError> {
+        let _ = self.rows.range::<_, [u8]>((Included(from), to)).all(|(key, _)| each(key));
+        Ok(())
+    }
 }

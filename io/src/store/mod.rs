@@ -15,29 +15,38 @@
 //! 2. One active layer, at most one frozen layer, one base. A deleted key is a tombstone in a layer.
 //! 3. A freeze takes exactly (D, X]; its commit writes pairs, membership and X in one durable transaction.
 //! 4. A [`StoreView`] is immutable and has all three; a new one is published after the commit has taken place.
-//! 5. A commit names the generation and the D it started from, and is refused when either is no longer so. Installing
-//!    a snapshot makes a new generation: a new file, a pointer switched atomically, the old file fenced off.
+//! 5. A commit names the epoch and the D it started from, and is refused when either is no longer so. Installing
+//!    a snapshot makes a new generation and a new epoch: new files, a pointer switched atomically, the old index fenced off.
+//! 6. A row refers only to tails that are durable, and a value file is removed only after a durable commit without it.
+//! 7. A rewrite makes a new generation with the same pairs, the same D and the same epoch.
 //!
-//! The base is a redb database in a file of checksummed blocks behind Quorate's own disk seam, or a map in memory; both
-//! hold the same pairs.
+//! The base is a map in memory, or on disk an *index* and *value files*. The index is a redb database in a file of checksummed blocks. It has the
+//! keys, short values, and the heads of long ones; their tails are appended to value files, once. Where a value lies, the counts, and the
+//! reclaiming of space are local to a node: digests, snapshots and backups have only the pairs.
+//!
+//! | what | where |
+//! |---|---|
+//! | reading and changing the state in memory | `view`, `batch`, `layer`, `layers`, `tail` |
+//! | the files | `directory`, `open`; the index: `blocks`, `redb`, `index`, `counts`; `values` |
+//! | commits, installs, rewrites | `writer`, then `transaction`, `building`, `rewrite`; when to rewrite: `garbage` |
 //!
 //! # What holds on a disk
 //!
 //! *Power loss and kill*, at any instant, with unsynced writes lost, kept, reordered or torn: the store opens at the
 //! last commit that was reported, or at the one under way. A snapshot that was being received is gone; one that was
-//! being installed is in force wholly or not at all. Opening reads the checksums, one block for each 4 MiB of the store,
-//! and of the data only a few pages.
+//! being installed is in force wholly or not at all. Opening reads the checksums, one block for each 4 MiB of the index,
+//! the counts, and of the data only a few pages.
 //!
 //! *A failed write or sync*: nothing is written to that file any more, by this process; the failure is remembered,
 //! and the node stops. Opening writes and syncs again what an earlier process may have left in the page cache only
-//! (`CURRENT`, both copies of the header) before it relies on it. The transfer of a snapshot is no commit: if that
-//! fails, the snapshot is refused, and its file removed.
+//! (`CURRENT`, both copies of the header) before it relies on it. The transfer of a snapshot and a rewrite are no
+//! commits: if one fails, it is given up, and its files are removed.
 //!
 //! *A full disk* fails nothing. A commit that finds no space stays in memory and is tried again until there is space;
 //! D does not move and nothing is purged meanwhile; reads and applies go on. A snapshot is refused while it is received.
 //! Switching to it, and marking damage, use the reserve.
 //!
-//! *Rot, lost and misdirected writes* of any single block are found when the block is read: see `blocks` for how. What
+//! *Rot, lost and misdirected writes* of any single block are found when it is read: see `blocks` and `values`. What
 //! is damaged is never served, and never applied to: the read fails, the failure is remembered, and every reader
 //! checks for it ([`StoreView::check`]) before using what was read. One good copy of the header is enough; a bad
 //! one is written again. Damage in blocks that no commit refers to is harmless. What is *not* found: a disk that
@@ -51,21 +60,48 @@
 //! a store is given up only if a second read, from the disk, confirms it.
 
 mod base;
+mod batch;
 mod blocks;
 mod bounds;
+mod building;
+mod counts;
+pub(crate) mod directory;
 mod error;
-mod gaps;
+mod fault;
+mod garbage;
+mod index;
 mod kept;
 mod key;
+mod layer;
 mod layers;
-pub(crate) mod memory;
+mod memory;
+pub(crate) mod open;
 mod read_cache;
-pub(crate) mod redb;
+mod redb;
+mod rewrite;
+mod tail;
 #[cfg(test)]
 mod tests;
+mod thresholds;
+mod transaction;
+mod values;
+mod view;
+mod writer;
 
 pub(crate) use base::{BaseView, Position};
+pub(crate) use batch::Batch;
+pub(crate) use building::{Building, Built, layout_for};
+pub use directory::StoreDirectory;
 pub use error::StoreError;
-pub use layers::StoreView;
-pub(crate) use layers::{Batch, Fault, Freeze, Layer, Layers};
-pub use redb::StoreDirectory;
+pub(crate) use fault::Fault;
+pub(crate) use layer::Layer;
+pub(crate) use layers::{Freeze, Layers};
+pub(crate) use memory::MemoryBase;
+pub(crate) use tail::Reporting;
+pub use thresholds::Thresholds;
+pub(crate) use view::Setup;
+pub use view::StoreView;
+pub(crate) use writer::{Committed, Goal, Rewritten, Writer};
+
+/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members can read store format 2. No node goes back to an older program then.
+pub(crate) const FORMAT_2: u32 = 4;

@@ -1,30 +1,50 @@
-//! The last rows with short keys that a batch has read from its view. A state machine reads its settings again for each command, and each such
-//! read would search all layers.
+//! The last rows that a batch has read from its view. A state machine reads its settings again for each command, and a key before it writes it.
+//! Each such read would search all layers and the index.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use bytes::Bytes;
+use quorate_core::Value;
 
-const ROWS_MAX: usize = 8;
+use super::key::LayerKey;
+
+const SHORT_ROWS_MAX: usize = 8;
+const LONG_ROWS_MAX: usize = 2;
+
+type Rows<K> = RefCell<VecDeque<(K, Option<Value>)>>;
 
 /// See the module. The view must not change.
 #[derive(Debug, Default)]
-pub(super) struct ReadCache(RefCell<VecDeque<(u128, Option<Bytes>)>>);
+pub(super) struct ReadCache {
+    short: Rows<u128>,
+    /// Apart, so that they do not displace the settings.
+    long: Rows<LayerKey>,
+}
 
 impl ReadCache {
     /// The value of a key; `read` finds it unless it is known.
-    pub(super) fn get(&self, key: &[u8], read: impl FnOnce() -> Option<Bytes>) -> Option<Bytes> {
-        let Some(key) = packed(key) else { return read() };
-        let mut rows = self.0.borrow_mut();
-        if let Some((_, value)) = rows.iter().find(|(known, _)| *known == key) {
-            return value.clone();
+    pub(super) fn get(&self, key: &[u8], read: impl FnOnce() -> Option<Value>) -> Option<Value> {
+        match packed(key) {
+            Some(key) => cached(&self.short, SHORT_ROWS_MAX, |known| *known == key, || (key, read())),
+            None => cached(&self.long, LONG_ROWS_MAX, |known| **known == *key, || (LayerKey::copy_of(key), read())),
         }
-        let value = read();
-        rows.truncate(ROWS_MAX - 1);
-        rows.push_front((key, value.clone()));
-        value
     }
+}
+
+fn cached<K>(
+    rows: &Rows<K>,
+    rows_max: usize,
+    is_wanted: impl Fn(&K) -> bool,
+    read: impl FnOnce() -> (K, Option<Value>),
+) -> Option<Value> {
+    let mut rows = rows.borrow_mut();
+    if let Some((_, value)) = rows.iter().find(|(known, _)| is_wanted(known)) {
+        return value.clone();
+    }
+    let (key, value) = read();
+    rows.truncate(rows_max - 1);
+    rows.push_front((key, value.clone()));
+    value
 }
 
 /// A key of up to 15 bytes, and its length.
@@ -33,10 +53,10 @@ fn packed(key: &[u8]) -> Option<u128> {
 }
 
 #[test]
-fn only_the_last_short_keys_are_read_once() {
+fn only_the_last_keys_are_read_once() {
     let (cache, reads) = (ReadCache::default(), std::cell::Cell::new(0));
     let get = |len| {
-        let value = (len % 2 == 0).then(|| Bytes::from(vec![1; len]));
+        let value = (len % 2 == 0).then(|| Value::from(bytes::Bytes::from(vec![1; len])));
         let read = || {
             reads.set(reads.get() + 1);
             value.clone()
@@ -44,6 +64,7 @@ fn only_the_last_short_keys_are_read_once() {
         assert_eq!(cache.get(&vec![0; len], read), value);
         reads.take()
     };
-    assert_eq!([0, 1, 15, 16, 0, 1, 15, 16].map(get), [1, 1, 1, 1, 0, 0, 0, 1]);
+    assert_eq!([0, 1, 15, 16, 0, 1, 15, 16].map(get), [1, 1, 1, 1, 0, 0, 0, 0]);
+    assert_eq!([17, 16, 18, 16].map(get), [1, 0, 1, 1]);
     assert_eq!([2, 3, 4, 5, 6, 7, 1, 0].map(get), [1, 1, 1, 1, 1, 1, 0, 1]);
 }

@@ -41,6 +41,10 @@ impl StateMachine for CountingKv {
     fn version(&self) -> u32 {
         Kv.version()
     }
+
+    fn layout(&self) -> quorate::Layout {
+        Kv.layout()
+    }
 }
 
 impl CountingKv {

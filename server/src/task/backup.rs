@@ -188,7 +188,11 @@ async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupErr
         bytes if bytes == all && all > 0 => format!("read all {}; making the data durable", units::bytes(all)),
         bytes => format!("restored {}", part_of(bytes, all)),
     };
-    let restored = Progress::during(quorate::restore(&config.node_config(&[]), pieces), line).await?;
+    let restored = Progress::during(
+        quorate::restore_with_layout(&config.node_config(&[]), quorate::StateMachine::layout(&quorate_kv::Kv), pieces),
+        line,
+    )
+    .await?;
     let (keys, cluster, node) = (count.in_words(), restored.cluster_id, restored.node_id);
     let place = if let Storage::Dir(dir) = &config.storage { format!(" in {}", dir.display()) } else { String::new() };
     Ok(format!(

@@ -26,7 +26,7 @@ mod spots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate::inside::raft::log_store::OpenError;
@@ -468,20 +468,23 @@ fn reserve_is_spent(drive: &Drive) -> bool {
     drive.counters().refused_for_space > 0 && left.is_none_or(|content| content.is_empty())
 }
 
-/// The current store file, as the next process will see it.
-fn current_store(drive: &Drive) -> Option<PathBuf> {
-    let dir = Path::new(DATA_DIR).join("store");
-    let current = drive.content(&dir.join("CURRENT"))?;
-    let generation = u64::from_le_bytes(current.get(8..16)?.try_into().ok()?);
-    Some(dir.join(format!("store-{generation}.db")))
+/// The current generation of the store, as the next process will see it.
+fn current_generation(drive: &Drive) -> Option<u64> {
+    let current = drive.content(&Path::new(DATA_DIR).join("store/CURRENT"))?;
+    Some(u64::from_le_bytes(current.get(8..16)?.try_into().ok()?))
 }
 
-/// Whether a write or sync failed after which the process must stop. A store file that is not the current one is a
-/// snapshot that could not be received. A node that marks its store as damaged stops anyway.
+/// The generation that has created an index or a value file.
+fn generation_of(path: &Path) -> Option<u64> {
+    path.file_stem()?.to_str()?.split('-').nth(1)?.parse().ok()
+}
+
+/// Whether a write or sync failed after which the process must stop. A file of another generation than the current one is a
+/// snapshot that could not be received, or a rewrite. A node that marks its store as damaged stops anyway.
 pub fn is_vital_failure(drive: &Drive) -> bool {
-    let current = current_store(drive);
+    let current = current_generation(drive);
     drive.failures().iter().any(|failure| match failure.class {
-        FileClass::Store => !failure.over && current.as_ref() == Some(&failure.path),
+        FileClass::Store => !failure.over && current == generation_of(&failure.path),
         class => class != FileClass::Marker,
     })
 }

@@ -16,6 +16,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftLogReader, storage::RaftLogStorage};
 use openraft_rt::AsyncRuntime;
 use quorate::NodeConfig;
+use quorate::inside::store::Thresholds;
 use quorate_check::history::Violation;
 use quorate_check::raft::LogEntry;
 use quorate_core::bootstrap::InitialCluster;
@@ -27,7 +28,7 @@ use crate::operator::Order;
 use crate::plan::{Maintenance, Plan};
 use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig};
 use crate::process::{Live, ProcessHandle};
-use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME};
+use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME, STORE_COUNTS_ITS_ROWS};
 use crate::trace::Trace;
 use crate::witness::{Observed, Witness, WorkMax};
 
@@ -36,8 +37,8 @@ use boot::{Boot, log_entry};
 pub(crate) use copied_disks::{DueRefusal, Taken};
 use foreign_machines::ForeignMachine;
 
-/// The store that a node uses, and one that it has received in part and may still need.
-const STORES_MAX: usize = 2;
+/// The store that a node uses, one that it has received in part and may still need, and one that it is rewriting into.
+const STORES_MAX: usize = 3;
 
 /// One machine and what runs on it.
 pub struct Member {
@@ -502,6 +503,7 @@ impl Cluster {
                 let text = format!("n{number} has {stores} files of stores");
                 self.witness.report(Violation::new(DELETES_OLD_STORES, text, []));
             }
+            let is_whole = self.allowed_damage.has_whole_store(number);
             let inspection = member.machine.spawn(async move {
                 if let Some(other) = node.cluster().differ.first() {
                     let what = format!("n{number} says that the state of {other} differs from its own");
@@ -511,6 +513,10 @@ impl Cluster {
                 if let (Some(applied), Ok(hash)) = (view.applied(), view.state_hash()) {
                     witness.confirmed(number, node.raft().metrics().borrow_watched().current_term, applied.index);
                     witness.state(number, applied.index, &view, hash);
+                    if let (true, Err(error)) = (is_whole, view.verify()) {
+                        let what = format!("the store of n{number} has miscounted: {error}");
+                        witness.report(Violation::new(STORE_COUNTS_ITS_ROWS, what, vec![]));
+                    }
                 }
                 let mut reader = node.log().clone().get_log_reader().await;
                 if let Ok(entries) = reader.try_get_log_entries(..).await {
@@ -578,5 +584,18 @@ fn config(plan: &Plan, number: u32) -> NodeConfig {
     config.log.options.segment_bytes = plan.setup.segment_kib << 10;
     config.log.cache_bytes = plan.setup.cache_bytes;
     config.store.cache_bytes = plan.setup.store_cache_bytes;
+    config.store_thresholds = store_thresholds(plan.seed);
     config
+}
+
+/// So small that values are split, files are closed and removed, buckets are divided and stores are rewritten in ordinary runs.
+fn store_thresholds(seed: u64) -> Thresholds {
+    let one_of = |digit: u32, choices: [u64; 3]| choices[(seed / 3_u64.pow(digit) % 3) as usize];
+    Thresholds {
+        tail_bytes_min: one_of(0, [1, 4, 32]) as usize,
+        file_bytes: one_of(1, [64, 8 << 10, 64 << 10]),
+        bucket_rows: one_of(2, [1, 4, 16]),
+        garbage_bytes_min: one_of(3, [16 << 10, 64 << 10, 256 << 10]),
+        step_bytes: one_of(4, [4 << 10, 16 << 10, 64 << 10]),
+    }
 }

@@ -33,6 +33,8 @@ pub const MEMBERS_AS_TOLD: &str = "a change of members that was not applied is n
 
 /// A node that gets many snapshots must not fill its disk with the states before them.
 pub const DELETES_OLD_STORES: &str = "a node deletes the store that it replaced";
+/// Both are recomputed from the rows: the counts during a run, and all of it at the end.
+pub const STORE_COUNTS_ITS_ROWS: &str = "a store's counts and live bytes match its rows";
 
 /// A follower that is slow, or gone, must not fill the disks of the others.
 pub const LOGS_ARE_CUT: &str = "a log that is too long is cut, whoever needs its entries";

@@ -4,7 +4,7 @@
 use super::script::End::{Closed, Killed, PowerLost};
 use super::script::Step::{
     Abandon, Append, Apply, Blank, Bootstrap, BootstrapInFormerFile, Committed, DiesAfter, Idle, Install, Membership,
-    Next, Purge, Restart, Snapshot, SyncFails, Together, Truncate, Vote,
+    Next, Purge, Restart, Rewrite, RewriteSome, Snapshot, SyncFails, Together, Truncate, Upgrade, Vote,
 };
 use super::script::{History, Step};
 
@@ -18,6 +18,7 @@ const fn node(name: &'static str, setup: &'static [Step], steps: &'static [Step]
 
 const SNAPSHOT: &[Step] = &[Append(1, 0, 5, 60), Apply(0), Snapshot, Apply(2)];
 const INSTALL: &[Step] = &[Append(1, 0, 3, 60), Apply(2), Snapshot];
+const FORMAT_2: &[Step] = &[Upgrade(1, 0), Append(1, 1, 10, 60), Apply(0), Rewrite, Apply(2), Snapshot];
 const ROLL: &[Step] = &[Vote(1, 1, true), Append(1, 0, 2, 60), Append(1, 2, 3, 5000), Append(1, 3, 4, 5000)];
 
 /// All histories.
@@ -150,6 +151,19 @@ pub(crate) const ALL: &[History] = &[
         "snapshot then purge",
         &[Membership(0, 0), Append(1, 1, 3, 60), Append(1, 3, 4, 5000), Append(1, 4, 6, 60)],
         &[Committed(1, 5), Apply(4), Snapshot, Purge(1, 4), Append(1, 6, 7, 60), Idle],
+    ),
+    node(
+        "conversion with a commit between its steps",
+        &[Append(1, 0, 3, 60), Upgrade(1, 3), Append(1, 4, 7, 60), Apply(3), Snapshot],
+        &[RewriteSome, Apply(6), Snapshot, RewriteSome, RewriteSome, RewriteSome],
+    ),
+    node("value files fill and go", FORMAT_2, &[Apply(3), Snapshot, Apply(6), Snapshot, Purge(1, 6), Idle]),
+    node("rewrite", FORMAT_2, &[Rewrite, Apply(3), Snapshot]),
+    node("install of value files", FORMAT_2, &[Vote(3, 2, true), Install(3, 12), Purge(3, 12)]),
+    node(
+        "failed sync of a value file",
+        FORMAT_2,
+        &[Apply(3), SyncFails(0, &Snapshot), Restart(Killed), Apply(5), Snapshot],
     ),
     node(
         "two commits",

@@ -19,7 +19,7 @@ use quorate::inside::raft::types::{
 };
 use quorate::inside::read_bootstrap;
 use quorate::inside::reserve::Reserve;
-use quorate::inside::store::StoreDirectory;
+use quorate::inside::store::{StoreDirectory, Thresholds};
 use quorate::inside::{Jobs, Platform};
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::disk::{Disk, replace_file};
@@ -105,6 +105,10 @@ impl StateMachine for Script {
     }
 }
 
+/// A value file holds two commits, and a step of a rewrite copies one row.
+const THRESHOLDS: Thresholds =
+    Thresholds { tail_bytes_min: 16, file_bytes: 4_200, bucket_rows: 1, garbage_bytes_min: u64::MAX, step_bytes: 160 };
+
 fn log_config() -> LogConfig {
     let options = LogOptions { segment_bytes: 8 * BLOCK_BYTES, batch_bytes_max: 16 << 10 };
     // No cache, so that a recovered log is read from its segments.
@@ -189,6 +193,7 @@ impl Storage {
                 dir: store_dir(),
                 reserve: Some(reserve.clone()),
                 cache_bytes: CACHE_BYTES,
+                thresholds: THRESHOLDS,
             };
             let location = Location::Dir(home);
             let store = StateMachineStore::open(
@@ -272,6 +277,12 @@ impl Storage {
         store.get_snapshot_builder().await.build_snapshot().await.map(drop)
     }
 
+    /// Does one step of a rewrite of the store, or a whole one.
+    pub(crate) async fn rewrite(&self, is_whole: bool) -> io::Result<()> {
+        let store = self.store.as_ref().ok_or_else(|| io::Error::other("there is no store"))?;
+        Ok(if is_whole { store.defragment().await } else { store.rewrite_step(Some(u64::MAX)).await.map(drop) }?)
+    }
+
     /// Receives the state after `entries` as a peer's snapshot, and installs it unless it is `abandoned`.
     pub(crate) async fn install(&self, entries: Vec<Entry>, abandoned: bool) -> io::Result<()> {
         let mut store = self.store.clone().ok_or_else(|| io::Error::other("there is no store"))?;
@@ -316,7 +327,7 @@ fn store_state(store: &StateMachineStore<CrashPlatform>) -> Result<StoreState, S
         pairs.insert(key.to_vec(), value.to_vec());
         true
     });
-    view.check().map_err(text)?;
+    view.check().and_then(|()| view.verify()).map_err(text)?;
     Ok(StoreState { applied: view.applied(), membership: view.membership().clone(), pairs })
 }
 

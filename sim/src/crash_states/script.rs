@@ -11,7 +11,7 @@ use bytes::Bytes;
 use openraft_rt::AsyncRuntime;
 use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME, FORMER_FILE_NAME};
 use quorate_core::log::record::Record;
-use quorate_core::{Entry, LogId, Member, Membership, NodeId, Payload, Vote};
+use quorate_core::{Entry, FEATURE_LEVEL, LogId, Member, Membership, NodeId, Payload, Vote};
 
 use super::Plant;
 use super::content::Image;
@@ -42,6 +42,8 @@ pub(crate) enum Step {
     Blank(u64, u64),
     /// Appends a membership.
     Membership(u64, u64),
+    /// Appends a membership whose members can all read store format 2.
+    Upgrade(u64, u64),
     /// Saves a vote: term, node, whether it won.
     Vote(u64, u64, bool),
     /// Records what is committed.
@@ -54,6 +56,10 @@ pub(crate) enum Step {
     Apply(u64),
     /// Builds a snapshot: makes the applied state durable.
     Snapshot,
+    /// Begins or continues a rewrite of the store.
+    RewriteSome,
+    /// Rewrites the store to the end.
+    Rewrite,
     /// Receives and installs a peer's snapshot.
     Install(u64, u64),
     /// Receives a peer's snapshot but does not install it.
@@ -203,8 +209,9 @@ impl Driver {
             }
             Step::Blank(term, index) => (Vec::new(), vec![entry(term, index, Payload::Blank)]),
             Step::Membership(term, index) => {
-                (Vec::new(), vec![entry(term, index, Payload::Membership(membership(index)))])
+                (Vec::new(), vec![entry(term, index, Payload::Membership(membership(index, 0)))])
             }
+            Step::Upgrade(term, index) => (Vec::new(), vec![upgrade(term, index)]),
             Step::Vote(term, node, won) => {
                 (vec![Record::Vote(Vote { term, node: NodeId(node), committed: won })], vec![])
             }
@@ -243,7 +250,10 @@ impl Driver {
                 Ok(())
             }
             Step::Install(term, index) => {
-                let entries: Vec<Entry> = (0..=index).map(|i| command(term, i, 40)).collect();
+                let mut entries: Vec<Entry> = (0..=index).map(|i| command(term, i, 40)).collect();
+                if self.applied.membership.membership.feature_level() > 0 {
+                    entries[0] = upgrade(term, 0);
+                }
                 let mut state = StoreState::default();
                 entries.iter().for_each(|entry| apply_entry(&mut state, entry));
                 self.applied = state.clone();
@@ -252,6 +262,8 @@ impl Driver {
                 self.mark(Mark::StoreDone);
                 Ok(())
             }
+            Step::RewriteSome => settle(self.storage()?.rewrite(false)).await,
+            Step::Rewrite => settle(self.storage()?.rewrite(true)).await,
             Step::Abandon(term, index) => {
                 let entries = (0..=index).map(|i| command(term, i, 40)).collect();
                 settle(self.storage()?.install(entries, true)).await
@@ -422,8 +434,13 @@ fn command(term: u64, index: u64, bytes: usize) -> Entry {
     entry(term, index, Payload::Command(Bytes::from(text).into()))
 }
 
-fn membership(index: u64) -> Membership {
-    let members = (1..=3).map(|n| (NodeId(n), Member { name: format!("n{n} of {index}"), ..Member::default() }));
+fn upgrade(term: u64, index: u64) -> Entry {
+    entry(term, index, Payload::Membership(membership(index, FEATURE_LEVEL)))
+}
+
+fn membership(index: u64, feature_level: u32) -> Membership {
+    let member = |n| Member { name: format!("n{n} of {index}"), feature_level, ..Member::default() };
+    let members = (1..=3).map(|n| (NodeId(n), member(n)));
     Membership { configs: vec![(1..=3).map(NodeId).collect()], members: members.collect() }
 }
 

@@ -28,6 +28,7 @@ fn planted_bugs_are_found() {
         (Plant::DirectorySyncsAreLies, "install"),
         (Plant::DirectorySyncsAreLies, "first start of a node"),
         (Plant::StoreSyncsAreLies, "snapshot then purge"),
+        (Plant::DirectorySyncsAreLies, "value files fill and go"),
         (Plant::RewritesAreSkipped, "failed sync"),
     ] {
         let violation = match crash(history, Effort::CI, Some(plant)) {

@@ -1,8 +1,10 @@
-//! The space on a node's disk: keeps the log short, and says what a full disk still takes.
+//! The space on a node's disk: keeps the log short, reclaims the store's garbage, and says what a full disk still takes.
 
 mod compaction;
 mod full;
+mod reclaim;
 mod slow_followers;
 
 pub(crate) use compaction::Compaction;
 pub(crate) use full::Space;
+pub(crate) use reclaim::reclaim;

@@ -20,7 +20,7 @@ use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 use crate::reserve::{self, Reserve};
-use crate::store::redb::StoreDirectory;
+use crate::store::StoreDirectory;
 
 /// Name of a file that marks a data directory in which a restore was not completed.
 pub(crate) const HALF_RESTORED: &str = "restoring";
@@ -109,6 +109,7 @@ pub(crate) fn store_home<D: Disk>(
         dir: dir.join("store"),
         reserve: Some(reserve.clone()),
         cache_bytes: config.store.cache_bytes,
+        thresholds: config.store_thresholds,
     }
 }
 

@@ -21,7 +21,7 @@ use crate::raft::log_store::{self, LogDir, LogStore, OpenError};
 use crate::raft::state_machine::{Location, OpenedStore, Owner};
 use crate::reserve::Reserve;
 use crate::store::StoreError;
-use crate::store::redb::{self, StoreDirectory};
+use crate::store::{self, StoreDirectory};
 
 /// How often a store is rebuilt in one start at most: a disk that damages it each time cannot be relied on.
 const REBUILDS_MAX: u32 = 3;
@@ -63,7 +63,8 @@ pub(crate) async fn open_dir<P: Platform>(
                     tracing::warn!(%damage, "the store was reported damaged, but all of it reads well now: this node goes on with it");
                     continue;
                 }
-                let rebuild = Rebuild { platform, config, dir, home: &home, records: &records };
+                let rebuild =
+                    Rebuild { platform, config, dir, home: &home, layout: machine.layout(), records: &records };
                 rebuild.run(&readers, damage).await?;
                 rebuilt += 1;
             }
@@ -120,7 +121,7 @@ pub(crate) async fn open_memory<P: Platform>(
 
 async fn is_whole<D: Disk>(home: &StoreDirectory<D>) -> Result<bool, StoreError> {
     let looked_at = home.clone();
-    home.jobs.run(move |disk| redb::is_whole(disk, &looked_at)).await.map_err(StoreError::from).flatten()
+    home.jobs.run(move |disk| store::open::is_whole(disk, &looked_at)).await.map_err(StoreError::from).flatten()
 }
 
 /// The damage, if `error` says that only the state is lost.

@@ -43,7 +43,7 @@ use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::raft::log_store::{self, Peeked};
 use crate::snapshot::{EncodedPart, Received, SnapshotParts, SnapshotReceiver};
 use crate::store::StoreError;
-use crate::store::redb::{self, Building, StoreDirectory};
+use crate::store::{Building, StoreDirectory, directory};
 use crate::transfer::{Send, TransferReport};
 use crate::transport::{CallError, Identity, LocalIdentity, PeerIdentity, Peers, PullStream, Target};
 
@@ -59,6 +59,7 @@ pub(crate) struct Rebuild<'a, P: Platform> {
     /// The data directory.
     pub(crate) dir: &'a Path,
     pub(crate) home: &'a StoreDirectory<P::Disk>,
+    pub(crate) layout: quorate_core::Layout,
     pub(crate) records: &'a Records,
 }
 
@@ -70,7 +71,7 @@ impl<P: Platform> Rebuild<'_, P> {
             return Err(damage.into());
         };
         let home = self.home.clone();
-        let generation = self.home.jobs.run(move |disk| redb::next_generation(disk, &home)).await;
+        let generation = self.home.jobs.run(move |disk| directory::next_generation(disk, &home)).await;
         let generation = generation.map_err(StoreError::from).flatten()?;
         tracing::warn!(%damage, "the state machine's store is damaged: this node rebuilds it; the log is intact");
         match log.snapshot {
@@ -95,8 +96,8 @@ impl<P: Platform> Rebuild<'_, P> {
     async fn empty(&self, generation: u64) -> Result<(), StoreError> {
         let home = self.home.clone();
         let made = self.home.jobs.run(move |disk| {
-            redb::remove_others(disk, &home, generation)?;
-            let built = Building::begin(disk, &home, generation)?.finish(&Manifest::default())?;
+            directory::remove_others(disk, &home, generation)?;
+            let built = Building::begin(disk, &home, generation, None)?.finish(&Manifest::default())?;
             built.install(disk, &home).map(drop)
         });
         made.await.map_err(StoreError::from).flatten()
@@ -204,10 +205,10 @@ impl<P: Platform> Rebuild<'_, P> {
             *begun = None;
             // Only now: as long as no peer has the state, what is left of the damaged store stays.
             let home = self.home.clone();
-            let removed = home.jobs.clone().run(move |disk| redb::remove_others(disk, &home, generation)).await;
+            let removed = home.jobs.clone().run(move |disk| directory::remove_others(disk, &home, generation)).await;
             removed.map_err(StoreError::from).flatten()?;
         }
-        let fresh = || SnapshotReceiver::into_file(self.home.clone(), generation, manifest);
+        let fresh = || SnapshotReceiver::into_file(self.home.clone(), generation, manifest, Some(self.layout));
         let receiver = begun.get_or_insert_with(fresh);
         let mut progress =
             TransferReport::<P::Runtime>::begin(format!("from {}", source.addrs.join(" ")), receiver.bytes());

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use openraft::storage::RaftSnapshotBuilder;
 
-use super::{Location, Snapshot, StateMachineStore};
+use super::{OnDisk, Snapshot, StateMachineStore};
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
-use crate::store::redb::{Committed, StoreDirectory};
-use crate::store::{BaseView, Freeze, StoreError, memory, redb};
+use crate::store::{BaseView, Committed, Freeze, StoreError};
 
 /// At this many times [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) nothing more is applied until some of it
 /// is durable. Proposals are refused a little earlier.
@@ -70,17 +69,20 @@ impl<P: Platform> StateMachineStore<P> {
         let upto = freeze.to.applied;
         self.inner.durable.clone().wait_until(|durable| *durable >= upto).await.map_err(|_| StoreError::Stopped)?;
         let begun = Moment::<P>::now();
-        let base = match (&self.inner.location, &freeze.base) {
-            (_, BaseView::Memory(map)) if freeze.layer.is_large() => {
-                let (map, layer) = (map.clone(), freeze.layer.clone());
-                BaseView::Memory(self.inner.applier.run(move |_| memory::merge(map, &layer)).await?)
+        let base = match (&self.inner.disk, &freeze.base) {
+            (_, BaseView::Memory(base)) => {
+                let (mut base, layer) = (base.clone(), freeze.layer.clone());
+                let merge = move || {
+                    base.change(layer.whole());
+                    BaseView::Memory(base)
+                };
+                if freeze.layer.is_large() { self.inner.applier.run(|_| merge()).await? } else { merge() }
             }
-            (_, BaseView::Memory(map)) => BaseView::Memory(memory::merge(map.clone(), &freeze.layer)),
-            (Location::Dir(home), BaseView::Redb(_)) => match self.commit_to(home, &freeze, when_full).await? {
+            (Some(disk), BaseView::Disk(_)) => match self.commit_to(disk, &freeze, when_full).await? {
                 Some(base) => base,
                 None => return Ok(()),
             },
-            (Location::Memory, BaseView::Redb(_)) => return Err(StoreError::Stopped),
+            (None, BaseView::Disk(_)) => return Err(StoreError::Stopped),
         };
         lock(&self.inner.layers).committed(&freeze, base);
         self.discard(freeze.layer);
@@ -93,19 +95,15 @@ impl<P: Platform> StateMachineStore<P> {
     /// Commits until the layer is durable; `None` if something newer was faster, or if the disk is full and `when_full` says so.
     async fn commit_to(
         &self,
-        home: &StoreDirectory<P::Disk>,
+        disk: &OnDisk<P::Disk>,
         freeze: &Freeze,
         when_full: WhenFull,
     ) -> Result<Option<BaseView>, StoreError> {
-        let mut has_waited = false;
+        let (home, mut has_waited) = (&disk.home, false);
         loop {
             let freezing = freeze.clone();
-            let committed = home.jobs.run(move |_| match &freezing.base {
-                BaseView::Redb(view) => redb::commit(view, &freezing),
-                BaseView::Memory(_) => Ok(Committed::Superseded),
-            });
-            match self.remember(committed.await.map_err(StoreError::from).flatten())? {
-                Committed::Done(view) => return Ok(Some(BaseView::Redb(view))),
+            match self.remember(disk.write(move |writer, disk| writer.commit(disk, &freezing)).await)? {
+                Committed::Done(view) => return Ok(Some(BaseView::Disk(view))),
                 Committed::Superseded => return Ok(None),
                 Committed::Full => home.mark_full(),
             }

@@ -1,19 +1,17 @@
 //! Receiving a snapshot, and replacing the state by it.
 
 use std::ops::Bound;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorate_core::NodeId;
 use quorate_core::snapshot::Manifest;
 
+use super::StateMachineStore;
 use super::commit::WhenFull;
-use super::{Location, StateMachineStore};
 use crate::jobs::lock;
 use crate::platform::Platform;
 use crate::snapshot::{Received, SnapshotData, SnapshotReceiver, Source};
-use crate::store::redb::{Building, StoreDirectory};
-use crate::store::{BaseView, Layers, Position, StoreError, redb};
+use crate::store::{BaseView, Building, Layers, MemoryBase, Position, StoreDirectory, StoreError, layout_for};
 use crate::transfer::{PartialSnapshots, Receiving};
 
 impl<P: Platform> StateMachineStore<P> {
@@ -21,7 +19,9 @@ impl<P: Platform> StateMachineStore<P> {
     pub fn stage(&self, manifest: Manifest) -> SnapshotReceiver<P> {
         match self.staging_place() {
             None => SnapshotReceiver::into_memory(manifest),
-            Some((home, generation)) => SnapshotReceiver::into_file(home, generation, manifest),
+            Some((home, generation)) => {
+                SnapshotReceiver::into_file(home, generation, manifest, Some(self.inner.setup.layout))
+            }
         }
     }
 
@@ -40,10 +40,7 @@ impl<P: Platform> StateMachineStore<P> {
     /// The directory, and the number of a new store file there, for a snapshot that is to be received; `None` if it
     /// goes into memory.
     pub(crate) fn staging_place(&self) -> Option<(StoreDirectory<P::Disk>, u64)> {
-        match &self.inner.location {
-            Location::Memory => None,
-            Location::Dir(home) => Some((home.clone(), self.inner.next_generation.fetch_add(1, Ordering::Relaxed))),
-        }
+        Some((self.inner.disk.as_ref()?.home.clone(), self.inner.next_generation.fetch_add(1, Ordering::Relaxed)))
     }
 
     /// Makes the durable state reach `position`: with the snapshot, unless the entries up to there are applied already.
@@ -59,24 +56,20 @@ impl<P: Platform> StateMachineStore<P> {
         }
         self.remember(self.check_program(&position))?;
         let received = self.received(&position, data).await?;
-        let old = lock(&self.inner.layers).durable().1.clone();
-        let (generation, base) = match (&self.inner.location, old, received) {
-            (Location::Dir(home), BaseView::Redb(old), Received::File(built)) => {
-                let installing = home.clone();
-                let installed = home.jobs.run(move |disk| redb::install(disk, &installing, &old, built));
-                let installed = self.remember(installed.await.map_err(StoreError::from).flatten())?;
-                (installed.generation, BaseView::Redb(Arc::new(installed.view)))
+        let (epoch, base) = match (&self.inner.disk, received) {
+            (Some(disk), Received::File(built)) => {
+                let installed = self.remember(disk.write(move |writer, disk| writer.install(disk, *built)).await)?;
+                (installed.generation(), BaseView::Disk(installed))
             }
-            (_, _, Received::Memory(map, _)) => {
-                let generation = self.inner.next_generation.fetch_add(1, Ordering::Relaxed);
-                (generation, BaseView::Memory(map))
+            (None, Received::Memory(base, _)) => {
+                (self.inner.next_generation.fetch_add(1, Ordering::Relaxed), BaseView::Memory(base))
             }
             _ => return Err(StoreError::Refused("the snapshot was received for another store".to_owned())),
         };
         let upto = position.applied.map(|id| id.to_string());
         self.inner.feature_level.fetch_max(position.membership.membership.feature_level(), Ordering::AcqRel);
         // It reads the base, so not under the lock.
-        let layers = Layers::new(generation, base, position, self.inner.fault.clone(), P::ROW_METER);
+        let layers = Layers::new(epoch, base, position, self.inner.setup.clone());
         let replaced = std::mem::replace(&mut *lock(&self.inner.layers), layers);
         // Not under the lock.
         replaced.into_layers().into_iter().for_each(|layer| self.discard(layer));
@@ -96,19 +89,22 @@ impl<P: Platform> StateMachineStore<P> {
             // A view of another store in this process: nothing was transferred.
             Source::View(base, ..) => match self.staging_place() {
                 None => {
-                    let pairs: Result<_, _> = base.range(Bound::Unbounded, Bound::Unbounded).collect();
-                    Received::Memory(pairs?, position.into())
+                    let pairs: Result<Vec<_>, _> = base.range(Bound::Unbounded, Bound::Unbounded).collect();
+                    let mut copy = MemoryBase::default();
+                    copy.add(pairs?);
+                    Received::Memory(copy, position.into())
                 }
                 Some((home, generation)) => {
                     let (manifest, jobs) = (Manifest::from(position), home.jobs.clone());
+                    let layout = layout_for(&manifest, self.inner.setup.layout);
                     let built = jobs.run(move |disk| {
-                        let mut building = Building::begin(disk, &home, generation)?;
+                        let mut building = Building::begin(disk, &home, generation, layout)?;
                         for pair in base.range(Bound::Unbounded, Bound::Unbounded) {
-                            building.add([&pair?])?;
+                            building.add(disk, vec![pair?])?;
                         }
                         building.finish(&manifest)
                     });
-                    Received::File(built.await.map_err(StoreError::from).flatten()?)
+                    Received::File(Box::new(built.await.map_err(StoreError::from).flatten()?))
                 }
             },
         };

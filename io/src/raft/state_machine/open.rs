@@ -1,16 +1,17 @@
 //! Opening the store. A node opens its log after it, since the recovery of the log depends on the durable state.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use imbl::OrdMap;
 use quorate_core::snapshot::Manifest;
 use quorate_core::{LogId, StateMachine};
 
-use super::{DurableWatch, Inner, Location, Meters, Owner, StateMachineStore, check_version};
+use super::{DurableWatch, Inner, Location, Meters, OnDisk, Owner, StateMachineStore, check_version};
 use crate::jobs::Jobs;
 use crate::platform::{Platform, Watch, WatchOf};
-use crate::store::{BaseView, Fault, Layers, Position, StoreError, redb};
+use crate::store::{
+    self, BaseView, Fault, Layers, MemoryBase, Position, Reporting, Setup, StoreError, Thresholds, Writer,
+};
 use crate::transfer::{PartialSnapshots, Sending};
 
 impl<P: Platform> StateMachineStore<P> {
@@ -33,12 +34,13 @@ impl<P: Platform> StateMachineStore<P> {
 /// The durable state as it was found. Nothing can be applied to it until it has an [`Owner`].
 pub(crate) struct OpenedStore<P: Platform> {
     layers: Layers,
-    location: Location<P::Disk>,
+    disk: Option<OnDisk<P::Disk>>,
+    setup: Arc<Setup>,
+    next_generation: Arc<AtomicU64>,
     dirty_bytes_max: u64,
     machine: Arc<dyn StateMachine>,
     durable: DurableWatch<P>,
     applier: Jobs<P::Disk>,
-    fault: Fault,
 }
 
 impl<P: Platform> OpenedStore<P> {
@@ -55,19 +57,25 @@ impl<P: Platform> OpenedStore<P> {
         machine: Arc<dyn StateMachine>,
         durable: DurableWatch<P>,
     ) -> Result<Self, StoreError> {
-        let (generation, base, manifest) = match &location {
-            Location::Memory => (0, BaseView::Memory(OrdMap::new()), Manifest::default()),
+        let (layout, next_generation) = (machine.layout(), Arc::new(AtomicU64::new(1)));
+        let (epoch, base, manifest, disk) = match location {
+            Location::Memory => (0, BaseView::Memory(MemoryBase::default()), Manifest::default(), None),
             Location::Dir(home) => {
                 let opening = home.clone();
-                let opened = home.jobs.run(move |disk| redb::open(disk, &opening)).await??;
-                (opened.generation, BaseView::Redb(Arc::new(opened.view)), opened.manifest)
+                let index = Arc::new(home.jobs.run(move |disk| store::open::open(disk, &opening)).await??);
+                next_generation.store(index.generation() + 1, Ordering::Relaxed);
+                let writer = Writer::new(home.clone(), layout, next_generation.clone(), index.clone());
+                let disk = OnDisk { home, writer: Arc::new(Mutex::new(writer)) };
+                (index.generation(), BaseView::Disk(index.clone()), index.manifest().clone(), Some(disk))
             }
         };
-        let fault = Fault::default();
         let position = Position::from(manifest);
         check_version(&*machine, &position)?;
-        let layers = Layers::new(generation, base, position, fault.clone(), P::ROW_METER);
-        Ok(Self { layers, location, dirty_bytes_max, machine, durable, applier, fault })
+        let thresholds = disk.as_ref().map_or_else(Thresholds::default, |disk| disk.home.thresholds);
+        let reporting = Reporting { fault: Fault::default(), meter: P::ROW_METER };
+        let setup = Arc::new(Setup { reporting, layout, thresholds });
+        let layers = Layers::new(epoch, base, position, setup.clone());
+        Ok(Self { layers, disk, setup, next_generation, dirty_bytes_max, machine, durable, applier })
     }
 
     /// The last entry that the state has in it, D.
@@ -77,22 +85,24 @@ impl<P: Platform> OpenedStore<P> {
 
     /// The store, ready for entries.
     pub(crate) fn owned_by(self, owner: Owner<P>) -> StateMachineStore<P> {
-        let Self { layers, location, dirty_bytes_max, machine, durable, applier, fault } = self;
-        let (generation, (position, _)) = (layers.generation(), layers.durable());
+        let Self { layers, disk, setup, next_generation, dirty_bytes_max, machine, durable, applier } = self;
+        let ((position, _), fault) = (layers.durable(), setup.reporting.fault.clone());
         let (applied, _) = WatchOf::<P>::channel(position.applied);
         let feature_level = position.membership.membership.feature_level().into();
         let (pressure, _) = WatchOf::<P>::channel(false);
         StateMachineStore {
             inner: Arc::new(Inner {
                 layers: Mutex::new(layers),
-                location,
+                disk,
+                setup,
                 dirty_bytes_max,
                 machine,
                 durable,
                 owner,
                 pressure: Mutex::new(pressure),
                 applied: Mutex::new(applied),
-                next_generation: AtomicU64::new(generation + 1),
+                next_generation,
+                is_rewriting: AtomicBool::new(false),
                 sending: Sending::default(),
                 partial_snapshots: PartialSnapshots::default(),
                 closed: AtomicBool::new(false),

@@ -3,7 +3,7 @@
 mod blocks;
 mod crash;
 mod disk_full;
-mod gaps;
+mod format_2;
 mod model;
 mod rig;
 mod store;

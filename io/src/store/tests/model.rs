@@ -1,4 +1,4 @@
-//! Any sequence of applies, freezes, commits, restarts and installs leaves what a map would have.
+//! Any sequence of applies, freezes, commits, rewrites, restarts and installs leaves what a map would have.
 
 use std::ops::Bound;
 
@@ -6,7 +6,9 @@ use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use proptest::prelude::*;
 use quorate_core::{LogId, StateRef};
 
-use super::rig::{Change, CutDisk, Pairs, Rig, TempDir, TestPlatform, block_on, change_model, pairs, pairs_between};
+use super::rig::{
+    Change, CutDisk, Pairs, Rig, TempDir, TestPlatform, block_on, change_model, copy_of, pairs, pairs_between,
+};
 use crate::raft::state_machine::SnapshotBuilder;
 use crate::raft::types::log_id_from;
 use crate::store::StoreView;
@@ -22,27 +24,34 @@ enum Op {
     Hold,
     /// Drops everything and opens the directory again.
     Restart,
-    /// Installs a snapshot of these pairs.
-    Install(Vec<Change>),
+    /// Installs a snapshot of these pairs; the flag says whether in format 2.
+    Install(Vec<Change>, bool),
+    /// Lets the store use format 2.
+    Upgrade,
+    /// So many steps of one rewrite after the other.
+    Rewrite(u8),
 }
 
 fn key() -> impl Strategy<Value = Vec<u8>> {
-    proptest::collection::vec(0..3_u8, 0..3)
+    proptest::collection::vec(prop_oneof![Just(0), Just(1), Just(0xff)], 0..3)
 }
 
 fn changes() -> impl Strategy<Value = Vec<Change>> {
-    let value = proptest::option::weighted(0.7, proptest::collection::vec(any::<u8>(), 0..4));
-    proptest::collection::vec((key(), value), 0..4)
+    let value = proptest::option::weighted(0.7, proptest::collection::vec(any::<u8>(), 0..6));
+    let copy = (0..2_u8, 0..2_u8).prop_map(|(key, source)| copy_of(key, source));
+    proptest::collection::vec(prop_oneof![4 => (key(), value), 1 => copy], 0..6)
 }
 
 fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         6 => changes().prop_map(Op::Apply),
-        2 => Just(Op::Freeze),
-        2 => Just(Op::Build),
+        3 => Just(Op::Freeze),
+        3 => Just(Op::Build),
+        2 => Just(Op::Upgrade),
+        4 => (1..4_u8).prop_map(Op::Rewrite),
         1 => Just(Op::Hold),
         1 => Just(Op::Restart),
-        1 => changes().prop_map(Op::Install),
+        1 => (changes(), any::<bool>()).prop_map(|(changes, is_upgraded)| Op::Install(changes, is_upgraded)),
     ]
 }
 
@@ -54,6 +63,7 @@ type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
 fn check(view: &StoreView, model: &Pairs, bounds: &Bounds) {
     assert_eq!(&pairs(view), model);
+    view.verify().unwrap();
     for key in pairs_between(view, Bound::Unbounded, Bound::Unbounded).keys().chain([&vec![9], &vec![0]]) {
         assert_eq!(view.get(key).map(|v| v.to_vec()), model.get(key).cloned());
     }
@@ -128,7 +138,17 @@ impl World {
             Op::Build => {}
             Op::Hold => self.held.push((self.rig.store.view(), self.model.newest.1.clone())),
             Op::Restart => self.restart().await,
-            Op::Install(changes) => self.install(changes).await,
+            Op::Install(changes, is_upgraded) => self.install(changes, *is_upgraded).await,
+            Op::Upgrade => {
+                self.index += 1;
+                self.rig.upgrade(self.index).await;
+                self.model.newest.0 = Some(LogId::new(1, self.index));
+            }
+            Op::Rewrite(steps) => {
+                for _ in 0..*steps {
+                    self.rig.store.rewrite_step(Some(u64::MAX)).await.unwrap();
+                }
+            }
         }
         assert_eq!(self.rig.store.applied(), self.model.newest.0);
     }
@@ -144,9 +164,12 @@ impl World {
         self.model.frozen = None;
     }
 
-    async fn install(&mut self, changes: &[Change]) {
+    async fn install(&mut self, changes: &[Change], is_upgraded: bool) {
         self.index += 10;
         let mut other = Rig::open(None).await.unwrap();
+        if is_upgraded {
+            other.upgrade(1).await;
+        }
         other.apply(self.index, changes).await;
         let snapshot = other.build().await.unwrap();
         let data = self.rig.receive(&snapshot).await;
@@ -170,8 +193,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
     #[test]
     fn the_store_is_a_map(
-        ops in proptest::collection::vec(op(), 0..30),
-        bounds in proptest::collection::vec((bound(), bound()), 30),
+        ops in proptest::collection::vec(op(), 0..50),
+        bounds in proptest::collection::vec((bound(), bound()), 50),
     ) {
         block_on(async {
             let mut worlds = [World::new(None).await, World::new(Some(TempDir::new())).await];
@@ -185,6 +208,7 @@ proptest! {
                 if comparable {
                     let hashes = worlds.each_ref().map(|world| world.rig.store.state_hash().unwrap());
                     prop_assert_eq!(hashes[0], hashes[1]);
+                    prop_assert_eq!(worlds[0].rig.store.view().digest(), worlds[1].rig.store.view().digest());
                 }
             }
             Ok(())

@@ -13,15 +13,14 @@ use openraft::async_runtime::watch::Watch;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use quorate_core::disk::{Disk, File, OpenMode, Worker};
 use quorate_core::snapshot::Manifest;
-use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef};
+use quorate_core::{Context, Layout, LogId, Member, Membership, NodeId, StateMachine, StateMut, StateRef};
 
 use crate::jobs::Jobs;
 use crate::platform::Platform;
 use crate::raft::state_machine::{Location, Snapshot, StateMachineStore, StoreConfig};
-use crate::raft::types::{log_id_from, log_id_to, raft, stored_membership_from};
+use crate::raft::types::{log_id_from, log_id_to, membership_to, raft, stored_membership_from};
 use crate::snapshot::SnapshotData;
-use crate::store::redb::StoreDirectory;
-use crate::store::{StoreError, StoreView};
+use crate::store::{FORMAT_2, StoreDirectory, StoreError, StoreView, Thresholds};
 use crate::tokio::{RealDisk, RealFile, TcpNet, TokioRuntime};
 
 pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -55,14 +54,24 @@ impl Drop for TempDir {
 /// The real disk until a number of changes has been made; none afterwards, as if the process had been killed. It can
 /// also be full: then nothing can be written, only synced, renamed and removed.
 #[derive(Clone, Debug)]
-pub struct CutDisk(Arc<AtomicI64>, Arc<AtomicBool>);
+pub struct CutDisk(Arc<AtomicI64>, Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>);
 
 #[derive(Debug)]
-pub struct CutFile(RealFile, CutDisk);
+pub struct CutFile(RealFile, CutDisk, bool);
 
 impl CutDisk {
     pub fn never() -> Self {
-        Self(Arc::new(AtomicI64::new(i64::MAX)), Arc::default())
+        Self(Arc::new(AtomicI64::new(i64::MAX)), Arc::default(), Arc::default(), Arc::new(u64::MAX.into()))
+    }
+
+    /// From now on a directory has room for so many bytes, as far as `free_bytes` is concerned.
+    pub fn set_volume(&self, bytes: u64) {
+        self.3.store(bytes, Ordering::SeqCst);
+    }
+
+    /// How often a value file was read.
+    pub fn value_reads(&self) -> u64 {
+        self.2.load(Ordering::SeqCst)
     }
 
     pub fn set_full(&self, full: bool) {
@@ -90,6 +99,7 @@ impl CutDisk {
 
 impl File for CutFile {
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+        self.1.2.fetch_add(self.2.into(), Ordering::SeqCst);
         self.0.read_once(offset, buf)
     }
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -124,7 +134,7 @@ impl Disk for CutDisk {
         if matches!(mode, OpenMode::Create | OpenMode::CreateNew) {
             self.change()?;
         }
-        Ok(CutFile(RealDisk.open(path, mode)?, self.clone()))
+        Ok(CutFile(RealDisk.open(path, mode)?, self.clone(), path.to_string_lossy().contains("/values-")))
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         RealDisk.list(dir)
@@ -146,6 +156,11 @@ impl Disk for CutDisk {
     }
     fn lock(&self, dir: &Path) -> io::Result<Self::Lock> {
         RealDisk.lock(dir)
+    }
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        let used: u64 =
+            std::fs::read_dir(dir).ok()?.flatten().filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+        Some(self.3.load(Ordering::SeqCst).saturating_sub(used))
     }
     fn start<W: Worker>(&self, name: &str, worker: W) -> Self::Wake {
         RealDisk.start(name, worker)
@@ -171,23 +186,39 @@ impl Platform for TestPlatform {
 /// One change of a command: a key, and its new value unless it goes.
 pub type Change = (Vec<u8>, Option<Vec<u8>>);
 
-/// Does what its commands say and answers how many pairs there are, which it counts by a range over its own changes.
+/// A value that begins with this stands for the value of the key that follows, with one more byte in front.
+const COPY: &[u8] = b"copy of ";
+
+/// Gives a key the value of another one, if that has any.
+pub fn copy_of(key: u8, source: u8) -> Change {
+    (vec![key], Some([COPY, &[source]].concat()))
+}
+
+/// Does what its commands say and responds with the number of pairs, which it counts in two ways over its own changes.
 pub struct Script;
 
 impl StateMachine for Script {
     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         for (key, value) in decode(command) {
             match value {
-                Some(value) => state.put(key.into(), value.into()),
+                Some(value) => match value.strip_prefix(COPY).and_then(|source| state.get_value(source)) {
+                    Some(source) => state.put_value(key.into(), source.prefixed(&[0])),
+                    None => state.put(key.into(), value.into()),
+                },
                 None => state.delete(&key),
             }
         }
         let mut count = 0_u64;
-        state.range(Bound::Unbounded, Bound::Unbounded, &mut |_, _| {
+        state.range_values(Bound::Unbounded, Bound::Unbounded, &mut |_, _| {
             count += 1;
             true
         });
+        assert_eq!(state.count(Bound::Unbounded, Bound::Unbounded), count);
         Bytes::copy_from_slice(&count.to_le_bytes())
+    }
+
+    fn layout(&self) -> Layout {
+        Layout::default().with_heads(|_, _| 1).counting(&[b""])
     }
 }
 
@@ -218,7 +249,10 @@ fn decode(mut bytes: &[u8]) -> Vec<Change> {
 pub fn change_model(model: &mut Pairs, changes: &[Change]) {
     for (key, value) in changes {
         match value {
-            Some(value) => drop(model.insert(key.clone(), value.clone())),
+            Some(value) => {
+                let source = value.strip_prefix(COPY).and_then(|source| model.get(source));
+                model.insert(key.clone(), source.map_or(value.clone(), |source| [&[0], &source[..]].concat()));
+            }
             None => drop(model.remove(key)),
         }
     }
@@ -230,9 +264,23 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
 
 pub const ALL_DURABLE: Option<LogId> = Some(LogId::new(u64::MAX, u64::MAX));
 
+pub const THRESHOLDS: Thresholds = Thresholds {
+    tail_bytes_min: 2,
+    file_bytes: 64 << 10,
+    bucket_rows: 2,
+    garbage_bytes_min: 256 << 10,
+    step_bytes: 600,
+};
+
 /// A store's directory with a worker of its own.
 pub fn home(disk: &CutDisk, dir: &Path) -> StoreDirectory<CutDisk> {
-    StoreDirectory { jobs: Jobs::start(disk, "store"), dir: dir.to_owned(), reserve: None, cache_bytes: 1 << 20 }
+    StoreDirectory {
+        jobs: Jobs::start(disk, "store"),
+        dir: dir.to_owned(),
+        reserve: None,
+        cache_bytes: 1 << 20,
+        thresholds: THRESHOLDS,
+    }
 }
 
 /// What a snapshot says that it covers.
@@ -269,6 +317,13 @@ impl Rig {
 
     pub async fn apply(&mut self, index: u64, changes: &[Change]) {
         self.apply_payload(index, raft::Payload::Normal(encode(changes).into())).await.unwrap();
+    }
+
+    /// Applies a membership in which all members can read format 2.
+    pub async fn upgrade(&mut self, index: u64) {
+        let members = [(NodeId(1), Member { feature_level: FORMAT_2, ..Member::default() })].into();
+        let membership = Membership { configs: vec![[NodeId(1)].into()], members };
+        self.apply_payload(index, raft::Payload::Membership(membership_to(&membership).unwrap())).await.unwrap();
     }
 
     pub async fn apply_payload(&mut self, index: u64, payload: raft::Payload) -> io::Result<()> {
@@ -319,6 +374,7 @@ pub fn pairs_between(view: &StoreView, from: Bound<&[u8]>, to: Bound<&[u8]>) -> 
         true
     });
     assert!(left.next().is_none(), "the same pairs backwards");
+    assert_eq!(view.count(from, to), out.len() as u64);
     view.check().unwrap();
     out
 }

@@ -12,7 +12,8 @@ use quorate_core::{Command, Context, LogId, Member, Membership, NodeId, Stamp, S
 
 use super::rig::{ALL_DURABLE, Change, CutDisk, Pairs, Rig, TempDir, block_on, encode, home, manifest, pairs};
 use crate::raft::types::{membership_from, membership_to, raft};
-use crate::store::{BaseView, Batch, Freeze, Layer, Position, StoreError, redb};
+use crate::store::layer::ROW_BYTES;
+use crate::store::{BaseView, Batch, Committed, Freeze, Layer, Position, StoreError, Writer, open};
 
 fn put(key: &str, value: &str) -> Change {
     (key.into(), Some(value.into()))
@@ -89,9 +90,9 @@ fn a_store_that_commits_slowly_bounds_what_is_applied_and_not_durable() {
         let mut rig = Rig::open_with(Some((&disk, &dir)), 1_000).await.unwrap();
         rig.durable.send(None).unwrap();
         for index in 1..=4 {
-            rig.apply(index, &[put(&format!("k{index}"), &"x".repeat(900))]).await;
+            rig.apply(index, &[put(&format!("k{index}"), &"x".repeat(900 - ROW_BYTES as usize))]).await;
         }
-        let change = [put("k5", &"x".repeat(900))];
+        let change = [put("k5", &"x".repeat(900 - ROW_BYTES as usize))];
         let waits = ::tokio::time::timeout(Duration::from_millis(300), rig.apply(5, &change)).await;
         assert!(waits.is_err(), "nothing of it can be made durable yet");
         rig.durable.send(ALL_DURABLE).unwrap();
@@ -317,18 +318,18 @@ fn a_commit_that_starts_from_another_entry_is_refused() {
         let home = home(&CutDisk::never(), &dir.0);
         let jobs = home.jobs.clone();
         let outcome = jobs.run(move |disk| {
-            let opened = redb::open(disk, &home).unwrap();
-            let base = Arc::new(opened.view);
+            let base = Arc::new(open::open(disk, &home).unwrap());
+            let mut writer = Writer::new(home, quorate_core::Layout::default(), Arc::default(), base.clone());
             let to = |index| Position { applied: Some(LogId::new(1, index)), ..Position::default() };
-            let freeze = |generation, from, index| Freeze {
-                generation,
+            let freeze = |epoch, from, index| Freeze {
+                epoch,
                 from,
                 to: to(index),
                 layer: Layer::default(),
-                base: BaseView::Redb(base.clone()),
+                base: BaseView::Disk(base.clone()),
             };
-            let commit = |freeze| matches!(redb::commit(&base, &freeze).unwrap(), redb::Committed::Done(_));
-            let (one, generation) = (Some(LogId::new(1, 1)), opened.generation);
+            let mut commit = |freeze| matches!(writer.commit(disk, &freeze).unwrap(), Committed::Done(_));
+            let (one, generation) = (Some(LogId::new(1, 1)), base.generation());
             [
                 commit(freeze(generation, None, 1)),
                 commit(freeze(generation, None, 2)),
@@ -336,9 +337,14 @@ fn a_commit_that_starts_from_another_entry_is_refused() {
                 commit(freeze(generation, one, 2)),
                 // It is there already: its builder was dropped before it heard of it.
                 commit(freeze(generation, one, 2)),
+                // Nothing is written any more, which must not look like a commit that another one has made needless.
+                {
+                    writer.close();
+                    writer.commit(disk, &freeze(generation, Some(LogId::new(1, 2)), 3)).is_ok()
+                },
             ]
         });
-        assert_eq!(outcome.await.unwrap(), [true, false, false, true, true]);
+        assert_eq!(outcome.await.unwrap(), [true, false, false, true, true, false]);
     });
 }
 
@@ -348,9 +354,9 @@ fn dirty_bytes_are_counted_and_too_many_are_told() {
         let mut rig = Rig::open(None).await.unwrap();
         let pressure = rig.store.pressure();
         rig.apply(1, &[put("key", "12345")]).await;
-        assert_eq!(rig.store.dirty_bytes(), 8);
+        assert_eq!(rig.store.dirty_bytes(), ROW_BYTES + 8);
         rig.apply(2, &[put("key", "1"), ("gone".into(), None)]).await;
-        assert_eq!(rig.store.dirty_bytes(), 8);
+        assert_eq!(rig.store.dirty_bytes(), 2 * ROW_BYTES + 8);
         assert!(!*pressure.borrow_watched());
         rig.apply(3, &[("big".into(), Some(vec![0; 17 << 20]))]).await;
         assert!(*pressure.borrow_watched());

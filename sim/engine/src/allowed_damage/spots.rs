@@ -7,7 +7,7 @@ use quorate_core::log::format::{BATCH_HEADER_BYTES, BLOCK_BYTES, parse_segment_n
 use quorate_core::log::recovery::{SegmentFacts, scan_segment};
 use quorate_core::{admission, bootstrap, identity};
 
-use super::{DATA_DIR, current_store};
+use super::{DATA_DIR, current_generation, generation_of};
 use crate::plan::Rot;
 use crate::platform::{Corruption, Drive, FileClass};
 
@@ -63,11 +63,14 @@ pub(super) fn identity_files(drive: &Drive) -> Vec<Spot> {
     names.into_iter().filter(|path| drive.is_name_durable(path)).filter_map(spot).filter(|spot| spot.len > 0).collect()
 }
 
-/// The written blocks of the current store file, and the file that names it.
+/// The written blocks of the current index and of the value files that it may refer to, and the file that names it.
 pub(super) fn store_files(drive: &Drive) -> Vec<Spot> {
-    let counts = current_store(drive);
+    let counts = current_generation(drive);
     let mut files = drive.durable_of(FileClass::Store);
-    files.retain(|(path, _)| Some(path) == counts.as_ref());
+    files.retain(|(path, _)| match path.extension() {
+        Some(_) => generation_of(path) == counts,
+        None => generation_of(path) <= counts,
+    });
     files.extend(drive.durable_of(FileClass::Current).into_iter().filter(|(path, _)| path.ends_with("CURRENT")));
     let mut spots = Vec::new();
     for (path, bytes) in files {

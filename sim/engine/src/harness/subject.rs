@@ -64,6 +64,10 @@ impl<M: StateMachine> StateMachine for WithSerial<M> {
     fn version(&self) -> u32 {
         self.0.version()
     }
+
+    fn layout(&self) -> quorate_core::Layout {
+        self.0.layout()
+    }
 }
 
 /// A command or a response, and how to print it.

@@ -115,15 +115,18 @@ pub(crate) fn unmetered<T>(check: impl FnOnce() -> T) -> T {
 }
 
 /// See [`quorate::inside::Platform::ROW_METER`].
-pub(super) fn row(key: &[u8], value: Option<Bytes>) -> Option<Bytes> {
+pub(super) fn row(key: Option<&[u8]>, value: Option<Bytes>) -> Option<Bytes> {
     if !is_on() {
         return value;
     }
     METER.with_borrow_mut(|meter| {
         let Some(Meter { costs, step: Some(step), .. }) = meter else { return value };
-        step.busy_ns = step.busy_ns.saturating_add(nanos(costs.row_price));
-        if value.is_some() || matches!(step.thread, Some(Thread::Consensus(_))) || !(costs.exempts_removed)(key) {
-            step.work += Work::row(key.len() + value.as_ref().map_or(0, Bytes::len));
+        step.work.bytes += value.as_ref().map_or(0, Bytes::len) as u64;
+        if let Some(key) = key {
+            step.busy_ns = step.busy_ns.saturating_add(nanos(costs.row_price));
+            if value.is_some() || matches!(step.thread, Some(Thread::Consensus(_))) || !(costs.exempts_removed)(key) {
+                step.work += Work::row(key.len());
+            }
         }
         match &step.held {
             Some(held) => value.map(|value| held.track(value)),

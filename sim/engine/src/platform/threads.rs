@@ -113,7 +113,7 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     fn read(rows: u64) -> Vec<Option<Bytes>> {
-        (0..rows).map(|_| meter::row(b"k", Some(Bytes::from_static(b"123456789")))).collect()
+        (0..rows).map(|_| meter::row(Some(b"k"), Some(Bytes::from_static(b"123456789")))).collect()
     }
 
     /// When a timer of 10 ms fires on a thread, in milliseconds, while `load` runs on the consensus thread of n1.

@@ -16,7 +16,7 @@ use crate::property::{
     ALIVE, ANSWERS_ALL_WRITES, CORE_LIVENESS, DAMAGE_IS_FOUND, DEADLINES_COME, DELETES_OLD_STORES, DOUBLES_ARE_REFUSED,
     KEEPS_WHOLE_STORES, LIVENESS, MEMBERS_AS_TOLD, NEVER_ALONE, NO_INTRUDERS, NO_PANIC, NO_SPONTANEOUS_STOP,
     ONE_IDENTITY, READINESS, REPLICAS_AGREE, SERVES_WITH_A_QUORUM, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS,
-    WIPED_STAYS_OUT,
+    STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
 };
 
 /// A property in plain words.
@@ -46,7 +46,7 @@ pub(super) fn property(name: &'static str) -> Property {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [Property; 46] = [
+const PROPERTIES: [Property; 47] = [
     Property {
         name: REAL_TIME,
         demands: "An operation sees everything that was finished before it began. A read that begins after a write \
@@ -303,7 +303,13 @@ const PROPERTIES: [Property; 46] = [
         name: DELETES_OLD_STORES,
         demands: "When a node has installed a snapshot, it deletes the store that it had before. It may keep a part of another one for a while.",
         broken: "Each snapshot costs the disk a whole state, until the node is restarted or the disk is full. Look at who still holds the old file.",
-        source: "the module io/src/store/redb.rs",
+        source: "the module io/src/store/writer.rs",
+    },
+    Property {
+        name: STORE_COUNTS_ITS_ROWS,
+        demands: "The number of keys that a store reports for a range, and the live bytes that it keeps for each value file, are those of its rows.",
+        broken: "A list reports a wrong count, or a value file is removed too early or never. Look at the last commit, install or rewrite.",
+        source: "the modules io/src/store/counts.rs and transaction.rs",
     },
     Property {
         name: STOPS_IN_TIME,

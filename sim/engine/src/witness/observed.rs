@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_check::history::Violation;
-use quorate_core::{Context, StateMachine, StateMut, StateRef, Work};
+use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef, Value, Work};
 
 use super::differences::{Pairs, Sight};
 use super::{AppliedEntry, Witness, hash};
 use crate::allowed_damage::AllowedDamage;
 use crate::cost::{Call, in_words};
 use crate::platform::meter;
-use crate::property::COMMAND_IS_BOUNDED;
+use crate::property::{COMMAND_IS_BOUNDED, STORE_COUNTS_ITS_ROWS};
 use crate::trace::{fold, fold_bytes};
 
 /// See [`Subject::work_max`](crate::subject::Subject::work_max).
@@ -54,6 +54,7 @@ impl Release {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl StateMachine for Release {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         self.machine.apply(&self.known(context), command, state)
@@ -69,6 +70,10 @@ impl StateMachine for Release {
 
     fn version(&self) -> u32 {
         self.version
+    }
+
+    fn layout(&self) -> Layout {
+        self.machine.layout()
     }
 }
 
@@ -94,6 +99,9 @@ impl Observed {
         let due = context.log_id.index.is_multiple_of(HASHED_EVERY) && self.allowed_damage.has_whole_store(self.node);
         let mut whole = (due && keeps_pairs).then(Pairs::new);
         let state_hash = due.then(|| meter::unmetered(|| state_hash(&changes, whole.as_mut())));
+        if due {
+            meter::unmetered(|| self.check_counts(context, &changes));
+        }
         let changed = changes.pairs.take().map(|pairs| (Sight::Changes, pairs));
         let seen = [context.version.into(), context.time.as_nanos() as u64];
         let applied = AppliedEntry {
@@ -110,6 +118,24 @@ impl Observed {
         response
     }
 
+    /// The store's count of each counted prefix is the number of its rows.
+    fn check_counts(&self, context: &Context, state: &dyn StateRef) {
+        for prefix in self.machine.layout().counted {
+            let (from, mut last, mut rows) = (Bound::Included(*prefix), Bytes::copy_from_slice(prefix), 0);
+            state.range_values(from, Bound::Unbounded, &mut |key, _| {
+                if key.starts_with(prefix) {
+                    (last, rows) = (key.clone(), rows + 1);
+                }
+                key.starts_with(prefix)
+            });
+            let count = state.count(from, Bound::Included(&last));
+            if count != rows {
+                let what = format!("n{} counts {count} of {rows} rows at entry {}", self.node, context.log_id);
+                self.witness.report(Violation::new(STORE_COUNTS_ITS_ROWS, what, []));
+            }
+        }
+    }
+
     /// `before` is what the meter showed before the call.
     fn check_work(&self, context: &Context, call: &Call<'_>, before: Work) {
         let after = meter::work();
@@ -122,6 +148,7 @@ impl Observed {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl StateMachine for Observed {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         self.observe(context, Some(command), state, |state| {
@@ -149,6 +176,10 @@ impl StateMachine for Observed {
 
     fn version(&self) -> u32 {
         self.machine.version()
+    }
+
+    fn layout(&self) -> Layout {
+        self.machine.layout()
     }
 }
 
@@ -190,6 +221,8 @@ impl Changes<'_> {
     }
 }
 
+// A method that is left to its default would hide the store's own from every run.
+#[deny(clippy::missing_trait_methods)]
 impl StateRef for Changes<'_> {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         self.state.get(key)
@@ -197,6 +230,18 @@ impl StateRef for Changes<'_> {
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         self.state.range(from, to, each);
+    }
+
+    fn get_value(&self, key: &[u8]) -> Option<Value> {
+        self.state.get_value(key)
+    }
+
+    fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
+        self.state.range_values(from, to, each);
+    }
+
+    fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
+        self.state.count(from, to)
     }
 
     /// An unmetered run reads the whole range: which blocks are read from the disk is part of its schedule.
@@ -213,13 +258,19 @@ impl StateRef for Changes<'_> {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl StateMut for Changes<'_> {
     fn put(&mut self, key: Bytes, value: Bytes) {
-        self.note(&key, hash(&[b"put", &value]));
+        self.put_value(key, value.into());
+    }
+
+    fn put_value(&mut self, key: Bytes, value: Value) {
+        let bytes = meter::unmetered(|| value.read()).unwrap_or_default();
+        self.note(&key, hash(&[b"put", &bytes]));
         if let Some(pairs) = &mut self.pairs {
-            pairs.insert(key.clone(), Some(value.clone()));
+            pairs.insert(key.clone(), Some(bytes));
         }
-        self.state.put(key, value);
+        self.state.put_value(key, value);
     }
 
     fn delete(&mut self, key: &[u8]) {

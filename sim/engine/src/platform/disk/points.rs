@@ -38,7 +38,7 @@ pub enum FileClass {
     Bootstrap,
     /// The file that names the current store file.
     Current,
-    /// A store file. One that is not current yet is a snapshot that is being received.
+    /// A store's index, or one of its value files. Those of a later generation than the current one are being received or rewritten.
     Store,
     /// Not a file: the second copy of a store's header, which matters only for crash points.
     SecondHeader,
@@ -62,7 +62,7 @@ impl FileClass {
             bootstrap::FILE_NAME | bootstrap::PROMISE_FILE_NAME | admission::FILE_NAME => Self::Bootstrap,
             _ if log::format::parse_segment_name(name).is_some() => Self::Segment,
             _ if log::format::parse_spare_name(name).is_some() => Self::Segment,
-            _ if name.starts_with("store-") => Self::Store,
+            _ if name.starts_with("store-") || name.starts_with("values-") => Self::Store,
             _ if name.starts_with("damaged-") => Self::Marker,
             _ => Self::Other,
         }

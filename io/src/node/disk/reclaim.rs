@@ -1,0 +1,47 @@
+//! Gives disk space back without an operator, and converts the store to its newest format.
+
+use std::time::Duration;
+
+use crate::node::base::Base;
+use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The wait after a rewrite has failed. It doubles with each further failure.
+const RETRY_MIN: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
+/// A store that applies fewer entries than this between two looks is not committed soon by the number of its entries.
+const QUIET_ENTRIES_MAX: u64 = 100;
+
+/// Rewrites the store whenever that is due.
+pub(crate) async fn reclaim<P: Platform>(base: &Base<P>) {
+    let (store, mut retry, mut last) = (&base.store, RETRY_MIN, 0);
+    loop {
+        if store.may_convert() {
+            P::Runtime::sleep(LOOK_EVERY).await;
+        } else {
+            // A new cluster converts its stores while they are empty.
+            let _ = P::Runtime::timeout(LOOK_EVERY, store.applied_watch().wait_until(|_| store.may_convert())).await;
+        }
+        let applied = store.applied().map_or(0, |last| last.index);
+        let is_quiet = applied.saturating_sub(std::mem::replace(&mut last, applied)) < QUIET_ENTRIES_MAX;
+        if is_quiet && store.may_free_much() && base.consensus.make_snapshot().await.is_err() {
+            return;
+        }
+        if !store.is_rewrite_due() {
+            continue;
+        }
+        match store.rewrite().await {
+            Ok(()) => retry = RETRY_MIN,
+            Err(_) if store.fault().is_some() => return,
+            Err(error) => {
+                tracing::warn!(
+                    cause = %error.cause(),
+                    retry_s = retry.as_secs(),
+                    "the store cannot be rewritten, so it neither shrinks nor gets the newest format: check the disk and its free space"
+                );
+                P::Runtime::sleep(retry).await;
+                retry = (2 * retry).min(RETRY_MAX);
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Driving a rewrite of the store's files, step by step, while commits go on.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::StateMachineStore;
+use crate::jobs::lock;
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::store::{FORMAT_2, Goal, Rewritten, StoreError};
+
+/// After each step, a rewrite that nobody waits for pauses so many times as long as the step took.
+const PAUSE_TIMES: u32 = 3;
+
+impl<P: Platform> StateMachineStore<P> {
+    /// Whether [`rewrite`](Self::rewrite) has something to do. It waits for no disk.
+    pub(crate) fn is_rewrite_due(&self) -> bool {
+        self.inner.is_rewriting.load(Ordering::Relaxed) || lock(&self.inner.layers).is_rewrite_due(self.may_convert())
+    }
+
+    /// Whether a commit may free a noticeable amount of disk space.
+    pub(crate) fn may_free_much(&self) -> bool {
+        lock(&self.inner.layers).may_free_much()
+    }
+
+    /// Converts the store to format 2, or reclaims its garbage, if that is due. It leaves most of the disk's time to others.
+    ///
+    /// # Errors
+    /// The disk lacks space, or fails. The store can be used on, unless it has a [`fault`](Self::fault).
+    pub async fn rewrite(&self) -> Result<(), StoreError> {
+        self.rewrite_until(None).await
+    }
+
+    /// Reclaims nearly all garbage of the durable state, at full speed.
+    ///
+    /// # Errors
+    /// As [`rewrite`](Self::rewrite).
+    pub async fn defragment(&self) -> Result<(), StoreError> {
+        self.rewrite_until(Some(self.inner.next_generation.load(Ordering::Relaxed))).await
+    }
+
+    /// Whether all members can read format 2.
+    pub(crate) fn may_convert(&self) -> bool {
+        self.feature_level() >= FORMAT_2
+    }
+
+    async fn rewrite_until(&self, defragment: Option<u64>) -> Result<(), StoreError> {
+        while let Some(took) = self.rewrite_step(defragment).await? {
+            if defragment.is_none() {
+                P::Runtime::sleep(took * PAUSE_TIMES).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Does one step. If more are needed, returns how long it took. With `defragment`, steps are needed until a thorough rewrite has made that
+    /// generation or a later one. Any number of callers can drive the same rewrite; if one is dropped, the next goes on with it.
+    ///
+    /// # Errors
+    /// As [`rewrite`](Self::rewrite).
+    pub async fn rewrite_step(&self, defragment: Option<u64>) -> Result<Option<Duration>, StoreError> {
+        let Some(disk) = &self.inner.disk else { return Ok(None) };
+        self.check()?;
+        self.inner.is_rewriting.store(true, Ordering::Relaxed);
+        let goal = Goal { may_convert: self.may_convert(), defragment };
+        // The job remembers its own failure: its caller may have gone.
+        let store = self.clone();
+        let step =
+            disk.write(move |writer, disk| Ok((Moment::<P>::now(), store.remember(writer.rewrite(disk, goal))?)));
+        let (begun, rewritten) = self.remember(step.await)?;
+        self.inner
+            .is_rewriting
+            .store(matches!(rewritten, Rewritten::Stepped { is_done: false, .. }), Ordering::Relaxed);
+        match rewritten {
+            Rewritten::Stepped { is_done, epoch, durable } => {
+                lock(&self.inner.layers).rewritten(epoch, durable);
+                Ok((!is_done).then(|| begun.elapsed()))
+            }
+            Rewritten::Abandoned(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Counting rows without visiting them. The keys are divided into buckets of a few hundred rows, and each bucket knows how many rows come before
+//! it. A count is then two binary searches, and a visit of the first rows of two buckets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+use bytes::Bytes;
+
+use super::StoreError;
+use super::bounds::{end_of, start_of};
+
+/// The keys of the rows that are counted.
+pub(super) trait Keys {
+    /// Calls `each` for the keys in a range, in order, until it returns `false`.
+    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError>;
+}
+
+/// The counts of an immutable set of rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Counts {
+    /// The least key that each bucket may have, and the number of rows before it. The first key is empty.
+    buckets: Vec<(Bytes, u64)>,
+    rows: u64,
+}
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self::of([])
+    }
+}
+
+impl Counts {
+    /// From the least key and the number of rows of each bucket, in order.
+    pub(super) fn of(buckets: impl IntoIterator<Item = (Bytes, u64)>) -> Self {
+        let mut counts = Self { buckets: vec![(Bytes::new(), 0)], rows: 0 };
+        for (first, rows) in buckets {
+            if !first.is_empty() {
+                counts.buckets.push((first, counts.rows));
+            }
+            counts.rows = counts.rows.saturating_add(rows);
+        }
+        counts
+    }
+
+    pub(super) fn rows(&self) -> u64 {
+        self.rows
+    }
+
+    /// What [`Counts::of`] takes.
+    pub(super) fn buckets(&self) -> impl Iterator<Item = (Bytes, u64)> {
+        let ends = self.buckets.iter().skip(1).map(|(_, before)| *before).chain([self.rows]);
+        self.buckets.iter().zip(ends).map(|((first, before), end)| (first.clone(), end - before))
+    }
+
+    /// The number of keys in a range that is not empty, and how many were visited to find it.
+    pub(super) fn count(
+        &self,
+        keys: &impl Keys,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+    ) -> Result<(u64, u64), StoreError> {
+        let visit = |from: &[u8], to| {
+            let mut visited = 0;
+            keys.each_key(from, to, &mut |_| {
+                visited += 1;
+                true
+            })?;
+            Ok::<_, StoreError>(visited)
+        };
+        let bucket_of = |key: &[u8]| self.buckets.partition_point(|(first, _)| first[..] <= *key) - 1;
+        let (start, end) = (start_of(from), end_of(to));
+        let (first, last) = (bucket_of(&start), end.as_deref().map_or(self.buckets.len() - 1, bucket_of));
+        if first == last {
+            return visit(&start, to).map(|visited| (visited, visited));
+        }
+        // The rest of the first bucket, the whole ones, and the start of the last.
+        let [(second, before_second), (last, before_last)] = [first + 1, last].map(|at| &self.buckets[at]);
+        let visited = visit(&start, Excluded(second))? + visit(last, to)?;
+        Ok((visited + before_last - before_second, visited))
+    }
+}
+
+/// Counts that follow changes of the rows.
+#[derive(Debug)]
+pub(super) struct CountsWriter {
+    /// The number of rows of each bucket, by its least key.
+    buckets: BTreeMap<Bytes, u64>,
+    changed: BTreeSet<Bytes>,
+    bucket_rows: u64,
+}
+
+impl CountsWriter {
+    pub(super) fn new(counts: &Counts, bucket_rows: u64) -> Self {
+        Self { buckets: counts.buckets().collect(), changed: BTreeSet::new(), bucket_rows }
+    }
+
+    /// Notes that a key was written or removed.
+    pub(super) fn note(&mut self, key: &[u8], existed: bool, exists: bool) {
+        if existed != exists {
+            self.add(Included(key), i64::from(exists) - i64::from(existed));
+        }
+    }
+
+    /// Adds to the last bucket that begins within `upto`.
+    fn add(&mut self, upto: Bound<&[u8]>, more: i64) {
+        if let Some((first, rows)) = self.buckets.range_mut::<[u8], _>((Unbounded, upto)).next_back() {
+            *rows = rows.saturating_add_signed(more);
+            if !self.changed.contains(first) {
+                self.changed.insert(first.clone());
+            }
+        }
+    }
+
+    /// Splits the buckets that have grown to more than twice their size, and merges those with less than a quarter into the one before. Returns
+    /// each bucket that has changed since the last call, with its rows; `None` if it is gone.
+    pub(super) fn balance(&mut self, keys: &impl Keys) -> Result<Vec<(Bytes, Option<u64>)>, StoreError> {
+        let mut changes = Vec::new();
+        while let Some(mut first) = self.changed.pop_last() {
+            let mut rows = self.buckets[&first];
+            if 4 * rows < self.bucket_rows && !first.is_empty() {
+                self.buckets.remove(&first);
+                self.add(Excluded(&first), rows.cast_signed());
+                changes.push((first, None));
+                continue;
+            }
+            let mut split = Vec::new();
+            if rows > 2 * self.bucket_rows {
+                let mut passed = 0;
+                keys.each_key(&first.clone(), Unbounded, &mut |key| {
+                    if passed == self.bucket_rows {
+                        split.push((std::mem::replace(&mut first, Bytes::copy_from_slice(key)), passed));
+                        (rows, passed) = (rows - passed, 0);
+                    }
+                    passed += 1;
+                    rows > 2 * self.bucket_rows
+                })?;
+            }
+            for (first, rows) in split.into_iter().chain([(first, rows)]) {
+                self.buckets.insert(first.clone(), rows);
+                changes.push((first, Some(rows)));
+            }
+        }
+        Ok(changes)
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        Counts::of(self.buckets.iter().map(|(first, rows)| (first.clone(), *rows)))
+    }
+}

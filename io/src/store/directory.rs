@@ -1,0 +1,173 @@
+//! A store's directory: the names of its files, and which of them count.
+//!
+//! ```text
+//! CURRENT            the generation that counts; replaced atomically
+//! store-<n>.db       the index of a generation. One that CURRENT does not name is being received or rewritten, or is a leftover
+//! values-<n>-<m>     a value file that generation <n> created. It counts while the current index refers to it
+//! damaged-<n>        generation <n> was found damaged while it was in use; describes the damage as text
+//! ```
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_core::disk::Disk;
+use quorate_core::store_file::{StoreFileError, decode_current, encode_current};
+use quorate_core::store_index::FileId;
+
+use super::StoreError;
+use super::thresholds::Thresholds;
+use crate::jobs::Jobs;
+use crate::reread::read_decoded;
+use crate::reserve::{Reserve, replace_spending};
+
+pub(super) const FIRST_GENERATION: u64 = 1;
+pub(super) const CURRENT: &str = "CURRENT";
+
+/// A store's directory, and the worker that writes there.
+pub struct StoreDirectory<D: Disk> {
+    /// Runs all jobs that write there.
+    pub jobs: Jobs<D>,
+    /// Created if need be.
+    pub dir: PathBuf,
+    /// Space for what must be written on a full disk.
+    pub reserve: Option<Reserve<D>>,
+    /// redb's cache in bytes.
+    pub cache_bytes: usize,
+    /// See [`Thresholds`].
+    pub thresholds: Thresholds,
+}
+
+impl<D: Disk> Clone for StoreDirectory<D> {
+    fn clone(&self) -> Self {
+        Self { jobs: self.jobs.clone(), dir: self.dir.clone(), reserve: self.reserve.clone(), ..*self }
+    }
+}
+
+impl<D: Disk> fmt::Debug for StoreDirectory<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StoreDirectory({})", self.dir.display())
+    }
+}
+
+impl<D: Disk> StoreDirectory<D> {
+    pub(crate) fn mark_full(&self) {
+        if let Some(reserve) = &self.reserve {
+            reserve.mark_full();
+        }
+    }
+
+    /// Takes a little space from the reserve for a commit, after which the log needs less; returns whether there was some left.
+    pub(crate) async fn lend(&self) -> Result<bool, StoreError> {
+        let Some(reserve) = self.reserve.clone() else { return Ok(false) };
+        let lent = self.jobs.run(move |_| reserve.lend()).await?;
+        lent.map_err(|error| StoreError::io(&self.dir, error))
+    }
+
+    /// Marks the disk as full if the error is a lack of space.
+    pub(crate) fn note_full(&self, error: &StoreError) {
+        if error.is_full() {
+            self.mark_full();
+        }
+    }
+
+    fn replace(&self, disk: &D, path: &Path, content: &[u8]) -> Result<(), StoreError> {
+        replace_spending(disk, self.reserve.as_ref(), path, content).map_err(|e| StoreError::io(path, e))
+    }
+
+    /// Makes `generation` the current one, atomically and durably.
+    pub(super) fn switch(&self, disk: &D, generation: u64) -> Result<(), StoreError> {
+        disk.sync_dir(&self.dir).map_err(|e| StoreError::io(&self.dir, e))?;
+        self.replace(disk, &self.dir.join(CURRENT), &encode_current(generation))
+    }
+
+    pub(super) fn path(&self, generation: u64) -> PathBuf {
+        self.dir.join(store_name(generation))
+    }
+}
+
+pub(super) fn store_name(generation: u64) -> String {
+    format!("store-{generation}.db")
+}
+
+pub(super) fn marker_name(generation: u64) -> String {
+    format!("damaged-{generation}")
+}
+
+/// The generation in the name of an index or of a marker.
+pub(super) fn generation_of(name: &str) -> Option<u64> {
+    let number = match name.strip_prefix("store-") {
+        Some(rest) => rest.strip_suffix(".db")?,
+        None => name.strip_prefix("damaged-")?,
+    };
+    number.parse().ok()
+}
+
+pub(super) fn read_current<D: Disk>(
+    disk: &D,
+    home: &StoreDirectory<D>,
+    names: &[String],
+) -> Result<Option<u64>, StoreError> {
+    if !names.iter().any(|name| name == CURRENT) {
+        return Ok(None);
+    }
+    let path = home.dir.join(CURRENT);
+    let decoded = read_decoded(disk, &path, decode_current).map_err(|e| StoreError::io(&path, e))?;
+    decoded.map(Some).map_err(|e| bytes_error(&path, e))
+}
+
+/// Records durably that a generation is damaged: the next start then returns that error.
+pub(crate) fn mark_damaged<D: Disk>(
+    disk: &D,
+    home: &StoreDirectory<D>,
+    generation: u64,
+    what: &str,
+) -> Result<(), StoreError> {
+    home.replace(disk, &home.dir.join(marker_name(generation)), what.as_bytes())
+}
+
+/// A generation that no file of the directory has, for a store that replaces a damaged one.
+pub(crate) fn next_generation<D: Disk>(disk: &D, home: &StoreDirectory<D>) -> Result<u64, StoreError> {
+    let names = disk.list(&home.dir).map_err(|e| StoreError::io(&home.dir, e))?;
+    // `CURRENT` itself may be damaged; then the names of the files decide.
+    let current = read_current(disk, home, &names).ok().flatten();
+    let greatest =
+        names.iter().filter_map(|name| generation_of(name).or_else(|| creator_of(name))).chain(current).max();
+    Ok(greatest.map_or(FIRST_GENERATION, |n| n.saturating_add(1)))
+}
+
+/// The generation that created a value file.
+fn creator_of(name: &str) -> Option<u64> {
+    FileId::parse(name).map(FileId::generation)
+}
+
+/// Removes the files of all generations but `keep`: they are damaged, and their space is needed.
+pub(crate) fn remove_others<D: Disk>(disk: &D, home: &StoreDirectory<D>, keep: u64) -> Result<(), StoreError> {
+    let names = disk.list(&home.dir).map_err(|e| StoreError::io(&home.dir, e))?;
+    let is_other = |name: &&String| match creator_of(name) {
+        Some(generation) => generation != keep,
+        None => name.starts_with("store-") && **name != store_name(keep),
+    };
+    for name in names.iter().filter(is_other) {
+        let path = home.dir.join(name);
+        disk.remove(&path).map_err(|e| StoreError::io(&path, e))?;
+    }
+    Ok(())
+}
+
+pub(super) fn bytes_error(path: &Path, error: StoreFileError) -> StoreError {
+    match error {
+        StoreFileError::UnknownVersion(version) => {
+            StoreError::UnknownVersion { file: path.to_owned(), version: version.into() }
+        }
+        StoreFileError::Damaged => StoreError::damaged(path, error.to_string()),
+    }
+}
+
+/// Removes a file that may not exist.
+pub(super) fn remove_if_there<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
+    match disk.remove(path) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(StoreError::io(path, e)),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,53 @@
+//! A store remembers its first failure, because [`StateRef`](quorate_core::StateRef) cannot return one.
+
+use std::sync::{Arc, Mutex, OnceLock};
+
+use futures_channel::oneshot;
+
+use super::StoreError;
+use crate::jobs::lock;
+
+/// The first failure of a store. Every reader checks it after reading. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fault(Arc<FaultState>);
+
+#[derive(Debug, Default)]
+struct FaultState {
+    error: OnceLock<StoreError>,
+    waiting: Mutex<Vec<oneshot::Sender<()>>>,
+}
+
+impl Fault {
+    pub(crate) fn get(&self) -> Option<&StoreError> {
+        self.0.error.get()
+    }
+
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Only the first counts.
+    pub(crate) fn set(&self, error: StoreError) {
+        let mut waiting = lock(&self.0.waiting);
+        let _ = self.0.error.set(error);
+        for waiter in waiting.drain(..) {
+            let _ = waiter.send(());
+        }
+    }
+
+    /// Waits until there is a failure.
+    pub(crate) async fn wait(&self) -> StoreError {
+        loop {
+            let told = {
+                let mut waiting = lock(&self.0.waiting);
+                if let Some(error) = self.get() {
+                    return error.clone();
+                }
+                let (sender, receiver) = oneshot::channel();
+                waiting.push(sender);
+                receiver
+            };
+            let _ = told.await;
+        }
+    }
+}

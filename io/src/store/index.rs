@@ -1,0 +1,237 @@
+//! The index as it was at one commit: its rows, their counts, and the value files that they refer to.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Bound::{self, Included, Unbounded};
+use std::sync::Arc;
+
+use ::redb::{ReadOnlyTable, ReadableDatabase, ReadableTable};
+use bytes::Bytes;
+use quorate_core::Value;
+use quorate_core::snapshot::Manifest;
+use quorate_core::store_file;
+use quorate_core::store_index::{self, FileId, Row, Usage};
+
+use super::StoreError;
+use super::counts::{Counts, Keys};
+use super::redb::{At, COUNTS, META, OpenFile, STATE, StoreFile};
+use super::tail::{Reporting, StoreTail};
+use super::values::{StoredTail, ValueFile};
+
+/// What the index has for a key.
+#[derive(Clone, Debug)]
+pub(crate) struct IndexRow {
+    pub(super) head: Bytes,
+    pub(super) tail: Option<StoredTail>,
+}
+
+impl IndexRow {
+    /// The whole value.
+    pub(super) fn read(self) -> Result<Bytes, StoreError> {
+        match self.tail {
+            None => Ok(self.head),
+            Some(tail) if self.head.is_empty() => tail.read(),
+            Some(tail) => Ok([self.head, tail.read()?].concat().into()),
+        }
+    }
+
+    pub(super) fn into_value(self, reporting: &Reporting) -> Value {
+        Value::from_parts(self.head, self.tail.map(|tail| StoreTail::in_file(tail, reporting)))
+    }
+}
+
+impl From<Bytes> for IndexRow {
+    fn from(head: Bytes) -> Self {
+        Self { head, tail: None }
+    }
+}
+
+/// A value file, and the sum of the lengths in the rows that refer to it. A tail that several rows share counts for each.
+#[derive(Clone, Debug)]
+pub(super) struct UsedFile {
+    pub(super) file: Arc<ValueFile>,
+    pub(super) live_bytes: u64,
+}
+
+impl UsedFile {
+    pub(super) fn garbage_bytes(&self) -> u64 {
+        self.file.len().saturating_sub(self.live_bytes)
+    }
+}
+
+/// What format 2 keeps beside the rows.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Summary {
+    pub(super) counts: Counts,
+    pub(super) files: BTreeMap<FileId, UsedFile>,
+    /// The lengths of all keys and rows.
+    pub(super) index_bytes: u64,
+}
+
+impl Summary {
+    pub(super) fn usage(&self) -> Usage {
+        let live_bytes = self.files.iter().map(|(id, used)| (*id, used.live_bytes)).collect();
+        Usage { index_bytes: self.index_bytes, live_bytes }
+    }
+}
+
+/// See the module.
+pub(crate) struct IndexView {
+    // Before the file: redb closes the database when its handle goes, and this must not be open then.
+    table: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    pub(super) file: Arc<OpenFile>,
+    /// The length of that file at this commit.
+    pub(super) index_file_bytes: u64,
+    manifest: Manifest,
+    /// `None` in format 1.
+    pub(super) summary: Option<Summary>,
+    /// Whether it was just built, and another rewrite would gain nothing.
+    pub(super) is_fresh: bool,
+    /// The free space of the volume after this commit, if that is known.
+    pub(super) free_bytes: u64,
+}
+
+impl fmt::Debug for IndexView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "IndexView({})", self.file.place.path.display())
+    }
+}
+
+impl IndexView {
+    /// The view of the newest commit, which has written this manifest and this summary.
+    pub(super) fn new(file: Arc<OpenFile>, manifest: Manifest, summary: Option<Summary>) -> Result<Self, StoreError> {
+        let table = file.database().begin_read().at(&file.place)?.open_table(STATE).at(&file.place)?;
+        let index_file_bytes = file.place.blocks.written_bytes();
+        Ok(Self { table, index_file_bytes, file, manifest, summary, is_fresh: false, free_bytes: u64::MAX })
+    }
+
+    /// The view of the newest commit of a file that was just opened.
+    pub(super) fn load(
+        file: Arc<OpenFile>,
+        open: impl Fn(FileId) -> Result<ValueFile, StoreError>,
+    ) -> Result<Self, StoreError> {
+        let (place, path) = (&file.place, &file.place.path);
+        let read = file.database().begin_read().at(place)?;
+        let meta = read.open_table(META).at(place)?;
+        let field = |key: &str| -> Result<Vec<u8>, StoreError> {
+            let value = meta.get(key).at(place)?;
+            Ok(value.ok_or_else(|| StoreError::damaged(path, format!("it has no {key}")))?.value().to_vec())
+        };
+        let format = field("format")?;
+        let has_summary = format == store_index::FORMAT_VERSION.to_le_bytes();
+        if !has_summary && format != store_file::FORMAT_VERSION.to_le_bytes() {
+            let version = format.iter().rev().fold(0, |n, byte| n << 8 | u64::from(*byte));
+            return Err(StoreError::UnknownVersion { file: path.clone(), version });
+        }
+        if field("generation")? != file.generation.to_le_bytes() {
+            return Err(StoreError::damaged(path, "it is the file of another generation"));
+        }
+        let manifest = Manifest::decode(&field("manifest")?).map_err(|e| StoreError::undecodable(path, e))?;
+        let summary = has_summary.then(|| {
+            let usage = Usage::decode(&field("usage")?);
+            let usage = usage.ok_or_else(|| StoreError::damaged(path, "its list of value files is malformed"))?;
+            let (mut buckets, mut files) = (Vec::new(), BTreeMap::new());
+            for bucket in read.open_table(COUNTS).at(place)?.iter().at(place)? {
+                let (first, rows) = bucket.at(place)?;
+                buckets.push((Bytes::copy_from_slice(first.value()), rows.value()));
+            }
+            for (id, live_bytes) in usage.live_bytes {
+                files.insert(id, UsedFile { file: Arc::new(open(id)?), live_bytes });
+            }
+            Ok::<_, StoreError>(Summary { counts: Counts::of(buckets), files, index_bytes: usage.index_bytes })
+        });
+        Self::new(file.clone(), manifest, summary.transpose()?)
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        self.file.generation
+    }
+
+    pub(crate) fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &UsedFile> {
+        self.summary.iter().flat_map(|summary| summary.files.values())
+    }
+
+    pub(super) fn refers_to(&self, file: FileId) -> bool {
+        self.summary.as_ref().is_some_and(|summary| summary.files.contains_key(&file))
+    }
+
+    /// The length of the index and of its value files.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.index_file_bytes + self.files().map(|used| used.file.len()).sum::<u64>()
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<IndexRow>, StoreError> {
+        self.table.get(key).at(&self.file.place)?.map(|row| self.decode(row.value())).transpose()
+    }
+
+    pub(super) fn rows<'a>(
+        &'a self,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+    ) -> Result<impl DoubleEndedIterator<Item = Result<(Bytes, IndexRow), StoreError>> + use<'a>, StoreError> {
+        Ok(self.table.range((from, to)).at(&self.file.place)?.map(move |pair| {
+            let (key, row) = pair.at(&self.file.place)?;
+            Ok((Bytes::copy_from_slice(key.value()), self.decode(row.value())?))
+        }))
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Result<IndexRow, StoreError> {
+        let Some(summary) = &self.summary else { return Ok(Bytes::copy_from_slice(bytes).into()) };
+        let Row { head, tail } = Row::decode(bytes).ok_or_else(|| self.damaged("a row is malformed"))?;
+        let tail = tail.map(|extent| match summary.files.get(&extent.file) {
+            Some(used) => Ok(StoredTail { file: used.file.clone(), extent }),
+            None => Err(self.damaged("a row refers to a value file that is not on its list")),
+        });
+        Ok(IndexRow { head: Bytes::copy_from_slice(head), tail: tail.transpose()? })
+    }
+
+    fn damaged(&self, what: &str) -> StoreError {
+        StoreError::damaged(&self.file.place.path, what)
+    }
+
+    /// The number of rows in a range that is not empty, and how many were visited to find it; `None` in format 1.
+    pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>, StoreError> {
+        let keys = TableKeys(&self.table, &self.file.place);
+        self.summary.as_ref().map(|summary| summary.counts.count(&keys, from, to)).transpose()
+    }
+
+    /// Computes the summary from the rows, and compares it with the one that the commits have kept.
+    pub(crate) fn verify(&self) -> Result<(), StoreError> {
+        let Some(summary) = &self.summary else { return Ok(()) };
+        let mut buckets: BTreeMap<_, _> = summary.counts.buckets().map(|(first, _)| (first, 0)).collect();
+        let mut usage = Usage::default();
+        for pair in self.table.iter().at(&self.file.place)? {
+            let (key, row) = pair.at(&self.file.place)?;
+            usage.index_bytes += (key.value().len() + row.value().len()) as u64;
+            if let Some(StoredTail { extent, .. }) = self.decode(row.value())?.tail {
+                *usage.live_bytes.entry(extent.file).or_default() += u64::from(extent.len);
+            }
+            if let Some((_, rows)) = buckets.range_mut::<[u8], _>((Unbounded, Included(key.value()))).next_back() {
+                *rows += 1;
+            }
+        }
+        match () {
+            () if usage != summary.usage() => Err(self.damaged("its list of value files does not match its rows")),
+            () if Counts::of(buckets) != summary.counts => Err(self.damaged("its counts do not match its rows")),
+            () => Ok(()),
+        }
+    }
+}
+
+/// The keys of the table of rows, in any transaction.
+pub(super) struct TableKeys<'a, T>(pub(super) &'a T, pub(super) &'a StoreFile);
+
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> Keys for TableKeys<'_, T> {
+    fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError> {
+        for pair in self.0.range((Included(from), to)).at(self.1)? {
+            if !each(pair.at(self.1)?.0.value()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

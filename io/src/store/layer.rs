@@ -1,0 +1,123 @@
+//! A layer: the changes of some entries, in memory.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::iter::{self, Peekable};
+use std::ops::Bound;
+
+use bytes::Bytes;
+use imbl::OrdMap;
+use quorate_core::Value;
+
+use super::StoreError;
+use super::key::LayerKey;
+use super::tail::StoreTail;
+
+/// To add or to drop more rows than this takes too long for the thread of consensus, or under the lock of the layers.
+pub(super) const ROWS_FEW: usize = 512;
+/// What a row of a layer takes in memory beside its key and its value.
+pub(super) const ROW_BYTES: u64 = 160;
+
+/// A pair, or a tombstone.
+type Change<'a> = (Cow<'a, LayerKey>, Option<Value>);
+
+/// The changes of a batch, as in a [`Layer`].
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub(super) rows: BTreeMap<LayerKey, Option<Value>>,
+    pub(super) created: BTreeMap<LayerKey, i8>,
+}
+
+/// Changes since the layer below: values and tombstones, in key order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Layer {
+    pub(super) map: OrdMap<LayerKey, Option<Value>>,
+    /// The keys of counted prefixes that it has created (1) or removed (-1).
+    pub(super) created: OrdMap<LayerKey, i8>,
+    pub(super) bytes: u64,
+}
+
+impl Layer {
+    pub(super) fn set(&mut self, key: LayerKey, value: Option<Value>) {
+        let in_memory = |value: &Value| value.parts().0.len() + StoreTail::of(value).map_or(0, StoreTail::memory_bytes);
+        let row_bytes = ROW_BYTES + key.len() as u64;
+        let size = |value: &Option<Value>| row_bytes + value.as_ref().map_or(0, in_memory) as u64;
+        self.bytes += size(&value);
+        if let Some(old) = self.map.insert(key, value) {
+            self.bytes -= size(&old);
+        }
+    }
+
+    pub(super) fn add(&mut self, Changes { rows, created }: Changes) {
+        rows.into_iter().for_each(|(key, value)| self.set(key, value));
+        for (key, change) in created {
+            // Creations and removals of a key alternate, so two cancel out.
+            if self.created.insert(key.clone(), change).is_some() {
+                self.created.remove(&key);
+            }
+        }
+    }
+
+    pub(super) fn range(
+        &self,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+    ) -> impl DoubleEndedIterator<Item = Result<Change<'_>, StoreError>> {
+        self.map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
+    }
+
+    /// Whether dropping it takes a noticeable time.
+    pub(crate) fn is_large(&self) -> bool {
+        self.map.len() > 16 * ROWS_FEW
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&LayerKey, &Option<Value>)> {
+        self.map.iter()
+    }
+
+    /// Its changes with whole values, for a base in memory.
+    pub(crate) fn whole(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
+        self.iter().map(|(key, change)| (key.to_bytes().into_owned(), change.as_ref().and_then(Value::read)))
+    }
+}
+
+/// In which order pairs are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Direction {
+    /// The least key first.
+    Up,
+    /// The greatest key first.
+    Down,
+}
+
+impl Direction {
+    pub(super) fn of<I: DoubleEndedIterator>(self, mut pairs: I) -> impl Iterator<Item = I::Item> {
+        iter::from_fn(move || if self == Self::Up { pairs.next() } else { pairs.next_back() })
+    }
+
+    fn compare(self, a: &[u8], b: &[u8]) -> std::cmp::Ordering {
+        if self == Self::Up { a.cmp(b) } else { b.cmp(a) }
+    }
+}
+
+/// `upper` laid over `lower`: both in this order of their keys, and if both have a key, that of `upper` counts.
+pub(super) fn overlay<'a>(
+    direction: Direction,
+    upper: impl Iterator<Item = Result<Change<'a>, StoreError>>,
+    lower: impl Iterator<Item = Result<Change<'a>, StoreError>>,
+) -> impl Iterator<Item = Result<Change<'a>, StoreError>> {
+    let mut upper: Peekable<_> = upper.peekable();
+    let mut lower: Peekable<_> = lower.peekable();
+    iter::from_fn(move || match (upper.peek(), lower.peek()) {
+        (Some(Ok((up, _))), Some(Ok((low, _)))) => match direction.compare(up, low) {
+            std::cmp::Ordering::Less => upper.next(),
+            std::cmp::Ordering::Greater => lower.next(),
+            std::cmp::Ordering::Equal => {
+                lower.next();
+                upper.next()
+            }
+        },
+        (Some(Err(_)), _) | (_, None) => upper.next(),
+        (None, _) | (_, Some(Err(_))) => lower.next(),
+    })
+}

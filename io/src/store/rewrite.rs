@@ -1,0 +1,105 @@
+//! Rewriting a store online: into format 2, into a smaller index, and out of value files that are mostly garbage.
+//!
+//! The rows are copied in key order into a new generation, in steps. Commits go on between the steps, and each one is repeated in the part that is
+//! already copied. So the copy equals the newest commit when it reaches the last key, and can replace it at once. Until then nothing refers to it:
+//! after a crash or an error it is discarded.
+
+use std::ops::Bound::{Excluded, Unbounded};
+
+use bytes::Bytes;
+use quorate_core::disk::Disk;
+
+use super::StoreError;
+use super::building::Building;
+use super::garbage::Plan;
+use super::index::{IndexRow, IndexView};
+use super::layer::{Layer, ROW_BYTES};
+
+/// Why a rewrite cannot go on.
+#[derive(Debug)]
+pub(super) enum RewriteError {
+    /// The current generation cannot be read: the store has failed.
+    Source(StoreError),
+    /// The copy cannot be written, which harms nothing else.
+    Copy(StoreError),
+}
+
+type Rows = Vec<(Bytes, Option<IndexRow>)>;
+
+/// See the module.
+pub(super) struct Rewrite<D: Disk> {
+    pub(super) copy: Building<D>,
+    pub(super) plan: Plan,
+    /// Whether there was a commit since it began, which may have made more garbage.
+    pub(super) has_followed: bool,
+    /// The last key that is copied.
+    last: Option<Bytes>,
+    step_bytes: u64,
+    /// What the commits since the last step have added. The next step copies that much more, or it might never reach the end.
+    added_bytes: u64,
+}
+
+impl<D: Disk> Rewrite<D> {
+    pub(super) fn new(copy: Building<D>, plan: Plan, step_bytes: u64) -> Self {
+        Self { copy, plan, has_followed: false, last: None, step_bytes, added_bytes: 0 }
+    }
+
+    /// Copies the next rows of the newest commit. Returns whether the copy is complete.
+    pub(super) fn step(&mut self, disk: &D, newest: &IndexView) -> Result<bool, RewriteError> {
+        for _ in 0..=std::mem::take(&mut self.added_bytes).div_ceil(self.step_bytes) {
+            if self.copy_next(disk, newest)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn copy_next(&mut self, disk: &D, newest: &IndexView) -> Result<bool, RewriteError> {
+        let from = self.last.clone();
+        let mut source =
+            newest.rows(from.as_deref().map_or(Unbounded, Excluded), Unbounded).map_err(RewriteError::Source)?;
+        let changes = source.by_ref().map(|pair| pair.map(|(key, row)| (key, Some(row))));
+        let (rows, is_complete) = self.take_step(changes).map_err(RewriteError::Source)?;
+        self.last = rows.last().map(|(key, _)| key.clone()).or(from);
+        self.copy.change(disk, rows).map_err(RewriteError::Copy)?;
+        Ok(is_complete)
+    }
+
+    /// Repeats the newest commit, which has written this layer.
+    pub(super) fn follow(&mut self, disk: &D, newest: &IndexView, layer: &Layer) -> Result<(), RewriteError> {
+        self.added_bytes += layer.bytes;
+        self.has_followed = true;
+        let Some(last) = self.last.clone() else { return Ok(()) };
+        let copied = layer.iter().map(|(key, _)| &**key).take_while(|key| **key <= last[..]);
+        let mut changes = copied.map(|key| Ok((Bytes::copy_from_slice(key), newest.get(key)?)));
+        loop {
+            let (rows, is_complete) = self.take_step(changes.by_ref()).map_err(RewriteError::Source)?;
+            self.copy.change(disk, rows).map_err(RewriteError::Copy)?;
+            if is_complete {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Takes the changes of one step, with the tails in victims read into their rows. Also returns whether those were all.
+    fn take_step(
+        &self,
+        changes: impl Iterator<Item = Result<(Bytes, Option<IndexRow>), StoreError>>,
+    ) -> Result<(Rows, bool), StoreError> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for change in changes {
+            let (key, mut row) = change?;
+            let moves =
+                |row: &mut IndexRow| row.tail.as_ref().is_some_and(|it| self.plan.victims.contains(&it.extent.file));
+            if let Some(moved) = row.take_if(moves) {
+                row = Some(moved.read()?.into());
+            }
+            bytes += ROW_BYTES + (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
+            rows.push((key, row));
+            if bytes >= self.step_bytes {
+                return Ok((rows, false));
+            }
+        }
+        Ok((rows, true))
+    }
+}

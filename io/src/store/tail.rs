@@ -1,0 +1,98 @@
+//! The tails that a store puts into a [`Value`]: in memory until they are committed, in a value file afterwards.
+
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use quorate_core::{Layout, Tail, Value};
+
+use super::StoreError;
+use super::fault::Fault;
+use super::values::StoredTail;
+use crate::platform::RowMeter;
+
+/// What the readers of a store report to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reporting {
+    pub(crate) fault: Fault,
+    pub(crate) meter: Option<RowMeter>,
+}
+
+/// Decides where values are split.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Splitter {
+    pub(super) layout: Layout,
+    pub(super) tail_bytes_min: usize,
+}
+
+impl Splitter {
+    /// Splits the tail off a value, if it is long enough. `key` is the state machine's; Quorate's own rows stay whole.
+    pub(super) fn split(&self, key: Option<&[u8]>, value: &mut Bytes) -> Option<Bytes> {
+        let head_len = (self.layout.head_len)(key.filter(|_| value.len() >= self.tail_bytes_min)?, value);
+        (value.len().saturating_sub(head_len) >= self.tail_bytes_min.max(1)).then(|| value.split_off(head_len))
+    }
+}
+
+/// See the module.
+pub(super) struct StoreTail {
+    /// The bytes, if the tail was put and not read from the index.
+    memory: Option<Bytes>,
+    /// Set by the first commit that has the tail, so that later ones refer to the same bytes.
+    stored: OnceLock<StoredTail>,
+    crc: u32,
+    reporting: Reporting,
+}
+
+impl StoreTail {
+    pub(super) fn in_memory(bytes: Bytes, reporting: &Reporting) -> Arc<dyn Tail> {
+        let (crc, reporting) = (crc32c::crc32c(&bytes), reporting.clone());
+        Arc::new(Self { memory: Some(bytes), stored: OnceLock::new(), crc, reporting })
+    }
+
+    pub(super) fn in_file(stored: StoredTail, reporting: &Reporting) -> Arc<dyn Tail> {
+        Arc::new(Self { memory: None, crc: stored.extent.crc, stored: stored.into(), reporting: reporting.clone() })
+    }
+
+    /// The tail of a value, if a store has made it.
+    pub(super) fn of(value: &Value) -> Option<&Self> {
+        (value.parts().1? as &dyn Any).downcast_ref()
+    }
+
+    /// Whether the store that reports there has made it.
+    pub(super) fn belongs_to(&self, reporting: &Reporting) -> bool {
+        self.reporting.fault.is_same(&reporting.fault)
+    }
+
+    pub(super) fn stored(&self) -> &OnceLock<StoredTail> {
+        &self.stored
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.memory.as_ref().map_or(0, Bytes::len)
+    }
+
+    pub(super) fn bytes(&self) -> Result<Bytes, StoreError> {
+        match (&self.memory, self.stored.get()) {
+            (None, Some(stored)) => stored.read(),
+            (memory, _) => Ok(memory.clone().unwrap_or_default()),
+        }
+    }
+}
+
+impl Tail for StoreTail {
+    fn size(&self) -> usize {
+        self.stored.get().map_or(self.memory_bytes(), |stored| stored.extent.len as usize)
+    }
+
+    fn crc(&self) -> u32 {
+        self.crc
+    }
+
+    fn read(&self) -> Option<Bytes> {
+        let bytes = self.bytes().map_err(|error| self.reporting.fault.set(error)).ok();
+        match self.reporting.meter {
+            Some(meter) => meter(None, bytes),
+            None => bytes,
+        }
+    }
+}

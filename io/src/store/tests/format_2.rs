@@ -1,0 +1,264 @@
+//! Value files, counts and rewrites.
+
+use std::cell::Cell;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use quorate_core::{Command, NodeId, Stamp, StateRef};
+
+use super::rig::{Change, CutDisk, Pairs, Rig, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs};
+use crate::raft::types::raft;
+use crate::store::{StoreError, open};
+use crate::tokio::RealDisk;
+
+const VALUE_BYTES: usize = 10_000;
+
+fn large(keys: impl IntoIterator<Item = u8>, tag: u8) -> Vec<Change> {
+    keys.into_iter().map(|key| (vec![key], Some([vec![key], vec![tag; VALUE_BYTES - 1]].concat()))).collect()
+}
+
+fn removed(keys: impl IntoIterator<Item = u8>) -> Vec<Change> {
+    keys.into_iter().map(|key| (vec![key], None)).collect()
+}
+
+fn value_files(dir: &TempDir) -> Vec<String> {
+    dir.names().into_iter().filter(|name| name.starts_with("values-")).collect()
+}
+
+/// A store in format 2, and what it should hold.
+struct Subject {
+    rig: Rig,
+    disk: CutDisk,
+    dir: TempDir,
+    model: Pairs,
+    index: u64,
+}
+
+impl Subject {
+    async fn new() -> Self {
+        let (dir, disk) = (TempDir::new(), CutDisk::never());
+        let mut rig = Rig::open(Some((&disk, &dir))).await.unwrap();
+        rig.upgrade(1).await;
+        rig.store.rewrite().await.unwrap();
+        Self { rig, disk, dir, model: Pairs::new(), index: 1 }
+    }
+
+    async fn apply(&mut self, changes: &[Change]) {
+        self.index += 1;
+        self.rig.apply(self.index, changes).await;
+        change_model(&mut self.model, changes);
+    }
+
+    async fn commit(&mut self, changes: &[Change]) {
+        self.apply(changes).await;
+        self.rig.build().await.unwrap();
+    }
+
+    /// The length of all value files, once those that nothing holds are removed.
+    async fn value_bytes(&self) -> usize {
+        self.rig.store.staging_place().unwrap().0.jobs.run(|_| ()).await.unwrap();
+        value_files(&self.dir).iter().map(|name| self.dir.0.join(name).metadata().unwrap().len() as usize).sum()
+    }
+
+    /// Checks the state, and the same after a restart. Returns the directory.
+    async fn check(mut self) -> TempDir {
+        self.rig.build().await.unwrap();
+        assert!(pairs(&self.rig.store.view()) == self.model);
+        self.rig.close().await;
+        assert_eq!(open::inspect(&RealDisk, &self.dir.0).unwrap().unwrap().pairs, self.model.len() as u64);
+        let rig = Rig::open(Some((&CutDisk::never(), &self.dir))).await.unwrap();
+        assert!(pairs(&rig.store.view()) == self.model);
+        rig.close().await;
+        self.dir
+    }
+}
+
+#[test]
+fn a_value_that_moves_to_other_rows_is_written_once_and_never_read() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        // From the same layer, from the frozen one, and from the base.
+        it.apply(&[large([1], 7), vec![copy_of(2, 1)]].concat()).await;
+        let mut builder = openraft::storage::RaftStateMachine::get_snapshot_builder(&mut it.rig.store).await;
+        it.apply(&[copy_of(3, 2)]).await;
+        openraft::storage::RaftSnapshotBuilder::build_snapshot(&mut builder).await.unwrap();
+        drop(builder);
+        it.commit(&removed([1, 2])).await;
+        it.commit(&[]).await;
+        it.commit(&[copy_of(4, 3), (vec![3], None)]).await;
+        assert!((VALUE_BYTES - 10..VALUE_BYTES).contains(&it.value_bytes().await));
+        assert_eq!(it.disk.value_reads(), 0);
+        it.check().await;
+    });
+}
+
+#[test]
+fn a_count_visits_two_buckets_and_leaves_out_the_rows_of_quorate() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        let key = |n: u16| n.to_be_bytes().to_vec();
+        it.commit(&Vec::from_iter((0..=u16::MAX).step_by(8).map(|n| (key(n), Some(vec![1; 20]))))).await;
+        let stamp = Some(Stamp { origin: NodeId(1), boot_epoch: 1, number: 1, oldest: 1 });
+        it.index += 1;
+        let stamped = raft::Payload::Normal(Command { stamp, ..encode(&[]).into() });
+        it.rig.apply_payload(it.index, stamped).await.unwrap();
+        it.commit(&[]).await;
+        it.apply(&[(key(1), Some(vec![])), (key(8), None), (key(16), None), (key(24), Some(vec![2]))]).await;
+        let view = it.rig.store.view();
+        let count = |from, to| view.query_passing(THRESHOLDS.bucket_rows, |state| state.count(from, to));
+        assert_eq!(count(Unbounded, Unbounded), Some(8_191));
+        assert_eq!(count(Excluded(&[0, 1]), Excluded(&[0xff])), Some(8_192 - 32 - 3));
+        assert_eq!(count(Included(&[0xff]), Unbounded), Some(32));
+        assert_eq!(it.disk.value_reads(), 0);
+        drop(view);
+        it.check().await;
+    });
+}
+
+#[test]
+fn a_file_without_live_values_goes_with_the_commit_or_the_last_view() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        it.commit(&large(0..20, 1)).await;
+        let (view, before) = (it.rig.store.view(), it.model.clone());
+        it.apply(&removed(0..20)).await;
+        assert!(it.rig.store.may_free_much());
+        it.commit(&[]).await;
+        assert!(pairs(&view) == before && it.value_bytes().await > 19 * VALUE_BYTES);
+        drop(view);
+        assert_eq!((it.value_bytes().await, it.rig.store.may_free_much()), (0, false));
+        it.commit(&large(0..2, 2)).await;
+        it.check().await;
+    });
+}
+
+#[test]
+fn garbage_is_reclaimed_once_it_is_due_while_commits_go_on() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        it.commit(&large(0..200, 1)).await;
+        it.rig.store.rewrite().await.unwrap();
+        it.commit(&removed([0])).await;
+        assert!(!it.rig.store.is_rewrite_due());
+        it.commit(&removed((0..200).filter(|key| key % 4 != 1))).await;
+        assert!(it.rig.store.is_rewrite_due() && it.value_bytes().await > 190 * VALUE_BYTES);
+        let mut steps = 0;
+        while it.rig.store.rewrite_step(None).await.unwrap().is_some() {
+            steps += 1;
+            it.commit(&[copy_of(0, 197), (vec![5], (steps % 2 == 0).then(|| vec![steps]))]).await;
+            // A row of the active layer that refers to a file which the rewrite drops.
+            it.apply(&[copy_of(2, 193)]).await;
+        }
+        it.commit(&[]).await;
+        assert!(steps > 10 && it.value_bytes().await < (60 + 2 * usize::from(steps)) * VALUE_BYTES, "{steps}");
+        it.rig.store.defragment().await.unwrap();
+        assert!(it.value_bytes().await < 54 * VALUE_BYTES);
+        it.check().await;
+    });
+}
+
+#[test]
+fn a_store_keeps_format_1_until_all_members_can_read_format_2() {
+    block_on(async {
+        let (dir, disk) = (TempDir::new(), CutDisk::never());
+        let mut rig = Rig::open(Some((&disk, &dir))).await.unwrap();
+        rig.apply(1, &large(0..50, 1)).await;
+        rig.build().await.unwrap();
+        assert!(!rig.store.is_rewrite_due());
+        rig.store.defragment().await.unwrap();
+        let (hash, digest) = (rig.store.state_hash().unwrap(), rig.store.view().digest());
+        assert_eq!(value_files(&dir), [""; 0]);
+
+        rig.upgrade(2).await;
+        assert!(rig.store.is_rewrite_due());
+        rig.store.rewrite().await.unwrap();
+        assert!(!rig.store.is_rewrite_due() && !value_files(&dir).is_empty());
+        assert_eq!((rig.store.state_hash().unwrap(), rig.store.view().digest()), (hash, digest));
+    });
+}
+
+#[test]
+fn a_full_disk_delays_a_commit_and_ends_a_rewrite() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        it.commit(&large(0..20, 1)).await;
+        assert!(it.rig.store.rewrite_step(Some(u64::MAX)).await.unwrap().is_some());
+        it.apply(&large(10..40, 2)).await;
+        it.disk.set_full(true);
+        let (disk, store, durable) = (it.disk.clone(), it.rig.store.clone(), it.rig.store.durable());
+        let full = async {
+            ::tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            assert!(store.defragment().await.unwrap_err().is_full());
+            assert_eq!((store.durable(), store.fault().is_none()), (durable, true));
+            disk.set_full(false);
+        };
+        futures_util::future::join(it.rig.build(), full).await.0.unwrap();
+        drop(store);
+        assert!(it.value_bytes().await < 52 * VALUE_BYTES);
+        it.check().await;
+    });
+}
+
+#[test]
+fn with_little_room_a_defragmentation_takes_several_passes_and_without_any_it_says_so() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        it.commit(&large(0..200, 1)).await;
+        it.commit(&removed((0..200).filter(|key| key % 4 != 1))).await;
+        let used = it.rig.store.file_bytes();
+        it.disk.set_volume(used + 10_000);
+        assert!(it.rig.store.defragment().await.unwrap_err().is_full());
+        it.disk.set_volume(used + 300_000);
+        it.rig.store.defragment().await.unwrap();
+        assert!(it.value_bytes().await < 51 * VALUE_BYTES);
+        it.check().await;
+    });
+}
+
+#[test]
+fn a_conversion_that_has_run_out_of_room_is_repeated_only_with_more() {
+    block_on(async {
+        let (dir, disk) = (TempDir::new(), CutDisk::never());
+        let mut rig = Rig::open(Some((&disk, &dir))).await.unwrap();
+        rig.apply(1, &large(0..200, 1)).await;
+        rig.upgrade(2).await;
+        rig.build().await.unwrap();
+        disk.set_volume(rig.store.file_bytes() + 500_000);
+        assert!(rig.store.rewrite().await.unwrap_err().is_full());
+        assert!(rig.store.rewrite_step(None).await.unwrap_err().is_full());
+        disk.set_volume(u64::MAX);
+        rig.store.rewrite().await.unwrap();
+        assert!(!rig.store.is_rewrite_due());
+    });
+}
+
+#[test]
+fn a_damaged_cut_or_missing_value_file_is_found() {
+    let flip = |mut bytes: Vec<u8>| {
+        bytes[100] ^= 1;
+        Some(bytes)
+    };
+    let harms: [fn(Vec<u8>) -> _; 3] = [flip, |bytes| Some(bytes[..100].to_vec()), |_| None];
+    for harm in harms {
+        block_on(async {
+            let mut it = Subject::new().await;
+            it.commit(&large([1], 1)).await;
+            let dir = it.check().await;
+            let path = dir.0.join(&value_files(&dir)[0]);
+            match harm(std::fs::read(&path).unwrap()) {
+                Some(bytes) => std::fs::write(&path, bytes).unwrap(),
+                None => std::fs::remove_file(&path).unwrap(),
+            }
+            let names_it = |error: Option<_>| matches!(error, Some(StoreError::Damaged { file, .. }) if file == path);
+            assert!(names_it(open::inspect(&RealDisk, &dir.0).err()));
+            let error = Rig::open(Some((&CutDisk::never(), &dir))).await.and_then(|rig| {
+                let (view, seen) = (rig.store.view(), Cell::new(false));
+                assert_eq!(view.get_value(&[1]).map(|value| value.len()), Some(VALUE_BYTES));
+                view.check().unwrap();
+                view.range(Unbounded, Unbounded, &mut |_, _| seen.replace(true));
+                assert!(!seen.get());
+                view.check()
+            });
+            assert!(names_it(error.err()));
+        });
+    }
+}

@@ -1,0 +1,246 @@
+//! Value files: the tails of large values, appended once and never changed.
+//!
+//! A commit appends its tails and syncs them before the index refers to them. It starts at a new block, so that a torn write touches nothing of an
+//! earlier commit. A file that was open before a restart is never appended to again. A file is removed once no durable row refers to it and no
+//! view reads it; if a crash comes first, the next start removes it.
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use quorate_core::disk::{Disk, File, OpenMode};
+use quorate_core::store_file::BLOCK_BYTES;
+use quorate_core::store_index::{Extent, FileId};
+
+use super::StoreError;
+use super::directory::{StoreDirectory, remove_if_there};
+use crate::jobs::Jobs;
+use crate::reread::read_checked;
+use crate::reserve::PatientFile;
+
+/// So much is collected for one write.
+const BUFFER_BYTES: usize = 1 << 20;
+/// Files get longer once a store has about so many, because each one stays open.
+const FILES: u64 = 128;
+/// No tail begins after this offset.
+const FILE_BYTES_MAX: u64 = 2 << 30;
+
+type Remove = Box<dyn FnOnce(Box<dyn File>, PathBuf) + Send + Sync>;
+
+/// An open value file.
+pub(crate) struct ValueFile {
+    id: FileId,
+    path: PathBuf,
+    file: Option<Box<dyn File>>,
+    len: AtomicU64,
+    /// No durable row refers to it.
+    doomed: AtomicBool,
+    remove: Option<Remove>,
+}
+
+impl ValueFile {
+    /// Opens a file that the index refers to, for reading.
+    pub(super) fn open<D: Disk>(disk: &D, dir: &Path, id: FileId) -> Result<Self, StoreError> {
+        let path = dir.join(id.name());
+        match disk.open(&path, OpenMode::Read).and_then(|file| Ok((file.len()?, file))) {
+            Ok((len, file)) => Ok(Self::new(id, path, Box::new(file), len)),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                Err(StoreError::damaged(&path, "the index refers to it, and it is missing"))
+            }
+            Err(e) => Err(StoreError::io(&path, e)),
+        }
+    }
+
+    fn create<D: Disk>(disk: &D, home: &StoreDirectory<D>, id: FileId) -> Result<Self, StoreError> {
+        let path = home.dir.join(id.name());
+        remove_if_there(disk, &path)?;
+        let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
+        let file = Self::new(id, path, Box::new(PatientFile::<D>::new(file, home.reserve.clone())), 0);
+        file.set_doomed(true);
+        Ok(file.removed_by(&home.jobs))
+    }
+
+    fn new(id: FileId, path: PathBuf, file: Box<dyn File>, len: u64) -> Self {
+        Self { id, path, file: Some(file), len: len.into(), doomed: AtomicBool::new(false), remove: None }
+    }
+
+    /// Leaves its removal to a disk worker: freeing a large file takes time.
+    pub(super) fn removed_by<D: Disk>(mut self, jobs: &Jobs<D>) -> Self {
+        let jobs = jobs.clone();
+        self.remove = Some(Box::new(move |file, path| {
+            jobs.post(move |disk| {
+                drop(file);
+                // It stays a leftover if this fails, and the next start removes it.
+                let _ = disk.remove(&path);
+            });
+        }));
+        self
+    }
+
+    pub(super) fn id(&self) -> FileId {
+        self.id
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.len.load(Ordering::Relaxed)
+    }
+
+    /// Says whether the file is removed once nothing uses it.
+    pub(super) fn set_doomed(&self, doomed: bool) {
+        self.doomed.store(doomed, Ordering::Release);
+    }
+
+    fn file(&self) -> &dyn File {
+        self.file.as_deref().expect("taken by drop only")
+    }
+
+    /// Reads a tail and checks it.
+    pub(super) fn read(&self, Extent { offset, len, crc, .. }: Extent) -> Result<Bytes, StoreError> {
+        let mut bytes = vec![0; len as usize];
+        let damaged =
+            |what| io::Error::new(io::ErrorKind::InvalidData, format!("the value at offset {offset}: {what}"));
+        let check = |read: &[u8]| match () {
+            () if read.len() < len as usize => Err(damaged("the file ends before it")),
+            () if crc32c::crc32c(read) != crc => Err(damaged("its checksum is wrong")),
+            () => Ok(()),
+        };
+        match read_checked(self.file(), offset.into(), &mut bytes, check) {
+            Ok(()) => Ok(bytes.into()),
+            Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(StoreError::damaged(&self.path, e.to_string())),
+            Err(e) => Err(StoreError::io(&self.path, e)),
+        }
+    }
+}
+
+impl Drop for ValueFile {
+    fn drop(&mut self) {
+        if let (true, Some(file), Some(remove)) = (*self.doomed.get_mut(), self.file.take(), self.remove.take()) {
+            remove(file, std::mem::take(&mut self.path));
+        }
+    }
+}
+
+impl fmt::Debug for ValueFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ValueFile({})", self.path.display())
+    }
+}
+
+/// A tail in its file.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredTail {
+    pub(super) file: Arc<ValueFile>,
+    pub(super) extent: Extent,
+}
+
+impl StoredTail {
+    pub(super) fn read(&self) -> Result<Bytes, StoreError> {
+        self.file.read(self.extent)
+    }
+}
+
+/// Appends tails to the files of one generation. After a lack of space every call can be repeated; any other error is final.
+#[derive(Debug)]
+pub(super) struct Appender {
+    next: FileId,
+    file: Option<Arc<ValueFile>>,
+    /// Where in the file `buffer` belongs.
+    offset: u64,
+    buffer: Vec<u8>,
+    unsynced_bytes: u64,
+    /// The files that were created since the last [`finish`](Self::finish).
+    created: Vec<Arc<ValueFile>>,
+}
+
+impl Appender {
+    /// `next` is the first file that it creates.
+    pub(super) fn new(next: FileId) -> Self {
+        Self { next, file: None, offset: 0, buffer: Vec::new(), unsynced_bytes: 0, created: Vec::new() }
+    }
+
+    /// The tail can be read after [`finish`](Self::finish). `store_bytes` is the size of all value files.
+    pub(super) fn append<D: Disk>(
+        &mut self,
+        disk: &D,
+        home: &StoreDirectory<D>,
+        store_bytes: u64,
+        (bytes, crc): (&[u8], u32),
+    ) -> Result<StoredTail, StoreError> {
+        let len = u32::try_from(bytes.len()).map_err(|_| StoreError::Refused("a value has 4 GiB or more".into()))?;
+        if self.end() >= (store_bytes / FILES).max(home.thresholds.file_bytes).min(FILE_BYTES_MAX) {
+            self.sync()?;
+            self.close();
+        } else if self.unsynced_bytes + self.buffer.len() as u64 >= home.thresholds.step_bytes {
+            // In slices, so that a sync of the log does not wait for all of a commit.
+            self.sync()?;
+        } else if self.buffer.len() >= BUFFER_BYTES {
+            self.write()?;
+        }
+        let file = match &self.file {
+            Some(file) => file.clone(),
+            None => {
+                let file = Arc::new(ValueFile::create(disk, home, self.next)?);
+                self.next = self.next.next();
+                self.created.push(file.clone());
+                self.file.insert(file).clone()
+            }
+        };
+        let extent = Extent { file: file.id, offset: self.end() as u32, len, crc };
+        self.buffer.extend_from_slice(bytes);
+        Ok(StoredTail { file, extent })
+    }
+
+    fn end(&self) -> u64 {
+        self.offset + self.buffer.len() as u64
+    }
+
+    fn write(&mut self) -> Result<(), StoreError> {
+        if let Some(file) = self.file.as_ref().filter(|_| !self.buffer.is_empty()) {
+            file.file().write_at(self.offset, &self.buffer).map_err(|e| StoreError::io(&file.path, e))?;
+            self.unsynced_bytes += self.buffer.len() as u64;
+            self.offset = self.end();
+            file.len.store(self.offset, Ordering::Relaxed);
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.write()?;
+        if let Some(file) = self.file.as_ref().filter(|_| self.unsynced_bytes > 0) {
+            // Even if it reports a lack of space: what was written is unknown, so it is a final failure.
+            file.file().sync().map_err(|e| StoreError::io(&file.path, io::Error::other(e)))?;
+            self.unsynced_bytes = 0;
+        }
+        Ok(())
+    }
+
+    /// Makes all tails durable. Returns whether the directory has to be synced, too.
+    pub(super) fn finish(&mut self) -> Result<bool, StoreError> {
+        self.sync()?;
+        (self.offset, self.buffer) = (self.offset.next_multiple_of(BLOCK_BYTES as u64), Vec::new());
+        Ok(!std::mem::take(&mut self.created).is_empty())
+    }
+
+    /// Whether it has created this file since the last [`finish`](Self::finish).
+    pub(super) fn has_created(&self, file: &Arc<ValueFile>) -> bool {
+        self.created.iter().any(|created| Arc::ptr_eq(created, file))
+    }
+
+    pub(super) fn next_file(&self) -> FileId {
+        self.next
+    }
+
+    /// The file that is appended to.
+    pub(super) fn file(&self) -> Option<FileId> {
+        self.file.as_ref().map(|file| file.id)
+    }
+
+    /// The next tail goes into a new file. All tails must be durable.
+    pub(super) fn close(&mut self) {
+        (self.file, self.offset) = (None, 0);
+    }
+}

@@ -1,0 +1,301 @@
+//! One immutable view of the layers and the base.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::cluster_time::ClusterTime;
+use quorate_core::state_keys::{OWN_KEYS, shown, stored, stored_bound};
+use quorate_core::{Digest, Layout, LogId, StateRef, StoredMembership, Value};
+
+use super::StoreError;
+use super::base::{BaseView, Position};
+use super::bounds::{is_empty, is_within};
+use super::kept::Kept;
+use super::key::LayerKey;
+use super::layer::{Changes, Direction, Layer, overlay};
+use super::tail::Reporting;
+use super::thresholds::Thresholds;
+
+type KeyRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// To count so many rows takes as long as to pass over one.
+const COUNTED_PER_ROW: u64 = 8;
+/// And to read so many bytes.
+const BYTES_PER_ROW: usize = 512;
+
+/// What a store's views need beside their rows.
+#[derive(Clone, Debug)]
+pub(crate) struct Setup {
+    pub(crate) reporting: Reporting,
+    pub(crate) layout: Layout,
+    pub(crate) thresholds: Thresholds,
+}
+
+/// The state after some entry: immutable, cheap to clone, and readable for as long as it is held.
+///
+/// [`StateRef`] has no way to say that a read failed. A failed read finds nothing, ends its range and is remembered:
+/// call [`StoreView::check`] after reading and before using what was read.
+#[derive(Clone, Debug)]
+pub struct StoreView {
+    pub(super) active: Layer,
+    pub(super) frozen: Layer,
+    pub(super) base: BaseView,
+    pub(super) position: Position,
+    pub(super) kept: Kept,
+    pub(super) setup: Arc<Setup>,
+}
+
+impl StoreView {
+    /// The last entry that is applied in this view.
+    pub fn applied(&self) -> Option<LogId> {
+        self.position.applied
+    }
+
+    /// The membership in force at that entry.
+    pub fn membership(&self) -> &StoredMembership {
+        &self.position.membership
+    }
+
+    /// The cluster's time at that entry.
+    pub fn time(&self) -> ClusterTime {
+        self.kept.time
+    }
+
+    /// See [`Context::restores`](quorate_core::Context::restores).
+    pub fn restores(&self) -> u64 {
+        self.kept.restores
+    }
+
+    /// The digest of all changes of the state up to that entry.
+    pub fn digest(&self) -> Digest {
+        self.position.digest
+    }
+
+    /// The value of a key as it is stored.
+    pub(super) fn look_up(&self, key: &[u8]) -> Option<Value> {
+        if let Some(change) = self.active.map.get(key).or_else(|| self.frozen.map.get(key)) {
+            return change.clone();
+        }
+        let row = self.base.row(key).map_err(|error| self.failed(error)).ok()??;
+        Some(row.into_value(&self.setup.reporting))
+    }
+
+    /// Runs a query; `None` if its ranges pass over more removed rows than so many. Those stay in the layers until the next commit.
+    pub(crate) fn query_passing<T>(&self, removed_max: u64, query: impl FnOnce(&dyn StateRef) -> T) -> Option<T> {
+        let passing = Passing { view: self, left: Cell::new(Some(removed_max)) };
+        let found = query(&passing);
+        passing.left.get().map(|_| found)
+    }
+
+    /// Whether everything that was read from this store so far could be read.
+    ///
+    /// # Errors
+    /// The store's first failure.
+    pub fn check(&self) -> Result<(), StoreError> {
+        self.setup.reporting.fault.get().map_or(Ok(()), |error| Err(error.clone()))
+    }
+
+    /// A hash of all pairs in order, and of what Quorate keeps beside them, the same wherever they lie: for comparing replicas.
+    ///
+    /// # Errors
+    /// A pair could not be read.
+    pub fn state_hash(&self) -> Result<u64, StoreError> {
+        let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+        let mut add = |bytes: &[u8]| {
+            for byte in (bytes.len() as u64).to_le_bytes().iter().chain(bytes) {
+                hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+            }
+        };
+        self.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
+            add(key);
+            add(value);
+            true
+        });
+        for (key, row) in self.kept.changes(&Kept::default()) {
+            add(&key);
+            add(&row.unwrap_or_default());
+        }
+        self.check()?;
+        Ok(hash)
+    }
+
+    /// Recomputes the counts and the live bytes of the durable state from its rows, and compares them with those that its commits have kept.
+    ///
+    /// # Errors
+    /// They differ, or the index cannot be read.
+    pub fn verify(&self) -> Result<(), StoreError> {
+        if let BaseView::Disk(index) = &self.base { index.verify() } else { Ok(()) }
+    }
+
+    fn failed(&self, error: StoreError) {
+        self.setup.reporting.fault.set(error);
+    }
+
+    pub(super) fn metered(&self, key: &[u8], value: Option<Value>) -> Option<Value> {
+        let Some(meter) = self.setup.reporting.meter else { return value };
+        let (head, tail) = value.map(Value::into_parts).unzip();
+        Some(Value::from_parts(meter(Some(key), head)?, tail.flatten()))
+    }
+
+    /// Counts the state machine's keys in a range, with the changes of a batch laid over them. It gives up unless `passes` allows the rows that it
+    /// visits.
+    pub(super) fn count_with(&self, batch: &Changes, range: KeyRange<'_>, passes: &dyn Fn() -> bool) -> u64 {
+        let (from, to) = range;
+        let is_counted = self.setup.layout.counted.iter().any(|prefix| is_within(prefix, from, to));
+        if is_counted && !is_empty(from, to) {
+            match self.count_without_rows(batch, range, passes) {
+                Ok(Some(count)) => return count,
+                Ok(None) => {}
+                Err(error) => self.failed(error),
+            }
+        }
+        let mut count = 0;
+        self.walk(batch, range, Direction::Up, passes, &mut |_, value| {
+            count += 1;
+            // In format 1 it has read the whole value.
+            (0..=value.parts().0.len() / BYTES_PER_ROW).all(|_| passes())
+        });
+        count
+    }
+
+    /// The count of the base, corrected by the keys that were created and removed above it; `None` if the base keeps no counts.
+    fn count_without_rows(
+        &self,
+        batch: &Changes,
+        (from, to): KeyRange<'_>,
+        passes: &dyn Fn() -> bool,
+    ) -> Result<Option<u64>, StoreError> {
+        let (from, to) = (stored_bound(from), stored_bound(to));
+        let range = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
+        let Some((mut count, mut visited)) = self.base.count(range.0, range.1)? else { return Ok(None) };
+        if RangeBounds::<[u8]>::contains(&range, &OWN_KEYS.start[..]) {
+            let own = self.base.count(Bound::Included(&OWN_KEYS.start), Bound::Excluded(&OWN_KEYS.end))?;
+            count -= own.map_or(0, |(own, _)| own);
+        }
+        let layers = [&self.frozen, &self.active].into_iter().flat_map(|layer| layer.created.range::<_, [u8]>(range));
+        for (_, change) in layers.chain(batch.created.range::<[u8], _>(range)) {
+            (count, visited) = (count.wrapping_add_signed((*change).into()), visited + 1);
+            if visited.is_multiple_of(COUNTED_PER_ROW) && !passes() {
+                break;
+            }
+        }
+        Ok(Some(count))
+    }
+
+    /// Calls `each` for the state machine's pairs in a range, with `changes` laid over them. It ends at a removed row unless `passes` allows one more.
+    pub(super) fn walk(
+        &self,
+        changes: &Changes,
+        (from, to): KeyRange<'_>,
+        direction: Direction,
+        passes: &dyn Fn() -> bool,
+        each: &mut dyn FnMut(&Bytes, Value) -> bool,
+    ) {
+        if is_empty(from, to) {
+            return;
+        }
+        let (from, to) = (stored_bound(from), stored_bound(to));
+        let (from, to) = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
+        let changes =
+            changes.rows.range::<[u8], _>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())));
+        let base = self.base.rows(from, to).map(|pair| {
+            pair.map(|(key, row)| (Cow::Owned(LayerKey::Shared(key)), Some(row.into_value(&self.setup.reporting))))
+        });
+        let (changes, base) = (direction.of(changes), direction.of(base));
+        let (active, frozen) = (direction.of(self.active.range(from, to)), direction.of(self.frozen.range(from, to)));
+        let layers = overlay(direction, active, overlay(direction, frozen, base));
+        let mut each = only_shown(each);
+        for change in overlay(direction, changes, layers) {
+            let (key, value) = match change {
+                Ok(change) => change,
+                Err(error) => return self.failed(error),
+            };
+            if !self.metered(&key, value).map_or_else(passes, |value| each(&key, value)) {
+                return;
+            }
+        }
+    }
+}
+
+/// Passes on what the state machine may see.
+fn only_shown(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(&LayerKey, Value) -> bool {
+    |key, value| match shown(key) {
+        Some(Cow::Borrowed(_)) => each(&key.to_bytes(), value),
+        Some(Cow::Owned(key)) => each(&key.into(), value),
+        None => true,
+    }
+}
+
+/// For a reader that wants whole values. A value that cannot be read ends the range.
+pub(super) fn reading(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&Bytes, Value) -> bool {
+    |key, value| value.read().is_some_and(|value| each(key, &value))
+}
+
+impl StateRef for StoreView {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.get_value(key)?.read()
+    }
+
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.range_values(from, to, &mut reading(each));
+    }
+
+    fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.walk(&Changes::default(), (from, to), Direction::Down, &|| true, &mut reading(each));
+    }
+
+    fn get_value(&self, key: &[u8]) -> Option<Value> {
+        let key = &*stored(key);
+        self.metered(key, self.look_up(key))
+    }
+
+    fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
+        self.walk(&Changes::default(), (from, to), Direction::Up, &|| true, each);
+    }
+
+    fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
+        self.count_with(&Changes::default(), (from, to), &|| true)
+    }
+}
+
+/// See [`StoreView::query_passing`].
+struct Passing<'a> {
+    view: &'a StoreView,
+    left: Cell<Option<u64>>,
+}
+
+impl Passing<'_> {
+    fn passes(&self) -> bool {
+        self.left.set(self.left.get().and_then(|left| left.checked_sub(1)));
+        self.left.get().is_some()
+    }
+}
+
+impl StateRef for Passing<'_> {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.get_value(key)?.read()
+    }
+
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.range_values(from, to, &mut reading(each));
+    }
+
+    fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
+        self.view.walk(&Changes::default(), (from, to), Direction::Down, &|| self.passes(), &mut reading(each));
+    }
+
+    fn get_value(&self, key: &[u8]) -> Option<Value> {
+        self.view.get_value(key)
+    }
+
+    fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
+        self.view.walk(&Changes::default(), (from, to), Direction::Up, &|| self.passes(), each);
+    }
+
+    fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
+        self.view.count_with(&Changes::default(), (from, to), &|| self.passes())
+    }
+}

@@ -1,0 +1,356 @@
+//! All that changes a store on disk: commits, installs and rewrites. They run one at a time, as jobs of the store's worker.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_core::disk::Disk;
+use quorate_core::snapshot::Manifest;
+use quorate_core::state_keys::shown;
+use quorate_core::store_index::FileId;
+use quorate_core::{Layout, Tail, Value};
+
+use super::StoreError;
+use super::building::{Building, Built};
+use super::directory::{StoreDirectory, mark_damaged};
+use super::garbage::{self, Effort, Plan};
+use super::index::{IndexRow, IndexView};
+use super::layers::Freeze;
+use super::rewrite::{Rewrite, RewriteError};
+use super::tail::{Splitter, StoreTail};
+use super::transaction::Transaction;
+use super::values::{Appender, StoredTail, ValueFile};
+
+/// How a commit ended.
+#[derive(Debug)]
+pub(crate) enum Committed {
+    /// It is durable, and this is the view of it.
+    Done(Arc<IndexView>),
+    /// Another commit or an install was faster.
+    Superseded,
+    /// The disk is full: nothing has changed, and the same freeze has to be committed again, when there may be space.
+    Full,
+}
+
+/// Why a step of a rewrite is asked for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Goal {
+    /// Whether all members can read format 2.
+    pub(crate) may_convert: bool,
+    /// A thorough rewrite, or a snapshot, with this generation or a later one. Without it only what is due is rewritten.
+    pub(crate) defragment: Option<u64>,
+}
+
+/// How a step of a rewrite ended.
+#[derive(Debug)]
+pub(crate) enum Rewritten {
+    /// It went well.
+    Stepped {
+        /// Whether the goal is reached.
+        is_done: bool,
+        /// The [`Freeze::epoch`] of `durable`.
+        epoch: u64,
+        /// The newest commit, in the current generation.
+        durable: Arc<IndexView>,
+    },
+    /// The rewrite is discarded, and the store is as it was.
+    Abandoned(StoreError),
+}
+
+/// See the module.
+pub(crate) struct Writer<D: Disk> {
+    home: StoreDirectory<D>,
+    layout: Layout,
+    /// Number of the next generation. No number is used twice.
+    next_generation: Arc<AtomicU64>,
+    /// See [`Freeze::epoch`].
+    epoch: u64,
+    /// The newest commit. It is durable unless the index has spilled.
+    newest: Arc<IndexView>,
+    appender: Appender,
+    /// The first rows of a commit that has found no space for its other tails.
+    placed: Vec<Option<IndexRow>>,
+    /// Files that the newest commit no longer refers to. They go once it is durable.
+    retired: Vec<Arc<ValueFile>>,
+    rewrite: Option<Rewrite<D>>,
+    /// The last generation that was built without garbage.
+    defragmented: u64,
+    /// The room with which a conversion has run out of space. How much it needs is not known beforehand, so it is repeated only with more.
+    too_little_room: Option<u64>,
+}
+
+impl<D: Disk> Writer<D> {
+    pub(crate) fn new(
+        home: StoreDirectory<D>,
+        layout: Layout,
+        next_generation: Arc<AtomicU64>,
+        opened: Arc<IndexView>,
+    ) -> Self {
+        let epoch = opened.generation();
+        let last_file = opened.files().map(|used| used.file.id()).filter(|id| id.generation() == epoch).max();
+        let appender = Appender::new(last_file.map_or(FileId::first_of(epoch), FileId::next));
+        let (placed, retired) = (Vec::new(), Vec::new());
+        Self {
+            home,
+            layout,
+            next_generation,
+            epoch,
+            newest: opened,
+            appender,
+            placed,
+            retired,
+            rewrite: None,
+            defragmented: 0,
+            too_little_room: None,
+        }
+    }
+
+    /// Writes a frozen layer and its manifest, durably.
+    pub(crate) fn commit(&mut self, disk: &D, freeze: &Freeze) -> Result<Committed, StoreError> {
+        let file = self.newest.file.clone();
+        if freeze.epoch != self.epoch {
+            return Ok(Committed::Superseded);
+        }
+        let _writing = file.place.blocks.writing().ok_or(StoreError::Stopped)?;
+        let committed = self.write(disk, freeze);
+        match &committed {
+            // Its space is needed, and it cannot follow a commit that is not durable.
+            Ok(Committed::Full) => self.rewrite = None,
+            // What is in the value files is unknown.
+            Err(_) => self.close(),
+            Ok(_) => {}
+        }
+        committed
+    }
+
+    fn write(&mut self, disk: &D, freeze: &Freeze) -> Result<Committed, StoreError> {
+        // Also what redb wrote when it was opened. No commit begins on top of one that is not durable.
+        if !self.flush()? {
+            return Ok(Committed::Full);
+        }
+        let applied = self.newest.manifest().applied;
+        if applied != freeze.to.applied {
+            if applied != freeze.from {
+                return Ok(Committed::Superseded);
+            }
+            match self.write_tails(disk, freeze) {
+                Err(error) if error.is_full() => return Ok(Committed::Full),
+                written => written?,
+            }
+            self.write_rows(disk, freeze)?;
+            if !self.flush()? {
+                return Ok(Committed::Full);
+            }
+            if let Some(Err(error)) =
+                self.rewrite.as_mut().map(|rewrite| rewrite.follow(disk, &self.newest, &freeze.layer))
+            {
+                let error = self.abandon(error)?;
+                tracing::warn!(cause = %error.cause(), "the rewrite of the store has failed, and starts again");
+            }
+        }
+        Ok(Committed::Done(self.newest.clone()))
+    }
+
+    /// Makes the tails of a layer durable, and leaves its rows in `placed`. After a lack of space it resumes.
+    fn write_tails(&mut self, disk: &D, freeze: &Freeze) -> Result<(), StoreError> {
+        let store_bytes = self.newest.file_bytes();
+        for (key, change) in freeze.layer.iter().skip(self.placed.len()) {
+            let row = change.as_ref().map(|value| self.place(disk, store_bytes, key, value)).transpose()?;
+            self.placed.push(row);
+        }
+        if self.appender.finish()? {
+            disk.sync_dir(&self.home.dir).map_err(|e| StoreError::io(&self.home.dir, io::Error::other(e)))?;
+        }
+        Ok(())
+    }
+
+    /// The row for a value. Its tail is appended, unless a file of this store has it.
+    fn place(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: &Value) -> Result<IndexRow, StoreError> {
+        let mut head = value.parts().0.clone();
+        let is_split = self.newest.summary.is_some();
+        let tail = match StoreTail::of(value) {
+            Some(tail) if is_split => Some(match tail.stored().get().filter(|stored| self.has(stored)) {
+                Some(stored) => stored.clone(),
+                None => {
+                    let stored = self.appender.append(disk, &self.home, store_bytes, (&tail.bytes()?, tail.crc()))?;
+                    let _ = tail.stored().set(stored.clone());
+                    stored
+                }
+            }),
+            Some(tail) => return Ok(IndexRow::from(bytes::Bytes::from([head, tail.bytes()?].concat()))),
+            None if is_split => {
+                let splitter = Splitter { layout: self.layout, tail_bytes_min: self.home.thresholds.tail_bytes_min };
+                let bytes = splitter.split(shown(key).as_deref(), &mut head);
+                bytes
+                    .map(|it| self.appender.append(disk, &self.home, store_bytes, (&it, crc32c::crc32c(&it))))
+                    .transpose()?
+            }
+            None => None,
+        };
+        Ok(IndexRow { head, tail })
+    }
+
+    /// Whether a row of the next commit may refer to this tail. A rewrite may have dropped its file since the value was read.
+    fn has(&self, tail: &StoredTail) -> bool {
+        let used = self.newest.summary.as_ref().and_then(|summary| summary.files.get(&tail.extent.file));
+        used.is_some_and(|used| Arc::ptr_eq(&used.file, &tail.file)) || self.appender.has_created(&tail.file)
+    }
+
+    fn write_rows(&mut self, disk: &D, freeze: &Freeze) -> Result<(), StoreError> {
+        let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.placed));
+        // Whatever happens from here on, the index may refer to them.
+        rows.iter().flatten().filter_map(|row| row.tail.as_ref()).for_each(|tail| tail.file.set_doomed(false));
+        let mut transaction = Transaction::begin(&old.file, old.summary.as_ref(), self.home.thresholds.bucket_rows)?;
+        transaction.change(&old.file, freeze.layer.iter().zip(&rows).map(|((key, _), row)| (&**key, row.as_ref())))?;
+        let manifest = Manifest::from(&freeze.to);
+        let summary = transaction.commit(&old.file, &manifest)?;
+        let mut newest = IndexView::new(old.file.clone(), manifest, summary)?;
+        newest.free_bytes = disk.free_bytes(&self.home.dir).unwrap_or(u64::MAX);
+        self.newest = Arc::new(newest);
+        self.retire(&old);
+        Ok(())
+    }
+
+    /// Notes the files that only an older view refers to.
+    fn retire(&mut self, old: &IndexView) {
+        let unused = old.files().filter(|used| !self.newest.refers_to(used.file.id()));
+        self.retired.extend(unused.map(|used| used.file.clone()));
+        if self.appender.file().is_some_and(|file| !self.newest.refers_to(file)) {
+            self.appender.close();
+        }
+    }
+
+    /// Makes the newest commit durable, if it has spilled and there is space now. Returns whether it is durable.
+    fn flush(&mut self) -> Result<bool, StoreError> {
+        let place = &self.newest.file.place;
+        if place.blocks.is_spilled() {
+            if !place.blocks.flush().map_err(|e| StoreError::io(&place.path, e))? {
+                return Ok(false);
+            }
+            tracing::info!(file = %place.path.display(), "there is space again: the store's commit is durable");
+        }
+        self.retired.drain(..).for_each(|file| file.set_doomed(true));
+        Ok(true)
+    }
+
+    /// Replaces the state by a snapshot. Returns its view; its generation is the new [`Freeze::epoch`].
+    pub(crate) fn install(&mut self, disk: &D, built: Built) -> Result<Arc<IndexView>, StoreError> {
+        self.switch(disk, built)?;
+        self.epoch = self.newest.generation();
+        self.defragmented = self.defragmented.max(self.epoch);
+        Ok(self.newest.clone())
+    }
+
+    /// Makes another generation the current one. A crash at any point leaves one or the other.
+    fn switch(&mut self, disk: &D, built: Built) -> Result<(), StoreError> {
+        let appender = Appender::new(built.next_file);
+        let installed = built.install(disk, &self.home);
+        // Also if the switch failed: then it is unknown until the next start which generation is current, so neither may change.
+        self.close();
+        let old = std::mem::replace(&mut self.newest, Arc::new(installed?));
+        old.file.set_doomed(true);
+        (self.appender, self.placed) = (appender, Vec::new());
+        self.retire(&old);
+        self.flush().map(drop)
+    }
+
+    /// Does one step of the rewrite that is under way, or of one that the goal needs.
+    pub(crate) fn rewrite(&mut self, disk: &D, goal: Goal) -> Result<Rewritten, StoreError> {
+        let blocks = &self.newest.file.place.blocks;
+        if blocks.is_fenced() {
+            return Err(StoreError::Stopped);
+        }
+        if blocks.is_spilled() || !self.placed.is_empty() {
+            return Ok(Rewritten::Abandoned(self.no_space()));
+        }
+        let built = match self.step(disk, goal) {
+            Ok(built) => built,
+            Err(error) => return self.abandon(error).map(Rewritten::Abandoned),
+        };
+        if let Some((built, is_thorough)) = built {
+            let before = self.newest.file_bytes();
+            self.switch(disk, built)?;
+            if is_thorough {
+                self.defragmented = self.defragmented.max(self.newest.generation());
+            }
+            tracing::info!(bytes_before = before, bytes = self.newest.file_bytes(), "rewrote the store");
+        }
+        let is_done = self.rewrite.is_none() && self.effort_for(goal).is_none();
+        Ok(Rewritten::Stepped { is_done, epoch: self.epoch, durable: self.newest.clone() })
+    }
+
+    /// The rewrite that a goal needs, if any.
+    fn effort_for(&self, goal: Goal) -> Option<Effort> {
+        match goal.defragment {
+            Some(generation) if self.defragmented < generation => Some(Effort::Thorough),
+            _ => garbage::is_due(&self.newest, &self.home.thresholds, goal.may_convert).then_some(Effort::Economical),
+        }
+    }
+
+    /// Returns the copy once it is complete, and whether it is a whole defragmentation.
+    fn step(&mut self, disk: &D, goal: Goal) -> Result<Option<(Built, bool)>, RewriteError> {
+        let mut rewrite = match (self.rewrite.take(), self.effort_for(goal)) {
+            (Some(rewrite), _) => rewrite,
+            (None, Some(effort)) => self.begin_rewrite(disk, goal, effort).map_err(RewriteError::Copy)?,
+            (None, None) => return Ok(None),
+        };
+        if let Err(error) = self.room_bytes(disk) {
+            self.too_little_room = Some(rewrite.plan.room_bytes);
+            return Err(RewriteError::Copy(error));
+        }
+        if !rewrite.step(disk, &self.newest)? {
+            self.rewrite = Some(rewrite);
+            return Ok(None);
+        }
+        let Plan { effort, has_all, .. } = rewrite.plan;
+        let mut built = rewrite.copy.finish(self.newest.manifest()).map_err(RewriteError::Copy)?;
+        built.is_fresh = has_all && !rewrite.has_followed;
+        Ok(Some((built, has_all && effort == Effort::Thorough)))
+    }
+
+    fn begin_rewrite(&mut self, disk: &D, goal: Goal, effort: Effort) -> Result<Rewrite<D>, StoreError> {
+        let (thresholds, room) = (self.home.thresholds, self.room_bytes(disk)?);
+        let is_format_1 = self.newest.summary.is_none();
+        let is_in_vain = self.too_little_room.is_some_and(|little| room / 9 * 8 <= little);
+        let plan = Plan::new(&self.newest, &thresholds, effort, room);
+        let plan = plan.filter(|_| !(is_format_1 && is_in_vain && effort == Effort::Economical));
+        let plan = plan.ok_or_else(|| self.no_space())?;
+        if self.appender.file().is_some_and(|file| plan.victims.contains(&file)) {
+            self.appender.close();
+        }
+        let generation = self.next_generation.fetch_add(1, Ordering::Relaxed);
+        let layout = (goal.may_convert || !is_format_1).then_some(self.layout);
+        Ok(Rewrite::new(Building::begin(disk, &self.home, generation, layout)?, plan, thresholds.step_bytes))
+    }
+
+    /// How much a rewrite may still write. It leaves what the log needs, so that it does not fill the disk itself.
+    fn room_bytes(&self, disk: &D) -> Result<u64, StoreError> {
+        let kept = self.home.reserve.as_ref().map_or(0, |reserve| reserve.bytes_lacking());
+        let free = disk.free_bytes(&self.home.dir).unwrap_or(u64::MAX);
+        free.checked_sub(kept + 2 * self.home.thresholds.step_bytes).ok_or_else(|| self.no_space())
+    }
+
+    fn no_space(&self) -> StoreError {
+        StoreError::io(&self.home.dir, io::ErrorKind::StorageFull.into())
+    }
+
+    /// Discards the rewrite. The error is the store's own if it could not be read.
+    fn abandon(&mut self, error: RewriteError) -> Result<StoreError, StoreError> {
+        self.rewrite = None;
+        match error {
+            RewriteError::Source(error) => Err(error),
+            RewriteError::Copy(error) => Ok(error),
+        }
+    }
+
+    /// Records durably that the store is damaged.
+    pub(crate) fn mark_damaged(&self, disk: &D, what: &str) -> Result<(), StoreError> {
+        mark_damaged(disk, &self.home, self.newest.generation(), what)
+    }
+
+    /// From now on nothing is written to the current generation.
+    pub(crate) fn close(&mut self) {
+        self.rewrite = None;
+        self.newest.file.place.blocks.fence();
+    }
+}
