@@ -14,11 +14,19 @@ pub(crate) use self::pool::{Demand, Pool, Reservation, Reserved};
 pub(crate) const LIMIT_MIB_MIN: u64 = 256;
 /// What the node itself needs with its default caches: for those, for writes in flight, and for its peers.
 const NODE_BYTES: usize = 384 << 20;
+/// Of those, for the store: its cache, and four times the rows that start a commit.
+const STORE_BYTES: usize = 96 << 20;
+/// The store gets a quarter of what the limit has beyond this, up to so many times its default. A commit rewrites each index page that it touches,
+/// so in a large store fewer, larger commits write much less.
+const STORE_GROWS_FROM_BYTES: u64 = 4 << 30;
+const STORE_TIMES_MAX: usize = 4;
 
 /// The shares of a limit, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shares {
     node: usize,
+    /// What the store has beyond its part of `node`.
+    store: usize,
     /// The buffers of connections.
     pub(crate) connections: usize,
     /// Open streams of HTTP/2.
@@ -41,9 +49,12 @@ impl Shares {
     pub(crate) fn of(limit_bytes: u64) -> Self {
         let limit = usize::try_from(limit_bytes).unwrap_or(usize::MAX);
         let node = (limit / 8 * 3).min(NODE_BYTES);
-        let eightieths = |parts: usize| (limit - node) / 80 * parts;
+        let beyond = usize::try_from(limit_bytes.saturating_sub(STORE_GROWS_FROM_BYTES) / 4).unwrap_or(usize::MAX);
+        let store = beyond.min((STORE_TIMES_MAX - 1) * STORE_BYTES);
+        let eightieths = |parts: usize| (limit - node - store) / 80 * parts;
         Self {
             node,
+            store,
             connections: eightieths(12),
             streams: eightieths(8),
             requests: eightieths(5),
@@ -55,11 +66,13 @@ impl Shares {
         }
     }
 
-    /// Makes the caches of a node, and its limit for writes in flight, smaller if its share is less than they need.
+    /// Makes the caches of a node, and its limit for writes in flight, smaller if its share is less than they need, and the store's larger
+    /// if there is much memory.
     pub(crate) fn fit(self, config: &mut NodeConfig) {
         let scaled = |bytes: u64| bytes * (self.node >> 20) as u64 / (NODE_BYTES >> 20) as u64;
-        config.store.cache_bytes = scaled(config.store.cache_bytes as u64) as usize;
-        config.store.dirty_bytes_max = scaled(config.store.dirty_bytes_max);
+        let grown = |bytes: u64| scaled(bytes) + bytes * (self.store >> 20) as u64 / (STORE_BYTES >> 20) as u64;
+        config.store.cache_bytes = grown(config.store.cache_bytes as u64) as usize;
+        config.store.dirty_bytes_max = grown(config.store.dirty_bytes_max);
         config.log.cache_bytes = scaled(config.log.cache_bytes as u64) as usize;
         // A follower's window of appends must still fit.
         let window =
@@ -75,20 +88,20 @@ mod tests {
     #[test]
     fn the_shares_are_the_whole_limit() {
         for mib in [LIMIT_MIB_MIN, 1024, 65_536] {
-            let Shares { node, connections, streams, requests, decoding, http1, reads, responses, watches } =
+            let Shares { node, store, connections, streams, requests, decoding, http1, reads, responses, watches } =
                 Shares::of(mib << 20);
-            let sum = node + connections + streams + requests + decoding + http1 + reads + responses + watches;
+            let sum = node + store + connections + streams + requests + decoding + http1 + reads + responses + watches;
             assert!(((mib << 20) - 80..=mib << 20).contains(&(sum as u64)), "{mib} MiB: {sum}");
         }
     }
 
     #[test]
-    fn caches_shrink_below_one_gibibyte_only() {
+    fn the_cache_shrinks_below_one_gibibyte_and_grows_beyond_four() {
         let cache = |mib: u64| {
             let mut config = NodeConfig::in_memory("n1");
             Shares::of(mib << 20).fit(&mut config);
             config.store.cache_bytes >> 20
         };
-        assert_eq!([256, 1024, 8192].map(cache), [8, 32, 32]);
+        assert_eq!([256, 1024, 4096, 4480, 65_536].map(cache), [8, 32, 32, 64, 128]);
     }
 }
