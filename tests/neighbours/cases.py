@@ -70,6 +70,7 @@ async def _(noise):
 # ---- Reads
 
 repeated("Range: whole store", 8, [Rpc("KV/Range", get(*EVERYTHING))], expects=RESPONSE_SIZE)
+repeated("RangeStream: whole store", 4, [Rpc("KV/RangeStream", get(*EVERYTHING))])
 repeated("Range: largest response", 8, [LARGEST_RANGE])
 repeated("Range: whole store, count_only", 8, [Rpc("KV/Range", get(*EVERYTHING, count_only=True))])
 repeated("Range: whole store, sorted by value, limit 1,000", 4, [Rpc("KV/Range", get(*prefix("k/"), 1000, by_value=True))])

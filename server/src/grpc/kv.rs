@@ -1,10 +1,12 @@
 //! The service `KV`.
 
+use futures_util::{TryStreamExt, stream};
 use quorate::inside::Platform;
 use quorate_kv::api::RangeRequest;
 
-use super::messages::{CompactionRequest, HeaderOnly};
+use super::messages::{CompactionRequest, HeaderOnly, RangeStreamResponse};
 use super::routes::Routes;
+use crate::memory::Reserved;
 use crate::service::{Check, Right};
 
 pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
@@ -15,6 +17,17 @@ pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
                 store.check_not_learner().await?;
             }
             store.range(request).await
+        })
+        .answers("RangeStream", &[], Right::Permission, |store, request: RangeRequest| {
+            let chunks = async move {
+                if !request.serializable {
+                    store.check_not_learner().await?;
+                }
+                store.range_stream(request)
+            };
+            let wrap = |value| RangeStreamResponse { range_response: Some(value) };
+            let chunks = stream::once(chunks).try_flatten().err_into();
+            chunks.map_ok(move |Reserved { value, memory }| Reserved { value: wrap(value), memory })
         })
         .unary("Put", &["kv/put"], Right::Permission, |store, request| async move { store.put(request).await })
         .unary("DeleteRange", &["kv/deleterange"], Right::Permission, |store, request| async move {

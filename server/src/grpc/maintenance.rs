@@ -25,14 +25,14 @@ pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
             Ok(HashResponse { compact_revision: 0, hash_revision: 0, ..hash(store, HashRequest::default()).await? })
         })
         .answers("Snapshot", &["maintenance/snapshot"], Right::Root(Check::Service), snapshot::send)
-        .unary("MoveLeader", &["maintenance/transfer-leadership"], Right::Root(Check::Service), |store, MoveLeaderRequest { target }| async move {
-            store.move_leader(target).await.map(|()| Empty {})
-        })
+        .unary(
+            "MoveLeader",
+            &["maintenance/transfer-leadership"],
+            Right::Root(Check::Service),
+            |store, MoveLeaderRequest { target }| async move { store.move_leader(target).await.map(|()| Empty {}) },
+        )
         .unary("Defragment", &["maintenance/defragment"], Right::Root(Check::Node), |store, Empty {}| async move {
-            // Scripts compact, defragment, and then expect the space.
-            store.wait_until_compacted().await;
-            tracing::info!("asked to defragment: there is nothing to do, since free space is used again and counts against no quota");
-            Ok(Empty {})
+            store.defragment().await.map(|()| Empty {})
         })
         .unary("Downgrade", &["maintenance/downgrade"], Right::Root(Check::Node), |_, Empty {}| async {
             Err::<Empty, _>(Error::Unsupported("Quorate has no downgrade through this API: see the page on upgrades"))

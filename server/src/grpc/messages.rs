@@ -2,7 +2,7 @@
 
 use quorate::Bytes;
 use quorate_kv::access::Permission;
-use quorate_kv::api::{Event, KeyValue, ResponseHeader};
+use quorate_kv::api::{Event, KeyValue, RangeResponse, ResponseHeader};
 use quorate_kv::{Alarm, json_message};
 
 /// Defines messages for protobuf and for JSON. After the name of a field may stand its name in JSON, and the names of an enum's values.
@@ -24,6 +24,9 @@ messages! {
     }
 
     // KV
+    RangeStreamResponse {
+        #[prost(message, optional, tag = "1")] range_response: Option<RangeResponse>,
+    }
     CompactionRequest {
         #[prost(int64, tag = "1")] revision: i64,
         #[prost(bool, tag = "2")] physical: bool,

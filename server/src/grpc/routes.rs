@@ -27,9 +27,10 @@ const OPEN_BYTES_MAX: usize = 8 << 10;
 /// So long a client that needs a leader waits for one to be elected.
 const ELECTED_WITHIN: Duration = Duration::from_secs(2);
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
-/// What also a learner answers. `Range` decides by its request.
-const OF_LEARNERS: [&str; 6] = [
+/// What also a learner answers. `Range` and `RangeStream` decide by their request.
+const OF_LEARNERS: [&str; 7] = [
     "etcdserverpb.KV/Range",
+    "etcdserverpb.KV/RangeStream",
     "etcdserverpb.Maintenance/Status",
     "etcdserverpb.Maintenance/Snapshot",
     "etcdserverpb.Maintenance/Defragment",

@@ -292,7 +292,7 @@ async fn an_alarm_that_was_raised_by_hand_holds_until_it_is_ended() {
 #[tokio::test]
 async fn an_unknown_method_and_a_message_that_is_too_long_have_the_codes_of_grpc() {
     let app = start().await;
-    assert_eq!(call::<Empty>(&app, "KV/RangeStream", get("a")).await.expect_err("not there").0, "12");
+    assert_eq!(call::<Empty>(&app, "KV/Scan", get("a")).await.expect_err("not there").0, "12");
     let long = PutRequest { value: vec![0; 2 << 20].into(), ..put("a", "") };
     assert_eq!(call::<Empty>(&app, "KV/Put", long).await.expect_err("too long").0, "8");
 }

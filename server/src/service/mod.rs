@@ -19,12 +19,14 @@ mod host;
 mod insight;
 mod keys;
 mod leases;
+mod lists;
 mod lock;
 mod members;
 mod once;
 mod options;
 mod questions;
 mod queue;
+mod range_stream;
 mod scans;
 mod sizes;
 mod turns;
@@ -38,7 +40,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Consistency, Node, Reason, View, Work};
+use quorate::{Consistency, DefragmentError, Node, Reason, View, Work};
 use quorate_core::StateRef;
 use quorate_kv::api::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp,
@@ -66,6 +68,7 @@ pub(crate) use self::watch::{Call, Feed, Filter, Position, Progress, Watch, Watc
 
 use self::access::{Guard, Visitor};
 use self::insight::Insight;
+use self::lists::Lists;
 use self::scans::Reader;
 use self::scans::Scans;
 use self::turns::Turns;
@@ -89,6 +92,7 @@ pub(crate) struct Shared<P: Platform> {
     guard: Guard<P>,
     hub: Hub,
     scans: Scans,
+    lists: Lists,
     /// The memory for requests that are decoded.
     decoding: Pool,
     heavy_txns: Turns,
@@ -137,6 +141,7 @@ impl<P: Platform> Store<P> {
             guard: Guard::new(options.token_idle),
             hub: Hub::new(memory.watches),
             scans: Scans::new(memory.reads),
+            lists: Lists::default(),
             decoding: Pool::new(memory.decoding),
             heavy_txns: Turns::of(1),
             insight: Insight::default(),
@@ -229,16 +234,20 @@ impl<P: Platform> Store<P> {
         let view = self.view(consistency).await?;
         self.rights(&view)?.read(&request.span())?;
         let (header, is_one) = (self.header(0), request.range_end.is_empty() && request.revision <= 0);
+        let page = (!is_one && request.limit > 0).then(|| request.clone());
+        let earlier = page.as_ref().and_then(|page| self.lists.take(page));
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
             quorate_kv::check_readable(state)?;
-            let found = quorate_kv::range_within(state, &request, reserve)?;
+            let found = quorate_kv::range_page(state, &request, earlier.as_ref(), reserve)?;
             let revision = found.header.unwrap_or_default().revision;
             Ok(RangeResponse { header: Some(ResponseHeader { revision, ..header }), ..found })
         };
         if is_one {
             return view.query(|state| read(state, &mut |_| true))?.map(Reserved::from);
         }
-        Box::pin(self.query_reserving(reader, Work::default(), &view, read)).await
+        let found = Box::pin(self.query_reserving(reader, Work::default(), &view, read)).await?;
+        page.inspect(|page| self.lists.note(page, &found.value));
+        Ok(found)
     }
 
     pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
@@ -280,6 +289,16 @@ impl<P: Platform> Store<P> {
         while self.node.cluster().disk_full.is_empty() && self.usage().await.is_ok_and(|usage| usage.is_compacting) {
             P::Runtime::sleep(LOOKS_EVERY).await;
         }
+    }
+
+    /// Returns this node's unused disk space to the file system.
+    pub(crate) async fn defragment(&self) -> Result<(), Error> {
+        // Scripts compact, defragment, and then expect the space.
+        self.wait_until_compacted().await;
+        self.node.defragment().await.map_err(|error| match error {
+            DefragmentError::Commit(error) => error.into(),
+            other => Error::NotReady(other.to_string()),
+        })
     }
 
     /// The hash of this node's state at a revision, and the revision of the last compaction.

@@ -80,7 +80,9 @@ impl<P: Platform> Store<P> {
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<Option<(T, bool)>, ReadError> {
         let read = Arc::new(read);
-        if let Some(found) = self.attempt(Reader::Stream, other, removed_max, view, read.clone()).await? {
+        let first = read.clone();
+        let first = move |state: &dyn StateRef, _: Reserve<'_>| first(state);
+        if let Some(found) = self.attempt(Reader::Stream, other, removed_max, view, Arc::new(first)).await? {
             return Ok(Some((found, false)));
         }
         let long = move |view: &View| view.query_passing(removed_max, &*read);
@@ -96,17 +98,7 @@ impl<P: Platform> Store<P> {
         read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, Error> + Send + Sync + 'static,
     ) -> Result<Reserved<T>, Error> {
         let read = Arc::new(read);
-        let unlimited = read.clone();
-        if let Some(found) = self
-            .attempt(
-                reader,
-                other,
-                u64::MAX,
-                view,
-                Arc::new(move |state: &dyn StateRef| unlimited(state, &mut |_| true)),
-            )
-            .await?
-        {
+        if let Some(found) = self.attempt(reader, other, u64::MAX, view, read.clone()).await? {
             return found.map(Reserved::from);
         }
         let pool = &self.scans.memory;
@@ -154,19 +146,22 @@ impl<P: Platform> Store<P> {
         self.on_thread(&self.scans.surveys, Reader::Stream, view, |view| view.query(read)).await
     }
 
-    /// The first two attempts; `None` if the read is longer.
+    /// The first two attempts; `None` if the read is longer. It is refused memory only once its result is of no use.
     async fn attempt<T: Send + 'static>(
         &self,
         reader: Reader,
         other: Work,
         removed_max: u64,
         view: &View,
-        read: Arc<impl Fn(&dyn StateRef) -> T + Send + Sync + 'static>,
+        read: Arc<impl Fn(&dyn StateRef, Reserve<'_>) -> T + Send + Sync + 'static>,
     ) -> Result<Option<T>, ReadError> {
         let within = move |view: &View, limit: Work| {
             let found = view.query_passing(limit.rows.min(removed_max), |state| {
                 let metered = Metered::new(state, limit);
-                metered.charge(other).then(|| read(&metered)).filter(|_| !metered.is_exhausted())
+                metered
+                    .charge(other)
+                    .then(|| read(&metered, &mut |_| !metered.is_exhausted()))
+                    .filter(|_| !metered.is_exhausted())
             });
             found.map(Option::flatten)
         };

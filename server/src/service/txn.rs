@@ -79,10 +79,10 @@ impl<P: Platform> Store<P> {
         if keys.is_empty() {
             return true;
         }
-        let len = |state: &dyn StateRef, key| Some(quorate_kv::stored(state, key, None).ok()??.kv.value.len());
         let view = self.node.read(Consistency::Stale).await;
-        let bytes =
-            view.and_then(|view| view.query(|state| keys.iter().filter_map(|key| len(state, key)).sum::<usize>()));
+        let bytes = view.and_then(|view| {
+            view.query(|state| keys.iter().filter_map(|key| quorate_kv::value_len(state, key)).sum::<usize>())
+        });
         // A node that cannot read refuses the write, too.
         bytes.unwrap_or(0) <= LIGHT_RESPONSE_BYTES
     }

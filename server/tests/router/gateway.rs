@@ -50,6 +50,8 @@ impl Gateway {
             while self.post("kv/range", json!({ "key": "cS8=", "range_end": "cTA=" })).await["count"] != count {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
+            // The key can be read before the waiter has taken the response to its write.
+            tokio::time::sleep(Duration::from_millis(50)).await;
         };
         tokio::select! {
             biased;

@@ -4,8 +4,9 @@ use axum::Router;
 use prost::Message;
 use quorate::{Node, Reason, WriteError};
 use quorate_check::etcd::request::{Answer, Done, Range, Span, Step, Write};
+use quorate_check::etcd::store::COMPACTED;
 use quorate_check::etcd::{Op, Outcome, Page};
-use quorate_kv::api::{DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, TxnResponse};
+use quorate_kv::api::{DeleteRangeResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnResponse};
 use quorate_kv::{self as kv, Action};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::subject;
@@ -14,7 +15,7 @@ use super::translate::{
     answer, delete_request, did, did_delete, did_put, found, put_request, range_request, retain, revision, txn_request,
 };
 use super::{Services, renewal, watch};
-use crate::grpc::{Code, Status, call};
+use crate::grpc::{Code, Status, call, frame, open};
 use crate::messages::{CompactionRequest, HeaderOnly, LeaseGrantRequest, LeaseId, LeaseTtl};
 
 /// A list has fewer pages than this.
@@ -99,11 +100,41 @@ async fn header_only(
     Ok(call::<HeaderOnly>(services, method, request).await?.header)
 }
 
+/// Merges the chunks of a `RangeStream`.
+async fn streamed(services: &Router, request: &RangeRequest) -> Result<RangeResponse, Status> {
+    #[derive(prost::Message)]
+    struct Chunk {
+        #[prost(message, required, tag = "1")]
+        range_response: RangeResponse,
+    }
+
+    let mut chunks = open(services, "KV/RangeStream", frame(request).into()).await;
+    let mut merged = RangeResponse::default();
+    loop {
+        match chunks.next().await {
+            Ok(Some(Chunk { range_response: chunk })) => {
+                merged = RangeResponse { kvs: [merged.kvs, chunk.kvs].concat(), ..chunk }
+            }
+            Ok(None) => return Ok(merged),
+            // A compaction may overtake the revision that the first chunk has chosen. The client then learns nothing.
+            Err(status) if !merged.kvs.is_empty() && status.text == COMPACTED => {
+                return Err(Status { code: Code::Unavailable, ..status });
+            }
+            Err(status) => return Err(status),
+        }
+    }
+}
+
 /// Reads page after page, as Kubernetes does: all at the revision of the first one, and each from the last key on.
 async fn read(services: &Router, first: &Range, stale: bool) -> Option<Vec<Page>> {
     let (mut range, mut pages) = (first.clone(), Vec::new());
     while pages.len() < PAGES_MAX {
-        let answer = call::<RangeResponse>(services, "KV/Range", &range_request(&range, stale)).await;
+        let request = range_request(&range, stale);
+        // Every second list is streamed; both methods must return the same.
+        let answer = match (range.span.first.len() + range.limit as usize).is_multiple_of(2) && !range.newest_first {
+            true => streamed(services, &request).await,
+            false => call::<RangeResponse>(services, "KV/Range", &request).await,
+        };
         let found = match answer {
             Ok(response) => Ok(found(&response)),
             Err(Status { code: Code::Other(_), text }) => Err(text),

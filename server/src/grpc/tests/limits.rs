@@ -36,6 +36,34 @@ fn assert_fails<A>(result: Result<A, (String, String)>, code: &str, words: &str)
 }
 
 #[tokio::test]
+async fn a_range_of_any_size_is_streamed_at_one_revision() {
+    use super::super::messages::RangeStreamResponse;
+
+    let app = start().await;
+    let write = async |key: u8| {
+        let request = PutRequest { key: vec![b'k', key].into(), value: vec![key; 600 << 10].into(), ..put("", "") };
+        call::<PutResponse>(&app, "KV/Put", request).await.expect("it is written");
+    };
+    for key in 0..12 {
+        write(key).await;
+    }
+    let all = RangeRequest { range_end: "l".into(), ..get("k") };
+    let whole: RangeResponse = call(&app, "KV/Range", all.clone()).await.expect("it fits");
+    let mut body =
+        app.clone().oneshot(request("KV/RangeStream", frame(&all).into())).await.expect("a response").into_body();
+    let (mut merged, mut chunks) = (RangeStreamResponse::default(), 0);
+    while let Some(Ok(data)) = body.frame().await.map(|frame| frame.expect("it is whole").into_data()) {
+        assert_eq!(merged.range_response.as_ref().and_then(|so_far| so_far.header), None);
+        merged.merge(&data[5..]).expect("one message");
+        chunks += 1;
+        write(12 - chunks).await;
+    }
+    assert!(chunks == 6 && merged.range_response == Some(whole), "{chunks}");
+    let sorted = RangeRequest { sort_order: 2, ..all };
+    assert_fails(call::<RangeResponse>(&app, "KV/RangeStream", sorted).await, "12", "use Range");
+}
+
+#[tokio::test]
 async fn a_response_beyond_the_memory_for_reads_is_refused_and_can_be_read_in_pages() {
     let app = start_small().await;
     put_all(&app, 0..8, 100_000).await;

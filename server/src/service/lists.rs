@@ -1,0 +1,42 @@
+//! The paged lists that are under way at this node. Each page reports how many keys are left at the list's revision; from the page before, that
+//! takes no work.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use quorate_kv::Remaining;
+use quorate_kv::api::{RangeRequest, RangeResponse};
+
+/// So many lists are remembered. The page of any other is counted anew.
+const LISTS_MAX: usize = 64;
+/// No stored key is longer, so only an unusual end of a range is.
+const RANGE_END_BYTES_MAX: usize = quorate_kv::KEY_BYTES_MAX;
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Lists(Mutex<VecDeque<Remaining>>);
+
+impl Lists {
+    /// Removes and returns what the nearest earlier page of the same list has left.
+    pub(super) fn take(&self, request: &RangeRequest) -> Option<Remaining> {
+        let mut lists = self.lock();
+        let earlier = lists.iter().enumerate().filter(|(_, remaining)| remaining.serves(request));
+        let (nearest, _) = earlier.max_by_key(|(_, remaining)| remaining.next_key())?;
+        lists.remove(nearest)
+    }
+
+    /// Remembers a page, unless it is the last one.
+    pub(super) fn note(&self, request: &RangeRequest, response: &RangeResponse) {
+        if let Some(remaining) =
+            Remaining::after(request, response).filter(|_| request.range_end.len() <= RANGE_END_BYTES_MAX)
+        {
+            let mut lists = self.lock();
+            lists.truncate(LISTS_MAX - 1);
+            lists.push_front(remaining);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Remaining>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
