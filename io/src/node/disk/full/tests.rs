@@ -193,8 +193,8 @@ fn a_full_leader_hands_over_and_does_not_campaign() {
         // On a machine that is too busy it may win all the same, and hands over again.
         let (mut leader, mut won) = (cluster.leader().await, 0);
         for _ in 0..3 {
-            let last = cluster.nodes[leader].log().last_index();
-            let everybody = |node: &Node<_>| node.log().last_index() == last;
+            // A new leader may not have appended its first entry yet.
+            let everybody = |node: &Node<_>| node.log().last_index() == cluster.nodes[leader].log().last_index();
             eventually("the whole log", || cluster.nodes.iter().all(everybody).then_some(())).await;
             cluster.nodes[leader].stop().await.unwrap();
             let other = 3 - old - leader;
