@@ -75,6 +75,12 @@ pub trait File: Debug + Send + Sync + 'static {
     /// Whatever the operating system says. `Interrupted` and `WouldBlock` mean that it is to be called again.
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
 
+    /// Begins to read these bytes into a cache, if the system can do that. Returns whether they were known not to be there.
+    fn prefetch(&self, offset: u64, len: u64) -> bool {
+        let _ = (offset, len);
+        false
+    }
+
     /// Makes the next read of these bytes come from the disk and not from a cache, if the system can do that. What was
     /// written and is not yet on the disk is kept.
     fn drop_cached(&self, offset: u64, len: u64) {

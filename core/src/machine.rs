@@ -207,7 +207,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Does what is due at [`Context::time`]: say, deletes what has expired.
     ///
     /// It is called on every replica at the same entry of the log, within about two heartbeats after [`next_deadline`](Self::next_deadline) if a
-    /// quorum answers quickly. A command can come in between, so `apply` must compare times itself. If the next deadline has passed afterwards, it
+    /// quorum answers quickly and the disk keeps up. A command can come in between, so `apply` must compare times itself. If the next deadline has passed afterwards, it
     /// is called again: so it can remove a few things in each call. It may also be called when nothing is due. The rules for `apply` hold here, too.
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
         let _ = (context, state);

@@ -45,7 +45,14 @@ pub trait Tail: Any + Send + Sync {
     fn crc(&self) -> u32;
     /// `None` if the store has failed.
     fn read(&self) -> Option<Bytes>;
+    /// See [`File::prefetch`](crate::disk::File::prefetch).
+    fn prefetch(&self) -> bool {
+        false
+    }
 }
+
+/// One of so many values is probed to find out whether they are cached.
+const PROBE_EVERY: usize = 16;
 
 impl Value {
     /// Its length in bytes.
@@ -64,6 +71,14 @@ impl Value {
             None => Some(self.head.clone()),
             Some(tail) if self.head.is_empty() => tail.read(),
             Some(tail) => Some([&self.head[..], &tail.read()?].concat().into()),
+        }
+    }
+
+    /// Has the disk begin to read values that are about to be [read](Self::read). It reads many at once far faster than one after the other.
+    pub fn prefetch<'a>(values: impl Iterator<Item = &'a Self> + Clone) {
+        let tails = values.filter_map(|value| value.tail.as_deref());
+        if tails.clone().skip(1).step_by(PROBE_EVERY).any(Tail::prefetch) {
+            tails.for_each(|tail| _ = tail.prefetch());
         }
     }
 

@@ -29,6 +29,10 @@ impl<D: Disk> File for PatientFile<D> {
         self.file.read_once(offset, buf)
     }
 
+    fn prefetch(&self, offset: u64, len: u64) -> bool {
+        self.file.prefetch(offset, len)
+    }
+
     fn drop_cached(&self, offset: u64, len: u64) {
         self.file.drop_cached(offset, len);
     }

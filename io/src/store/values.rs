@@ -140,6 +140,10 @@ impl StoredTail {
     pub(super) fn read(&self) -> Result<Bytes, StoreError> {
         self.file.read(self.extent)
     }
+
+    pub(super) fn prefetch(&self) -> bool {
+        self.file.file().prefetch(self.extent.offset.into(), self.extent.len.into())
+    }
 }
 
 /// Appends tails to the files of one generation. After a lack of space every call can be repeated; any other error is final.

@@ -93,6 +93,14 @@ impl File for RealFile {
         }
     }
 
+    fn prefetch(&self, offset: u64, len: u64) -> bool {
+        use rustix::fs::{Advice, fadvise};
+        use rustix::io::{Errno, ReadWriteFlags, preadv2};
+        // A file system that cannot tell has another error.
+        let is_missing = preadv2(&self.0, &mut [IoSliceMut::new(&mut [0])], offset + len / 2, ReadWriteFlags::NOWAIT);
+        is_missing == Err(Errno::AGAIN) && fadvise(&self.0, offset, NonZeroU64::new(len), Advice::WillNeed).is_ok()
+    }
+
     fn drop_cached(&self, offset: u64, len: u64) {
         use rustix::fs::{Advice, fadvise};
         let begin = offset - offset % FOLIO_BYTES;
