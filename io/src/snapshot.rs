@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::io;
-use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -12,8 +11,8 @@ use quorate_core::state_keys::is_machines;
 use quorate_core::{Digest, Layout};
 
 use crate::jobs::lock;
-use crate::platform::Platform;
-use crate::store::{BaseView, Building, Built, Fault, MemoryBase, StoreDirectory, StoreError, layout_for};
+use crate::platform::{AsyncRuntime, Platform};
+use crate::store::{BaseView, Building, Built, Fault, MemoryBase, Scan, StoreDirectory, StoreError, layout_for};
 
 /// openraft's snapshot data: a view at the snapshot's entry, to be sent; or what a peer sent, to be installed.
 pub struct SnapshotData(pub(crate) Source);
@@ -75,26 +74,25 @@ impl SnapshotData {
 /// Cuts a view into encoded chunks, reading as it goes. Holds the view, so its pairs stay as they were.
 #[derive(Debug)]
 pub struct ChunkReader {
-    base: BaseView,
+    pairs: Scan,
     /// Of the store that is read: a page that cannot be read for a peer cannot be read for this node either.
     fault: Fault,
     writer: ChunkWriter,
-    last_key: Option<Bytes>,
 }
 
 impl ChunkReader {
     pub(crate) fn new(base: BaseView, fault: Fault) -> Self {
-        Self { base, fault, writer: ChunkWriter::default(), last_key: None }
+        Self { pairs: Scan::new(base, None), fault, writer: ChunkWriter::default() }
     }
 
     pub(crate) fn base(&self) -> &BaseView {
-        &self.base
+        self.pairs.base()
     }
 
     /// Skips what a receiver already has that has got up to this point.
     pub fn go_on(&mut self, point: ResumePoint) {
         self.writer = ChunkWriter::resume(point.tally);
-        self.last_key = Some(point.after);
+        self.pairs = Scan::new(self.base().clone(), Some(point.after));
     }
 
     /// The next chunk, encoded; `None` after the last. Reads the disk, synchronously, some 256 KiB at a time, or one
@@ -103,24 +101,18 @@ impl ChunkReader {
     /// # Errors
     /// The store cannot be read, and must not be used any more; the transfer has to be given up.
     pub fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
-        if self.writer.is_full() {
-            // More of a long value.
-            return Ok(self.writer.finish_chunk());
-        }
-        let from = self.last_key.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut last = None;
-        for pair in self.base.range(from, Bound::Unbounded) {
-            let (key, value) = pair.inspect_err(|error| self.fault.set(error.clone()))?;
+        // It is full from the start while a long value goes on.
+        while !self.writer.is_full()
+            && let Some((key, value)) = self.pairs.next_pair().inspect_err(|error| self.fault.set(error.clone()))?
+        {
             self.writer.push(&key, &value).map_err(StoreError::from)?;
-            last = Some(key);
-            if self.writer.is_full() {
-                break;
-            }
-        }
-        if last.is_some() {
-            self.last_key = last;
         }
         Ok(self.writer.finish_chunk())
+    }
+
+    /// As [`next_chunk`](Self::next_chunk), on another thread: the caller's sends heartbeats.
+    pub(crate) async fn read<R: AsyncRuntime>(mut self) -> io::Result<(Option<Bytes>, Self)> {
+        R::spawn_blocking(move || Ok((self.next_chunk()?, self))).await?
     }
 
     /// The trailer for the chunks so far: send it when [`ChunkReader::next_chunk`] has returned `None`.

@@ -13,6 +13,7 @@
 //! Both halves are of the same state, because both are what one node had applied at one log id.
 
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -38,7 +39,12 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 
 /// The snapshots that are being sent, and those whose sending was interrupted recently. Clones share them.
 #[derive(Debug)]
-pub(crate) struct Sending<R: AsyncRuntime>(Arc<Mutex<Vec<SentSnapshot<R>>>>, Arc<Mutex<Option<Offered<R>>>>);
+pub(crate) struct Sending<R: AsyncRuntime> {
+    snapshots: Arc<Mutex<Vec<SentSnapshot<R>>>>,
+    offered: Arc<Mutex<Option<Offered<R>>>>,
+    /// See [`credit`](Self::credit).
+    credit: Arc<AtomicU64>,
+}
 
 /// The entry after a snapshot that openraft has just asked for, or that has just arrived, and when that was.
 type Offered<R> = (<R as AsyncRuntime>::Instant, u64);
@@ -74,20 +80,20 @@ pub(crate) struct Send<R: AsyncRuntime> {
 
 impl<R: AsyncRuntime> Clone for Sending<R> {
     fn clone(&self) -> Self {
-        Self(self.0.clone(), self.1.clone())
+        Self { snapshots: self.snapshots.clone(), offered: self.offered.clone(), credit: self.credit.clone() }
     }
 }
 
 impl<R: AsyncRuntime> Default for Sending<R> {
     fn default() -> Self {
-        Self(Arc::default(), Arc::default())
+        Self { snapshots: Arc::default(), offered: Arc::default(), credit: Arc::default() }
     }
 }
 
 impl<R: AsyncRuntime> Sending<R> {
     /// Begins to send a snapshot to a node. This replaces an interrupted attempt with the same snapshot.
     pub(crate) fn begin(&self, to: NodeId, position: Position, base: BaseView) -> Send<R> {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.snapshots);
         let is_same = |sent: &SentSnapshot<R>| sent.cut_at.is_some() && sent.position.applied == position.applied;
         let reached_at = all.iter().filter(|sent| is_same(sent)).filter_map(|sent| sent.reached_at).max();
         all.retain(|sent| !is_same(sent));
@@ -107,7 +113,7 @@ impl<R: AsyncRuntime> Sending<R> {
 
     /// The newest of the interrupted snapshots, for the next attempt, which is about to begin.
     pub(crate) fn cut_short(&self) -> Option<(Position, BaseView)> {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.snapshots);
         let cut = all.iter_mut().filter(|sent| sent.cut_at.is_some());
         let newest = cut.max_by_key(|sent| sent.position.applied)?;
         Some((newest.position.clone(), newest.base.clone()))
@@ -115,7 +121,7 @@ impl<R: AsyncRuntime> Sending<R> {
 
     /// The snapshot with this manifest, if its sending was interrupted.
     pub(crate) fn cut_short_at(&self, manifest: &Manifest) -> Option<(Position, BaseView)> {
-        let all = lock(&self.0);
+        let all = lock(&self.snapshots);
         let mut cut = all.iter().filter(|sent| sent.cut_at.is_some());
         let sent = cut.find(|sent| Manifest::from(&sent.position) == *manifest)?;
         Some((sent.position.clone(), sent.base.clone()))
@@ -127,20 +133,20 @@ impl<R: AsyncRuntime> Sending<R> {
     }
 
     fn keep_from(&self, next: u64) {
-        *lock(&self.1) = Some((R::Instant::now(), next));
+        *lock(&self.offered) = Some((R::Instant::now(), next));
     }
 
     /// The first entry after `gone` that a receiver of one of these snapshots needs, or may still need.
     pub(crate) fn first_needed(&self, gone: Option<u64>) -> Option<u64> {
-        let offered = lock(&self.1).filter(|(at, _)| at.elapsed() < OFFERED_FOR).map(|(_, next)| next);
-        let all = lock(&self.0);
+        let offered = lock(&self.offered).filter(|(at, _)| at.elapsed() < OFFERED_FOR).map(|(_, next)| next);
+        let all = lock(&self.snapshots);
         all.iter().map(SentSnapshot::first_needed).chain(offered).filter(|first| Some(*first) > gone).min()
     }
 
     /// The log purges entries up to this one, even if they are needed. The receiver of an older snapshot would need another one
     /// at once, so no attempt goes on with it. Returns the receivers to which that happens while they are sent one.
     pub(crate) fn purging(&self, upto: u64) -> Vec<NodeId> {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.snapshots);
         let overtaken = all.iter_mut().filter(|sent| !sent.overtaken && sent.first_needed() <= upto);
         let overtaken = overtaken.map(|sent| {
             sent.overtaken = true;
@@ -151,25 +157,43 @@ impl<R: AsyncRuntime> Sending<R> {
         receivers
     }
 
+    /// The bytes by which the log may exceed its limit: as many as a transfer has sent. So a transfer that is faster than the writes is never
+    /// overtaken, however long it takes, and a slower one gains nothing.
+    pub(crate) fn credit(&self) -> u64 {
+        self.credit.load(Ordering::Relaxed)
+    }
+
+    /// No receiver is far behind any more. Ends the credit, unless a transfer is under way.
+    pub(crate) fn caught_up(&self) {
+        if lock(&self.snapshots).is_empty() {
+            self.credit.store(0, Ordering::Relaxed);
+        }
+    }
+
     /// Forgets snapshots that were interrupted too long ago.
     pub(crate) fn expire(&self) {
-        lock(&self.0).retain(|sent| sent.cut_at.is_none_or(|at| at.elapsed() < KEPT_FOR));
+        lock(&self.snapshots).retain(|sent| sent.cut_at.is_none_or(|at| at.elapsed() < KEPT_FOR));
     }
 }
 
 impl<R: AsyncRuntime> Send<R> {
     /// The receiver has answered, and may keep what it gets.
     pub(crate) fn reached(&self) {
-        let mut all = lock(&self.all.0);
+        let mut all = lock(&self.all.snapshots);
         if let Some(sent) = all.iter_mut().find(|sent| sent.number == self.number) {
             sent.reached_at = None;
             sent.is_reached = true;
         }
     }
 
+    /// So many bytes of it were sent in all.
+    pub(crate) fn note_sent(&self, bytes: u64) {
+        self.all.credit.fetch_max(bytes, Ordering::Relaxed);
+    }
+
     /// The snapshot has arrived, or is not needed.
     pub(crate) fn done(self) {
-        let mut all = lock(&self.all.0);
+        let mut all = lock(&self.all.snapshots);
         if let Some(sent) = all.iter().find(|sent| sent.number == self.number) {
             self.all.keep_from(sent.first_needed());
         }
@@ -179,7 +203,7 @@ impl<R: AsyncRuntime> Send<R> {
 
 impl<R: AsyncRuntime> Drop for Send<R> {
     fn drop(&mut self) {
-        let mut all = lock(&self.all.0);
+        let mut all = lock(&self.all.snapshots);
         // A receiver that was never reached has nothing of it. One that was reached before has kept its part since then.
         let is_of_use = |sent: &SentSnapshot<R>| !sent.overtaken && (sent.is_reached || sent.reached_at.is_some());
         all.retain(|sent| sent.number != self.number || is_of_use(sent));
@@ -316,6 +340,8 @@ pub(crate) struct TransferReport<R: AsyncRuntime> {
     bytes: u64,
     /// Of earlier ones.
     before: u64,
+    /// About the size of the snapshot, if it is known.
+    total: Option<u64>,
     is_over: bool,
 }
 
@@ -329,14 +355,24 @@ impl<R: AsyncRuntime> TransferReport<R> {
             _ => tracing::info!(mib = before / MIB, "a snapshot {way} goes on where it was interrupted"),
         }
         let now = R::Instant::now();
-        Self { way, begun: now, told: now, bytes: 0, before, is_over: false }
+        Self { way, begun: now, told: now, bytes: 0, before, total: None, is_over: false }
+    }
+
+    pub(crate) fn of(mut self, total: Option<u64>) -> Self {
+        self.total = total;
+        self
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.before + self.bytes
     }
 
     pub(crate) fn add(&mut self, bytes: usize) {
         self.bytes += bytes as u64;
         if self.told.elapsed() >= TELL_EVERY {
             self.told = R::Instant::now();
-            tracing::info!(mib = self.mib(), mib_per_s = self.rate(), "a snapshot {} is on its way", self.way);
+            let percent = self.total.map(|total| (self.bytes() * 100 / total.max(1)).min(99));
+            tracing::info!(mib = self.mib(), percent, mib_per_s = self.rate(), "a snapshot {} is on its way", self.way);
         }
     }
 
@@ -348,7 +384,7 @@ impl<R: AsyncRuntime> TransferReport<R> {
     }
 
     fn mib(&self) -> u64 {
-        (self.before + self.bytes) / MIB
+        self.bytes() / MIB
     }
 
     fn rate(&self) -> u64 {

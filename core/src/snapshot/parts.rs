@@ -148,15 +148,27 @@ impl BackupVerifier {
     /// # Errors
     /// Something in them is damaged, or out of order.
     pub fn push_and_visit(&mut self, bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<(), SnapshotError> {
+        self.push_and_visit_pairs(bytes, |key, _| visit(key))
+    }
+
+    /// As [`BackupVerifier::push_and_visit`], with the value of each pair.
+    ///
+    /// # Errors
+    /// Something in them is damaged, or out of order.
+    pub fn push_and_visit_pairs(
+        &mut self,
+        bytes: &[u8],
+        mut visit: impl FnMut(&[u8], &Bytes),
+    ) -> Result<(), SnapshotError> {
         self.reader.push(bytes);
         while let Some(part) = self.reader.next_part()? {
             match part {
                 Part::Manifest(_) => {}
                 Part::Chunk(chunk) => {
                     let pairs = self.chunks.chunk(&chunk)?;
-                    for key in pairs.iter().filter_map(|(key, _)| shown(key)) {
+                    for (key, value) in pairs.iter().filter_map(|(key, value)| Some((shown(key)?, value))) {
                         self.pairs += 1;
-                        visit(&key);
+                        visit(&key, value);
                     }
                 }
                 Part::Trailer(trailer) => self.chunks.finish(&trailer)?,

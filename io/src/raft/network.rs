@@ -409,8 +409,9 @@ impl<P: Platform> Network<P> {
         self.refusal = None;
         sending.reached();
         let mut progress =
-            TransferReport::<P::Runtime>::begin(format!("to node {}", self.target_id), chunks.trailer().bytes);
-        let sent = Self::send_chunks(stream, chunks, &mut progress).await;
+            TransferReport::<P::Runtime>::begin(format!("to node {}", self.target_id), chunks.trailer().bytes)
+                .of(chunks.base().live_bytes());
+        let sent = Self::send_chunks(stream, chunks, sending, &mut progress).await;
         match sent {
             Ok(Ok(vote)) => {
                 progress.done();
@@ -434,10 +435,13 @@ impl<P: Platform> Network<P> {
     async fn send_chunks(
         mut stream: SnapshotStream<P::Runtime>,
         mut chunks: ChunkReader,
+        sending: &crate::transfer::Send<P::Runtime>,
         progress: &mut TransferReport<P::Runtime>,
     ) -> Result<Result<Vote, WriteError>, Stopped> {
         loop {
-            let chunk = chunks.next_chunk().map_err(Stopped::Unread)?;
+            let chunk;
+            (chunk, chunks) = chunks.read::<P::Runtime>().await.map_err(Stopped::Unread)?;
+            sending.note_sent(chunks.trailer().bytes);
             let bytes = chunk.as_ref().map_or(0, Bytes::len);
             let part = chunk.map_or_else(|| SnapshotPart::End(chunks.trailer().encode()), SnapshotPart::Chunk);
             match stream.send(&part).await? {

@@ -88,6 +88,12 @@ impl BaseView {
         }
     }
 
+    /// About the length of all its pairs, if it keeps count of that.
+    pub(crate) fn live_bytes(&self) -> Option<u64> {
+        let Self::Disk(view) = self else { return None };
+        Some(view.summary.as_ref()?.index_bytes + view.files().map(|used| used.live_bytes).sum::<u64>())
+    }
+
     /// Whether it has value files.
     pub(super) fn splits_values(&self) -> bool {
         matches!(self, Self::Disk(view) if view.summary.is_some())

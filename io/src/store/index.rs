@@ -18,6 +18,9 @@ use super::redb::{At, COUNTS, META, OpenFile, STATE, StoreFile};
 use super::tail::{Reporting, StoreTail};
 use super::values::{StoredTail, ValueFile};
 
+/// What a leaf of the index takes for a row beside its bytes.
+const LEAF_ENTRY_BYTES: u64 = 8;
+
 /// What the index has for a key.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexRow {
@@ -162,6 +165,13 @@ impl IndexView {
     /// The length of the index and of its value files.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.index_file_bytes + self.files().map(|used| used.file.len()).sum::<u64>()
+    }
+
+    /// About what would be left of [`file_bytes`](Self::file_bytes) after a rewrite. Format 1 cannot tell, and counts all.
+    pub(crate) fn in_use_bytes(&self) -> u64 {
+        let Some(summary) = &self.summary else { return self.file_bytes() };
+        let index = (summary.index_bytes + summary.counts.rows() * LEAF_ENTRY_BYTES).min(self.index_file_bytes);
+        index + self.files().map(|used| used.file.len() - used.garbage_bytes()).sum::<u64>()
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<IndexRow>, StoreError> {

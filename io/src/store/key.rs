@@ -40,6 +40,7 @@ impl LayerKey {
 impl Deref for LayerKey {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             Self::Inline(len, bytes) => &bytes[..usize::from(*len)],
@@ -49,24 +50,28 @@ impl Deref for LayerKey {
 }
 
 impl Borrow<[u8]> for LayerKey {
+    #[inline]
     fn borrow(&self) -> &[u8] {
         self
     }
 }
 
 impl Ord for LayerKey {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         (**self).cmp(other)
     }
 }
 
 impl PartialOrd for LayerKey {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl PartialEq for LayerKey {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }

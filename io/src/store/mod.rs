@@ -79,6 +79,7 @@ pub(crate) mod open;
 mod read_cache;
 mod redb;
 mod rewrite;
+mod scan;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -97,6 +98,7 @@ pub(crate) use fault::Fault;
 pub(crate) use layer::Layer;
 pub(crate) use layers::{Freeze, Layers};
 pub(crate) use memory::MemoryBase;
+pub(crate) use scan::Scan;
 pub(crate) use tail::Reporting;
 pub use thresholds::Thresholds;
 pub(crate) use view::Setup;

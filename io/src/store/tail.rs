@@ -88,6 +88,10 @@ impl Tail for StoreTail {
         self.crc
     }
 
+    fn prefetch(&self) -> bool {
+        self.memory.is_none() && self.stored.get().is_some_and(StoredTail::prefetch)
+    }
+
     fn read(&self) -> Option<Bytes> {
         let bytes = self.bytes().map_err(|error| self.reporting.fault.set(error)).ok();
         match self.reporting.meter {

@@ -92,3 +92,54 @@ fn a_follower_that_cannot_keep_up_does_not_hold_the_log_of_its_leader() {
         }
     });
 }
+
+#[test]
+fn the_log_does_not_overtake_a_long_transfer_that_is_faster_than_the_writes() {
+    const LOG_BYTES: usize = 400 << 10;
+    run(async {
+        let (dir, listed) = (Dir::new("long-transfer"), addrs(3));
+        let own = addrs(1).remove(0);
+        tokio::spawn(slow_link(TcpListener::bind(&listed[2]).await.unwrap(), own.clone()));
+        let start = async |number| {
+            let config = with(config(number, &listed, &dir.0), |config| config.compaction.log_bytes_max = LOG_BYTES);
+            Node::start(if number == 2 { config.listen(&own).advertise(&listed[2]) } else { config }, Pairs)
+                .await
+                .unwrap()
+        };
+        let [leader, follower, slow]: [TestNode; 3] = [start(0).await, start(1).await, start(2).await];
+        until("ready", async || [&leader, &follower, &slow].iter().all(|node| node.health().ready.is_ok())).await;
+        until("it leads", async || leader.transfer_leadership(Some("n0")).await.is_ok()).await;
+        slow.stop().await.unwrap();
+        let write = async |key: u32| {
+            let mut command = key.to_be_bytes().to_vec();
+            command.resize(VALUE_BYTES, 1);
+            leader.write(command.into()).await.unwrap().log_id
+        };
+        // The link takes five seconds for these.
+        for key in 0..250 {
+            write(key).await;
+        }
+        until("the log is cut", async || leader.log().bytes() <= LOG_BYTES && leader.cluster().too_slow.is_empty())
+            .await;
+
+        let (slow, mut longest) = (start(2).await, 0);
+        until("the transfer begins", async || leader.store().log_credit_bytes() > 0).await;
+        for key in 0.. {
+            let written = write(key % 250).await;
+            sleep(Duration::from_millis(80)).await;
+            longest = longest.max(leader.log().bytes());
+            assert!(leader.cluster().too_slow.is_empty() && key < 1_000, "overtaken after {key} writes");
+            if slow.store().applied() >= Some(written) {
+                break;
+            }
+        }
+        assert!(longest > LOG_BYTES, "the transfer was too short to show anything: {longest} bytes");
+        until("the log is short again", async || {
+            leader.log().bytes() <= LOG_BYTES && leader.store().log_credit_bytes() == 0
+        })
+        .await;
+        for node in [leader, follower, slow] {
+            node.stop().await.unwrap();
+        }
+    });
+}

@@ -52,7 +52,8 @@ impl<P: Platform> Compaction<P> {
     /// Consensus makes a snapshot after a number of entries. This task makes one because of bytes, since entries may be large: too many are
     /// applied and not durable, or too many are in the log.
     pub(crate) async fn compact(&self) {
-        let bytes_max = self.log_bytes_max().await;
+        let volume_bytes = self.volume_bytes().await;
+        let bytes_max = within_volume(self.base.config.compaction.log_bytes_max, volume_bytes);
         self.bytes_max.store(bytes_max, Ordering::Relaxed);
         let (consensus, log, store) = (&self.base.consensus, &self.base.log, &self.base.store);
         let (mut pressure, mut asked) = (store.pressure(), None);
@@ -66,7 +67,12 @@ impl<P: Platform> Compaction<P> {
                 return;
             }
             let excess = excess.and_then(|least| Some((least, log.excess(bytes_max / 2)?)));
-            let purgeable = Purgeable::new(snapshot, self.base.config.compaction.keep_entries, excess);
+            let mut purgeable = Purgeable::new(snapshot, self.base.config.compaction.keep_entries, excess);
+            let extended = within_volume(bytes_max.saturating_add(self.credit(bytes_max)), volume_bytes);
+            if extended > bytes_max {
+                purgeable.must = purgeable.must.min(log.excess(extended));
+            }
+            self.bytes_max.store(extended, Ordering::Relaxed);
             asked = match self.purge(purgeable, asked).await {
                 Ok(upto) => upto,
                 Err(Ended) => return,
@@ -77,6 +83,18 @@ impl<P: Platform> Compaction<P> {
                 let _ = P::Runtime::timeout(RELIEVED_WITHIN, relieved).await;
             }
         }
+    }
+
+    /// How much longer the log may be while a snapshot is sent, and until its receiver has caught up.
+    fn credit(&self, log_bytes_max: usize) -> usize {
+        let (sending, purged) = (self.base.store.sending(), self.base.consensus.progress().purged());
+        if sending.credit() > 0 {
+            let needed = sending.first_needed(purged).into_iter().chain(self.streams.first_needed(purged)).min();
+            if needed.is_none() || needed > self.base.log.excess(log_bytes_max / BEHIND_PART_OF_LOG) {
+                sending.caught_up();
+            }
+        }
+        usize::try_from(sending.credit()).unwrap_or(usize::MAX)
     }
 
     /// Purges entries that the store has, and makes the store durable with the others.
@@ -146,15 +164,13 @@ impl<P: Platform> Compaction<P> {
         }
     }
 
-    /// Longest log, in bytes: as configured, but only a part of a small volume.
-    async fn log_bytes_max(&self) -> usize {
-        let wanted = self.base.config.compaction.log_bytes_max;
-        let (Some(dir), Some(jobs)) = (self.base.config.storage.dir(), &self.base.dir.jobs) else { return wanted };
-        let dir = dir.to_owned();
-        within_volume(wanted, jobs.run(move |disk| disk.volume_bytes(&dir)).await.ok().flatten())
+    async fn volume_bytes(&self) -> Option<u64> {
+        let dir = self.base.config.storage.dir()?.to_owned();
+        self.base.dir.jobs.as_ref()?.run(move |disk| disk.volume_bytes(&dir)).await.ok()?
     }
 }
 
+/// The log takes only a part of a small volume.
 fn within_volume(log_bytes: usize, volume_bytes: Option<u64>) -> usize {
     let part = volume_bytes.and_then(|bytes| usize::try_from(bytes / LOG_PART_OF_VOLUME).ok());
     part.map_or(log_bytes, |part| log_bytes.min(part))

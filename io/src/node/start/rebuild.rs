@@ -296,7 +296,7 @@ struct Pulled<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> Pulled<R> {
-    /// The next part to send; `None` after the last.
+    /// The next part to send; `None` after the last. It waits for the disk.
     fn next(mut self) -> Option<(PulledPart, Self)> {
         let part = match self.parts.next() {
             Ok(part) => part?,
@@ -310,6 +310,7 @@ impl<R: AsyncRuntime> Pulled<R> {
             EncodedPart::Manifest(manifest) => PulledPart::Begin(manifest),
             EncodedPart::Chunk(chunk) => {
                 self.progress.add(chunk.len());
+                self.sending.iter().for_each(|sending| sending.note_sent(self.progress.bytes()));
                 PulledPart::Chunk(chunk)
             }
             EncodedPart::Trailer(trailer) => {
@@ -335,7 +336,10 @@ impl<P: Platform> Base<P> {
         let (node, from) = (self.clone(), from.clone());
         let parts = async move {
             match node.pulled(&from, at_least, begun).await {
-                Ok(pulled) => stream::unfold(pulled, |pulled| async move { pulled.next() }).boxed(),
+                Ok(pulled) => {
+                    stream::unfold(pulled, |pulled| async { P::Runtime::spawn_blocking(|| pulled.next()).await.ok()? })
+                        .boxed()
+                }
                 Err(failure) => stream::iter([PulledPart::Failed(failure)]).boxed(),
             }
         };
@@ -368,7 +372,7 @@ impl<P: Platform> Base<P> {
         }
         let way = format!("to node {}, which has lost its state,", from.node_id);
         let sending = store.sending().begin(from.node_id, manifest.clone().into(), chunks.base().clone());
-        let progress = TransferReport::begin(way, chunks.trailer().bytes);
+        let progress = TransferReport::begin(way, chunks.trailer().bytes).of(chunks.base().live_bytes());
         Ok(Pulled { parts: SnapshotParts::new((manifest, chunks)), progress, sending: Some(sending) })
     }
 }

@@ -34,8 +34,8 @@ impl LogLength {
             self.has_told_of_slow_ones = true;
             witness.reached("nodes that knew of a follower that could not keep up");
         }
-        // Clients may write that much more before they have to wait.
-        let excess = node.log().excess(2 * bytes_max);
+        // Clients may write that much more before they have to wait, and the receiver of a snapshot is given as much as it was sent.
+        let excess = node.log().excess(2 * bytes_max + node.store().log_credit_bytes() as usize);
         let snapshot = node.raft().metrics().borrow_watched().snapshot.as_ref().map(|last| last.index);
         let is_too_long = excess.is_some() && excess <= snapshot;
         self.too_long = if is_too_long { self.too_long + 1 } else { 0 };

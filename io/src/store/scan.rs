@@ -1,0 +1,63 @@
+//! Reads all pairs of a base in key order. Values lie in the order of their writes, so the disk is asked for many at once.
+
+use std::collections::VecDeque;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use bytes::Bytes;
+
+use super::StoreError;
+use super::base::BaseView;
+use super::index::IndexRow;
+
+/// So many rows, or so many bytes, are prefetched together. At most twice as many are ahead of the reader.
+const BATCH_ROWS: usize = 512;
+const BATCH_BYTES: usize = 2 << 20;
+/// One of so many tails is probed to find out whether they are cached.
+const PROBE_EVERY: usize = 16;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Scan {
+    base: BaseView,
+    current: VecDeque<(Bytes, IndexRow)>,
+    next: VecDeque<(Bytes, IndexRow)>,
+    /// The last key that was taken from the index.
+    after: Option<Bytes>,
+}
+
+impl Scan {
+    /// Begins after a key, or with the first one.
+    pub(crate) fn new(base: BaseView, after: Option<Bytes>) -> Self {
+        Self { base, current: VecDeque::new(), next: VecDeque::new(), after }
+    }
+
+    pub(crate) fn base(&self) -> &BaseView {
+        &self.base
+    }
+
+    pub(crate) fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+        if self.current.is_empty() {
+            self.current = if self.next.is_empty() { self.prefetch()? } else { std::mem::take(&mut self.next) };
+            self.next = self.prefetch()?;
+        }
+        self.current.pop_front().map(|(key, row)| Ok((key, row.read()?))).transpose()
+    }
+
+    fn prefetch(&mut self) -> Result<VecDeque<(Bytes, IndexRow)>, StoreError> {
+        let (mut rows, mut bytes) = (VecDeque::new(), 0);
+        for pair in self.base.rows(self.after.as_deref().map_or(Unbounded, Excluded), Unbounded).take(BATCH_ROWS) {
+            let (key, row) = pair?;
+            bytes += key.len() + row.head.len() + row.tail.as_ref().map_or(0, |tail| tail.extent.len as usize);
+            rows.push_back((key, row));
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        let tails = rows.iter().filter_map(|(_, row)| row.tail.as_ref());
+        if tails.clone().step_by(PROBE_EVERY).any(|tail| tail.prefetch()) {
+            tails.for_each(|tail| _ = tail.prefetch());
+        }
+        self.after = rows.back().map(|(key, _)| key.clone()).or(self.after.take());
+        Ok(rows)
+    }
+}
