@@ -283,6 +283,19 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
+    /// About the part of [`file_bytes`](Self::file_bytes) that a defragmentation would leave.
+    pub fn in_use_bytes(&self) -> u64 {
+        match lock(&self.inner.layers).durable().1 {
+            BaseView::Disk(view) => view.in_use_bytes(),
+            BaseView::Memory(_) => 0,
+        }
+    }
+
+    /// The bytes by which the log may exceed its limit for the receiver of a snapshot.
+    pub fn log_credit_bytes(&self) -> u64 {
+        self.sending().credit()
+    }
+
     pub(crate) fn meters(&self) -> &Meters {
         &self.inner.meters
     }

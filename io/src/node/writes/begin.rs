@@ -13,6 +13,8 @@ use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 
 /// How often a node that refuses writes says so in its log.
 const TELL_OVERLOAD_EVERY: Duration = Duration::from_secs(60);
+/// The longest delay of a write while the store's commits fall behind. Beyond that, writes wait for the commit.
+const DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// Writes that were refused because there were too many.
 pub(super) struct Overload<I> {
@@ -78,9 +80,13 @@ impl<P: Platform> Writes<P> {
         Ok(())
     }
 
-    /// Waits until few enough writes are under way.
+    /// Waits until few enough writes are under way, and then for the [delay](commit_delay).
     async fn permit(&self, bytes: usize, within: Duration) -> Result<WritePermit, WriteError> {
         let place = P::Runtime::timeout(within, self.limit.enter(bytes)).await;
+        let delay = commit_delay(self.base.store.dirty_bytes(), self.base.config.store.dirty_bytes_max);
+        if place.is_ok() && !delay.is_zero() {
+            P::Runtime::sleep(delay.min(within / 8)).await;
+        }
         match self.life.is_stopping() {
             true => Err(WriteError::NotApplied(Reason::Stopping)),
             false => place.map_err(|_| WriteError::NotApplied(Reason::Overloaded)),
@@ -101,6 +107,13 @@ impl<P: Platform> Writes<P> {
     }
 }
 
+/// Slows writers to the speed of the store's commits, so that they seldom have to stop. The delay grows from nothing, when the next commit is due
+/// while one is under way, to [`DELAY_MAX`] at the point where the node is overloaded.
+fn commit_delay(dirty_bytes: u64, dirty_bytes_max: u64) -> Duration {
+    let excess = dirty_bytes.saturating_sub(dirty_bytes_max.saturating_mul(2)).min(dirty_bytes_max);
+    DELAY_MAX.mul_f64(excess as f64 / dirty_bytes_max.max(1) as f64)
+}
+
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
@@ -109,6 +122,12 @@ mod tests {
 
     use super::super::limit::WriteLimit;
     use crate::NodeConfig;
+
+    #[test]
+    fn the_delay_grows_between_two_and_three_commits() {
+        let delays = [0, 200, 250, 300, u64::MAX].map(|dirty_bytes| super::commit_delay(dirty_bytes, 100).as_millis());
+        assert_eq!(delays, [0, 0, 50, 100, 100]);
+    }
 
     #[test]
     fn by_default_8192_writes_or_40_mib_are_in_flight_and_the_next_one_waits() {
