@@ -12,7 +12,10 @@ use crate::api::{TxnRequest, TxnResponse};
 use crate::beginning::{self, Beginning, Due};
 use crate::command::proto::{Missed, PutDone};
 use crate::rows::Counter;
-use crate::{Condition, LastBackup, Malformed, Put, Refusal, Retention, Roll, Settings, expiry, rows, survey, txn};
+use crate::{
+    Condition, LastBackup, Malformed, Put, Refusal, Retention, Roll, Settings, expiry, retention, rows, survey, sweep,
+    txn,
+};
 
 /// A write to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +67,12 @@ pub enum Action {
     /// Tells a large store what it had before its first settings.
     Counted {
         /// The result of [`uncounted_bytes`](crate::uncounted_bytes).
+        bytes: u64,
+    },
+    /// Tells a store whose history is still empty how large its volume is. Until it gets a [`Retention`], its history may then take an eighth of
+    /// that, and a quarter of a quota above 4 GiB.
+    NoteVolume {
+        /// The size of the volume.
         bytes: u64,
     },
 }
@@ -120,7 +129,7 @@ impl Action {
     pub fn version(&self) -> u32 {
         match self {
             Self::Configure(settings) if settings.work_max != Settings::WORK_MAX => crate::BOUNDED,
-            Self::Counted { .. } => crate::BOUNDED,
+            Self::Counted { .. } | Self::NoteVolume { .. } => crate::BOUNDED,
             Self::Configure(_) | Self::Enrol(_) | Self::Put(_) | Self::NoteBackup(_) => crate::GUARDED,
             _ => crate::HISTORY,
         }
@@ -150,6 +159,7 @@ impl Action {
             }),
             Self::NoteBackup(backup) => proto::Kind::NoteBackup(backup),
             Self::Counted { bytes } => proto::Kind::Counted(bytes),
+            Self::NoteVolume { bytes } => proto::Kind::NoteVolume(bytes),
         };
         proto::Action { kind: Some(action) }.encode_to_vec().into()
     }
@@ -188,6 +198,7 @@ impl Action {
             }
             proto::Kind::NoteBackup(backup) => Self::NoteBackup(backup),
             proto::Kind::Counted(bytes) => Self::Counted { bytes },
+            proto::Kind::NoteVolume(bytes) => Self::NoteVolume { bytes },
         })
     }
 
@@ -245,14 +256,21 @@ impl Action {
             }
             Self::Revoke { id } => {
                 beginning.guard.admits(current, false)?;
-                expiry::revoke(state, id).map(|()| Done::Done)
+                expiry::revoke(state, id, sweep::step_size(context.version, beginning.guard)).map(|()| Done::Done)
             }
             Self::Configure(settings) => {
+                if retention::follows_quota(state) {
+                    beginning.due = Due::NOW;
+                }
                 survey::configure(state, context.version, beginning, settings);
                 Ok(Done::Done)
             }
             Self::Counted { bytes } => {
                 survey::add_uncounted(state, current, beginning, bytes);
+                Ok(Done::Done)
+            }
+            Self::NoteVolume { bytes } => {
+                retention::note_volume(state, current, beginning, bytes);
                 Ok(Done::Done)
             }
             Self::Put(put) => {
@@ -321,7 +339,7 @@ mod proto {
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct Action {
-        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16")]
+        #[prost(oneof = "Kind", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17")]
         pub(super) kind: Option<Kind>,
     }
 
@@ -351,6 +369,8 @@ mod proto {
         NoteBackup(crate::LastBackup),
         #[prost(uint64, tag = "16")]
         Counted(u64),
+        #[prost(uint64, tag = "17")]
+        NoteVolume(u64),
     }
 
     #[derive(Clone, PartialEq, prost::Message)]

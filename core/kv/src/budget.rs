@@ -10,9 +10,10 @@ use quorate_core::{Metered, StateRef, Work};
 use crate::api::{RangeRequest, Request, TxnRequest};
 use crate::beginning::Beginning;
 use crate::events::each_key;
-use crate::history::{back_to, current};
-use crate::range::{check_revision, each_now};
-use crate::rows::revision;
+use crate::history::{back_to, stored_record};
+use crate::range::check_revision;
+use crate::rows::Counter;
+use crate::visible::Visible;
 use crate::way::{SCAN, Step, Way, way};
 use crate::{Refusal, Span};
 
@@ -40,7 +41,7 @@ pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Wo
     let guard = Beginning::read(state).map(|beginning| beginning.guard).unwrap_or_default();
     check_size(txn, guard.work_max())?;
     txn.check_within(guard.txn_ops_max())?;
-    way_within(state, txn, guard.work_max()).map(|(_, work)| work)
+    way_within(state, Counter::read(state).unwrap_or_default(), txn, guard.work_max()).map(|(_, work)| work)
 }
 
 impl TxnRequest {
@@ -78,15 +79,16 @@ pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> Result<(), Refusal
 /// The way that a transaction takes, and its work.
 pub(crate) fn way_within<'a>(
     state: &(impl StateRef + ?Sized),
+    current: Counter,
     txn: &'a TxnRequest,
     work_max: Work,
 ) -> Result<(Way<'a>, Work), Refusal> {
     if txn.is_small() {
-        return Ok((way(&Metered::new(state, Work::UNLIMITED), txn), Work::default()));
+        return Ok((way(state, &Metered::new(state, Work::UNLIMITED), current, txn), Work::default()));
     }
     let metered = Metered::new(state, work_max);
     metered.charge(txn.size());
-    let way = way(&metered, txn);
+    let way = way(state, &metered, current, txn);
     charge(state, &metered, &way, &mut BTreeSet::new());
     if metered.is_exhausted() { Err(Refusal::TooMuchWork) } else { Ok((way, metered.used())) }
 }
@@ -98,7 +100,7 @@ fn charge<'a, S: StateRef + ?Sized>(state: &S, metered: &Metered<'_, S>, way: &W
             Step::Inner(inner) => charge(state, metered, inner, put),
             Step::Do(Request::Range(range)) => charge_range(state, metered, range, put),
             Step::Do(Request::Put(request)) => {
-                let kept = current(metered, &request.key).filter(|_| request.ignore_value);
+                let kept = stored_record(metered, &request.key).filter(|_| request.ignore_value);
                 metered.charge(Work { bytes: kept.map_or(0, |kept| kept.value.len() as u64), ..PUT });
                 put.insert(&request.key);
             }
@@ -113,7 +115,7 @@ fn charge_range<S: StateRef + ?Sized>(
     range: &RangeRequest,
     put: &BTreeSet<&Bytes>,
 ) {
-    let span = range.span();
+    let (span, current) = (range.span(), Counter::read(state).unwrap_or_default());
     if !matches!(span, Span::Key(_)) {
         metered.charge(SCAN);
         // It also visits what the transaction has put before it.
@@ -121,12 +123,12 @@ fn charge_range<S: StateRef + ?Sized>(
         own.all(|key| metered.charge(Work::row(key.len())));
     }
     match u64::try_from(range.revision) {
-        Ok(at @ 1..) if check_revision(state, revision(state), range.revision).is_ok() => {
+        Ok(at @ 1..) if check_revision(state, current.revision, range.revision).is_ok() => {
             each_key(metered, &span, &mut |now| {
                 back_to(metered, at, now);
                 true
             });
         }
-        _ => each_now(metered, &span, &mut |_, _| true),
+        _ => Visible::with(state, current).metered(metered).each_key(&span, &mut |_, _| true),
     }
 }

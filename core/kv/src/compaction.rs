@@ -1,28 +1,28 @@
 //! Removes the rows of the history that a compaction has dropped, in steps of bounded work.
 //!
 //! ```text
-//! 'm' "removing"   the next row to visit: revision u64 | place u32 | the weight of the compacted revision's rows before it, u64, if
-//!                  there are any
+//! 'm' "removing"   the next row to visit: revision u64 | place u32 | the writes since the last deadline, u32 | the weight of the
+//!                  compacted revision's rows before it, u64, if there are any
 //! ```
 //!
 //! The row exists between the first and the last step. The rows of the compacted revision itself stay for watches. They are visited last,
-//! to sum what they would count against the quota.
+//! to sum what they would count against the quota. No step is made during a [sweep](crate::sweep), which still adds rows to earlier revisions.
 
 use std::ops::Bound;
 
 use bytes::{Buf, Bytes};
 use quorate_core::{StateMut, StateRef, Work};
 
-use crate::BOUNDED;
 use crate::beginning::Beginning;
 use crate::history::{Change, TOMBSTONE, change_row, place_of, tombstone};
 use crate::record::Place;
 use crate::rows::{Counter, row};
+use crate::{BOUNDED, sweep};
 
 const CURSOR: &[u8] = b"mremoving";
 /// The step before each write.
 const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
-/// The step at a deadline. It is less if the work budget is small.
+/// The step at a deadline. It is less if the work budget is small, and while clients write: their own steps keep pace, and they would wait for it.
 const TICK_STEP: Work = Work { rows: 1_000, bytes: 16 << 20 };
 
 /// When a step is made.
@@ -39,11 +39,11 @@ pub(crate) fn step(state: &mut dyn StateMut, version: u32, beginning: &mut Begin
         Step::Tick if version < BOUNDED => TICK_STEP,
         Step::Tick => Work { rows: TICK_STEP.rows.min(beginning.guard.work_max().rows / 8), ..TICK_STEP },
     };
-    if version < BOUNDED { restart(state, beginning, limit.rows) } else { resume(state, beginning, limit) }
+    if version < BOUNDED { restart(state, beginning, limit.rows) } else { resume(state, beginning, step, limit) }
 }
 
-/// After a write that has added several rows to the history, removes twice as many: old rows go faster than new ones come, and a write pays only
-/// for its own size. `before` is the counter before that write.
+/// After a write that has added several rows to the history, sweeps or removes twice as many: old rows go faster than new ones come, and a write
+/// pays only for its own size. `before` is the counter before that write.
 pub(crate) fn keep_pace(state: &mut dyn StateMut, before: Counter) {
     let after = Counter::read(state).unwrap_or_default();
     let [first, last] = [0, u32::MAX].map(|sub| change_row(Place { revision: before.revision + 1, sub }));
@@ -52,19 +52,21 @@ pub(crate) fn keep_pace(state: &mut dyn StateMut, before: Counter) {
         added = place_of(row).map_or(0, |at| u64::from(at.sub) + 1);
         false
     });
-    if 2 * added > WRITE_STEP.rows
-        && let Some(mut beginning) = Beginning::read(state).filter(Beginning::is_behind)
-    {
-        let bytes = (2 * after.written.saturating_sub(before.written)).max(WRITE_STEP.bytes);
-        // A large delete is long enough by itself.
-        let most = beginning.guard.work_max();
-        resume(state, &mut beginning, Work { rows: (2 * added).min(most.rows / 4), bytes: bytes.min(most.bytes) });
+    let Some(mut beginning) = Beginning::read(state).filter(|_| 2 * added > WRITE_STEP.rows) else { return };
+    let bytes = (2 * after.written.saturating_sub(before.written)).max(WRITE_STEP.bytes);
+    // A large delete is long enough by itself.
+    let most = beginning.guard.work_max();
+    let limit = Work { rows: (2 * added).min(most.rows / 4), bytes: bytes.min(most.bytes) };
+    if before.is_sweeping {
+        sweep::step(state, limit);
+    } else if beginning.is_behind() {
+        resume(state, &mut beginning, Step::Write, limit);
         beginning.write(state);
     }
 }
 
 /// Goes on where the last step has ended.
-fn resume(state: &mut dyn StateMut, beginning: &mut Beginning, limit: Work) {
+fn resume(state: &mut dyn StateMut, beginning: &mut Beginning, step: Step, mut limit: Work) {
     let stored = Cursor::read(state);
     let mut cursor = match stored {
         // The revision that was being summed is compacted now, too.
@@ -74,6 +76,10 @@ fn resume(state: &mut dyn StateMut, beginning: &mut Beginning, limit: Work) {
         Some(cursor) => cursor,
         None => Cursor::at(beginning.removed),
     };
+    match step {
+        Step::Write => cursor.writes = cursor.writes.saturating_add(1),
+        Step::Tick => limit.rows /= 1 + u64::from(std::mem::take(&mut cursor.writes)) / WRITE_STEP.rows,
+    }
     let sums = beginning.guard.settings.is_some();
     let end = Place { revision: beginning.compacted + u64::from(sums), sub: 0 };
     let (changes, is_all) = changes(state, cursor.next, end, limit);
@@ -158,23 +164,24 @@ impl OldChange {
 #[derive(Clone, Copy)]
 struct Cursor {
     next: Place,
+    writes: u32,
     excused: Option<u64>,
 }
 
 impl Cursor {
     fn at(revision: u64) -> Self {
-        Self { next: Place { revision, sub: 0 }, excused: None }
+        Self { next: Place { revision, sub: 0 }, writes: 0, excused: None }
     }
 
     fn read(state: &dyn StateMut) -> Option<Self> {
         let mut bytes = state.get(CURSOR)?;
         let next = Place { revision: bytes.try_get_u64_le().ok()?, sub: bytes.try_get_u32_le().ok()? };
-        Some(Self { next, excused: bytes.try_get_u64_le().ok() })
+        Some(Self { next, writes: bytes.try_get_u32_le().ok()?, excused: bytes.try_get_u64_le().ok() })
     }
 
     fn write(self, state: &mut dyn StateMut) {
         let Place { revision, sub } = self.next;
-        let mut bytes = [&revision.to_le_bytes()[..], &sub.to_le_bytes()].concat();
+        let mut bytes = [&revision.to_le_bytes()[..], &sub.to_le_bytes(), &self.writes.to_le_bytes()].concat();
         bytes.extend(self.excused.iter().flat_map(|excused| excused.to_le_bytes()));
         state.put(Bytes::from_static(CURSOR), bytes.into());
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::history::CHANGE;
 use crate::lease::LEASE;
+use crate::range_tombstone::{RANGE_TOMBSTONE, RangeTombstone};
 use crate::rows::{Counter, RECORD, REVISION};
 
 /// The sums of the rows that were [added](Self::add).
@@ -21,10 +22,15 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Counts one pair of the state.
+    /// Counts one pair of the state. Pairs must come in their order.
     pub fn add(&mut self, row: &[u8], value: &Bytes) {
         match row.first() {
             Some(&RECORD) => self.keys += 1,
+            // These rows come after the records.
+            Some(&RANGE_TOMBSTONE) => {
+                let deleted = RangeTombstone::decode(row, value.clone()).map_or(0, |tombstone| tombstone.keys);
+                (self.keys, self.changes) = (self.keys.saturating_sub(deleted), self.changes.saturating_add(deleted));
+            }
             Some(&LEASE) => self.leases += 1,
             Some(&CHANGE) => self.changes += 1,
             _ if row == REVISION => self.revision = Counter::decode(value.clone()).unwrap_or_default().revision,

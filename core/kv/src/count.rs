@@ -8,17 +8,33 @@ use std::ops::Bound;
 use bytes::Bytes;
 use quorate_core::StateRef;
 
-use crate::Span;
 use crate::api::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::cursor::KeyCursor;
 use crate::history::{Before, Change, back_to, change_row};
 use crate::record::Place;
 use crate::rows::{RECORD, revision};
+use crate::visible::Visible;
+use crate::{KEY_BYTES_MAX, Span};
 
-/// The number of keys in a range that is not a single key. `at` is an earlier revision at which the store can be read.
-pub(crate) fn count(state: &(impl StateRef + ?Sized), span: &Span, at: Option<u64>) -> u64 {
-    let Some((from, to)) = span.rows(RECORD) else { return 0 };
-    let now = state.count(Bound::Included(&from), to.as_ref().map(Vec::as_slice));
+/// The count of a request for more than a single key. `at` is its revision, if that is an earlier one.
+pub(crate) fn count_for(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+    at: Option<u64>,
+    earlier: Option<&Remaining>,
+) -> u64 {
+    match earlier.filter(|earlier| earlier.serves(request)) {
+        Some(earlier) => {
+            earlier.count.saturating_sub(count(state, &Span::Between(earlier.from.clone(), request.key.clone()), at))
+        }
+        None => count(state, &request.span(), at),
+    }
+}
+
+fn count(state: &(impl StateRef + ?Sized), span: &Span, at: Option<u64>) -> u64 {
+    // The keys of a later range tombstone are counted: the history does not have their deletions yet.
+    let rows = span.rows(RECORD);
+    let now = Visible::at(state, at).count(&rows.start[..]..&rows.end);
     match at {
         None => now,
         Some(at) => corrected(state, span, at, now).unwrap_or_else(|| visited(state, span, at)),
@@ -43,7 +59,7 @@ fn corrected(state: &(impl StateRef + ?Sized), span: &Span, at: u64, now: u64) -
 }
 
 fn visited(state: &(impl StateRef + ?Sized), span: &Span, at: u64) -> u64 {
-    let (mut keys, mut count) = (KeyCursor::of(span, usize::MAX), 0);
+    let (mut keys, mut count) = (KeyCursor::of(span, at, usize::MAX), 0);
     while let Some((_, now)) = keys.next(state) {
         let is_as_old = matches!(&now, Before::Record(now) if now.create_revision <= at);
         count += u64::from(is_as_old || back_to(state, at, now).is_some());
@@ -52,11 +68,20 @@ fn visited(state: &(impl StateRef + ?Sized), span: &Span, at: u64) -> u64 {
 }
 
 impl RangeRequest {
+    /// By what the keys are sorted, if not in the order in which they are found.
+    pub(crate) fn sort(&self) -> Option<(SortTarget, SortOrder)> {
+        match (self.sort_target(), self.sort_order()) {
+            (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => None,
+            (target, SortOrder::None) => Some((target, SortOrder::Ascend)),
+            sort => Some(sort),
+        }
+    }
+
     /// Whether its response has the first keys of the range, with none left out.
-    pub(crate) fn is_in_key_order(&self) -> bool {
+    pub fn is_in_key_order(&self) -> bool {
         let filters =
             [self.min_mod_revision, self.max_mod_revision, self.min_create_revision, self.max_create_revision];
-        filters == [0; 4] && self.sort_target() == SortTarget::Key && self.sort_order() != SortOrder::Descend
+        filters == [0; 4] && self.sort().is_none()
     }
 }
 
@@ -74,11 +99,17 @@ impl Remaining {
     /// `None` after the last page, and if the request sorts or filters.
     pub fn after(request: &RangeRequest, response: &RangeResponse) -> Option<Self> {
         let last = response.kvs.last().filter(|_| response.more && request.is_in_key_order())?;
-        Some(Self {
-            revision: if request.revision > 0 { request.revision } else { response.header?.revision },
-            from: [&last.key[..], &[0]].concat().into(),
+        let count = response.count.unsigned_abs().checked_sub(response.kvs.len() as u64)?;
+        Self::new(request, response.header?.revision, &last.key, count)
+    }
+
+    /// After a page that was read at the revision `current` and ends with the key `last`. An end that is longer than any key is not kept.
+    pub(crate) fn new(request: &RangeRequest, current: i64, last: &[u8], count: u64) -> Option<Self> {
+        (request.range_end.len() <= KEY_BYTES_MAX).then(|| Self {
+            revision: if request.revision > 0 { request.revision } else { current },
+            from: [last, &[0]].concat().into(),
             range_end: Bytes::copy_from_slice(&request.range_end),
-            count: response.count.unsigned_abs().checked_sub(response.kvs.len() as u64)?,
+            count,
         })
     }
 
@@ -91,10 +122,5 @@ impl Remaining {
     /// The key at which the next page begins.
     pub fn next_key(&self) -> &[u8] {
         &self.from
-    }
-
-    /// The count of a request that it serves.
-    pub(crate) fn count(&self, state: &(impl StateRef + ?Sized), request: &RangeRequest, at: Option<u64>) -> u64 {
-        self.count.saturating_sub(count(state, &Span::Between(self.from.clone(), request.key.clone()), at))
     }
 }

@@ -1,16 +1,15 @@
 //! Walks over the keys of a range in their order, also over those that are deleted now, and holds only a few at a time.
 
 use std::collections::VecDeque;
-use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_core::{StateRef, Value};
 
 use crate::Span;
 use crate::history::{Before, TOMBSTONE};
-use crate::read::after_prefix;
 use crate::record::{Record, Tombstone};
-use crate::rows::{RECORD, row};
+use crate::rows::{RECORD, after_prefix, row};
+use crate::visible::Visible;
 
 /// See the module.
 pub(crate) struct KeyCursor {
@@ -20,23 +19,25 @@ pub(crate) struct KeyCursor {
 }
 
 impl KeyCursor {
-    /// Over the keys from `from` to before `end`, or to the last one. `expected` says how many will be taken, as far as that is known.
-    pub(crate) fn new(from: &[u8], end: Option<&[u8]>, with_deleted: bool, expected: usize) -> Self {
+    /// Over the keys from `from` to before `end`, or to the last one. For a reader `at` an earlier revision these include deleted keys. `expected`
+    /// says how many will be taken, as far as that is known.
+    pub(crate) fn new(from: &[u8], end: Option<&[u8]>, at: Option<u64>, expected: usize) -> Self {
         let rows = |kind, is_read| Rows {
             kind,
+            at,
             ahead: VecDeque::new(),
             from: row(kind, from),
             end: end.map_or_else(|| vec![kind + 1], |end| row(kind, end)),
             is_read,
             batch: expected.clamp(1, Rows::BATCH_MAX),
         };
-        Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, !with_deleted) }
+        Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, at.is_none()) }
     }
 
-    /// Over the keys of a range that is not a single key, and over its deleted keys.
-    pub(crate) fn of(span: &Span, expected: usize) -> Self {
+    /// Over the keys of a range that is not a single key, for a reader at an earlier revision.
+    pub(crate) fn of(span: &Span, at: u64, expected: usize) -> Self {
         let end = if let Span::Between(_, end) = span { Some(&end[..]) } else { None };
-        Self::new(span.first(), end, true, expected)
+        Self::new(span.first(), end, Some(at), expected)
     }
 
     /// The next key, and what its last change has left.
@@ -63,6 +64,7 @@ impl KeyCursor {
 /// The rows of one kind that are not passed yet. They are read some at a time, since a state has no iterators.
 struct Rows {
     kind: u8,
+    at: Option<u64>,
     ahead: VecDeque<(Bytes, Value)>,
     /// The least row that is not read yet.
     from: Vec<u8>,
@@ -78,16 +80,21 @@ impl Rows {
 
     /// The next key.
     fn peek(&mut self, state: &(impl StateRef + ?Sized)) -> Option<&[u8]> {
-        // An ordered map may panic on a range that ends before it begins.
-        if self.ahead.is_empty() && !self.is_read && self.from < self.end {
+        if self.ahead.is_empty() && !self.is_read {
             let mut bytes = 0;
             self.is_read = true;
-            state.range_values(Bound::Included(&self.from), Bound::Excluded(&self.end), &mut |row, value| {
+            let mut add = |row: &Bytes, value: Value| {
                 bytes += row.len() + value.len();
                 self.ahead.push_back((row.clone(), value));
                 self.is_read = self.ahead.len() < self.batch && bytes < Self::BATCH_BYTES_MAX;
                 self.is_read
-            });
+            };
+            let (visible, rows) = (Visible::at(state, self.at), &self.from[..]..&self.end[..]);
+            if self.kind == RECORD {
+                visible.each_record(rows, &mut add)
+            } else {
+                visible.each_row(rows, &mut add)
+            }
             self.from = [&self.ahead.back()?.0[..], &[0]].concat();
             self.batch = (2 * self.batch).min(Self::BATCH_MAX);
         }

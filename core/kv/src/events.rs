@@ -4,10 +4,11 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::{Metered, StateRef, Work};
+use quorate_core::{Metered, StateRef, Value, Work};
 
 use crate::api::{Event, EventType, KeyValue};
 use crate::history::{self, Before, Change, TOMBSTONE, change_row, place_of};
+use crate::range_tombstone::pending_deletes;
 use crate::record::{Place, Record, Tombstone};
 use crate::rows::{RECORD, revision};
 use crate::{Refusal, Span, beginning};
@@ -22,18 +23,21 @@ pub struct Events {
 }
 
 /// The events from a revision on. They end with a whole revision, soon after they have more than `bytes_max` bytes. Every event has what the
-/// key was before, unless its history is gone.
+/// key was before, unless its history is gone. They also end before a [pending delete](crate::PendingDelete): ask again after the next change of
+/// the state.
 ///
 /// # Errors
 /// [`Refusal::Compacted`]: the history does not go back to that revision.
 pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> Result<Events, Refusal> {
-    let (mut found, mut bytes) = (Events { events: Vec::new(), upto: revision(state) }, 0);
+    let complete = pending_deletes(state, from).first().map_or(revision(state), |pending| pending.revision - 1);
+    let (mut found, mut bytes, mut last) = (Events { events: Vec::new(), upto: complete }, 0, 0);
     each_change(state, Place { revision: from, sub: 0 }, &mut |at, _, _| {
-        if bytes > bytes_max && at.sub == 0 {
-            found.upto = at.revision - 1;
+        let begins_revision = std::mem::replace(&mut last, at.revision) < at.revision;
+        if at.revision > complete || (bytes > bytes_max && begins_revision) {
+            found.upto = complete.min(at.revision - 1);
             return false;
         }
-        found.events.extend(event_at(state, at, None, true).inspect(|event| bytes += event.encoded_len()));
+        found.events.extend(event_at(state, at).inspect(|event| bytes += event.encoded_len()));
         true
     })?;
     Ok(found)
@@ -52,10 +56,10 @@ pub fn events_in(
 ) -> Result<Events, Refusal> {
     let metered = Metered::new(state, Work { bytes: bytes_max as u64, ..Work::UNLIMITED });
     let changes = changes_of(&metered, span, from);
-    if from < compacted(state) || metered.is_exhausted() {
+    if from < compacted(state) || metered.is_exhausted() || !pending_deletes(state, from).is_empty() {
         return events(state, from, bytes_max);
     }
-    let events = changes.into_iter().filter_map(|at| event_at(state, at, None, true)).collect();
+    let events = changes.into_iter().filter_map(|at| event_at(state, at)).collect();
     Ok(Events { events, upto: revision(state).max(from.saturating_sub(1)) })
 }
 
@@ -68,7 +72,8 @@ pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
 /// keep its history has none. Only a store that was empty then has lost nothing: to find that out may take a pass over all keys.
 pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
     let begins = compacted(state);
-    if state.get_value(&change_row(Place { revision: begins, sub: 0 })).is_some() {
+    let is_pending = || pending_deletes(state, begins).first().is_some_and(|pending| pending.revision == begins);
+    if Change::first_of(state, begins).is_some() || is_pending() {
         return begins;
     }
     let mut was_empty = begins <= 1;
@@ -79,7 +84,8 @@ pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
     if was_empty { begins } else { begins + 1 }
 }
 
-/// Calls `each` for the changes from a place on, with the key and the kind of each, until it returns `false`.
+/// Calls `each` for the changes from a place on, with the key and the kind of each, until it returns `false`. Those of a
+/// [pending delete](crate::PendingDelete) may be missing.
 ///
 /// # Errors
 /// [`Refusal::Compacted`]: the history does not go back to that place.
@@ -99,7 +105,7 @@ pub fn each_change(
 }
 
 /// The changes of some keys from a revision on, in their order. It goes back from what each key is now, so the changes of other keys cost
-/// nothing. The store must be readable at that revision.
+/// nothing. The store must be readable at that revision. Those of a [pending delete](crate::PendingDelete) may be missing.
 pub fn changes_of(state: &(impl StateRef + ?Sized), span: &Span, from: u64) -> Vec<Place> {
     let mut changes = Vec::new();
     each_key(state, span, &mut |mut known| {
@@ -118,22 +124,58 @@ pub fn changes_of(state: &(impl StateRef + ?Sized), span: &Span, from: u64) -> V
     changes
 }
 
-/// The event of a change; `None` if the history does not have it. `later` may name the next change of the same key, which makes it cheaper.
-pub fn event_at(state: &(impl StateRef + ?Sized), at: Place, later: Option<Place>, prev_kv: bool) -> Option<Event> {
-    let Change { key, deletes, before } = Change::decode(state.get_value(&change_row(at))?)?;
-    // A copy, so that the previous value is kept only for those who want it.
-    let key = Bytes::copy_from_slice(&key);
-    let prev_kv = match before {
-        Before::Record(record) if prev_kv => Some(record.shown(key.clone())),
-        _ => None,
-    };
-    if deletes {
-        let kv = KeyValue { key, mod_revision: at.revision.cast_signed(), ..KeyValue::default() };
-        return Some(Event { r#type: EventType::Delete.into(), kv: Some(kv), prev_kv });
+/// An event whose values are not read yet.
+#[derive(Debug)]
+pub struct UnreadEvent {
+    key: Bytes,
+    revision: u64,
+    /// `None` if it deleted the key.
+    record: Option<Record>,
+    previous: Option<Record>,
+}
+
+impl UnreadEvent {
+    /// The event of a change; `None` if the history does not have it. `later` may name the next change of the same key, which makes it cheaper.
+    pub fn at(state: &(impl StateRef + ?Sized), at: Place, later: Option<Place>, prev_kv: bool) -> Option<Self> {
+        let Change { key, deletes, before } = Change::decode(state.get_value(&change_row(at))?)?;
+        // A copy, so that the previous value is kept only for those who want it.
+        let key = Bytes::copy_from_slice(&key);
+        let previous = match before {
+            Before::Record(record) if prev_kv => Some(record),
+            _ => None,
+        };
+        let known = || later.map_or_else(|| history::latest(state, &key), |later| history::replaced_at(state, later));
+        let record = if deletes { None } else { Some(history::back_to(state, at.revision, known())?) };
+        Some(Self { key, revision: at.revision, record, previous })
     }
-    let known = later.map_or_else(|| history::latest(state, &key), |later| history::replaced_at(state, later));
-    let kv = history::back_to(state, at.revision, known)?.shown(key);
-    Some(Event { r#type: EventType::Put.into(), kv: Some(kv), prev_kv })
+
+    /// The length of the keys and values of the event.
+    pub fn bytes(&self) -> usize {
+        let previous = self.previous.as_ref().map_or(0, |record| self.key.len() + record.value.len());
+        previous + self.key.len() + self.record.as_ref().map_or(0, |record| record.value.len())
+    }
+
+    /// Reads the values of several events, which is faster than one after the other.
+    pub fn read_all(events: Vec<Self>) -> impl Iterator<Item = Event> {
+        // New values are mostly in memory, and would hide that old ones are not.
+        Value::prefetch(events.iter().filter_map(|event| event.previous.as_ref()).map(|record| &record.value));
+        Value::prefetch(events.iter().filter_map(|event| event.record.as_ref()).map(|record| &record.value));
+        events.into_iter().map(Self::read)
+    }
+
+    fn read(self) -> Event {
+        let Self { key, revision, record, previous } = self;
+        let prev_kv = previous.map(|record| record.shown(key.clone()));
+        let (kind, kv) = match record {
+            Some(record) => (EventType::Put, record.shown(key)),
+            None => (EventType::Delete, KeyValue { key, mod_revision: revision.cast_signed(), ..KeyValue::default() }),
+        };
+        Event { r#type: kind.into(), kv: Some(kv), prev_kv }
+    }
+}
+
+fn event_at(state: &(impl StateRef + ?Sized), at: Place) -> Option<Event> {
+    UnreadEvent::at(state, at, None, true).map(UnreadEvent::read)
 }
 
 /// Calls `each` with what the last change has left of every key that has a record or a tombstone, until it returns `false`.

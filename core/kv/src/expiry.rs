@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-use quorate_core::{Context, StateMut, StateRef};
+use quorate_core::{Context, StateMut, StateRef, Work};
 
 use crate::change::Changing;
-use crate::lease::{
-    DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, attached, deadline_of, deadline_row, id_row, lease, write,
-};
-use crate::rows::{Counter, nanos};
+use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_of, deadline_row, id_row, lease, write};
+use crate::rows::{Counter, after_prefix, attached_row, nanos};
 use crate::{BOUNDED, Refusal};
 
 /// The row with the time of the last deadline that was looked at, in ns.
@@ -54,26 +52,25 @@ pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<
     Some(ttl_s)
 }
 
-/// Ends a lease, and deletes its keys in one revision.
-pub(crate) fn revoke(state: &mut dyn StateMut, id: i64) -> Result<(), Refusal> {
+/// Ends a lease, and deletes its keys in one revision. `step` is the [size of a step](crate::sweep::step_size).
+pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> Result<(), Refusal> {
     lease(state, id).ok_or(Refusal::LeaseNotFound)?;
     // The deadline row of a lease from an earlier version stays until its time.
     if let Some(deadline) = deadline_of(state, id) {
         state.delete(&deadline_row(deadline, id));
     }
-    end(state, id);
+    end(state, id, step);
     Ok(())
 }
 
-fn end(state: &mut dyn StateMut, id: i64) -> usize {
-    let keys = attached(state, id);
-    let current = Counter::read(state).unwrap_or_default();
-    let mut changing = Changing::new(state, current);
-    for key in &keys {
-        changing.delete(key);
-    }
+/// Returns the number of its keys, or of the rows that it has visited if those are more.
+fn end(state: &mut dyn StateMut, id: i64, step: Work) -> usize {
+    let (current, first) = (Counter::read(state).unwrap_or_default(), attached_row(id, &[]));
+    let mut changing = Changing::within(state, current, step);
+    let keys = changing.delete_rows(&first[..]..&after_prefix(&first));
+    let visited = step.rows - changing.rows_left();
     state.delete(&id_row(LEASE, id));
-    keys.len()
+    keys.max(visited) as usize
 }
 
 /// When a lease has to be looked at.
@@ -107,7 +104,7 @@ fn put_time(state: &mut dyn StateMut, row: &'static [u8], time: Duration) {
 }
 
 /// Ends leases that nobody has renewed in time, in the order in which they expire.
-pub(crate) fn expire(state: &mut dyn StateMut, context: &Context) {
+pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
     let (now, next) = (context.time, time_in(state, NEXT));
     if next.is_some_and(|next| next > now) {
         return;
@@ -137,7 +134,7 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context) {
                     due.insert(next);
                 }
             }
-            Some(_) => done += end(state, id),
+            Some(_) => done += end(state, id, step),
         }
     }
     if let Some(last) = last {

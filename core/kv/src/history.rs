@@ -7,16 +7,20 @@
 //!
 //! The current record of a key has the place of the change that wrote it. The row of that change has the record before it, and so on. So an old
 //! value is found by going back from the current one; the [trail](crate::record::Trail) of a key that is changed often shortens the way.
-//! This order costs no random write: the new rows are always the last ones, and compaction removes the first ones. No row of the store comes after
+//! This order costs no random write: new rows are the last ones, but for those of a [sweep](crate::sweep), and compaction removes the first ones. No row of the store comes after
 //! them, because a B-tree fills its pages only if it grows at its very end; elsewhere they would stay half empty.
+
+use std::ops::Bound::Included;
 
 use bytes::{BufMut, Bytes};
 
-use quorate_core::{StateRef, Value};
+use quorate_core::{StateMut, StateRef, Value};
 
 use crate::guard::weight;
+use crate::lease;
 use crate::record::{Place, Record, Tombstone};
-use crate::rows::{RECORD, row};
+use crate::rows::{Counter, RECORD, row};
+use crate::visible::Visible;
 
 pub(crate) const CHANGE: u8 = 0xff;
 pub(crate) const TOMBSTONE: u8 = b'd';
@@ -47,8 +51,27 @@ impl Change {
         if let Before::Record(record) = &self.before { weight(&self.key, &record.value) } else { 0 }
     }
 
+    /// Adds it to the history, and writes the counter. The order of all writes is part of the replicas' digest.
+    pub(crate) fn write(&self, state: &mut dyn StateMut, counter: &mut Counter, at: Place) {
+        let (row, change) = (change_row(at), self.encode());
+        counter.written += (row.len() + change.len()) as u64;
+        counter.revision = counter.revision.max(at.revision);
+        counter.write(state);
+        state.put_value(row.to_vec().into(), change);
+    }
+
+    /// The first one that the history has of a revision.
+    pub(crate) fn first_of(state: &(impl StateRef + ?Sized), revision: u64) -> Option<Self> {
+        let ([first, last], mut found) = ([0, u32::MAX].map(|sub| change_row(Place { revision, sub })), None);
+        state.range_values(Included(&first), Included(&last), &mut |_, row| {
+            found = Self::decode(row);
+            false
+        });
+        found
+    }
+
     /// The row shares the value that was replaced.
-    pub(crate) fn encode(&self) -> Value {
+    fn encode(&self) -> Value {
         let (kind, before_len) = match &self.before {
             Before::Nothing => (0, 0),
             Before::Deleted(tombstone) => (1, tombstone.encoded_len()),
@@ -98,8 +121,27 @@ pub(crate) fn place_of(row: &[u8]) -> Option<Place> {
     })
 }
 
+/// Replaces a record by a tombstone, and adds that change to the history.
+pub(crate) fn write_delete(state: &mut dyn StateMut, counter: &mut Counter, at: Place, key: &Bytes, old: Record) {
+    state.delete(&row(RECORD, key));
+    state.put(row(TOMBSTONE, key).into(), Tombstone { at, trail: old.trail.next(old.at) }.encode());
+    lease::moves(state, key, old.lease, 0);
+    Change { key: key.clone(), deletes: true, before: Before::Record(old) }.write(state, counter, at);
+}
+
 /// The record of a key, now.
 pub(crate) fn current(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
+    stored_record(state, key).filter(|record| Visible::now(state).shows(key, record))
+}
+
+/// The record that a key had at a revision at which the store can be read.
+pub(crate) fn record_at(state: &(impl StateRef + ?Sized), key: &[u8], revision: u64) -> Option<Record> {
+    let record = back_to(state, revision, latest(state, key));
+    record.filter(|record| Visible::at(state, Some(revision)).shows(key, record))
+}
+
+/// The record of a key, also if a range tombstone covers it.
+pub(crate) fn stored_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
     Record::decode(state.get_value(&row(RECORD, key))?)
 }
 
@@ -108,10 +150,10 @@ pub(crate) fn tombstone(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<
     Tombstone::decode(state.get_value(&row(TOMBSTONE, key))?)
 }
 
-/// What the last change of a key has left.
+/// What the last change of a key in the history has left.
 pub(crate) fn latest(state: &(impl StateRef + ?Sized), key: &[u8]) -> Before {
     let deleted = || tombstone(state, key).map_or(Before::Nothing, Before::Deleted);
-    current(state, key).map_or_else(deleted, Before::Record)
+    stored_record(state, key).map_or_else(deleted, Before::Record)
 }
 
 /// What a change replaced. Every change after a revision that can be read has its row.

@@ -65,7 +65,7 @@ impl Import {
     /// The rows of the store itself. Its history begins at the revision.
     pub fn store(&self) -> BTreeMap<Bytes, Bytes> {
         let mut rows = BTreeMap::new();
-        Counter { revision: self.revision.unsigned_abs(), written: 0, added: None }.write(&mut rows);
+        Counter { revision: self.revision.unsigned_abs(), ..Counter::default() }.write(&mut rows);
         beginning::begin(&mut rows).enter(&mut rows, self.cluster, false);
         rows
     }
@@ -131,7 +131,8 @@ mod tests {
         state.extend(import.key(&kv(5, 90, 16)).expect("a key"));
         state.extend(Import::lease(-7, 10).expect("a lease"));
         for (now_ms, is_there, revision) in [(9_999, true, 90), (10_000, false, 91)] {
-            expiry::expire(&mut state, &Context::new(LogId::default()).at(Duration::from_millis(now_ms)));
+            let context = Context::new(LogId::default()).at(Duration::from_millis(now_ms));
+            expiry::expire(&mut state, &context, quorate_core::Work::UNLIMITED);
             assert_eq!((crate::get(&state, b"a").is_some(), crate::revision(&state)), (is_there, revision));
         }
     }

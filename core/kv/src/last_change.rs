@@ -2,8 +2,8 @@
 
 use quorate_core::StateRef;
 
-use crate::history::{Before, Change, change_row, current, tombstone};
-use crate::record::Place;
+use crate::history::{Before, Change, latest};
+use crate::visible::Visible;
 
 /// The latest change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,13 +17,19 @@ pub struct LastChange {
 
 /// `None` if the key is not there, and the history does not have its deletion.
 pub fn last_change(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<LastChange> {
-    let put = current(state, key).map(|record| LastChange { revision: record.at.revision, deletes: false });
-    put.or_else(|| tombstone(state, key).map(|tombstone| LastChange { revision: tombstone.at.revision, deletes: true }))
+    let (revision, deletes) = match latest(state, key) {
+        Before::Record(record) => {
+            Visible::now(state).deleted_at(key, &record).map_or((record.at.revision, false), |deleted| (deleted, true))
+        }
+        Before::Deleted(tombstone) => (tombstone.at.revision, true),
+        Before::Nothing => return None,
+    };
+    Some(LastChange { revision, deletes })
 }
 
 /// The lease whose end may be what made a revision: that of the key which it deleted first. `None` if the history does not have the revision.
 pub fn lease_deleted_at(state: &(impl StateRef + ?Sized), revision: u64) -> Option<i64> {
-    match Change::decode(state.get_value(&change_row(Place { revision, sub: 0 }))?)? {
+    match Change::first_of(state, revision)? {
         Change { deletes: true, before: Before::Record(record), .. } if record.lease != 0 => Some(record.lease),
         _ => None,
     }

@@ -5,13 +5,13 @@ use quorate_core::Layout;
 
 use crate::history::{Before, CHANGE, Change};
 use crate::record::Record;
-use crate::rows::RECORD;
+use crate::rows::{ATTACHED, RECORD};
 
 /// Rows without a client's value, such as those of users and roles, are read whole and often. They stay in the index up to this length.
 const OTHER_BYTES_MAX: usize = 8 << 10;
 
 pub(crate) fn layout() -> Layout {
-    Layout::default().with_heads(head_len).counting(&[&[RECORD]])
+    Layout::default().with_heads(head_len).counting(&[&[ATTACHED], &[RECORD]])
 }
 
 fn head_len(key: &[u8], row: &Bytes) -> usize {

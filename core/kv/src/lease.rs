@@ -19,11 +19,10 @@ use bytes::{Buf, Bytes};
 
 use quorate_core::{StateMut, StateRef};
 
-use crate::read::after_prefix;
-use crate::rows::nanos;
+use crate::rows::{attached_row, nanos};
+use crate::visible::Visible;
 
 pub(crate) const LEASE: u8 = b'l';
-const ATTACHED: u8 = b'a';
 pub(crate) const DEADLINE: u8 = b't';
 
 /// The longest time to live, in seconds, as etcd has it.
@@ -91,9 +90,7 @@ pub fn attached(state: &(impl StateRef + ?Sized), id: i64) -> Vec<Bytes> {
 
 /// Calls `each` for the keys that are attached to a lease, from a key on, until it returns `false`.
 pub fn each_attached(state: &(impl StateRef + ?Sized), id: i64, from: &[u8], each: &mut dyn FnMut(Bytes) -> bool) {
-    let prefix = id_row(ATTACHED, id);
-    let (first, end) = ([&prefix[..], from].concat(), after_prefix(&prefix));
-    state.range(Bound::Included(&first), Bound::Excluded(&end), &mut |row, _| each(row.slice(prefix.len()..)));
+    Visible::now(state).each_attached(id, from, each);
 }
 
 pub(crate) fn write(state: &mut dyn StateMut, id: i64, lease: Lease, deadline: Option<Duration>) {
@@ -108,9 +105,9 @@ pub(crate) fn moves(state: &mut dyn StateMut, key: &[u8], from: i64, to: i64) {
         return;
     }
     if from != 0 {
-        state.delete(&[&id_row(ATTACHED, from)[..], key].concat());
+        state.delete(&attached_row(from, key));
     }
     if to != 0 {
-        state.put([&id_row(ATTACHED, to)[..], key].concat().into(), Bytes::new());
+        state.put(attached_row(to, key).into(), Bytes::new());
     }
 }

@@ -80,6 +80,7 @@ mod past;
 mod put;
 mod range;
 mod range_stream;
+mod range_tombstone;
 mod read;
 mod record;
 mod refusal;
@@ -90,9 +91,11 @@ mod shares;
 mod span;
 mod span_set;
 mod survey;
+mod sweep;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod visible;
 mod way;
 
 use std::time::Duration;
@@ -108,7 +111,7 @@ pub use condition::Condition;
 pub use contents::Contents;
 pub use count::Remaining;
 pub use document::{DEPTH_MAX, Document, NotJson};
-pub use events::{Events, changes_of, compacted, each_change, event_at, events, events_in, first_event_revision};
+pub use events::{Events, UnreadEvent, changes_of, compacted, each_change, events, events_in, first_event_revision};
 pub use guard::Settings;
 pub use import::{Import, NotImported};
 pub use last_change::{LastChange, last_change, lease_deleted_at};
@@ -118,11 +121,12 @@ pub use once::{Kept, Once, Reply};
 pub use past::{Stored, Versions, stored, value_len, versions};
 pub use put::Put;
 pub use range::{Reserve, range, range_page, range_within};
-pub use range_stream::RangeStream;
+pub use range_stream::{MeasuredRange, RangeStream};
+pub use range_tombstone::{PendingDelete, pending_deletes};
 pub use read::{KeyValue, Page, Scan, get, list};
 pub use record::Place;
 pub use refusal::Refusal;
-pub use retention::Retention;
+pub use retention::{Retention, compacted_for_size};
 pub use roll::{Alarm, Roll, Seat};
 pub use rows::{is_row_of_key, revision};
 pub use shares::{Share, Shares, shares};
@@ -170,8 +174,9 @@ pub struct Kv;
 const HISTORY: u32 = 1;
 /// From this version on it can have [`Settings`], a [`Roll`] and the receipts of [`Once`], and it takes revisions below 2 as etcd does.
 const GUARDED: u32 = 2;
-/// The first version of the machine in which the work of `apply` is bounded: transactions have a [budget](Settings::work_max), compaction
-/// resumes within a revision, revoked leases leave no rows, each user has a share of the receipts, and renewing a lease needs a permission.
+/// The first version of the machine in which the work of `apply` is bounded: transactions have a [budget](Settings::work_max), large
+/// deletes are [swept](PendingDelete) in steps, compaction resumes within a revision, revoked leases leave no rows, each user has a share of the
+/// receipts, and renewing a lease needs a permission.
 pub const BOUNDED: u32 = 4;
 
 impl StateMachine for Kv {
@@ -193,15 +198,19 @@ impl StateMachine for Kv {
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
         let beginning = Beginning::read(state).filter(|_| context.version >= HISTORY)?;
         // Old rows go as soon as the cluster calls, whatever the time is.
-        let history = if beginning.is_behind() { context.time } else { beginning.due.expires };
+        let is_sweeping = || Counter::read(state).is_some_and(|current| current.is_sweeping);
+        let history = if beginning.is_behind() || is_sweeping() { context.time } else { beginning.due.expires };
         Some(expiry::next_deadline(state).map_or(history, |lease| lease.min(history)))
     }
 
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
-        let current = Counter::read(state).filter(|_| context.version >= HISTORY);
-        if current.is_some_and(|current| limit_history(state, context, current, Step::Tick).is_some()) {
-            expiry::expire(state, context);
+        let Some(current) = Counter::read(state).filter(|_| context.version >= HISTORY) else { return };
+        let Some(beginning) = limit_history(state, context, current, Step::Tick) else { return };
+        let step = sweep::step_size(context.version, beginning.guard);
+        if current.is_sweeping {
+            sweep::step(state, step);
         }
+        expiry::expire(state, context, step);
     }
 }
 
@@ -225,6 +234,7 @@ fn write(context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes 
         // To continue from a guess would give out revisions twice.
         return Response::invalid(0, "the stored revision is damaged").encode();
     };
+    let current = if current.is_sweeping { sweep::before_write(state, context.version, current) } else { current };
     let knows_history = context.version >= HISTORY;
     let beginning = knows_history.then(|| limit_history(state, context, current, Step::Write)).flatten();
     if knows_history && Action::begins(command) {
@@ -234,7 +244,8 @@ fn write(context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes 
             }
             Ok(action) => {
                 let answer = action.apply(context, current, beginning, state);
-                if context.version >= BOUNDED && beginning.is_some_and(|beginning| beginning.is_behind()) {
+                let is_behind = current.is_sweeping || beginning.is_some_and(|beginning| beginning.is_behind());
+                if context.version >= BOUNDED && is_behind {
                     compaction::keep_pace(state, current);
                 }
                 answer.encode()

@@ -9,8 +9,7 @@ use crate::api::KeyValue;
 use crate::cursor::KeyCursor;
 use crate::history::back_to;
 use crate::range::check_past;
-use crate::read::after_prefix;
-use crate::rows::{RECORD, row};
+use crate::rows::{RECORD, after_prefix, row};
 
 /// Which keys a page has.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +51,7 @@ impl Listing {
     /// The store cannot be read at that revision.
     pub fn page(&self, state: &(impl StateRef + ?Sized)) -> Result<Listed, Refusal> {
         let past = check_past(state, self.revision)?;
-        let mut keys = self.cursor(past.is_some());
+        let mut keys = self.cursor(past);
         let (mut page, mut bytes, mut last) = (Listed::default(), 0, None);
         while let Some((key, now)) = keys.next(state) {
             let Some(record) = back_to(state, past.unwrap_or(u64::MAX), now) else { continue };
@@ -73,13 +72,13 @@ impl Listing {
         Ok(page)
     }
 
-    fn cursor(&self, with_deleted: bool) -> KeyCursor {
+    fn cursor(&self, at: Option<u64>) -> KeyCursor {
         let end = after_prefix(&row(RECORD, &self.prefix));
         let group = self.after.as_ref().and_then(|after| self.group_of(after));
         let after = self.after.as_ref().filter(|_| group.is_none()).map(|after| [&after[..], &[0]].concat());
         let from = after.as_deref().unwrap_or_default().max(&self.prefix[..]);
         let expected = if self.delimiter.is_empty() { self.items_max.saturating_add(1) } else { 1 };
-        let mut keys = KeyCursor::new(from, end.strip_prefix(&[RECORD]), with_deleted, expected);
+        let mut keys = KeyCursor::new(from, end.strip_prefix(&[RECORD]), at, expected);
         group.iter().for_each(|group| keys.skip(group));
         keys
     }

@@ -8,6 +8,8 @@ use crate::api::KeyValue;
 use crate::beginning::compacted;
 use crate::history::{self, Before};
 use crate::range::check_past;
+use crate::record::{Place, Tombstone, Trail};
+use crate::visible::Visible;
 use crate::{Refusal, rows};
 
 /// A key with its value, to the byte.
@@ -26,7 +28,7 @@ pub struct Stored {
 pub fn stored(state: &(impl StateRef + ?Sized), key: &Bytes, revision: Option<u64>) -> Result<Option<Stored>, Refusal> {
     let record = match check_past(state, revision)? {
         None => history::current(state, key),
-        Some(revision) => history::back_to(state, revision, history::latest(state, key)),
+        Some(revision) => history::record_at(state, key, revision),
     };
     Ok(record.map(|record| Stored { is_document: record.is_json, kv: record.shown(key.clone()) }))
 }
@@ -59,6 +61,13 @@ pub fn versions(
     let begins = compacted(state, rows::revision(state));
     let upto = check_past(state, upto)?.unwrap_or(u64::MAX);
     let mut known = history::last_change(state, upto, history::latest(state, key));
+    let mut unswept = None;
+    if let Before::Record(record) = &known
+        && let Some(revision) = Visible::at(state, Some(upto)).deleted_at(key, record)
+    {
+        let tombstone = Tombstone { at: Place { revision, sub: 0 }, trail: Trail::FIRST };
+        unswept = Some(std::mem::replace(&mut known, Before::Deleted(tombstone)));
+    }
     let (mut found, mut bytes) = (Versions::default(), 0);
     loop {
         let (at, kv) = match known {
@@ -74,6 +83,9 @@ pub fn versions(
         }
         bytes += key.len() + kv.value.len();
         found.changes.push(kv);
-        known = if at.revision > begins { history::replaced_at(state, at) } else { Before::Nothing };
+        known = match at.revision > begins {
+            true => unswept.take().unwrap_or_else(|| history::replaced_at(state, at)),
+            false => Before::Nothing,
+        };
     }
 }

@@ -4,15 +4,16 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use quorate_core::StateRef;
+use quorate_core::{StateRef, Value};
 
 use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
 use crate::beginning::compacted;
-use crate::count::{Remaining, count};
+use crate::count::{Remaining, count_for};
 use crate::cursor::KeyCursor;
-use crate::history::{back_to, latest};
+use crate::history::{back_to, record_at};
 use crate::record::Record;
 use crate::rows::{self, RECORD};
+use crate::visible::Visible;
 use crate::{Refusal, Span};
 
 /// What a key in a response takes in memory beside its bytes and those of its value.
@@ -65,10 +66,7 @@ pub(crate) fn find(
     bytes_max: usize,
     reserve: Reserve<'_>,
 ) -> Result<(RangeResponse, bool), Refusal> {
-    request.check()?;
-    let current = rows::revision(state);
-    check_revision(state, current, request.revision)?;
-    let at = u64::try_from(request.revision).ok().filter(|revision| *revision > 0 && *revision < current);
+    let (current, at) = revisions_of(state, request)?;
     let mut found = Found::new(request, bytes_max, reserve);
     let span = request.span();
     match (span.one(), at) {
@@ -76,19 +74,29 @@ pub(crate) fn find(
         (Some(key), None) => {
             crate::history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now))
         }
-        (Some(key), Some(at)) => {
-            back_to(state, at, latest(state, key)).into_iter().for_each(|then| found.add(key.clone(), then))
-        }
+        (Some(key), Some(at)) => record_at(state, key, at).into_iter().for_each(|then| found.add(key.clone(), then)),
         (None, _) if request.count_only => found.cut = Some(Cut::Uncounted),
-        (None, None) => find_now(state, &span, &mut found),
-        (None, Some(at)) => find_at(state, &span, at, &mut found),
+        (None, at) => each_at(state, &span, at, found.limit, &mut |key, record| {
+            found.add(key, record);
+            found.goes_on()
+        }),
     }
     if found.cut == Some(Cut::Uncounted) {
-        let known = earlier.filter(|earlier| earlier.serves(request)).map(|earlier| earlier.count(state, request, at));
-        found.count = known.unwrap_or_else(|| count(state, &span, at)).cast_signed();
+        found.count = count_for(state, request, at, earlier).cast_signed();
     }
     let is_full = found.cut == Some(Cut::Full);
     Ok((found.response(current)?, is_full))
+}
+
+/// Checks a request. Returns the store's revision, and that of the request if it is an earlier one.
+pub(crate) fn revisions_of(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+) -> Result<(u64, Option<u64>), Refusal> {
+    request.check()?;
+    let current = rows::revision(state);
+    check_revision(state, current, request.revision)?;
+    Ok((current, u64::try_from(request.revision).ok().filter(|revision| *revision > 0 && *revision < current)))
 }
 
 /// The memory that the keys of a response take.
@@ -116,62 +124,40 @@ pub(crate) fn check_past(state: &(impl StateRef + ?Sized), revision: Option<u64>
     }
 }
 
-/// Calls `each` for the keys that are there now, in their order, until it returns `false`.
-pub(crate) fn each_now(state: &(impl StateRef + ?Sized), span: &Span, each: &mut dyn FnMut(Bytes, Record) -> bool) {
-    match span.one() {
-        Some(key) => drop(crate::history::current(state, key).map(|record| each(key.clone(), record))),
-        None => span.scan(state, RECORD, &mut |row, value| {
-            Record::decode(value).is_none_or(|record| each(row.slice(1..), record))
-        }),
-    }
-}
-
 /// About how many bytes have to be held to answer a request, as far as they are not more than so many. A single key counts as none.
 pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest, bytes_max: usize) -> usize {
     let span = request.span();
-    let keys_max = if sort_of(request).is_none() { limit_of(request) } else { usize::MAX };
+    let keys_max = if request.sort().is_none() { limit_of(request) } else { usize::MAX };
     if span.one().is_some() || request.count_only {
         return 0;
     }
-    let (mut keys, mut bytes) = (0, 0);
-    span.scan(state, RECORD, &mut |row, value| {
+    let (rows, mut keys, mut bytes) = (span.rows(RECORD), 0, 0);
+    Visible::now(state).each_record(&rows.start[..]..&rows.end, &mut |row, value| {
         (keys, bytes) = (keys + 1, bytes + row.len() + value.len());
         keys < keys_max && bytes <= bytes_max
     });
     bytes
 }
 
-/// Finds the keys that are there now, in their order.
-fn find_now(state: &(impl StateRef + ?Sized), span: &Span, found: &mut Found<'_>) {
-    each_now(state, span, &mut |key, record| {
-        found.add(key, record);
-        found.goes_on()
-    });
-}
-
-/// Finds the keys that were there at a revision, in their order.
-fn find_at(state: &(impl StateRef + ?Sized), span: &Span, revision: u64, found: &mut Found<'_>) {
-    let mut keys = KeyCursor::of(span, found.limit.saturating_add(1).min(KEYS_AT_FIRST));
-    while found.goes_on()
-        && let Some((key, now)) = keys.next(state)
-    {
-        if let Some(record) = back_to(state, revision, now) {
-            found.add(key, record);
+/// Calls `each` for the keys of a range that is not a single key, now or at an earlier revision, until it returns `false`. At most about `limit` keys will be taken.
+pub(crate) fn each_at(
+    state: &(impl StateRef + ?Sized),
+    span: &Span,
+    at: Option<u64>,
+    limit: usize,
+    each: &mut dyn FnMut(Bytes, Record) -> bool,
+) {
+    let Some(at) = at else { return Visible::now(state).each_key(span, each) };
+    let mut keys = KeyCursor::of(span, at, limit.saturating_add(1).min(KEYS_AT_FIRST));
+    while let Some((key, now)) = keys.next(state) {
+        if back_to(state, at, now).is_some_and(|record| !each(key, record)) {
+            return;
         }
     }
 }
 
-fn limit_of(request: &RangeRequest) -> usize {
+pub(crate) fn limit_of(request: &RangeRequest) -> usize {
     usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
-}
-
-/// By what the keys are sorted, if not in the order in which they are found.
-fn sort_of(request: &RangeRequest) -> Option<(SortTarget, SortOrder)> {
-    match (request.sort_target(), request.sort_order()) {
-        (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => None,
-        (target, SortOrder::None) => Some((target, SortOrder::Ascend)),
-        sort => Some(sort),
-    }
 }
 
 /// Why the rest of a range is not visited.
@@ -201,7 +187,7 @@ struct Found<'a> {
 
 impl<'a> Found<'a> {
     fn new(request: &'a RangeRequest, bytes_max: usize, reserve: Reserve<'a>) -> Self {
-        let (limit, sort, records) = (limit_of(request), sort_of(request), Vec::new());
+        let (limit, sort, records) = (limit_of(request), request.sort(), Vec::new());
         Self {
             request,
             limit,
@@ -277,6 +263,7 @@ impl<'a> Found<'a> {
         }
         self.keep_first();
         let keys_only = self.request.keys_only;
+        Value::prefetch(self.records.iter().map(|(_, record)| &record.value));
         let shown = |(key, record): (_, Record)| if keys_only { record.without_value() } else { record }.shown(key);
         let kvs = self.records.into_iter().map(shown).collect();
         Ok(RangeResponse { header: ResponseHeader::at(revision), kvs, more: self.more, count: self.count })

@@ -1,9 +1,11 @@
 //! A range in chunks, all at one revision: etcd's `RangeStream`. Each chunk may be read from a later state, so no state is held between them.
 
+use prost::{Message as _, length_delimiter_len};
 use quorate_core::StateRef;
 
 use crate::api::{RangeRequest, RangeResponse, ResponseHeader};
-use crate::range::find;
+use crate::count::{Remaining, count_for};
+use crate::range::{each_at, find, limit_of, revisions_of};
 use crate::{Refusal, Reserve};
 
 /// What is left of a range that is read in chunks.
@@ -16,7 +18,53 @@ pub struct RangeStream {
     began_at: Option<i64>,
 }
 
+/// A response whose length is known, and whose values are not read yet. gRPC sends the length of a message before it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct MeasuredRange {
+    /// The response without its keys.
+    pub head: RangeResponse,
+    /// What the keys add to its protobuf encoding.
+    pub kvs_bytes: u64,
+    /// Reads exactly those keys.
+    pub keys: RangeStream,
+    /// What is left for the next page.
+    pub remaining: Option<Remaining>,
+}
+
 impl RangeStream {
+    /// Measures the response to a request for more than one key that is [in key order](RangeRequest::is_in_key_order). It reads no values.
+    ///
+    /// # Errors
+    /// As [`range`](crate::range).
+    pub fn measure(
+        state: &(impl StateRef + ?Sized),
+        request: &RangeRequest,
+        earlier: Option<&Remaining>,
+    ) -> Result<MeasuredRange, Refusal> {
+        let ((current, at), limit) = (revisions_of(state, request)?, limit_of(request));
+        let field_len = |len: usize| 1 + length_delimiter_len(len) + len;
+        let (mut keys, mut kvs_bytes, mut last, mut more) = (0, 0, request.key.clone(), false);
+        each_at(state, &request.span(), at, limit, &mut |key, record| {
+            more = keys == limit;
+            if !more {
+                let value =
+                    if request.keys_only || record.value.is_empty() { 0 } else { field_len(record.value.len()) };
+                let kv = record.without_value().shown(key);
+                (keys, kvs_bytes, last) = (keys + 1, kvs_bytes + field_len(kv.encoded_len() + value) as u64, kv.key);
+            }
+            !more
+        });
+        let count = if more { count_for(state, request, at, earlier) } else { keys as u64 };
+        let left = count.saturating_sub(keys as u64);
+        let remaining = Remaining::new(request, current.cast_signed(), &last, left).filter(|_| more);
+        let (range_end, revision) = ([&last[..], &[0]].concat().into(), at.unwrap_or(current).cast_signed());
+        let rest = RangeRequest { range_end, revision, limit: 0, ..request.clone() };
+        let head =
+            RangeResponse { header: ResponseHeader::at(current), kvs: Vec::new(), more, count: count.cast_signed() };
+        Ok(MeasuredRange { head, kvs_bytes, keys: Self { rest, sent: 0, began_at: None }, remaining })
+    }
+
     /// `None` if the request sorts or filters.
     pub fn new(request: RangeRequest) -> Option<Self> {
         request.is_in_key_order().then_some(Self { rest: request, sent: 0, began_at: None })

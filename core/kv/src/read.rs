@@ -1,16 +1,15 @@
 //! Reading the key-value machine's state.
 
-use std::ops::Bound;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use quorate_core::StateRef;
 
-use crate::Document;
 use crate::record::Record;
-use crate::rows::{RECORD, row};
+use crate::rows::{RECORD, after_prefix, row};
+use crate::visible::Visible;
+use crate::{Document, history};
 
 /// A key with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,41 +50,27 @@ pub struct Page {
 
 /// The value at `key`, if there is one.
 pub fn get(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<KeyValue> {
-    let record = state.get_value(&row(RECORD, key))?;
-    decode(Bytes::copy_from_slice(key), record)
+    history::current(state, key).map(|record| shown(Bytes::copy_from_slice(key), &record))
 }
 
 /// The keys that `scan` asks for.
 pub fn list(state: &(impl StateRef + ?Sized), scan: Scan<'_>) -> Page {
     let first = row(RECORD, scan.prefix);
     let end = after_prefix(&first);
-    let after = scan.after.map(|after| row(RECORD, after));
-    let from = match &after {
-        // An ordered map may panic on a range that ends before it begins.
-        Some(after) if *after >= end => return Page::default(),
-        Some(after) if *after >= first => Bound::Excluded(after.as_slice()),
-        _ => Bound::Included(first.as_slice()),
-    };
+    let after = scan.after.map(|after| [&[RECORD], after, &[0]].concat());
+    let from = after.unwrap_or_default().max(first);
     let mut page = Page::default();
     let mut bytes = 0;
-    state.range_values(from, Bound::Excluded(&end), &mut |key, record| {
+    Visible::now(state).each_record(&from[..]..&end, &mut |key, record| {
         if page.items.len() >= scan.items_max || bytes > scan.bytes_max {
             page.more = true;
             return false;
         }
         bytes += key.len() + record.len();
-        page.items.extend(decode(key.slice(1..), record));
+        page.items.extend(Record::decode(record).map(|record| shown(key.slice(1..), &record)));
         true
     });
     page
-}
-
-/// The least byte string that is greater than everything that begins with `prefix`, a state key.
-pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
-    let len = prefix.iter().rposition(|byte| *byte != 0xff).expect("the first byte of a key's row is not 0xff");
-    let mut end = prefix[..=len].to_vec();
-    end[len] += 1;
-    end
 }
 
 /// A value that was written as any bytes, and is no JSON document, becomes one: `{"base64": "…"}`.
@@ -95,9 +80,7 @@ fn document(record: &Record) -> Bytes {
     if is_document { value } else { format!(r#"{{"base64":"{}"}}"#, STANDARD.encode(&value)).into() }
 }
 
-/// `None` for a record that this program does not know: it never wrote such a one.
-fn decode(key: Bytes, record: quorate_core::Value) -> Option<KeyValue> {
-    let record = Record::decode(record)?;
+fn shown(key: Bytes, record: &Record) -> KeyValue {
     let (create_revision, mod_revision, version) = (record.create_revision, record.at.revision, record.version);
-    Some(KeyValue { key, value: document(&record), create_revision, mod_revision, version })
+    KeyValue { key, value: document(record), create_revision, mod_revision, version }
 }

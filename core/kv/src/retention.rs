@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! 'm' "retention"   seconds u64 | bytes u64; 0 is without a limit. Missing: the default
+//! 'm' "volume"      the size of a node's volume when the history began, u64. The default follows from it
+//! 'm' "outgrown"    the last revision to which the limit of bytes has compacted the history, u64
 //! 's' time          a mark: the store's counter at this time of the cluster, in ns, big-endian
 //! ```
 //!
@@ -15,11 +17,18 @@ use bytes::{Buf, Bytes};
 
 use quorate_core::{Context, StateMut, StateRef};
 
-use crate::beginning::Beginning;
+use crate::BOUNDED;
+use crate::beginning::{Beginning, Due};
 use crate::compaction::{self, Step};
 use crate::rows::{Counter, nanos};
 
 const RETENTION: &[u8] = b"mretention";
+const VOLUME: &[u8] = b"mvolume";
+const OUTGROWN: &[u8] = b"moutgrown";
+/// By default the history takes one part in so many of a volume, but no less than [`BYTES_MIN`]; and of a quota, if that part is above 1 GiB.
+const PART_OF_VOLUME: u64 = 8;
+const PART_OF_QUOTA: u64 = 4;
+const BYTES_MIN: u64 = 64 << 20;
 const MARK: u8 = b's';
 /// Into so many parts each limit is divided.
 const PARTS: u32 = 32;
@@ -34,7 +43,7 @@ pub struct Retention {
 }
 
 impl Default for Retention {
-    /// An hour, and 1 GiB: a client that compacts by itself, as Kubernetes does every five minutes, never finds it done.
+    /// An hour, and 1 GiB. A store that knows [its volume](crate::Action::NoteVolume) derives the bytes from that.
     fn default() -> Self {
         Self { seconds: 3_600, bytes: 1 << 30 }
     }
@@ -49,7 +58,21 @@ impl Retention {
         let limits = |mut bytes: Bytes| {
             Some(Self { seconds: bytes.try_get_u64_le().ok()?, bytes: bytes.try_get_u64_le().ok()? })
         };
-        state.get(RETENTION).and_then(limits).unwrap_or_default()
+        state.get(RETENTION).and_then(limits).or_else(|| Self::derived(state)).unwrap_or_default()
+    }
+
+    /// Whether somebody has set it. Otherwise the store has its default.
+    pub fn is_set(state: &(impl StateRef + ?Sized)) -> bool {
+        state.get(RETENTION).is_some()
+    }
+
+    fn derived(state: &(impl StateRef + ?Sized)) -> Option<Self> {
+        let (volume, default) = (state.get(VOLUME)?.try_get_u64_le().ok()?, Self::default());
+        let of_quota = match Beginning::read(state)?.guard.settings.unwrap_or_default().quota_bytes {
+            0 => u64::MAX,
+            quota => (quota / PART_OF_QUOTA).max(default.bytes),
+        };
+        Some(Self { bytes: (volume / PART_OF_VOLUME).max(BYTES_MIN).min(of_quota), ..default })
     }
 
     pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
@@ -66,6 +89,24 @@ impl Retention {
     }
 }
 
+/// Notes the size of the volume, unless the store has a revision in its history: then it keeps the limits that it has had.
+pub(crate) fn note_volume(state: &mut dyn StateMut, current: Counter, beginning: Beginning, bytes: u64) {
+    if current.written == 0 && state.get(VOLUME).is_none() {
+        state.put(Bytes::from_static(VOLUME), Bytes::copy_from_slice(&bytes.to_le_bytes()));
+        Beginning { due: Due::NOW, ..beginning }.write(state);
+    }
+}
+
+/// Whether the limits depend on the quota.
+pub(crate) fn follows_quota(state: &dyn StateMut) -> bool {
+    state.get(VOLUME).is_some()
+}
+
+/// The last revision to which the history was compacted because it had more [bytes](Retention::bytes) than it may, from machine version 4 on.
+pub fn compacted_for_size(state: &(impl StateRef + ?Sized)) -> Option<u64> {
+    state.get(OUTGROWN)?.try_get_u64_le().ok()
+}
+
 /// The latest time that can be stored: 584 years.
 const NEVER: Duration = Duration::from_nanos(u64::MAX);
 
@@ -76,11 +117,14 @@ pub(crate) fn limit_history(
     current: Counter,
     step: Step,
 ) -> Option<Beginning> {
-    let now = context.time;
     let mut beginning = Beginning::read(state)?;
+    // A mark would not count the rest of the sweep, and the history would soon be compacted past a delete that no watcher has got.
+    if current.is_sweeping {
+        return Some(beginning);
+    }
     let before = beginning;
-    if beginning.due.is_now(now, current.written) {
-        mark(state, now, current, &mut beginning);
+    if beginning.due.is_now(context.time, current.written) {
+        mark(state, context, current, &mut beginning);
     }
     if beginning.is_behind() {
         compaction::step(state, context.version, &mut beginning, step);
@@ -92,10 +136,11 @@ pub(crate) fn limit_history(
 }
 
 /// Makes a mark if it is time, and compacts to those that are over a limit.
-fn mark(state: &mut dyn StateMut, now: Duration, current: Counter, beginning: &mut Beginning) {
-    let limits = Retention::read(state);
+fn mark(state: &mut dyn StateMut, context: &Context, current: Counter, beginning: &mut Beginning) {
+    let (now, limits) = (context.time, Retention::read(state));
     if now >= beginning.due.mark || current.written >= beginning.due.written {
-        put_mark(state, now, current);
+        let time = if context.version < BOUNDED { now } else { unused_time(state, now) };
+        put_mark(state, time, current);
         beginning.due.mark = now.saturating_add(limits.time() / PARTS).min(NEVER);
         beginning.due.written = current.written.saturating_add((limits.bytes() / u64::from(PARTS)).max(1));
     }
@@ -107,6 +152,9 @@ fn mark(state: &mut dyn StateMut, now: Duration, current: Counter, beginning: &m
             break;
         }
         state.delete(&mark_row(time));
+        if context.version >= BOUNDED && expires > now && then.revision > beginning.compacted {
+            state.put(Bytes::from_static(OUTGROWN), Bytes::copy_from_slice(&then.revision.to_le_bytes()));
+        }
         beginning.compacted = beginning.compacted.max(then.revision);
     }
 }
@@ -115,6 +163,20 @@ fn mark_row(time: Duration) -> [u8; 9] {
     let mut row = [MARK; 9];
     row[1..].copy_from_slice(&nanos(time).to_be_bytes());
     row
+}
+
+/// A time for a new mark, after those of all others. The cluster's time can stand still while writes are applied.
+fn unused_time(state: &dyn StateMut, now: Duration) -> Duration {
+    let mut time = now;
+    state.range_back(Bound::Included(&mark_row(now)), Bound::Excluded(&[MARK + 1]), &mut |row, _| {
+        time = time_of(row).map_or(now, |last| last + Duration::from_nanos(1));
+        false
+    });
+    time
+}
+
+fn time_of(row: &[u8]) -> Option<Duration> {
+    row.get(1..)?.try_get_u64().ok().map(Duration::from_nanos)
 }
 
 fn put_mark(state: &mut dyn StateMut, now: Duration, at: Counter) {
@@ -126,8 +188,7 @@ fn put_mark(state: &mut dyn StateMut, now: Duration, at: Counter) {
 fn first_mark(state: &dyn StateMut) -> Option<(Duration, Counter)> {
     let mut first = None;
     state.range(Bound::Included(&[MARK]), Bound::Excluded(&[MARK + 1]), &mut |row, value| {
-        let time = row.get(1..).and_then(|time| Some(u64::from_be_bytes(time.try_into().ok()?)));
-        first = time.map(Duration::from_nanos).zip(Counter::decode(value.clone()));
+        first = time_of(row).zip(Counter::decode(value.clone()));
         false
     });
     first

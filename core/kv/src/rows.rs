@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 
 use quorate_core::{StateMut, StateRef};
 
 /// The first byte of a key's record.
 pub(crate) const RECORD: u8 = b'k';
+/// The first byte of a row that attaches a key to a lease.
+pub(crate) const ATTACHED: u8 = b'a';
+/// That byte and the lease's id come before the key.
+const ATTACHED_PREFIX_BYTES: usize = 9;
 pub(crate) const REVISION: &[u8] = b"mrevision";
 
 /// The key of a row in the state.
@@ -16,6 +20,31 @@ pub(crate) fn row(kind: u8, key: &[u8]) -> Vec<u8> {
     row.push(kind);
     row.extend_from_slice(key);
     row
+}
+
+pub(crate) fn attached_row(lease: i64, key: &[u8]) -> Vec<u8> {
+    [&[ATTACHED][..], &lease.to_be_bytes(), key].concat()
+}
+
+/// The lease of a row that attaches a key.
+pub(crate) fn lease_of(row: &[u8]) -> Option<i64> {
+    row.strip_prefix(&[ATTACHED])?.try_get_i64().ok()
+}
+
+/// The key in the row of a record or an attachment.
+pub(crate) fn key_of(row: &Bytes) -> Option<Bytes> {
+    match *row.first()? {
+        RECORD => Some(row.slice(1..)),
+        _ => lease_of(row).map(|_| row.slice(ATTACHED_PREFIX_BYTES..)),
+    }
+}
+
+/// The least byte string that is greater than everything that begins with `prefix`, a state key.
+pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
+    let len = prefix.iter().rposition(|byte| *byte != 0xff).expect("the first byte of a key's row is not 0xff");
+    let mut end = prefix[..=len].to_vec();
+    end[len] += 1;
+    end
 }
 
 /// Whether this row of the state is that of a key which is there, and not one of the history, of a lease, or of the store itself.
@@ -31,7 +60,7 @@ pub(crate) fn nanos(time: Duration) -> u64 {
 /// How often the store was changed, and how much of that its history has noted.
 ///
 /// ```text
-/// 'm' "revision"   revision u64 | written u64, if it is not 0 or more follows | added u64, if it is counted
+/// 'm' "revision"   revision u64 | written u64, if it is not 0 or more follows | added u64, if it is counted | 1 u8, while it is sweeping
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counter {
@@ -40,6 +69,8 @@ pub(crate) struct Counter {
     pub(crate) written: u64,
     /// The weight of all values that were ever put, if the store counts that: see `guard.rs`.
     pub(crate) added: Option<u64>,
+    /// Whether there are range tombstones.
+    pub(crate) is_sweeping: bool,
 }
 
 impl Counter {
@@ -53,16 +84,18 @@ impl Counter {
         let revision = stored.try_get_u64_le().ok()?;
         let written = if stored.is_empty() { 0 } else { stored.try_get_u64_le().ok()? };
         let added = stored.try_get_u64_le().ok();
-        stored.is_empty().then_some(Self { revision, written, added })
+        let is_sweeping = stored[..] == [1];
+        (stored.is_empty() || is_sweeping).then_some(Self { revision, written, added, is_sweeping })
     }
 
     pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
-        let (revision, written) = (self.revision.to_le_bytes(), self.written.to_le_bytes());
-        let bytes = match self.added {
-            Some(added) => [revision, written, added.to_le_bytes()].concat(),
-            None if self.written == 0 => revision.to_vec(),
-            None => [revision, written].concat(),
-        };
+        let mut bytes = Vec::with_capacity(25);
+        bytes.put_u64_le(self.revision);
+        if self.written != 0 || self.added.is_some() || self.is_sweeping {
+            bytes.put_u64_le(self.written);
+        }
+        self.added.into_iter().for_each(|added| bytes.put_u64_le(added));
+        bytes.extend(self.is_sweeping.then_some(1));
         state.put(Bytes::from_static(REVISION), bytes.into());
     }
 }

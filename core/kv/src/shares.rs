@@ -11,7 +11,8 @@ use crate::beginning::keeps_history;
 use crate::guard::weight;
 use crate::history::{Before, CHANGE, Change, place_of};
 use crate::record::Record;
-use crate::rows::{RECORD, row};
+use crate::rows::{RECORD, after_prefix, row};
+use crate::visible::Visible;
 
 /// What some keys have. Bytes are counted as for the quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,15 +43,14 @@ pub struct Shares {
 pub fn shares(state: &(impl StateRef + ?Sized), prefix: &[u8], earlier: u64, prefixes_max: usize) -> Shares {
     let mut tally = Tally { prefix, prefixes_max, shares: BTreeMap::new(), others: None };
     let (first, is_exact) = (row(RECORD, prefix), keeps_history(state));
-    state.range_values(Included(&first), Unbounded, &mut |row, value| {
-        let is_below = row.starts_with(&first);
-        if is_below && let Some(record) = Record::decode(value) {
+    Visible::now(state).each_record(&first[..]..&after_prefix(&first), &mut |row, value| {
+        if let Some(record) = Record::decode(value) {
             let (key, bytes) = (&row[1..], weight(&row[1..], &record.value));
             let is_new = earlier < if is_exact { record.at.revision } else { record.create_revision };
             let growth_bytes = if is_new { bytes.cast_signed() } else { 0 };
             tally.add_in_order(key, Share { keys: 1, bytes, history_bytes: 0, growth_bytes });
         }
-        is_below
+        true
     });
     state.range_values(Included(&[CHANGE]), Unbounded, &mut |row, value| {
         if let Some((at, Change { key, before: Before::Record(old), .. })) = place_of(row).zip(Change::decode(value))

@@ -1,10 +1,12 @@
 //! Which keys a request is about.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 
 use quorate_core::{StateRef, Value};
+
+use crate::KEY_BYTES_MAX;
 
 /// A range of keys, as etcd writes it: a first key, and an end that is not part of it.
 ///
@@ -42,6 +44,12 @@ impl Span {
         }
     }
 
+    /// Whether a key can be in both.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let first = self.first().max(other.first());
+        self.contains(first) && other.contains(first)
+    }
+
     /// The least key that can be in it.
     pub(crate) fn first(&self) -> &Bytes {
         match self {
@@ -59,19 +67,20 @@ impl Span {
 
     /// Calls `each` for the rows of a kind that have these keys, until it returns `false`.
     pub(crate) fn scan(&self, state: &(impl StateRef + ?Sized), kind: u8, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        if let Some((from, to)) = self.rows(kind) {
-            state.range_values(Bound::Included(&from), to.as_ref().map(Vec::as_slice), each);
+        // An ordered map may panic on a range that ends before it begins.
+        if let Some(rows) = Some(self.rows(kind)).filter(|rows| !rows.is_empty()) {
+            state.range_values(Bound::Included(&rows.start), Bound::Excluded(&rows.end), each);
         }
     }
 
-    /// The rows of a kind that have these keys; `None` if there can be none. An ordered map may panic on a range that ends before it begins.
-    pub(crate) fn rows(&self, kind: u8) -> Option<(Vec<u8>, Bound<Vec<u8>>)> {
-        let row = |key: &[u8]| [&[kind], key].concat();
-        match self {
-            Self::Key(key) => Some((row(key), Bound::Included(row(key)))),
-            Self::From(first) => Some((row(first), Bound::Excluded(vec![kind + 1]))),
-            Self::Between(first, end) if first < end => Some((row(first), Bound::Excluded(row(end)))),
-            Self::Between(..) => None,
+    /// The rows of a kind that have these keys. It may end before it begins.
+    pub(crate) fn rows(&self, kind: u8) -> Range<Vec<u8>> {
+        // Further bytes change no comparison with a stored key.
+        let row = |key: &[u8]| [&[kind], &key[..key.len().min(KEY_BYTES_MAX + 1)]].concat();
+        row(self.first())..match self {
+            Self::Key(key) => [&row(key)[..], &[0]].concat(),
+            Self::From(_) => vec![kind + 1],
+            Self::Between(_, end) => row(end),
         }
     }
 }
@@ -97,7 +106,7 @@ mod tests {
             let is_in = |key: &&[u8]| span.contains(key);
             assert!(inside.iter().all(is_in) && !outside.iter().any(is_in), "{span:?}");
         }
-        assert_eq!(span(b"c", b"b").rows(b'k'), None);
-        assert_eq!(span(b"a", b"\0").rows(b'k'), Some((b"ka".to_vec(), Bound::Excluded(b"l".to_vec()))));
+        assert!(span(b"c", b"b").rows(b'k').is_empty());
+        assert_eq!(span(b"a", b"\0").rows(b'k'), b"ka".to_vec()..b"l".to_vec());
     }
 }

@@ -11,9 +11,10 @@ use crate::beginning::{Beginning, compacted};
 use crate::compaction::excuse;
 use crate::guard::{Settings, weight};
 use crate::history::{Before, Change, change_row, place_of};
-use crate::range::{check_revision, each_now};
+use crate::range::check_revision;
 use crate::record::{Place, Record};
-use crate::rows::{self, Counter};
+use crate::rows::{self, Counter, RECORD};
+use crate::visible::Visible;
 use crate::{BOUNDED, Refusal, Span};
 
 /// So much of a store `apply` counts by itself.
@@ -115,9 +116,14 @@ fn weight_of_all(state: &(impl StateRef + ?Sized)) -> u64 {
 
 /// Calls `each` for the current values, and for those that were replaced or deleted from a revision on, with the revision that did it.
 fn each_value(state: &(impl StateRef + ?Sized), from: u64, each: &mut dyn FnMut(Bytes, Record, Option<u64>)) {
-    let all = Bytes::from_static(b"\0");
-    each_now(state, &Span::new(&all, &all), &mut |key, record| {
-        each(key, record, None);
+    let visible = Visible::now(state);
+    Span::From(Bytes::new()).scan(state, RECORD, &mut |row, record| {
+        if let Some(record) = Record::decode(record) {
+            let deleted = visible.deleted_at(&row[1..], &record);
+            if deleted.is_none_or(|deleted| deleted >= from) {
+                each(row.slice(1..), record, deleted);
+            }
+        }
         true
     });
     let first = change_row(Place { revision: from, sub: 0 });

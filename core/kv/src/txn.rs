@@ -13,11 +13,12 @@ use crate::beginning::{Beginning, last_compaction};
 use crate::budget::{self, READ_ONLY_TIMES};
 use crate::change::{Changing, New};
 use crate::guard::Guard;
-use crate::range::{bytes_for, check_revision, each_now, memory_of, range, range_within};
-use crate::rows::{Counter, revision};
+use crate::range::{bytes_for, check_revision, memory_of, range, range_within};
+use crate::rows::{Counter, RECORD, revision};
 use crate::span_set::SpanSet;
+use crate::visible::Visible;
 use crate::way::{Step, Way, way};
-use crate::{BOUNDED, Done, GUARDED, Refusal, Reserve, Span, history, lease};
+use crate::{BOUNDED, Done, GUARDED, Refusal, Reserve, Span, history, lease, sweep};
 
 /// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -51,11 +52,11 @@ pub(crate) fn apply(
     txn.check_within(guard.txn_ops_max())?;
     guard.admits(current, txn.may_put())?;
     let way = match work_max {
-        Some(work_max) => budget::way_within(state, txn, work_max)?.0,
-        None => way(&Metered::new(state, Work::UNLIMITED), txn),
+        Some(work_max) => budget::way_within(state, current, txn, work_max)?.0,
+        None => way(state, &Metered::new(state, Work::UNLIMITED), current, txn),
     };
     check(state, version, current.revision, &way, &mut 0)?;
-    let mut changing = Changing::new(state, current);
+    let mut changing = Changing::within(state, current, sweep::step_size(version, guard));
     let mut room = Room(Some(ANSWER_BYTES_MAX));
     let done = carry_out(&mut changing, &way, &mut room, &mut SpanSet::default())?;
     Ok(match room.0 {
@@ -117,7 +118,8 @@ fn read(
     let work_max = Work { rows: rows.saturating_mul(READ_ONLY_TIMES), bytes: bytes.saturating_mul(READ_ONLY_TIMES) };
     let (work_max, held_max) = if txn.is_small() { (Work::UNLIMITED, u64::MAX) } else { (work_max, bytes) };
     let metered = Metered::new(state, work_max);
-    let response = read_ranges(&metered, &way(&metered, txn), bytes_max, held_max, reserve);
+    let way = way(state, &metered, Counter::read(state).unwrap_or_default(), txn);
+    let response = read_ranges(&metered, &way, bytes_max, held_max, reserve);
     if metered.is_exhausted() { Err(Refusal::TooMuchWork) } else { response }
 }
 
@@ -234,28 +236,29 @@ fn carry_out_one(
             Response::Put(PutResponse { header: ResponseHeader::at(changing.revision()), prev_kv })
         }
         Request::DeleteRange(delete) => {
-            let mut keys = Vec::new();
             // No key is put into a range that the transaction deletes, so no part of it needs a second scan.
             let spans = match delete.span() {
                 Span::Between(first, end) if first >= end => Vec::new(),
                 one @ Span::Key(_) => vec![one],
                 span => emptied.insert(&span),
             };
+            let (mut deleted, mut prev_kvs) = (0, Vec::new());
             for span in &spans {
-                each_now(changing.state(), span, &mut |key, _| {
-                    keys.push(key);
-                    true
-                });
+                if delete.prev_kv && room.0.is_some() {
+                    Visible::now(changing.state()).each_key(span, &mut |key, old| {
+                        prev_kvs.extend(room.fit(old.shown(key)));
+                        room.0.is_some()
+                    });
+                }
+                let rows = span.rows(RECORD);
+                deleted += match span.one() {
+                    Some(key) => u64::from(changing.delete(key).is_some()),
+                    None => changing.delete_rows(&rows.start[..]..&rows.end),
+                };
             }
-            let mut prev_kvs = Vec::new();
-            for key in &keys {
-                let old = changing.delete(key).filter(|_| delete.prev_kv);
-                prev_kvs.extend(old.and_then(|old| room.fit(old.shown(key.clone()))));
-            }
-            let deleted = i64::try_from(keys.len()).unwrap_or(i64::MAX);
             Response::DeleteRange(DeleteRangeResponse {
                 header: ResponseHeader::at(changing.revision()),
-                deleted,
+                deleted: deleted.cast_signed(),
                 prev_kvs,
             })
         }

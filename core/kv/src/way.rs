@@ -4,8 +4,9 @@ use quorate_core::{Metered, StateRef, Work};
 
 use crate::Span;
 use crate::api::{Compare, CompareResult, CompareTarget, Operand, Request, RequestOp, TxnRequest};
-use crate::range::each_now;
 use crate::record::Record;
+use crate::rows::Counter;
+use crate::visible::Visible;
 
 /// What it counts to begin a scan.
 pub(crate) const SCAN: Work = Work::rows(32);
@@ -22,26 +23,34 @@ pub(crate) enum Step<'a> {
 }
 
 /// Compares the conditions. The result is of no use if they exhaust the meter.
-pub(crate) fn way<'a>(state: &Metered<'_, impl StateRef + ?Sized>, txn: &'a TxnRequest) -> Way<'a> {
-    let succeeded = txn.compare.iter().all(|compare| holds(state, compare));
+pub(crate) fn way<'a, S: StateRef + ?Sized>(
+    state: &S,
+    meter: &Metered<'_, S>,
+    current: Counter,
+    txn: &'a TxnRequest,
+) -> Way<'a> {
+    let succeeded = txn.compare.iter().all(|compare| holds(state, meter, current, compare));
     let ops = if succeeded { &txn.success } else { &txn.failure };
     let step = |op: &'a RequestOp| match op.request.as_ref()? {
-        Request::Txn(inner) => Some(Step::Inner(way(state, inner))),
+        Request::Txn(inner) => Some(Step::Inner(way(state, meter, current, inner))),
         request => Some(Step::Do(request)),
     };
     Way { succeeded, steps: ops.iter().filter_map(step).collect() }
 }
 
 /// Whether a condition holds for all keys of its range, or for the key that is not there.
-fn holds(state: &Metered<'_, impl StateRef + ?Sized>, compare: &Compare) -> bool {
+fn holds<S: StateRef + ?Sized>(state: &S, meter: &Metered<'_, S>, current: Counter, compare: &Compare) -> bool {
     if !compare.range_end.is_empty() {
-        state.charge(SCAN);
+        meter.charge(SCAN);
     }
     let (mut any, mut all) = (false, true);
-    each_now(state, &Span::new(&compare.key, &compare.range_end), &mut |_, record| {
-        (any, all) = (true, holds_for(compare, Some(&record)));
-        all
-    });
+    Visible::with(state, current).metered(meter).each_key(
+        &Span::new(&compare.key, &compare.range_end),
+        &mut |_, record| {
+            (any, all) = (true, holds_for(compare, Some(&record)));
+            all
+        },
+    );
     if any { all } else { holds_for(compare, None) }
 }
 

@@ -165,3 +165,17 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
         assert_eq!(usage(&new.state), usage(&old.state));
     }
 }
+
+#[test]
+fn a_timed_step_removes_fewer_rows_the_more_clients_write() {
+    let mut store = Store::new(BOUNDED);
+    (0..2).for_each(|_| store.write(puts(0..3_000, 0)));
+    store.act(Action::Compact { revision: 3 }).expect("a compaction");
+    let removed = [0, 36, 0].map(|writes| {
+        (0..writes).for_each(|_| store.write_nothing());
+        let before = store.state.rows.keys().filter(|row| row[0] == 0xff).count();
+        store.tick();
+        before - store.state.rows.keys().filter(|row| row[0] == 0xff).count()
+    });
+    assert_eq!(removed, [1_000, 100, 1_000]);
+}

@@ -47,13 +47,29 @@ fn the_rows_of_a_lease() {
 }
 
 #[test]
+fn a_range_tombstone_that_a_put_has_split() {
+    let mut store = Store::new(BOUNDED);
+    store.write(puts(0..8, 0));
+    store.limit_work(quorate_core::Work { rows: 64, bytes: 1 << 20 });
+    store.write([crate::store::delete("k", "l")]);
+    store.write(puts(4..5, 0));
+    let tombstone = [&words(&[5])[..], &[6, 0, 0, 0], b"kk0002kl"].concat();
+    assert_eq!(row(&store, b"y\0\0\0\0\0\0\0\x03\0\0\0\x02"), Some(tombstone));
+    let fragment = |sub, first: &[u8]| Some([&words(&[3])[..], &[2, 0, 0, 0, sub, 0, 0, 0], first].concat());
+    assert_eq!([row(&store, b"xkk0004"), row(&store, b"xkl")], [fragment(2, b"kk0002"), fragment(5, b"kk0004\0")]);
+    assert_eq!(row(&store, b"mrevision").map(|counter| (counter.len(), counter[24])), Some((25, 1)));
+}
+
+#[test]
 fn the_cursor_of_a_compaction() {
     let mut store = Store::new(BOUNDED);
     (0..2).for_each(|_| store.write(puts(0..6, 10)));
     store.act(Action::Compact { revision: 3 }).expect("a compaction");
-    let cursor = |revision, sub, excused| Some([words(&[revision]), vec![sub, 0, 0, 0], words(excused)].concat());
+    let cursor = |revision, sub, writes, excused| {
+        Some([words(&[revision]), vec![sub, 0, 0, 0, writes, 0, 0, 0], words(excused)].concat())
+    };
     // A value weighs 5 + 10 + 64 bytes.
-    for expected in [cursor(2, 4, &[]), cursor(3, 2, &[2 * 79]), cursor(3, 6, &[6 * 79]), None] {
+    for expected in [cursor(2, 4, 1, &[]), cursor(3, 2, 2, &[2 * 79]), cursor(3, 6, 3, &[6 * 79]), None] {
         store.write_nothing();
         assert_eq!(row(&store, b"mremoving"), expected);
     }

@@ -134,7 +134,8 @@ fn the_permission_check_visits_one_key_for_each_permitted_range() {
         for checked in [rights.write_lease(state, 7), rights.read_lease(state, 7), rights.txn(state, &many)] {
             assert_eq!(checked.is_ok(), foreign.is_none(), "{foreign:?}");
         }
-        assert!(state.take_visited() <= 3 * 3, "{foreign:?}");
+        // Each visit also reads the counter.
+        assert!(state.take_visited() <= 3 * 3 * 2, "{foreign:?}");
     }
 }
 

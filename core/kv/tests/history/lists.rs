@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use prost::Message as _;
 use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Tail, Value};
 use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse, Request, TxnRequest};
 use quorate_kv::{Action, BOUNDED, Kv, RangeStream, Remaining, range, range_page};
@@ -196,5 +197,13 @@ proptest! {
             (merged, stream) = (RangeResponse { kvs: [merged.kvs, chunk.kvs].concat(), ..chunk }, rest);
         }
         prop_assert_eq!(merged, range(state, &list).expect("the first page"));
+
+        for request in [list.clone(), RangeRequest { revision: 0, keys_only: limit % 2 == 0, ..list }] {
+            let (measured, whole) = (RangeStream::measure(state, &request, None).expect("a length"), range(state, &request).expect("a page"));
+            prop_assert_eq!(measured.head.encoded_len() + measured.kvs_bytes as usize, whole.encoded_len());
+            prop_assert_eq!(measured.remaining, Remaining::after(&request, &whole));
+            let (keys, _) = measured.keys.next(state, usize::MAX, &mut |_| true).expect("its keys");
+            prop_assert_eq!(RangeResponse { kvs: keys.kvs, ..measured.head }, whole);
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 mod budget;
 mod compaction;
+mod deletes;
 mod golden;
 mod guard;
 mod leases;

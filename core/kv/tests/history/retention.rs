@@ -116,3 +116,50 @@ fn an_hour_is_kept_unless_somebody_says_otherwise() {
     store.pass(Duration::from_secs(60));
     assert_eq!(compacted(&store.state), revision(&store.state));
 }
+
+mod of_version_4 {
+    use quorate_kv::{Action, BOUNDED, Retention, Settings, compacted, compacted_for_size};
+
+    use crate::store::{Counted, Store, put};
+
+    const GIB: u64 = 1 << 30;
+
+    #[test]
+    fn a_new_history_takes_a_part_of_the_volume_and_of_the_quota_until_it_gets_a_limit() {
+        let mut store = Store { state: Counted::default(), version: BOUNDED, now: Default::default() };
+        for (action, bytes) in [
+            (Action::NoteVolume { bytes: 80 * GIB }, 10 * GIB),
+            (Action::NoteVolume { bytes: 8 * GIB }, 10 * GIB),
+            (Action::Configure(Settings::new(16 * GIB, 128)), 4 * GIB),
+            (Action::Configure(Settings::new(GIB, 128)), GIB),
+            (Action::Configure(Settings::new(0, 128)), 10 * GIB),
+            (Action::Retain(Retention { seconds: 1, bytes: 5 }), 5),
+        ] {
+            store.act(action.clone()).expect("it is applied");
+            assert_eq!(Retention::read(&store.state.rows).bytes, bytes, "after {action:?}");
+        }
+    }
+
+    #[test]
+    fn an_existing_history_keeps_its_limit() {
+        let mut store = Store { state: Counted::default(), version: BOUNDED, now: Default::default() };
+        store.write([put("a", 1)]);
+        store.act(Action::NoteVolume { bytes: 80 * GIB }).expect("it is applied");
+        assert_eq!(Retention::read(&store.state.rows), Retention::default());
+    }
+
+    #[test]
+    fn the_limit_of_bytes_holds_while_time_stands_still_and_says_that_it_has_compacted() {
+        let mut store = Store::new(BOUNDED);
+        store.act(Action::Retain(Retention { seconds: 10, bytes: 10_000 })).expect("a retention");
+        store.write([put("a", 1_000)]);
+        store.pass(1);
+        store.write([put("a", 1_000)]);
+        store.pass(10);
+        assert_eq!((compacted(&store.state.rows), compacted_for_size(&store.state.rows)), (2, None));
+        (0..100).for_each(|_| store.write([put("a", 1_000)]));
+        let begins = compacted(&store.state.rows);
+        assert!((8..=11).contains(&(store.revision().unsigned_abs() - begins)), "it begins at {begins}");
+        assert_eq!(compacted_for_size(&store.state.rows), Some(begins));
+    }
+}

@@ -42,6 +42,12 @@ impl StateRef for Counted {
         self.visit(self.removed.range::<[u8], _>((from, end)).count());
     }
 
+    /// A node counts without visiting.
+    fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
+        self.visit(1);
+        self.rows.range::<[u8], _>((from, to)).count() as u64
+    }
+
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         let mut rows = self.rows.range::<[u8], _>((from, to)).rev().inspect(|_| self.visit(1));
         let start = rows.find(|(key, value)| !each(key, value)).map_or(from, |(key, _)| Bound::Included(key));
