@@ -14,7 +14,7 @@ use quorate::Bytes;
 use quorate_kv::json::{Objects, Value};
 use tonic::{Code, Status};
 
-use super::method::{Calls, Encoded, Format, Head, Messages, Method};
+use super::method::{Calls, Encoded, Format, Head, Messages, Method, Unary};
 
 pub(super) async fn serve(method: Arc<Method>, request: Request) -> Response {
     answer(&method, request).await.unwrap_or_else(|status| refusal(&status))
@@ -43,7 +43,10 @@ async fn answer(method: &Method, request: Request) -> Result<Response, Status> {
                 while requests.read().await? {}
                 Ok(first)
             };
-            Ok(call(head, Box::pin(request)).await?.respond(|text| json(StatusCode::OK, text.into())))
+            match call(head, Box::pin(request)).await? {
+                Unary::Whole(payload) => Ok(payload.respond(|text| json(StatusCode::OK, text.into()))),
+                Unary::InParts(_) => Err(Status::internal("a response in parts cannot be JSON")),
+            }
         }
         Calls::Streaming(call) => {
             let (give, given) = oneshot::channel::<Messages<Encoded>>();

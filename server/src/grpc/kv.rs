@@ -3,20 +3,34 @@
 use futures_util::{TryStreamExt, stream};
 use quorate::inside::Platform;
 use quorate_kv::api::RangeRequest;
+use tonic::Status;
 
 use super::messages::{CompactionRequest, HeaderOnly, RangeStreamResponse};
-use super::routes::Routes;
+use super::method::{Format, Unary};
+use super::routes::{Respond, Routes};
 use crate::memory::Reserved;
-use crate::service::{Check, Right};
+use crate::service::{Check, Ranged, Right};
+
+impl Respond for Ranged {
+    async fn respond<P: Platform>(self, format: Format) -> Result<Unary, Status> {
+        match self {
+            Self::Whole(response) => response.respond::<P>(format).await,
+            Self::InParts { head, chunks_bytes, chunks } => Unary::in_parts(&head, chunks_bytes, chunks),
+        }
+    }
+}
 
 pub(super) fn add<P: Platform>(routes: Routes<P>) -> Routes<P> {
     routes
         .service("etcdserverpb.KV")
-        .unary("Range", &["kv/range"], Right::Permission, |store, request: RangeRequest| async move {
+        .unary_by_format("Range", &["kv/range"], Right::Permission, |store, request: RangeRequest, format| async move {
             if !request.serializable {
                 store.check_not_learner().await?;
             }
-            store.range(request).await
+            match format {
+                Format::Protobuf => store.range_in_parts(request).await,
+                Format::Json | Format::JsonLine => store.range(request).await.map(Ranged::Whole),
+            }
         })
         .answers("RangeStream", &[], Right::Permission, |store, request: RangeRequest| {
             let chunks = async move {

@@ -3,7 +3,8 @@
 
 use axum::http::request::Parts;
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
 use prost::Message;
 use quorate::Bytes;
 use quorate::inside::Platform;
@@ -71,7 +72,7 @@ impl Format {
             Payload::encode::<P, _>(response, Message::encoded_len, move |response, out| self.append(response, out))
                 .await?;
         match self == Self::Protobuf && u32::try_from(payload.bytes.len()).is_err() {
-            true => Err(Status::resource_exhausted("the response has more than 4 GiB: read it in pages")),
+            true => Err(too_large()),
             false => Ok(payload),
         }
     }
@@ -89,6 +90,30 @@ impl Format {
         let mut text = String::from_utf8(out).unwrap_or_default() + before;
         response.write(&[], &mut text);
         (text + after).into_bytes()
+    }
+}
+
+fn too_large() -> Status {
+    Status::resource_exhausted("the response has more than 4 GiB: read it in pages")
+}
+
+/// The encoded response of a unary method.
+pub(super) enum Unary {
+    Whole(Payload),
+    /// Only as protobuf. If a part fails, the call ends with that status within its message.
+    InParts(Messages<Bytes>),
+}
+
+impl Unary {
+    /// One gRPC message of `head` and `parts`, which have so many bytes. Protobuf merges messages that follow each other.
+    pub(super) fn in_parts(
+        head: &impl Message,
+        parts_bytes: u64,
+        parts: BoxStream<'static, Result<Bytes, Error>>,
+    ) -> Result<Self, Status> {
+        let len = u32::try_from(head.encoded_len() as u64 + parts_bytes).map_err(|_| too_large())?;
+        let first = Bytes::from([&[0][..], &len.to_be_bytes(), &head.encode_to_vec()].concat());
+        Ok(Self::InParts(stream::iter([Ok(first)]).chain(parts.err_into()).boxed()))
     }
 }
 
@@ -140,7 +165,7 @@ type Call<Q, A> = Box<dyn Fn(Head, Q) -> BoxFuture<'static, Result<A, Status>> +
 
 /// A call is admitted before any of its requests is read.
 pub(super) enum Calls {
-    Unary(Call<Unread, Payload>),
+    Unary(Call<Unread, Unary>),
     Streaming(Call<Messages<Encoded>, Messages<Bytes>>),
 }
 

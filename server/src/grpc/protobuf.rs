@@ -16,7 +16,7 @@ use hyper::body::Frame;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
-use super::method::{Calls, Encoded, Format, Head, Messages, Method};
+use super::method::{Calls, Encoded, Format, Head, Messages, Method, Unary};
 
 /// Answers that are ready are sent together, up to about so many bytes.
 const TOGETHER_BYTES: usize = 32 << 10;
@@ -49,7 +49,10 @@ async fn call(method: &Method, request: Request) -> Result<Response, Status> {
                     _ => Err(Status::internal("grpc: this method takes exactly one request")),
                 }
             };
-            call(head, Box::pin(request)).await?.respond(|only| respond(Some(only), None))
+            match call(head, Box::pin(request)).await? {
+                Unary::Whole(payload) => payload.respond(|only| respond(Some(only), None)),
+                Unary::InParts(parts) => respond(None, Some(parts)),
+            }
         }
         Calls::Streaming(call) => respond(None, Some(call(head, requests.boxed()).await?)),
     })
@@ -95,6 +98,7 @@ impl HttpBody for Answers {
             match next {
                 // It keeps its reservation until it is sent.
                 Some(Ok(long)) if long.len() >= ALONE_BYTES => this.alone = Some(long),
+                Some(Ok(first)) if together.is_empty() && first.len() >= TOGETHER_BYTES => this.alone = Some(first),
                 Some(Ok(short)) => together.extend_from_slice(&short),
                 Some(Err(status)) => (this.others, this.end) = (None, Some(Err(status))),
                 None => this.others = None,

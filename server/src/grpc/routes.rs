@@ -14,7 +14,7 @@ use quorate::inside::Platform;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
-use super::method::{Calls, Encoded, Head, Messages, Metadata, Method, Unread};
+use super::method::{Calls, Encoded, Format, Head, Messages, Metadata, Method, Unary, Unread};
 use super::status::{no_leader, panicked};
 use super::{gateway, protobuf};
 use crate::memory::Reserved;
@@ -60,6 +60,17 @@ impl<T: Typed> Reply for Reserved<T> {
     }
 }
 
+/// What a unary method returns.
+pub(super) trait Respond: Send + 'static {
+    fn respond<P: Platform>(self, format: Format) -> impl Future<Output = Result<Unary, Status>> + Send;
+}
+
+impl<T: Reply> Respond for T {
+    async fn respond<P: Platform>(self, format: Format) -> Result<Unary, Status> {
+        format.encode::<P>(self.reserved()).await.map(Unary::Whole)
+    }
+}
+
 /// The routes so far. Each method has a `name` in the service that was begun last, `paths` below `/v3/`, and the `right` that it needs.
 pub(super) struct Routes<P: Platform> {
     store: Store<P>,
@@ -87,6 +98,20 @@ impl<P: Platform> Routes<P> {
     where
         F: Future<Output = Result<A, Error>> + Send + 'static,
     {
+        self.unary_by_format(name, paths, right, move |store, request, _| answer(store, request))
+    }
+
+    /// The same for a method that has to know how its response is encoded.
+    pub(super) fn unary_by_format<Q: Typed, A: Respond, F>(
+        self,
+        name: &str,
+        paths: &[&str],
+        right: Right,
+        answer: impl Fn(Store<P>, Q, Format) -> F + Copy + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<A, Error>> + Send + 'static,
+    {
         let (gate, is_txn) = (self.gate(name, right), name == "Txn");
         let call = move |head: Head, request: Unread| {
             let (gate, metadata, format) = (gate.clone(), head.metadata, head.format);
@@ -98,11 +123,11 @@ impl<P: Platform> Routes<P> {
                 // Other requests are small once they are decoded, and some wait for hours.
                 let (request, _memory) = (request?, memory.filter(|_| is_txn));
                 let entry = gate.is_audited().then(|| store.audit_begin(&gate.name, &json::text(&request)));
-                let answered = answer(store, request).await;
+                let answered = answer(store, request, format).await;
                 if let Some(entry) = entry {
                     entry.end(answered.as_ref().err().map(ToString::to_string));
                 }
-                format.encode::<P>(answered.map_err(|error| metadata.status(error))?.reserved()).await
+                answered.map_err(|error| metadata.status(error))?.respond::<P>(format).await
             };
             answered.boxed()
         };

@@ -27,12 +27,12 @@ fn revisions<P: Platform>(page: &mut Page<'_>, store: &Store<P>) -> fmt::Result 
     page.gauge(&names, "No older revision can be read.", compacted)
 }
 
-fn sizes(page: &mut Page<'_>, Sizes { file_bytes, used_bytes, quota_bytes }: Sizes) -> fmt::Result {
-    page.gauge(&["quorate_store_file_bytes"], "The state's file.", file_bytes)?;
-    // etcd's alerts compare the total size with the quota, and ask for a defragmentation if it is much more than is in use.
-    let names =
-        ["quorate_store_used_bytes", "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"];
-    page.gauge(&names, "What the state uses.", used_bytes)?;
+fn sizes(page: &mut Page<'_>, sizes: Sizes) -> fmt::Result {
+    let Sizes { file_bytes, total_bytes, in_use_bytes, used_bytes, quota_bytes } = sizes;
+    page.gauge(&["quorate_store_file_bytes"], "The state's files.", file_bytes)?;
+    page.gauge(&["quorate_store_used_bytes"], "What counts against the quota.", used_bytes)?;
+    page.gauge(&["etcd_mvcc_db_total_size_in_bytes"], "The space that the state has allocated.", total_bytes)?;
+    page.gauge(&["etcd_mvcc_db_total_size_in_use_in_bytes"], "The part of that which is in use.", in_use_bytes)?;
     let names = ["quorate_store_quota_bytes", "etcd_server_quota_backend_bytes"];
     let help = "What the state may use.";
     match quota_bytes {

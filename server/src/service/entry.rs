@@ -81,7 +81,7 @@ impl<P: Platform> Store<P> {
         if self.learn(&view)? {
             return Ok(());
         }
-        for action in self.lacks(&view)? {
+        for action in self.volume_to_note(&view).await?.into_iter().chain(self.lacks(&view)?) {
             // The client's own request is not applied, whatever becomes of this one.
             self.as_node().propose(&action, &Once::default(), 0).await.map_err(Error::of_preparation)?;
         }
@@ -89,6 +89,20 @@ impl<P: Platform> Store<P> {
             true => Ok(()),
             false => Err(Error::NotApplied(Reason::NotReady("this node is no member of the cluster".to_owned()))),
         }
+    }
+
+    /// A history that is about to begin gets a limit that fits the volume, unless flags give it one.
+    async fn volume_to_note(&self, view: &View) -> Result<Option<Action>, Error> {
+        let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.first.is_none();
+        if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
+            return Ok(None);
+        }
+        let store = self.clone();
+        let space = P::Runtime::spawn_blocking(move || store.host()?.space()).await.ok().flatten();
+        // Others may have filled most of a shared volume.
+        Ok(space.map(|space| Action::NoteVolume {
+            bytes: space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)),
+        }))
     }
 
     /// Takes this node's id and role from a state, if that is complete. Returns whether it is.
@@ -120,7 +134,8 @@ impl<P: Platform> Store<P> {
         let configure = Action::Configure(first.settings());
         let (settings, retention) = stored(view)?;
         if settings.is_none() && view.membership().machine_version() >= configure.version() {
-            actions.extend((retention == Retention::default()).then_some(Action::Retain(first.retention)));
+            let is_default = retention == Retention::default() || !view.query(|state| Retention::is_set(state))?;
+            actions.extend(is_default.then_some(Action::Retain(first.retention)));
             actions.push(configure);
         }
         Ok(actions)

@@ -5,12 +5,10 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_kv::Remaining;
-use quorate_kv::api::{RangeRequest, RangeResponse};
+use quorate_kv::api::RangeRequest;
 
 /// So many lists are remembered. The page of any other is counted anew.
 const LISTS_MAX: usize = 64;
-/// No stored key is longer, so only an unusual end of a range is.
-const RANGE_END_BYTES_MAX: usize = quorate_kv::KEY_BYTES_MAX;
 
 /// See the module.
 #[derive(Default)]
@@ -25,11 +23,9 @@ impl Lists {
         lists.remove(nearest)
     }
 
-    /// Remembers a page, unless it is the last one.
-    pub(super) fn note(&self, request: &RangeRequest, response: &RangeResponse) {
-        if let Some(remaining) =
-            Remaining::after(request, response).filter(|_| request.range_end.len() <= RANGE_END_BYTES_MAX)
-        {
+    /// Remembers what a page has left, unless it is the last one.
+    pub(super) fn note(&self, remaining: Option<Remaining>) {
+        if let Some(remaining) = remaining {
             let mut lists = self.lock();
             lists.truncate(LISTS_MAX - 1);
             lists.push_front(remaining);

@@ -15,6 +15,7 @@ mod entry;
 mod error;
 mod finishing;
 mod health;
+mod history;
 mod host;
 mod insight;
 mod keys;
@@ -26,7 +27,7 @@ mod once;
 mod options;
 mod questions;
 mod queue;
-mod range_stream;
+mod range;
 mod scans;
 mod sizes;
 mod turns;
@@ -36,22 +37,22 @@ mod watch;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Consistency, DefragmentError, Node, Reason, View, Work};
+use quorate::{Consistency, DefragmentError, Node, Reason, View};
 use quorate_core::StateRef;
 use quorate_kv::api::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp,
-    Response, ResponseHeader, TxnRequest, TxnResponse,
+    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, Request, RequestOp, Response, ResponseHeader,
+    TxnRequest, TxnResponse,
 };
-use quorate_kv::{Action, Answer, Done, Reserve, Retention, Settings, Usage};
+use quorate_kv::{Action, Answer, Done, Settings, Usage};
+use tokio::sync::Semaphore;
 
 pub(crate) use self::access::{Auditor, Check, Credentials, Event, NewPassword, Right, RootPassword};
 pub(crate) use self::coding::{Payload, json_structure_bytes};
 pub(crate) use self::error::{Denial, Error, Repeat};
 pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
+pub(crate) use self::history::History;
 pub(crate) use self::host::{Host, Space, Validity};
 pub(crate) use self::insight::{
     CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, Unknown, WRITERS_KEPT, Witness, Writer,
@@ -63,20 +64,17 @@ pub(crate) use self::once::Once;
 pub use self::options::Budgets;
 pub(crate) use self::options::{FirstSettings, Options};
 pub(crate) use self::queue::{LOCK_TTL_S, Observer, Ticket};
+pub(crate) use self::range::Ranged;
 pub(crate) use self::sizes::Sizes;
 pub(crate) use self::watch::{Call, Feed, Filter, Position, Progress, Watch, Watched, Watcher, Watching};
 
 use self::access::{Guard, Visitor};
 use self::insight::Insight;
 use self::lists::Lists;
-use self::scans::Reader;
 use self::scans::Scans;
 use self::turns::Turns;
 use self::watch::Hub;
-use crate::memory::{Pool, Reserved, Shares};
-
-/// Between two looks whether a compaction is complete.
-const LOOKS_EVERY: Duration = Duration::from_millis(10);
+use crate::memory::{Pool, Shares};
 
 /// The store of a node, for one caller: see [`access`]. Every request clones it.
 #[derive(Clone)]
@@ -93,6 +91,7 @@ pub(crate) struct Shared<P: Platform> {
     hub: Hub,
     scans: Scans,
     lists: Lists,
+    pinned_views: Arc<Semaphore>,
     /// The memory for requests that are decoded.
     decoding: Pool,
     heavy_txns: Turns,
@@ -105,6 +104,8 @@ pub(crate) struct Shared<P: Platform> {
     settled: AtomicBool,
     /// The index in the log of the last write that was answered here.
     answered: AtomicU64,
+    /// The history had outgrown its limit up to this revision when the log last warned of that.
+    warned_outgrown: AtomicU64,
 }
 
 impl<P: Platform> Deref for Store<P> {
@@ -113,14 +114,6 @@ impl<P: Platform> Deref for Store<P> {
     fn deref(&self) -> &Shared<P> {
         &self.shared
     }
-}
-
-/// How far the history goes back.
-pub(crate) struct History {
-    pub(crate) revision: u64,
-    /// The oldest revision that can be read; `None` if no history is kept yet.
-    pub(crate) begins: Option<u64>,
-    pub(crate) retention: Retention,
 }
 
 impl<P: Platform> Store<P> {
@@ -142,6 +135,7 @@ impl<P: Platform> Store<P> {
             hub: Hub::new(memory.watches),
             scans: Scans::new(memory.reads),
             lists: Lists::default(),
+            pinned_views: Arc::new(Semaphore::new(range::PINNED_VIEWS_MAX)),
             decoding: Pool::new(memory.decoding),
             heavy_txns: Turns::of(1),
             insight: Insight::default(),
@@ -149,6 +143,7 @@ impl<P: Platform> Store<P> {
             is_limited: AtomicBool::default(),
             settled: AtomicBool::default(),
             answered: AtomicU64::default(),
+            warned_outgrown: AtomicU64::default(),
         };
         Self { shared: Arc::new(shared), visitor: Visitor::default() }
     }
@@ -222,34 +217,6 @@ impl<P: Platform> Store<P> {
         Ok(())
     }
 
-    pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>, Error>> {
-        self.range_for(Reader::Request, request)
-    }
-
-    async fn range_for(&self, reader: Reader, mut request: RangeRequest) -> Result<Reserved<RangeResponse>, Error> {
-        request.normalize();
-        request.check()?;
-        self.tell_key(&request.key);
-        let consistency = if request.serializable { Consistency::Stale } else { Consistency::Linearizable };
-        let view = self.view(consistency).await?;
-        self.rights(&view)?.read(&request.span())?;
-        let (header, is_one) = (self.header(0), request.range_end.is_empty() && request.revision <= 0);
-        let page = (!is_one && request.limit > 0).then(|| request.clone());
-        let earlier = page.as_ref().and_then(|page| self.lists.take(page));
-        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
-            quorate_kv::check_readable(state)?;
-            let found = quorate_kv::range_page(state, &request, earlier.as_ref(), reserve)?;
-            let revision = found.header.unwrap_or_default().revision;
-            Ok(RangeResponse { header: Some(ResponseHeader { revision, ..header }), ..found })
-        };
-        if is_one {
-            return view.query(|state| read(state, &mut |_| true))?.map(Reserved::from);
-        }
-        let found = Box::pin(self.query_reserving(reader, Work::default(), &view, read)).await?;
-        page.inspect(|page| self.lists.note(page, &found.value));
-        Ok(found)
-    }
-
     pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
         match self.one(Request::Put(request), &Once::default()).await? {
             (header, Response::Put(response)) => Ok(PutResponse { header: Some(header), ..response }),
@@ -278,17 +245,6 @@ impl<P: Platform> Store<P> {
         let TxnResponse { header, responses, .. } = self.txn_once(txn, once).await?;
         let response = responses.into_iter().next().and_then(|op| op.response);
         Ok((header.unwrap_or_default(), response.ok_or_else(Error::other_answer)?))
-    }
-
-    pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader, Error> {
-        Ok(self.act(&Action::Compact { revision }).await?.0)
-    }
-
-    /// Waits until this node has removed what was compacted, or cannot go on with that.
-    pub(crate) async fn wait_until_compacted(&self) {
-        while self.node.cluster().disk_full.is_empty() && self.usage().await.is_ok_and(|usage| usage.is_compacting) {
-            P::Runtime::sleep(LOOKS_EVERY).await;
-        }
     }
 
     /// Returns this node's unused disk space to the file system.
@@ -330,18 +286,5 @@ impl<P: Platform> Store<P> {
             self.act(&Action::Counted { bytes }).await?;
         }
         Ok(())
-    }
-
-    pub(crate) async fn retain(&self, retention: Retention) -> Result<(), Error> {
-        self.act(&Action::Retain(retention)).await.map(drop)
-    }
-
-    pub(crate) async fn history(&self) -> Result<History, Error> {
-        let view = self.node.read(Consistency::Linearizable).await?;
-        Ok(view.query(|state| History {
-            revision: quorate_kv::revision(state),
-            begins: quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)),
-            retention: Retention::read(state),
-        })?)
     }
 }

@@ -48,6 +48,17 @@ impl Budgets {
         Work { rows: 8 * self.step.rows, bytes: 4 * self.step.bytes }
     }
 
+    /// What the watch hub reads before it lets other tasks run. It gets one turn while hundreds of writes get theirs, and must match all of them.
+    /// Most of these bytes are in memory, and are not copied.
+    pub(super) fn matching(self) -> Work {
+        Work { rows: self.step.rows, bytes: 32 * self.step.bytes }
+    }
+
+    /// A response of etcd's `Range` with more bytes is sent as it is read.
+    pub(crate) fn whole_range_bytes(self) -> usize {
+        2 * self.short_scan().bytes as usize
+    }
+
     /// What a read may take without waiting for long ones, and without reserving memory.
     pub(super) fn short_scan(self) -> Work {
         Work { rows: 32 * self.step.rows, bytes: 16 * self.step.bytes }

@@ -145,16 +145,16 @@ fn without_answer(error: client::ClientError) -> Coded<BackupError> {
 #[derive(Default)]
 struct KeyCount {
     verifier: BackupVerifier,
-    keys: u64,
+    contents: quorate_kv::Contents,
 }
 
 impl KeyCount {
     fn push(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
-        self.verifier.push_and_visit(bytes, |row| self.keys += u64::from(quorate_kv::is_row_of_key(row)))
+        self.verifier.push_and_visit_pairs(bytes, |row, value| self.contents.add(row, value))
     }
 
     fn in_words(&self) -> String {
-        counted(self.keys, "key")
+        counted(self.contents.keys, "key")
     }
 }
 

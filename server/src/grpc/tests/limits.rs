@@ -29,6 +29,11 @@ fn first(keys: usize) -> RangeRequest {
     RangeRequest { range_end: key(keys), ..get("k") }
 }
 
+/// Its response is held in memory as a whole.
+fn sorted(keys: usize) -> RangeRequest {
+    RangeRequest { sort_order: 2, ..first(keys) }
+}
+
 #[track_caller]
 fn assert_fails<A>(result: Result<A, (String, String)>, code: &str, words: &str) {
     let (got, why) = result.map(drop).expect_err(words);
@@ -63,19 +68,62 @@ async fn a_range_of_any_size_is_streamed_at_one_revision() {
     assert_fails(call::<RangeResponse>(&app, "KV/RangeStream", sorted).await, "12", "use Range");
 }
 
+/// The bytes and the status. Each part is dropped as a connection would, since it holds reserved memory.
+async fn read_to_end(mut body: Body) -> (Vec<u8>, String) {
+    let mut bytes = Vec::new();
+    loop {
+        match body.frame().await.expect("a status").expect("a frame").into_data() {
+            Ok(data) => bytes.extend_from_slice(&data),
+            Err(end) => return (bytes, read(end.trailers_ref().expect("trailers"), "grpc-status")),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_large_range_is_one_message_that_is_read_as_it_is_sent() {
+    let app = start_small().await;
+    for batch in 0..3 {
+        put_all(&app, 10 * batch..10 * batch + 10, 100_000).await;
+    }
+    let open = async |range: &RangeRequest| {
+        let mut body =
+            app.clone().oneshot(request("KV/Range", frame(range).into())).await.expect("a response").into_body();
+        (body.frame().await.expect("a frame").expect("it is whole").into_data().expect("data"), body)
+    };
+    for (limit, keys, len) in [(0, 30, 100_000), (25, 25, 99_999)] {
+        let (start, rest) = open(&RangeRequest { limit, ..first(40) }).await;
+        for batch in 0..3 {
+            put_all(&app, 10 * batch..10 * batch + 10, len - 1).await;
+        }
+        let bytes = [start.to_vec(), read_to_end(rest).await.0].concat();
+        assert_eq!(bytes[..5], [&[0][..], &(bytes.len() as u32 - 5).to_be_bytes()].concat());
+        let found = RangeResponse::decode(&bytes[5..]).expect("one message");
+        assert_eq!((found.count, found.more), (30, limit > 0));
+        assert!(found.kvs.iter().map(|kv| (kv.key.clone(), kv.value.len())).eq((0..keys).map(|n| (key(n), len))));
+    }
+    // Only two responses keep their view.
+    let overtaken = [open(&first(40)).await, open(&first(40)).await, open(&first(40)).await];
+    let now: PutResponse = call(&app, "KV/Put", put("a", "1")).await.expect("it is written");
+    let compaction = CompactionRequest { revision: revision(now.header), physical: false };
+    let _: HeaderOnly = call(&app, "KV/Compact", compaction).await.expect("it is compacted");
+    for ((_, rest), status) in overtaken.into_iter().zip(["0", "0", "11"]) {
+        assert_eq!(read_to_end(rest).await.1, status);
+    }
+}
+
 #[tokio::test]
 async fn a_response_beyond_the_memory_for_reads_is_refused_and_can_be_read_in_pages() {
     let app = start_small().await;
     put_all(&app, 0..8, 100_000).await;
     let gets = |keys| txn((0..keys).map(|number| Op::Range(RangeRequest { key: key(number), ..get("") })));
-    assert_fails(call::<RangeResponse>(&app, "KV/Range", first(8)).await, "8", "the response exceeds");
+    assert_fails(call::<RangeResponse>(&app, "KV/Range", sorted(8)).await, "8", "the response exceeds");
     assert_fails(call::<TxnResponse>(&app, "KV/Txn", gets(8)).await, "8", "the response exceeds");
     assert_eq!(call::<TxnResponse>(&app, "KV/Txn", gets(7)).await.expect("it fits").responses.len(), 7);
     for (request, keys) in [
-        (first(7), 7),
-        (RangeRequest { limit: 7, ..first(8) }, 7),
-        (RangeRequest { keys_only: true, ..first(8) }, 8),
-        (RangeRequest { count_only: true, ..first(8) }, 0),
+        (sorted(7), 7),
+        (RangeRequest { limit: 3, ..sorted(8) }, 3),
+        (RangeRequest { keys_only: true, ..sorted(8) }, 8),
+        (RangeRequest { count_only: true, ..sorted(8) }, 0),
     ] {
         assert_eq!(call::<RangeResponse>(&app, "KV/Range", request).await.expect("it fits").kvs.len(), keys);
     }
@@ -85,8 +133,8 @@ async fn a_response_beyond_the_memory_for_reads_is_refused_and_can_be_read_in_pa
 async fn a_large_read_waits_for_the_memory_of_an_unsent_response_and_small_requests_do_not() {
     let app = start_small().await;
     put_all(&app, 0..7, 100_000).await;
-    let unsent = app.clone().oneshot(request("KV/Range", frame(&first(7)).into())).await.expect("a response");
-    let mut waiting = std::pin::pin!(call::<RangeResponse>(&app, "KV/Range", first(7)));
+    let unsent = app.clone().oneshot(request("KV/Range", frame(&sorted(7)).into())).await.expect("a response");
+    let mut waiting = std::pin::pin!(call::<RangeResponse>(&app, "KV/Range", sorted(7)));
     assert!(tokio::time::timeout(Duration::from_millis(200), &mut waiting).await.is_err(), "it does not wait");
     let _: PutResponse = call(&app, "KV/Put", put("a", "1")).await.expect("it is written");
     let small = call::<RangeResponse>(&app, "KV/Range", RangeRequest { range_end: "b".into(), ..get("a") }).await;

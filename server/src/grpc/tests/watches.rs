@@ -92,6 +92,44 @@ async fn a_large_revision_comes_in_contiguous_fragments_or_in_one_response() {
 }
 
 #[tokio::test]
+async fn only_the_watchers_of_a_large_delete_wait_for_its_sweep() {
+    let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
+    node.ready().await.expect("it leads");
+    let store = Store::with(node, Options::default());
+    let app = routes(store.clone());
+    put_all(&app, 0..100, 1).await;
+    // Two keys in each step.
+    let settings = quorate_kv::Settings::default().with_work_max(quorate::Work { rows: 64, bytes: 1 << 20 });
+    store.configure(settings).await.expect("it is set");
+    let watchers = [watcher(0, 200, 3), watcher(98, 99, 3), watcher(100, 200, 3)];
+    let (mut live, mut received) = (open(&app, &watchers, false).await, Received::default());
+    for _ in &watchers {
+        assert!(live().await.created);
+    }
+    let delete = DeleteRangeRequest { key: key(0), range_end: key(100), prev_kv: false };
+    let done: DeleteRangeResponse = call(&app, "KV/DeleteRange", delete).await.expect("they are deleted");
+    assert_eq!(done.deleted, 100);
+    put_all(&app, [98], 1).await;
+    put_all(&app, [150], 1).await;
+    let mut resumed = open(&app, &watchers, true).await;
+
+    let history = Vec::from_iter((0..100).map(|number| (3, key(number))).chain([(4, key(98)), (5, key(150))]));
+    let expected = watchers.each_ref().map(|watcher| changes_for(watcher, &history));
+    received.add(live().await);
+    assert_eq!((received.of(2), received.of(0)), (&expected[2][..], &[][..]));
+    while !received.has_as_many(&expected) {
+        received.add(live().await);
+    }
+    let mut later = Received::default();
+    while let Some(response) = Some(resumed().await).filter(|response| response.watch_id >= 0) {
+        later.add(response);
+    }
+    for (id, expected) in expected.iter().enumerate() {
+        assert_eq!((received.of(id), later.of(id)), (&expected[..], &expected[..]), "watcher {id}");
+    }
+}
+
+#[tokio::test]
 async fn a_revision_beyond_the_memory_for_reads_ends_only_a_watcher_without_fragments() {
     let app = start_small().await;
     put_all(&app, 0..10, 100_000).await;

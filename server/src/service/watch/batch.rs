@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate::{Bytes, Metered, StateRef, Work};
 use quorate_kv::api::Event;
-use quorate_kv::{Place, Refusal, Reserve};
+use quorate_kv::{Place, Refusal, Reserve, UnreadEvent};
 
-use super::mailbox::Run;
+use super::mailbox::{Run, until};
 use super::subscription::Watcher;
 
 /// What an event takes in memory beside its keys and values.
@@ -19,12 +19,15 @@ pub(super) struct Batch {
     pub(super) next: Place,
     /// Whether the runs go on there.
     pub(super) is_cut: bool,
+    /// The revision of a pending delete with which the runs begin. Then it has no events.
+    pub(super) waits_for: Option<u64>,
 }
 
 impl Batch {
     /// Without events, as if all of `runs` were read.
     pub(super) fn after(runs: &[Run]) -> Self {
-        Self { events: Vec::new(), next: runs.last().map_or(Place::default(), |run| run.last.next()), is_cut: false }
+        let next = runs.last().map_or(Place::default(), |run| run.last.next());
+        Self { events: Vec::new(), next, is_cut: false, waits_for: None }
     }
 
     pub(super) fn cut(&mut self, at: Place) {
@@ -39,6 +42,12 @@ impl Batch {
         limit: Work,
         reserve: Reserve<'_>,
     ) -> Result<Self, Refusal> {
+        let pending = runs.first().and_then(|run| watcher.first_pending_delete(state, run.first.revision));
+        let complete = pending.map(|pending| until(runs.to_vec(), pending - 1));
+        let runs = complete.as_deref().unwrap_or(runs);
+        if runs.is_empty() {
+            return Ok(Self { waits_for: pending, ..Self::after(runs) });
+        }
         let (mut batch, mut changes, mut held) = (Self::after(runs), Vec::new(), 0);
         let metered = Metered::new(state, Work::UNLIMITED);
         for run in runs {
@@ -64,17 +73,19 @@ impl Batch {
         let mut latest = BTreeMap::new();
         changes.iter_mut().rev().for_each(|(at, key, later)| *later = latest.insert(std::mem::take(key), *at));
         drop(latest);
-        let mut bytes = 0;
+        let (mut events, mut bytes) = (Vec::new(), 0);
         for (at, _, later) in changes {
             if bytes as u64 > limit.bytes || !reserve(held.max(bytes)) {
                 batch.cut(at);
                 break;
             }
-            batch.events.extend(
-                quorate_kv::event_at(state, at, later, watcher.filter.prev_kv).inspect(|event| bytes += size(event)),
-            );
+            let event = UnreadEvent::at(state, at, later, watcher.filter.prev_kv);
+            events.extend(event.inspect(|event| bytes += EVENT_BYTES + event.bytes()));
         }
-        reserve(bytes);
+        // Otherwise the result is of no use.
+        if reserve(bytes) {
+            batch.events.extend(UnreadEvent::read_all(events));
+        }
         Ok(batch)
     }
 

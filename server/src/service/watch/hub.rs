@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Instant, Select3};
 use quorate::inside::{Moment, Platform};
-use quorate::{Consistency, ReadError, View, Work};
+use quorate::{Consistency, ReadError, StateRef, View, Work};
 use quorate_kv::access::Login;
 
 use super::cache::Cache;
@@ -67,6 +67,8 @@ enum Command {
     Leave(u64),
     /// Tells when the runs up to a revision are delivered, also those of the watchers that were added before.
     Sync(u64, oneshot::Sender<()>),
+    /// Unparks a watcher when the deletes up to a revision are swept.
+    Unpark(Weak<Subscription>, u64),
 }
 
 /// How many watch.
@@ -123,6 +125,12 @@ impl Hub {
 
     pub(super) fn remove(&self, key: Key) {
         send(self.desk(), Command::Remove(key));
+    }
+
+    /// Holds the runs of a watcher back until the pending delete of a revision is swept.
+    pub(super) fn park(&self, subscription: &Arc<Subscription>, revision: u64) {
+        subscription.mailbox.park(subscription.key.serial);
+        send(self.desk(), Command::Unpark(Arc::downgrade(subscription), revision));
     }
 
     /// Waits until all watchers that were added have their runs up to a revision, but for those of their past. `false`: the node has stopped.
@@ -248,6 +256,8 @@ async fn run<P: Platform>(store: Store<P>) {
 struct Dispatcher {
     matcher: Matcher,
     syncs: Vec<(u64, oneshot::Sender<()>)>,
+    /// The parked watchers, by the revision that they wait for.
+    parked: BTreeMap<u64, Vec<Weak<Subscription>>>,
     /// While the matcher is behind, the newest state before each compaction, and the newest of all. A compaction that overtook the matcher would end
     /// all watchers, also those of quiet keys.
     views: VecDeque<View>,
@@ -261,7 +271,11 @@ impl Dispatcher {
         let mut events = Vec::new();
         let (is_done, users_revision) = view.query(|state| {
             let has_obeyed = self.obey(hub, quorate_kv::revision(state), step);
-            (self.matcher.advance(state, step, Some(&mut events)) && has_obeyed, Login::read(state).revision)
+            self.unpark(state);
+            (
+                self.matcher.advance(state, store.options().budgets.matching(), Some(&mut events)) && has_obeyed,
+                Login::read(state).revision,
+            )
         })?;
         if hub.users_revision.fetch_max(users_revision, SeqCst) < users_revision {
             hub.call_all();
@@ -277,6 +291,17 @@ impl Dispatcher {
             self.views.pop_front();
         }
         Ok(is_done && self.views.is_empty())
+    }
+
+    fn unpark(&mut self, state: &dyn StateRef) {
+        if self.parked.is_empty() {
+            return;
+        }
+        let oldest = quorate_kv::pending_deletes(state, 0).first().map(|delete| delete.revision);
+        let waiting = self.parked.split_off(&oldest.unwrap_or_else(|| quorate_kv::revision(state) + 1));
+        for subscription in std::mem::replace(&mut self.parked, waiting).values().flatten().filter_map(Weak::upgrade) {
+            subscription.mailbox.unpark(subscription.key.serial);
+        }
     }
 
     fn view_to_read(&mut self, newest: View) -> Result<View, ReadError> {
@@ -304,6 +329,7 @@ impl Dispatcher {
                     }
                 }
                 Command::Sync(revision, sender) => self.syncs.push((revision, sender)),
+                Command::Unpark(subscription, revision) => self.parked.entry(revision).or_default().push(subscription),
             }
         }
         false

@@ -50,9 +50,9 @@ impl<W: Ord> Index<W> {
         self.0.get(&range_of(span)).into_iter().flatten()
     }
 
-    /// Calls `each` for those who watch a key.
-    pub(super) fn each(&self, key: &Bytes, each: impl FnMut(&W)) {
-        self.0.iter_overlaps(&range_of(&Span::Key(key.clone()))).flat_map(|(_, all)| all).for_each(each);
+    /// Calls `each` for those who watch any of these keys.
+    pub(super) fn each(&self, keys: &Span, each: impl FnMut(&W)) {
+        self.0.iter_overlaps(&range_of(keys)).flat_map(|(_, all)| all).for_each(each);
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
         for removed in 0..spans.len() {
             for key in &keys {
                 let mut found = BTreeSet::new();
-                index.each(key, |who| assert!(found.insert(*who)));
+                index.each(&Span::Key(key.clone()), |who| assert!(found.insert(*who)));
                 assert_eq!(found, (removed..spans.len()).filter(|who| spans[*who].contains(key)).collect(), "{key:?}");
             }
             index.remove(&spans[removed], &removed);

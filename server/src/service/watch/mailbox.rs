@@ -44,8 +44,15 @@ impl Run {
     }
 
     pub(super) fn extend(&mut self, later: Self) {
-        (self.last, self.is_cached) = (later.last, self.is_cached && later.is_cached);
+        (self.last, self.is_cached) = (self.last.max(later.last), self.is_cached && later.is_cached);
     }
+}
+
+/// The runs up to the end of a revision.
+pub(super) fn until(mut runs: Vec<Run>, revision: u64) -> Vec<Run> {
+    runs.retain(|run| run.first.revision <= revision);
+    runs.last_mut().into_iter().for_each(|run| run.last = run.last.min(Place { revision, sub: u32::MAX }));
+    runs
 }
 
 /// See the module. Watchers are known by serial numbers, which are never used again.
@@ -59,6 +66,8 @@ struct State {
     served: u64,
     /// How many wait for their past.
     resuming: usize,
+    /// Those whose next events are in a pending delete.
+    parked: BTreeSet<u64>,
     runs: usize,
     memory: Reservation,
     /// Whether something else has changed that the client should look at.
@@ -82,8 +91,18 @@ struct Queue {
 
 impl Mailbox {
     pub(super) fn new(memory: Reservation) -> Self {
-        let (slots, ready, waker) = Default::default();
-        Self(Mutex::new(State { slots, ready, served: 0, resuming: 0, runs: 0, memory, is_called: false, waker }))
+        let (slots, ready, parked, waker) = Default::default();
+        Self(Mutex::new(State {
+            slots,
+            ready,
+            parked,
+            served: 0,
+            resuming: 0,
+            runs: 0,
+            memory,
+            is_called: false,
+            waker,
+        }))
     }
 
     /// Adds a watcher. One that `resumes` gets nothing new until its past is [complete](Self::complete_past).
@@ -97,13 +116,14 @@ impl Mailbox {
         let mut state = self.lock();
         let Some(Slot { queue, held, .. }) = state.slots.remove(&serial) else { return };
         state.ready.remove(&serial);
+        state.parked.remove(&serial);
         state.resuming -= usize::from(held.is_some());
         state.release(queue.runs.len() + held.map_or(0, |held| held.runs.len()));
     }
 
     pub(super) fn close_all(&self) {
         let mut state = self.lock();
-        (state.slots, state.ready, state.resuming) = Default::default();
+        (state.slots, state.ready, state.parked, state.resuming) = Default::default();
         let runs = state.runs;
         state.release(runs);
     }
@@ -131,7 +151,7 @@ impl Mailbox {
             }
         }
         queue.upto = upto;
-        if !slot.queue.runs.is_empty() && state.ready.insert(serial) {
+        if !slot.queue.runs.is_empty() && !state.parked.contains(&serial) && state.ready.insert(serial) {
             wake(guard);
         }
     }
@@ -144,11 +164,27 @@ impl Mailbox {
         let Some(mut held) = slot.held.take() else { return };
         slot.queue.runs.append(&mut held.runs);
         slot.queue.upto = upto.max(held.upto);
-        if !slot.queue.runs.is_empty() {
+        if !slot.queue.runs.is_empty() && !state.parked.contains(&serial) {
             state.ready.insert(serial);
         }
         (state.resuming, state.is_called) = (state.resuming - 1, true);
         wake(guard);
+    }
+
+    /// A watcher takes none of its runs until it is [unparked](Self::unpark).
+    pub(super) fn park(&self, serial: u64) {
+        let mut state = self.lock();
+        if state.ready.remove(&serial) {
+            state.parked.insert(serial);
+        }
+    }
+
+    pub(super) fn unpark(&self, serial: u64) {
+        let mut state = self.lock();
+        if state.parked.remove(&serial) {
+            state.ready.insert(serial);
+            wake(state);
+        }
     }
 
     /// Has the client look at the hub.
@@ -202,7 +238,7 @@ impl Mailbox {
     /// Whether all watchers have taken all that was delivered, and none waits for its past.
     pub(super) fn is_idle(&self) -> bool {
         let state = self.lock();
-        state.ready.is_empty() && state.resuming == 0
+        state.ready.is_empty() && state.parked.is_empty() && state.resuming == 0
     }
 
     /// How many watchers have to read the history, if the cache begins at this place.
@@ -210,7 +246,7 @@ impl Mailbox {
         let state = self.lock();
         let ready = state.ready.iter().filter_map(|serial| state.slots.get(serial)).filter(|slot| slot.held.is_none());
         let firsts = ready.filter_map(|slot| slot.queue.runs.front());
-        state.resuming + firsts.filter(|run| !run.is_cached || run.first < cache_begins).count()
+        state.resuming + state.parked.len() + firsts.filter(|run| !run.is_cached || run.first < cache_begins).count()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -2,14 +2,16 @@
 //!
 //! Watchers that want the same events form a group, which is matched once. So a change costs as much for thousands of them as for one; only the
 //! delivery at the end of a piece visits each.
+//!
+//! The matcher does not wait for a [pending delete](PendingDelete). Groups that may have events in it get the rest of its revision as one run.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate::{Metered, StateRef, Work};
-use quorate_kv::Place;
-use quorate_kv::api::Event;
+use quorate_kv::api::{Event, EventType};
+use quorate_kv::{PendingDelete, Place, Span, UnreadEvent};
 
 use super::index::Index;
 use super::mailbox::Run;
@@ -121,7 +123,7 @@ impl Matcher {
         &mut self,
         state: &dyn StateRef,
         limit: Work,
-        mut cache: Option<&mut Vec<(Place, Event)>>,
+        cache: Option<&mut Vec<(Place, Event)>>,
     ) -> bool {
         let (start, end) = (self.position, Place { revision: quorate_kv::revision(state) + 1, sub: 0 });
         self.skip_to(end.revision);
@@ -129,33 +131,59 @@ impl Matcher {
             return true;
         }
         let (metered, mut next) = (Metered::new(state, Work::UNLIMITED), end);
+        let mut pending = quorate_kv::pending_deletes(state, start.revision).into_iter().peekable();
+        let (mut revision, mut wanted) = (start.revision, (Vec::new(), Vec::new()));
         let scanned = quorate_kv::each_change(&metered, start, &mut |at, key, kind| {
             // After a piece that has ended within a revision, the next one ends with that revision: only then are runs delivered.
-            if at > start && (metered.used().exceeds(limit) || (start.sub > 0 && at.revision > start.revision)) {
-                next = at;
+            let begins_revision = std::mem::replace(&mut revision, at.revision) < at.revision;
+            if at > start && (metered.used().exceeds(limit) || (start.sub > 0 && begins_revision)) {
+                next = if begins_revision { Place { sub: 0, ..at } } else { at };
                 return false;
             }
-            self.changes += 1;
-            let (run, mut matches, mut prev_kv) = (Run { is_cached: cache.is_some(), ..Run::at(at) }, 0, None);
-            self.index.each(key, |name| {
-                matches += 1;
-                if let Some(group) = self.groups.get_mut(name).filter(|group| group.filter.wants(kind)) {
-                    *prev_kv.get_or_insert(false) |= group.filter.prev_kv;
-                    group.touch(*name, &mut self.touched);
-                    group.note(run, self.changes);
-                }
-            });
-            metered.charge(Work::rows(matches / MATCHES_PER_ROW));
-            if let Some((cache, prev_kv)) = cache.as_mut().zip(prev_kv) {
-                cache.extend(quorate_kv::event_at(&metered, at, None, prev_kv).map(|event| (at, event)));
+            while let Some(delete) = pending.next_if(|delete| delete.revision <= at.revision) {
+                self.note_pending(&metered, &delete);
             }
+            let run = Run { is_cached: cache.is_some(), ..Run::at(at) };
+            let prev_kv = self.note(&metered, &Span::Key(key.clone()), kind, run);
+            let event =
+                prev_kv.filter(|_| run.is_cached).and_then(|prev_kv| UnreadEvent::at(&metered, at, None, prev_kv));
+            wanted.extend(event.map(|event| (at, event)));
             true
         });
+        if let Some(cache) = cache {
+            cache.extend(wanted.0.into_iter().zip(UnreadEvent::read_all(wanted.1)));
+        }
         match scanned {
-            Ok(()) => self.position = next,
+            Ok(()) => {
+                let passed = pending.take_while(|delete| Place { revision: delete.revision, sub: 0 } < next);
+                passed.for_each(|delete| self.note_pending(&metered, &delete));
+                self.position = next;
+            }
             Err(_) => self.pass_compacted(quorate_kv::compacted(state)),
         }
         self.position >= end
+    }
+
+    /// Adds a run to the groups that want such changes of these keys. Returns whether one of them wants previous values; `None` if there is none.
+    fn note(&mut self, meter: &Metered<'_, dyn StateRef + '_>, keys: &Span, kind: EventType, run: Run) -> Option<bool> {
+        self.changes += 1;
+        let (mut matches, mut prev_kv) = (0, None);
+        self.index.each(keys, |name| {
+            matches += 1;
+            if let Some(group) = self.groups.get_mut(name).filter(|group| group.filter.wants(kind)) {
+                *prev_kv.get_or_insert(false) |= group.filter.prev_kv;
+                group.touch(*name, &mut self.touched);
+                group.note(run, self.changes);
+            }
+        });
+        meter.charge(Work::rows(matches / MATCHES_PER_ROW));
+        prev_kv
+    }
+
+    fn note_pending(&mut self, meter: &Metered<'_, dyn StateRef + '_>, delete: &PendingDelete) {
+        let [first, last] = [0, u32::MAX].map(|sub| Place { revision: delete.revision, sub });
+        let rest = Run { first: first.max(self.position), last, is_cached: false };
+        self.note(meter, &delete.span, EventType::Delete, rest);
     }
 
     /// Gives the runs to their watchers, if a revision has just ended. Returns that revision then.
@@ -204,7 +232,7 @@ impl Group {
     fn note(&mut self, run: Run, change: u64) {
         let goes_on =
             change - std::mem::replace(&mut self.last_change, change) <= GAP_MAX || self.runs.len() >= RUNS_MAX;
-        match self.runs.last_mut().filter(|_| goes_on) {
+        match self.runs.last_mut().filter(|last| goes_on || run.first <= last.last) {
             Some(last) => last.extend(run),
             None => self.runs.push(run),
         }

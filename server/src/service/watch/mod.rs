@@ -9,6 +9,8 @@
 //! No event waits for a watcher. It is told where in the history its events are, and reads them as fast as its client takes them. So a slow client
 //! costs next to nothing, and loses nothing as long as the history goes back to where it is.
 //!
+//! The events of a large delete are written to the history in steps. A watcher of those keys waits for the last step; other watchers go on.
+//!
 //! A watcher ends when its caller may no longer read its keys. It gets no event of a state in which that is so.
 
 mod batch;
@@ -29,15 +31,15 @@ use std::task::Poll;
 
 use quorate::inside::Platform;
 use quorate::{Consistency, Reason, StateRef, View, Work};
+use quorate_kv::Reserve;
 use quorate_kv::api::{Event, ResponseHeader};
-use quorate_kv::{Place, Reserve};
 
 pub(crate) use self::feed::{Feed, Position};
 pub(crate) use self::hub::{Hub, Watching};
 pub(crate) use self::subscription::{Filter, Watcher};
 
 use self::batch::{Batch, revision_of};
-use self::mailbox::{Mailbox, Run};
+use self::mailbox::{Mailbox, Run, until};
 use self::subscription::{Key, Subscription};
 use super::scans::Reader;
 use super::{Denial, Error, Store};
@@ -174,7 +176,7 @@ impl<P: Platform> Watch<P> {
         let resumes = (1..=revision).contains(&from);
         let past = match resumes {
             true => match self.store.check_history(&view, from).await {
-                Ok(()) => Ok(self.store.find_past(&view, watcher.span.clone(), from).await?),
+                Ok(()) => Ok(self.store.find_past(&view, watcher.clone()).await?),
                 Err(Error::Compacted { begins }) => Err(begins),
                 Err(error) => return Err(error),
             },
@@ -302,6 +304,10 @@ impl<P: Platform> Watch<P> {
             Err(why @ Error::ResponseTooLarge { .. }) => return Ok(self.end_now(id, Watched::Ended { id, why })),
             Err(error) => return Err(error),
         };
+        if let Some(revision) = batch.value.waits_for {
+            self.store.hub().park(&subscription, revision);
+            return Ok(None);
+        }
         let (serial, is_fragment) = (subscription.key.serial, fragment_of.is_some() && batch.value.is_cut);
         let upto = self.mailbox.consume(serial, batch.value.next);
         self.unfinished = fragment_of.filter(|_| is_fragment).map(|revision| (serial, revision));
@@ -425,11 +431,4 @@ impl<P: Platform> Drop for Watch<P> {
         self.mailbox.close_all();
         self.store.hub().leave(self.last.client);
     }
-}
-
-/// The runs up to the end of a revision.
-fn until(mut runs: Vec<Run>, revision: u64) -> Vec<Run> {
-    runs.retain(|run| run.first.revision <= revision);
-    runs.last_mut().into_iter().for_each(|run| run.last = run.last.min(Place { revision, sub: u32::MAX }));
-    runs
 }

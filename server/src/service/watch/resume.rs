@@ -11,11 +11,11 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Consistency, Metered, StateRef, View, Work};
-use quorate_kv::{Place, Span};
+use quorate_kv::Place;
 
 use super::mailbox::Run;
 use super::matcher::Matcher;
-use super::subscription::{Key, Subscription};
+use super::subscription::{Key, Subscription, Watcher};
 use crate::service::{Error, Store};
 
 /// So long a pass waits while the state cannot be read.
@@ -35,14 +35,14 @@ impl Resumes {
 }
 
 impl<P: Platform> Store<P> {
-    /// The runs of some keys from a revision to that of the view, if they are quick to find.
-    pub(super) async fn find_past(&self, view: &View, span: Span, from: u64) -> Result<Option<Vec<Run>>, Error> {
+    /// The runs of a watcher from its first revision to that of the view, if they are quick to find.
+    pub(super) async fn find_past(&self, view: &View, watcher: Watcher) -> Result<Option<Vec<Run>>, Error> {
         let budgets = self.options.budgets;
         let brief = Work { rows: budgets.step.rows / 3, bytes: budgets.step.bytes / 3 };
         // To join a pass costs next to nothing.
         let limit = if self.hub().resumes.lock().is_some() { brief } else { budgets.piece() };
         let find = move |state: &dyn StateRef| {
-            short_past(state, from, brief).or_else(|| past_of_keys(state, &span, from, limit))
+            short_past(state, watcher.next, brief).or_else(|| past_of_keys(state, &watcher, limit))
         };
         let found = self.query(view, find).await?;
         // A client may create thousands of watchers at once.
@@ -71,10 +71,11 @@ fn short_past(state: &dyn StateRef, from: u64, limit: Work) -> Option<Vec<Run>> 
     (!metered.is_exhausted()).then(|| vec![Run::between(from, end)])
 }
 
-fn past_of_keys(state: &dyn StateRef, span: &Span, from: u64, limit: Work) -> Option<Vec<Run>> {
+fn past_of_keys(state: &dyn StateRef, watcher: &Watcher, limit: Work) -> Option<Vec<Run>> {
     let metered = Metered::new(state, limit);
-    let changes = quorate_kv::changes_of(&metered, span, from);
-    (!metered.is_exhausted()).then(|| changes.into_iter().map(Run::at).collect())
+    let changes = quorate_kv::changes_of(&metered, &watcher.span, watcher.next);
+    let is_complete = !metered.is_exhausted() && watcher.first_pending_delete(state, watcher.next).is_none();
+    is_complete.then(|| changes.into_iter().map(Run::at).collect())
 }
 
 /// The task of the passes. It makes one step at a time, on a thread.

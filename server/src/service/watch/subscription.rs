@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::Bytes;
+use quorate::{Bytes, StateRef};
 use quorate_kv::api::EventType;
 use quorate_kv::{KEY_BYTES_MAX, Refusal, Span};
 
@@ -41,6 +41,12 @@ impl Filter {
 }
 
 impl Watcher {
+    /// The first revision from this one on of which the history may still lack events for it.
+    pub(super) fn first_pending_delete(&self, state: &dyn StateRef, from: u64) -> Option<u64> {
+        let mut pending = quorate_kv::pending_deletes(state, from).into_iter();
+        pending.find(|delete| self.filter.deletes && delete.span.overlaps(&self.span)).map(|delete| delete.revision)
+    }
+
     /// Copies its keys, which may be slices of a much longer request. Returns the memory that it takes then.
     pub(super) fn detach(&mut self) -> Result<usize, Refusal> {
         let (first, end) = match &mut self.span {

@@ -1,0 +1,171 @@
+//! Ranges of keys: as one response, or as a stream of chunks. A chunk is read when the one before it has been taken, so a slow client holds only that.
+
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use prost::Message as _;
+use quorate::inside::Platform;
+use quorate::{Bytes, Consistency, StateRef, View, Work};
+use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
+use quorate_kv::{MeasuredRange, RangeStream, Remaining, Reserve, Span};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::scans::Reader;
+use super::{Error, Store};
+use crate::memory::Reserved;
+
+pub(super) const PINNED_VIEWS_MAX: usize = 2;
+
+/// The response to a range request.
+pub(crate) enum Ranged {
+    Whole(Reserved<RangeResponse>),
+    /// The response is `head` merged with its keys, which `chunks` have as so many bytes of protobuf.
+    InParts {
+        head: RangeResponse,
+        chunks_bytes: u64,
+        chunks: BoxStream<'static, Result<Bytes, Error>>,
+    },
+}
+
+/// The state from which the next chunk is read.
+enum Source {
+    /// A compaction may overtake the range's revision.
+    Newest(Consistency),
+    /// The view of the first chunk. It keeps layers of the store in memory, so only [a few](PINNED_VIEWS_MAX) responses get one.
+    Pinned(Box<View>, OwnedSemaphorePermit),
+}
+
+enum Found {
+    Whole(RangeResponse),
+    Large(Box<MeasuredRange>),
+}
+
+impl<P: Platform> Store<P> {
+    pub(crate) fn range(&self, request: RangeRequest) -> impl Future<Output = Result<Reserved<RangeResponse>, Error>> {
+        self.range_for(Reader::Request, request)
+    }
+
+    pub(super) async fn range_for(
+        &self,
+        reader: Reader,
+        request: RangeRequest,
+    ) -> Result<Reserved<RangeResponse>, Error> {
+        match self.read_range(reader, request, usize::MAX).await? {
+            Ranged::Whole(response) => Ok(response),
+            Ranged::InParts { .. } => Err(Error::other_answer()),
+        }
+    }
+
+    /// For a caller that can send a response in parts. A large one then takes no more memory than a small one, unless it is sorted or filtered.
+    pub(crate) async fn range_in_parts(&self, request: RangeRequest) -> Result<Ranged, Error> {
+        self.read_range(Reader::Request, request, self.options.budgets.whole_range_bytes()).await
+    }
+
+    async fn read_range(
+        &self,
+        reader: Reader,
+        mut request: RangeRequest,
+        whole_bytes_max: usize,
+    ) -> Result<Ranged, Error> {
+        let (span, consistency) = self.prepare(&mut request)?;
+        let view = self.view(consistency).await?;
+        self.rights(&view)?.read(&span)?;
+        let header = Some(self.header_of(&view)?);
+        if request.range_end.is_empty() && request.revision <= 0 {
+            let found = view
+                .query(|state| quorate_kv::check_readable(state).and_then(|()| quorate_kv::range(state, &request)))??;
+            return Ok(Ranged::Whole(RangeResponse { header, ..found }.into()));
+        }
+        let page = (request.limit > 0).then(|| request.clone());
+        let earlier = page.as_ref().and_then(|page| self.lists.take(page));
+        let whole_bytes_max =
+            if request.is_in_key_order() && !request.range_end.is_empty() { whole_bytes_max } else { usize::MAX };
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            quorate_kv::check_readable(state)?;
+            let mut is_large = false;
+            let found = quorate_kv::range_page(state, &request, earlier.as_ref(), &mut |bytes| {
+                is_large |= bytes > whole_bytes_max;
+                !is_large && reserve(bytes)
+            });
+            Ok(match is_large {
+                true => Found::Large(Box::new(RangeStream::measure(state, &request, earlier.as_ref())?)),
+                false => Found::Whole(found?),
+            })
+        };
+        let Reserved { value, memory } = Box::pin(self.query_reserving(reader, Work::default(), &view, read)).await?;
+        Ok(match value {
+            Found::Whole(found) => {
+                let value = RangeResponse { header, ..found };
+                self.lists.note(page.and_then(|page| Remaining::after(&page, &value)));
+                Ranged::Whole(Reserved { value, memory })
+            }
+            Found::Large(measured) => {
+                let MeasuredRange { head, kvs_bytes, keys, remaining, .. } = *measured;
+                self.lists.note(remaining);
+                let encode =
+                    |chunk: RangeResponse| RangeResponse { kvs: chunk.kvs, ..RangeResponse::default() }.encode_to_vec();
+                let pin = self.pinned_views.clone().try_acquire_owned();
+                let source = pin.map_or(Source::Newest(Consistency::Stale), |pin| Source::Pinned(Box::new(view), pin));
+                let chunks = self.clone().chunks(keys, span, source, encode).map_ok(Bytes::from_owner);
+                Ranged::InParts {
+                    head: RangeResponse { header, ..head },
+                    chunks_bytes: kvs_bytes,
+                    chunks: chunks.boxed(),
+                }
+            }
+        })
+    }
+
+    /// # Errors
+    /// The request is not valid, sorts or filters.
+    pub(crate) fn range_stream(
+        self,
+        mut request: RangeRequest,
+    ) -> Result<impl Stream<Item = Result<Reserved<RangeResponse>, Error>> + Send, Error> {
+        let (span, consistency) = self.prepare(&mut request)?;
+        let unsupported =
+            Error::Unsupported("RangeStream does not support custom sort orders or revision filters: use Range");
+        Ok(self.chunks(RangeStream::new(request).ok_or(unsupported)?, span, Source::Newest(consistency), |chunk| chunk))
+    }
+
+    fn prepare(&self, request: &mut RangeRequest) -> Result<(Span, Consistency), Error> {
+        request.normalize();
+        request.check()?;
+        self.tell_key(&request.key);
+        Ok((request.span(), if request.serializable { Consistency::Stale } else { Consistency::Linearizable }))
+    }
+
+    /// `finish` runs on the thread that has read a chunk.
+    fn chunks<T: Send + 'static>(
+        self,
+        range: RangeStream,
+        span: Span,
+        source: Source,
+        finish: fn(RangeResponse) -> T,
+    ) -> impl Stream<Item = Result<Reserved<T>, Error>> + Send {
+        // A chunk is longer than a step, so no attempt is made in the caller's task.
+        let budgets = self.options.budgets;
+        let (beyond_a_step, bytes_max) = (Work::rows(budgets.step.rows + 1), budgets.piece().bytes as usize);
+        stream::try_unfold(Some((range, source)), move |next| {
+            let (store, span) = (self.clone(), span.clone());
+            async move {
+                let Some((rest, source)) = next else { return Ok(None) };
+                let (view, source) = match source {
+                    // This node has applied the revision of the first chunk.
+                    Source::Newest(consistency) => (store.view(consistency).await?, Source::Newest(Consistency::Stale)),
+                    Source::Pinned(view, pin) => (View::clone(&view), Source::Pinned(view, pin)),
+                };
+                store.rights(&view)?.read(&span)?;
+                let header = store.header(0);
+                let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+                    quorate_kv::check_readable(state)?;
+                    let (mut chunk, rest) = rest.next(state, bytes_max, reserve)?;
+                    chunk.header = chunk.header.map(|at| ResponseHeader { revision: at.revision, ..header });
+                    Ok((finish(chunk), rest))
+                };
+                let found = Box::pin(store.query_reserving(Reader::Stream, beyond_a_step, &view, read)).await?;
+                let Reserved { value: (value, rest), memory } = found;
+                Ok(Some((Reserved { value, memory }, rest.map(|rest| (rest, source)))))
+            }
+        })
+    }
+}
