@@ -154,6 +154,15 @@ fn bench_counts_what_it_did() {
     let table = String::from_utf8(table.stdout).expect("text");
     assert!(table.starts_with("OPERATION") && table.lines().count() == 2, "{table}");
 
+    let done = bench("--load kubernetes --clients 3 --seconds 2 --warm-up 0 --keys 1200 --compact-every 1 --json");
+    let rows: Vec<Value> = serde_json::from_slice(&done.stdout).expect("JSON");
+    let succeeded =
+        |name: &str| rows.iter().find(|row| row["operation"] == name).and_then(|row| row["succeeded"].as_u64());
+    assert!(succeeded("update") > Some(0) && succeeded("event") >= succeeded("update"), "{rows:?}");
+    assert!(succeeded("list") > Some(0), "{rows:?}");
+    let history = e2e::http::get(node.api_port, "/cluster/history").expect("it responds").json();
+    assert_ne!(history["keep_bytes"], 1 << 30, "the limit follows from the volume");
+
     drop(node);
     let nobody = quorate().args(["bench", "--api", &format!("127.0.0.1:{}", free_port())]).output().expect("it runs");
     let said = String::from_utf8_lossy(&nobody.stderr).into_owned();

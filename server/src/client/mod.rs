@@ -3,6 +3,7 @@
 mod access;
 mod endpoint;
 mod error;
+mod grpc;
 mod handshake;
 mod secret;
 
@@ -22,6 +23,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(crate) use self::access::{Access, Credentials, Login, Pair, Password};
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
+pub(crate) use self::grpc::Channel;
 pub(crate) use self::secret::Secret;
 use crate::address::Address;
 pub(crate) use crate::url::Url;

@@ -1,31 +1,20 @@
 //! The etcd that is imported: a client for the methods that log in, and read its keys and leases.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::time::Duration;
 
-use axum::http::Uri;
-use axum::http::uri::PathAndQuery;
-use hyper::client::conn::http2::{self, SendRequest};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use axum::http::{HeaderMap, HeaderValue};
 use prost::Message;
 use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
-use tonic::body::Body;
-use tonic::client::Grpc;
-use tonic::metadata::AsciiMetadataValue;
-use tonic::{Code, Request, Status};
-use tonic_prost::ProstCodec;
-use tower::service_fn;
+use tonic::{Code, Status};
 
 use super::error::ImportError;
 use crate::address::Address;
-use crate::client::{ClientError, Endpoint, Secret};
+use crate::client::{Channel, ClientError, Endpoint, Secret};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// A longer answer is refused before it is in memory.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// An election in the source does not end an import.
 const RETRIES: u32 = 4;
@@ -33,10 +22,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct Source {
     address: Address,
-    origin: Uri,
-    sender: SendRequest<Body>,
+    channel: Channel,
     login: Option<Authenticate>,
-    token: Mutex<Option<AsciiMetadataValue>>,
+    /// Has the token, once there is one.
+    metadata: Mutex<HeaderMap>,
 }
 
 impl Source {
@@ -77,24 +66,22 @@ impl Source {
     }
 
     async fn open(from: &Endpoint) -> Result<Self, ClientError> {
-        let failed = |error| ClientError::Connect(from.address().clone(), error);
-        let origin = format!("{}://{}", if from.is_tls() { "https" } else { "http" }, from.address().dialled());
-        let origin = origin.parse::<Uri>().map_err(io::Error::other).map_err(failed)?;
-        let shaken = http2::handshake(TokioExecutor::new(), TokioIo::new(from.open(b"h2").await?)).await;
-        let (sender, connection) = shaken.map_err(io::Error::other).map_err(failed)?;
-        // It ends when the sender is dropped. The requests get its errors.
-        tokio::spawn(connection);
-        Ok(Self { address: from.address().clone(), origin, sender, login: None, token: Mutex::default() })
+        let channel = Channel::open(from, ANSWER_BYTES_MAX).await?;
+        Ok(Self { address: from.address().clone(), channel, login: None, metadata: Mutex::default() })
     }
 
     async fn authenticate(&self, login: &Authenticate) -> Result<(), ImportError> {
-        let answer = self.attempt("/etcdserverpb.Auth/Authenticate", login.clone(), None).await;
-        let token = match answer {
-            Ok(Token { token }) => Some(token.parse().map_err(|_| ImportError::Inconsistent("a token is no text"))?),
-            Err(status) if status.message().ends_with("authentication is not enabled") => None,
+        let mut metadata = HeaderMap::new();
+        match self.channel.unary("/etcdserverpb.Auth/Authenticate", HeaderMap::new(), login.clone()).await {
+            Ok(Token { token }) => {
+                let token =
+                    HeaderValue::try_from(token).map_err(|_| ImportError::Inconsistent("a token is no text"))?;
+                metadata.insert("token", token);
+            }
+            Err(status) if status.message().ends_with("authentication is not enabled") => {}
             Err(status) => return Err(self.explain(&status)),
-        };
-        *self.token.lock().await = token;
+        }
+        *self.metadata.lock().await = metadata;
         Ok(())
     }
 
@@ -105,8 +92,8 @@ impl Source {
     {
         let mut retries = 0..RETRIES;
         loop {
-            let token = self.token.lock().await.clone();
-            let status = match self.attempt(method, request.clone(), token).await {
+            let metadata = self.metadata.lock().await.clone();
+            let status = match self.channel.unary(method, metadata, request.clone()).await {
                 Ok(answer) => return Ok(answer),
                 Err(status) => status,
             };
@@ -118,28 +105,6 @@ impl Source {
                 _ => return Err(self.explain(&status)),
             }
         }
-    }
-
-    async fn attempt<Q, A>(
-        &self,
-        method: &'static str,
-        request: Q,
-        token: Option<AsciiMetadataValue>,
-    ) -> Result<A, Status>
-    where
-        Q: Message + 'static,
-        A: Message + Default + 'static,
-    {
-        let mut sender = self.sender.clone();
-        let service = service_fn(move |request| sender.send_request(request));
-        let mut client = Grpc::with_origin(service, self.origin.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
-        let silent = |_| Status::deadline_exceeded(format!("silent for {} s", ANSWER_WITHIN.as_secs()));
-        let (mut request, path) = (Request::new(request), PathAndQuery::from_static(method));
-        if let Some(token) = token {
-            request.metadata_mut().insert("token", token);
-        }
-        let answer = timeout(ANSWER_WITHIN, client.unary(request, path, ProstCodec::<Q, A>::default())).await;
-        answer.map_err(silent).flatten().map(tonic::Response::into_inner)
     }
 
     fn explain(&self, status: &Status) -> ImportError {

@@ -1,0 +1,91 @@
+//! One HTTP/2 connection for calls of etcd's API.
+
+use std::io;
+use std::time::Duration;
+
+use axum::http::uri::PathAndQuery;
+use axum::http::{self, HeaderMap, Uri};
+use futures_util::{StreamExt, stream};
+use hyper::body::Incoming;
+use hyper::client::conn::http2::{self, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::client::Grpc;
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Request, Status, Streaming};
+use tonic_prost::ProstCodec;
+use tower::{Service, service_fn};
+
+use super::endpoint::Endpoint;
+use super::error::ClientError;
+
+const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+
+/// See the module. Clones share the connection.
+#[derive(Clone)]
+pub(crate) struct Channel {
+    origin: Uri,
+    sender: SendRequest<Body>,
+    /// A longer message is refused before it is in memory.
+    message_bytes_max: usize,
+}
+
+impl Channel {
+    pub(crate) async fn open(to: &Endpoint, message_bytes_max: usize) -> Result<Self, ClientError> {
+        let failed = |error| ClientError::Connect(to.address().clone(), error);
+        let origin = format!("{}://{}", if to.is_tls() { "https" } else { "http" }, to.address().dialled());
+        let origin = origin.parse::<Uri>().map_err(io::Error::other).map_err(failed)?;
+        let shaken = http2::handshake(TokioExecutor::new(), TokioIo::new(to.open(b"h2").await?)).await;
+        let (sender, connection) = shaken.map_err(io::Error::other).map_err(failed)?;
+        // It ends when the sender is dropped. The requests get its errors.
+        tokio::spawn(connection);
+        Ok(Self { origin, sender, message_bytes_max })
+    }
+
+    pub(crate) async fn unary<Q, A>(&self, method: &'static str, metadata: HeaderMap, request: Q) -> Result<A, Status>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let (mut client, path) = (self.client(), PathAndQuery::from_static(method));
+        let response = client.unary(with(metadata, request), path, ProstCodec::<Q, A>::default());
+        timeout(RESPONSE_WITHIN, response).await.map_err(|_| silent()).flatten().map(tonic::Response::into_inner)
+    }
+
+    /// Sends one request on a stream that stays open.
+    pub(crate) async fn stream<Q, A>(
+        &self,
+        method: &'static str,
+        metadata: HeaderMap,
+        request: Q,
+    ) -> Result<Streaming<A>, Status>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let (mut client, path) = (self.client(), PathAndQuery::from_static(method));
+        let requests = with(metadata, stream::iter([request]).chain(stream::pending()));
+        let responses = client.streaming(requests, path, ProstCodec::<Q, A>::default());
+        timeout(RESPONSE_WITHIN, responses).await.map_err(|_| silent()).flatten().map(tonic::Response::into_inner)
+    }
+
+    fn client(
+        &self,
+    ) -> Grpc<
+        impl Service<http::Request<Body>, Response = http::Response<Incoming>, Error = hyper::Error, Future: Send> + use<>,
+    > {
+        let mut sender = self.sender.clone();
+        let service = service_fn(move |request| sender.send_request(request));
+        Grpc::with_origin(service, self.origin.clone()).max_decoding_message_size(self.message_bytes_max)
+    }
+}
+
+fn with<T>(metadata: HeaderMap, message: T) -> Request<T> {
+    Request::from_parts(MetadataMap::from_headers(metadata), Extensions::new(), message)
+}
+
+fn silent() -> Status {
+    Status::deadline_exceeded(format!("silent for {} s", RESPONSE_WITHIN.as_secs()))
+}
