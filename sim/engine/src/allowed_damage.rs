@@ -129,6 +129,7 @@ impl AllowedDamage {
             return suppressed("there is nothing that may be damaged");
         }
         let at = (pick % spots.len() as u64) as usize;
+        let (struck, intact) = ((spots[at].path.clone(), spots[at].start), spots[at].bytes(drive));
         let changed = strike(drive, &spots, at, rot, pick >> 32);
         let counts = |spot: &Spot| {
             let covered = spot.start..spot.start + spot.covered;
@@ -148,6 +149,11 @@ impl AllowedDamage {
         let damage = ledger.of(node).log_damage.get_or_insert_default();
         damage.must_refuse |= !hit.is_empty() && place != Place::RunningLog;
         damage.spots.extend(hit.into_iter().map(|spot| (spot.path.clone(), spot.start)));
+        // A second flip of the same bit undoes the first.
+        let intact = damage.intact.entry(struck.clone()).or_insert(intact);
+        if intact.is_some() && *intact == spots[at].bytes(drive) && damage.spots.remove(&struck) {
+            damage.must_refuse &= !damage.spots.is_empty();
+        }
         Ok(())
     }
 
@@ -306,7 +312,7 @@ impl AllowedDamage {
         drive.reopened(FileClass::Store);
         ledger.repair(node, drive, "stores rebuilt");
         match &ledger.of(node).log_damage {
-            Some(LogDamage { spots, must_refuse: true }) => {
+            Some(LogDamage { spots, must_refuse: true, .. }) => {
                 Err(format!("n{node} started and has not reported the damage at {spots:?}"))
             }
             _ => Ok(()),

@@ -3,7 +3,7 @@
 use axum::Router;
 use prost::Message;
 use quorate::{Node, Reason, WriteError};
-use quorate_kv::api::{RangeRequest, Request};
+use quorate_kv::api::{RangeRequest, RangeResponse, Request};
 use quorate_kv::{Action, Refusal, Retention, Settings};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::subject::Answer;
@@ -32,7 +32,7 @@ pub(super) async fn ask(node: &Node<SimPlatform>, etcd: &Router, op: &Op) -> Ans
         Kind::Revoke { lease } => call(etcd, "Lease/LeaseRevoke", &LeaseId { id: *lease }).await,
         Kind::Scan(scan) if scan.is_direct => propose(node, Action::Txn(requests::scan(op, *scan))).await,
         Kind::Scan(scan) => call(etcd, "KV/Txn", &requests::scan(op, *scan)).await,
-        Kind::Read { times: 1, revision } => call(etcd, "KV/Range", &requests::all_keys(*revision)).await,
+        Kind::List { limit, revision } => return list(etcd, *limit, *revision).await,
         Kind::Read { times, revision } => {
             call(etcd, "KV/Txn", &requests::txn(vec![Request::Range(requests::all_keys(*revision)); *times])).await
         }
@@ -69,9 +69,27 @@ async fn propose(node: &Node<SimPlatform>, action: Action) -> Step {
     }
 }
 
+async fn list(etcd: &Router, limit: i64, revision: u64) -> Answer<Outcome> {
+    let request = RangeRequest { limit, ..requests::all_keys(revision) };
+    let listed = |RangeResponse { header, kvs, count, .. }| {
+        let revision = if revision > 0 { revision } else { header.unwrap_or_default().revision.unsigned_abs() };
+        answer(Outcome::Listed { revision, keys: kvs.len() as i64, count })
+    };
+    response_to(etcd, "KV/Range", &request).await.map_or_else(|ended| ended, listed)
+}
+
 async fn call(etcd: &Router, method: &str, request: &impl Message) -> Step {
-    let status = match grpc::call::<HeaderOnly>(etcd, method, request).await {
-        Ok(response) => return Ok(response.header.unwrap_or_default().revision.unsigned_abs()),
+    let response: HeaderOnly = response_to(etcd, method, request).await?;
+    Ok(response.header.unwrap_or_default().revision.unsigned_abs())
+}
+
+async fn response_to<R: Message + Default>(
+    etcd: &Router,
+    method: &str,
+    request: &impl Message,
+) -> Result<R, Answer<Outcome>> {
+    let status = match grpc::call::<R>(etcd, method, request).await {
+        Ok(response) => return Ok(response),
         Err(status) => status,
     };
     let disk_full = status.text.ends_with("space exceeded");

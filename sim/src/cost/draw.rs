@@ -95,7 +95,8 @@ fn scan(rng: &mut SplitMix) -> Scan {
 /// All keys fit into a request's memory twice.
 fn read(rng: &mut SplitMix) -> Kind {
     let times = [1, 1, 2, 3, 16, 32][rng.below(6) as usize];
-    Kind::Read { times, revision: if rng.chance(250) { rng.between(1, BACK_MAX) } else { 0 } }
+    let revision = if rng.chance(250) { rng.between(1, BACK_MAX) } else { 0 };
+    if times == 1 { Kind::List { limit: 0, revision } } else { Kind::Read { times, revision } }
 }
 
 /// The first watcher wants all data keys, and the others a few.

@@ -39,6 +39,10 @@ const COMMAND_ROWS: u64 = 128;
 const PART_ROWS: u64 = 16;
 /// Each deleted key, with its history and the compaction that keeps pace with it.
 const DELETED_KEY_ROWS: u64 = 16;
+/// So many keys a command or a step of the sweep deletes,
+const SWEPT_KEYS: u64 = BUDGET.rows / 32;
+/// and so many more a write may sweep to keep pace.
+const PACED_KEYS: u64 = BUDGET.rows / 4;
 /// A transaction reads its ranges to count them, to check them and to respond, and compaction keeps pace with its puts.
 const TXN_ROWS: u64 = 5 * BUDGET.rows;
 /// A tick removes an eighth of the budget from the history, with two or three rows for each.
@@ -70,7 +74,7 @@ pub(super) fn work_max(call: &Call<'_>) -> Work {
         Some(_) => 0,
     };
     let deleted_keys = call.deleted.iter().filter(|row| quorate_kv::is_row_of_key(row)).count() as u64;
-    rows(COMMAND_ROWS + own + DELETED_KEY_ROWS * deleted_keys)
+    rows(COMMAND_ROWS + own + DELETED_KEY_ROWS * deleted_keys.min(SWEPT_KEYS + PACED_KEYS))
 }
 
 fn rows(rows: u64) -> Work {

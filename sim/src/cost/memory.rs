@@ -39,6 +39,7 @@ impl Memory {
         match &mut op.kind {
             Kind::Compact { revision }
             | Kind::Read { revision: revision @ 1.., .. }
+            | Kind::List { revision: revision @ 1.., .. }
             | Kind::Scan(Scan { way: Way::Past(revision), .. }) => go_back(revision),
             Kind::Watch(herd) => herd.watchers.iter_mut().for_each(|watcher| go_back(&mut watcher.from)),
             _ => {}
@@ -61,9 +62,14 @@ impl Memory {
                     _ => Vec::new(),
                 });
             }
-            // A compaction keeps the rows of its own revision, so a put comes first.
+            // A compaction keeps the rows of its own revision, so a put comes first. The sweep lasts for several of these.
             Kind::Delete(keys) => {
-                self.follow_ups.extend([Kind::Put, Kind::Compact { revision: 0 }, load(keys.clone())])
+                let list = Kind::List { limit: (revision % 3 * 20).cast_signed(), revision: revision / 3 % 3 };
+                let mut next = [Kind::Put, list, Kind::Compact { revision: 0 }, load(keys.clone())];
+                if revision.is_multiple_of(2) {
+                    next[1..].rotate_right(1);
+                }
+                self.follow_ups.extend(next);
             }
             Kind::Grant { ttl_s } => {
                 let first = revision as u32 % (DATA_KEYS - BATCH_KEYS);
@@ -71,6 +77,7 @@ impl Memory {
                 // A short one expires.
                 self.follow_ups.extend((*ttl_s > 1).then_some(Kind::Revoke { lease: op.id() }));
             }
+            Kind::Revoke { .. } => self.follow_ups.push_front(Kind::List { limit: 20, revision: 0 }),
             Kind::Compact { revision } => self.compacted = *revision,
             _ => {}
         }

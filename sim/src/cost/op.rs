@@ -36,6 +36,11 @@ pub(super) enum Kind {
         lease: i64,
     },
     Delete(Keys),
+    /// Reads the first so many of all keys; all of them if it is 0. Revision 0 is the current one.
+    List {
+        limit: i64,
+        revision: u64,
+    },
     Compact {
         revision: u64,
     },
@@ -47,7 +52,7 @@ pub(super) enum Kind {
         lease: i64,
     },
     Scan(Scan),
-    /// Reads all keys so many times in one request. Revision 0 is the current one.
+    /// Reads all keys several times in one request. Revision 0 is the current one.
     Read {
         times: usize,
         revision: u64,
@@ -106,6 +111,12 @@ pub enum Outcome {
     Done {
         revision: u64,
     },
+    /// All keys at a revision: how many were returned, and the count of the response.
+    Listed {
+        revision: u64,
+        keys: i64,
+        count: i64,
+    },
     OverBudget,
     OverMemory,
     Refused(String),
@@ -131,6 +142,10 @@ pub(super) enum End {
     /// The history begins at this revision.
     Compacted(u64),
     Canceled(String),
+}
+
+pub(super) fn revision(event: &Event) -> u64 {
+    event.kv.as_ref().map_or(0, |kv| kv.mod_revision.unsigned_abs())
 }
 
 impl Op {

@@ -1,18 +1,21 @@
 //! The events of a run, and the rules on what the store keeps. Production's machine applies the log once more for that: [`crate::etcd`] checks
 //! its results.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_check::history::Violation;
 use quorate_check::log_order::FOLLOWS;
 use quorate_core::{Context, StateMachine};
 use quorate_kv::api::{Event, EventType};
-use quorate_kv::{self as kv, Action, Answer, Kv, Refusal, Retention};
+use quorate_kv::{self as kv, Action, Answer, Kv, PendingDelete, Refusal, Retention};
 use quorate_sim::subject::{Applied, Committed, Versions};
 
 use super::limits::{BATCH_KEYS, HISTORY_ROW};
-use super::requests::in_words;
+use super::op::revision;
+use super::requests::{all_keys, in_words};
 use crate::entries::entries;
 
 pub(super) const CHANGES_NOTHING: &str = "a transaction that is refused for the work budget changes nothing";
@@ -21,6 +24,8 @@ const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
 
 /// The readable history has at most so many times its limit and the largest entry: it is cut at marks, before a write.
 const HISTORY_TIMES: u64 = 2;
+/// Far more than any sweep of a run needs.
+const SWEEP_STEPS_MAX: usize = 1_000;
 
 #[derive(Default)]
 pub(super) struct Past {
@@ -29,9 +34,15 @@ pub(super) struct Past {
     /// Batches that found compacted rows, and revoked leases.
     pub(super) paced_batches: u64,
     pub(super) revoked_leases: u64,
+    /// Keys that were put, and revisions that deleted keys, within the range of a pending delete.
+    pub(super) puts_in_sweep: u64,
+    pub(super) deletes_in_sweep: u64,
     state: BTreeMap<Bytes, Bytes>,
     /// The bytes that each entry added to the history, by its last revision.
     added_bytes: BTreeMap<u64, u64>,
+    /// The most bytes that were added at once: by one entry, or from a large delete to the end of its sweep.
+    largest: u64,
+    added_in_sweep: u64,
 }
 
 impl Past {
@@ -53,35 +64,68 @@ impl Past {
 
     fn apply(&mut self, context: &Context, command: Option<&Committed>) -> Result<(), Wrong> {
         let (before, first_event, backlog) = (kv::revision(&self.state).max(1), self.events.len(), self.backlog());
+        let pending = kv::pending_deletes(&self.state, 0);
         let Some(Committed { command, response, .. }) = command else {
             Kv.on_deadline(context, &mut self.state);
-            self.note_changes(before);
+            self.note_changes(context, before, &pending);
             return Ok(());
         };
         if Kv.apply(context, command, &mut self.state) != *response {
             return Err((FOLLOWS, format!("a replay does not give the response {:?}", Answer::decode(response))));
         }
-        self.note_changes(before);
+        self.note_changes(context, before, &pending);
         let events = &self.events[first_event..];
         let is_batch = events.len() == BATCH_KEYS as usize && events.iter().all(|it| it.r#type() == EventType::Put);
         match (Action::decode(command), Answer::decode(response).map(|answer| answer.outcome)) {
             (_, Ok(Err(Refusal::TooMuchWork))) if !events.is_empty() => {
                 Err((CHANGES_NOTHING, format!("{} keys changed", events.len())))
             }
-            (Ok(Action::Revoke { id }), Ok(Ok(_))) => self.check_revoked(id),
+            (Ok(Action::Revoke { id }), Ok(Ok(_))) => self.check_revoked(context, id),
+            _ if is_batch && !pending.is_empty() => self.check_length(),
             _ if is_batch => self.check_pace(&backlog).and_then(|()| self.check_length()),
             _ => Ok(()),
         }
     }
 
-    fn note_changes(&mut self, before: u64) {
-        let now = kv::revision(&self.state);
-        if now > before {
-            self.events
-                .extend(kv::events(&self.state, before + 1, usize::MAX).expect("it is not compacted yet").events);
-            let rows = self.state.range(history_row(before + 1)..);
-            self.added_bytes.insert(now, rows.map(|(row, change)| (row.len() + change.len()) as u64).sum());
+    /// The number of keys that a list has at a revision.
+    pub(super) fn keys_at(&self, at: u64) -> i64 {
+        let (all, events) = (all_keys(at).span(), self.events.iter().take_while(|event| revision(event) <= at));
+        let change = |event: &Event| i64::from(event.r#type() == EventType::Put) - i64::from(event.prev_kv.is_some());
+        events.filter(|event| event.kv.as_ref().is_some_and(|kv| all.contains(&kv.key))).map(change).sum()
+    }
+
+    /// The state after a sweep that no write disturbs. At time 0 nothing else is due.
+    fn swept(&self, context: &Context) -> Cow<'_, BTreeMap<Bytes, Bytes>> {
+        let mut state = Cow::Borrowed(&self.state);
+        for _ in 0..SWEEP_STEPS_MAX {
+            if kv::pending_deletes(&*state, 0).is_empty() {
+                break;
+            }
+            Kv.on_deadline(&context.at(Duration::ZERO), state.to_mut());
         }
+        state
+    }
+
+    /// `pending` are the deletes that were pending before the entry.
+    fn note_changes(&mut self, context: &Context, before: u64, pending: &[PendingDelete]) {
+        let now = kv::revision(&self.state);
+        if now <= before {
+            return;
+        }
+        let is_pending = !kv::pending_deletes(&self.state, before + 1).is_empty();
+        let state = if is_pending { self.swept(context) } else { Cow::Borrowed(&self.state) };
+        let events = kv::events(&*state, before + 1, usize::MAX).expect("it is not compacted yet").events;
+        let added = state.range(history_row(before + 1)..).map(|(row, change)| (row.len() + change.len()) as u64).sum();
+        let in_sweep = |kind| {
+            let keys = events.iter().filter(|event| event.r#type() == kind).filter_map(|event| event.kv.as_ref());
+            keys.filter(|kv| pending.iter().any(|delete| delete.span.contains(&kv.key))).count() as u64
+        };
+        self.puts_in_sweep += in_sweep(EventType::Put);
+        self.deletes_in_sweep += in_sweep(EventType::Delete).min(1);
+        self.events.extend(events);
+        self.added_bytes.insert(now, added);
+        self.added_in_sweep = added + if pending.is_empty() { 0 } else { self.added_in_sweep };
+        self.largest = self.largest.max(self.added_in_sweep);
     }
 
     /// The oldest compacted rows that are still there, as many as a batch adds.
@@ -105,7 +149,7 @@ impl Past {
     }
 
     fn check_length(&self) -> Result<(), Wrong> {
-        let (limit, largest) = (Retention::read(&self.state).bytes, self.added_bytes.values().max().unwrap_or(&0));
+        let (limit, largest) = (Retention::read(&self.state).bytes, self.largest);
         let bytes: u64 = self.added_bytes.range(self.compacted() + 1..).map(|(_, bytes)| bytes).sum();
         match bytes <= HISTORY_TIMES * (limit + largest) {
             true => Ok(()),
@@ -117,7 +161,7 @@ impl Past {
     }
 
     /// `core/kv/src/lease.rs` has the rows of a lease.
-    fn check_revoked(&mut self, id: i64) -> Result<(), Wrong> {
+    fn check_revoked(&mut self, context: &Context, id: i64) -> Result<(), Wrong> {
         self.revoked_leases += 1;
         let id = id.to_be_bytes();
         let is_its = |row: &&Bytes| match row.split_first() {
@@ -125,7 +169,8 @@ impl Past {
             Some((b't', rest)) => rest.ends_with(&id),
             _ => false,
         };
-        self.state.keys().find(is_its).map_or(Ok(()), |row| Err((LEAVES_NO_ROWS, format!("the row {row:?} is left"))))
+        let state = self.swept(context);
+        state.keys().find(is_its).map_or(Ok(()), |row| Err((LEAVES_NO_ROWS, format!("the row {row:?} is left"))))
     }
 }
 

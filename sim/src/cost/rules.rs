@@ -7,18 +7,20 @@ use quorate_kv::Refusal;
 use quorate_sim::subject::{Applied, Judgement, Versions};
 
 use super::limits::{BUDGET, DATA_KEYS};
-use super::op::{Keys, Kind, Op, Operation, Outcome, Received, Scan, Way};
+use super::op::{Keys, Kind, Op, Operation, Outcome, Received, Scan, Way, revision};
 use super::past::{CHANGES_NOTHING, Past, Wrong};
-use super::watchers::{self, revision};
+use super::watchers;
 
 /// How often clients must have met each situation in a thousand seeds.
-pub const REACHED: [(&str, u64); 12] = [
+pub const REACHED: [(&str, u64); 14] = [
     (AT_BUDGET, 300),
     (REFUSED_BY_NODE, 500),
     (REFUSED_BY_APPLY, 200),
     (LARGE_READS, 300),
     (OVER_MEMORY, 200),
     (LARGE_DELETES, 200),
+    (PUTS_IN_SWEEP, 1_000),
+    (DELETES_IN_SWEEP, 20),
     (COMPACTIONS, 300),
     (PACED, 300),
     (REVOKED, 200),
@@ -33,6 +35,8 @@ const REFUSED_BY_APPLY: &str = "transactions that apply refused for the work bud
 const LARGE_READS: &str = "reads of all keys";
 const OVER_MEMORY: &str = "reads refused for their memory";
 const LARGE_DELETES: &str = "revisions that deleted hundreds of keys";
+const PUTS_IN_SWEEP: &str = "keys put into the range of a pending delete";
+const DELETES_IN_SWEEP: &str = "deletes in the range of a pending delete";
 const COMPACTIONS: &str = "compactions after a range delete";
 const PACED: &str = "batches that removed compacted rows";
 const REVOKED: &str = "revoked leases";
@@ -41,6 +45,7 @@ const FRAGMENTS: &str = "fragments of revisions";
 const LARGE_REVISIONS: &str = "watchers that got a revision of hundreds of keys";
 
 const REFUSES_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
+const LISTS_ARE_WHOLE: &str = "a list has and counts exactly the keys of its revision";
 
 /// A revision with so many events has more rows than a node publishes on the consensus thread.
 const LARGE_EVENTS: usize = DATA_KEYS as usize / 2;
@@ -75,7 +80,12 @@ fn check(past: &Past, op: &Op, outcome: &Outcome, is_loaded: bool) -> Result<(),
             let put = past.events.iter().find(|event| event.kv.as_ref().is_some_and(|kv| kv.key == key));
             put.map_or(Ok(()), |put| Err((CHANGES_NOTHING, format!("its key was put at revision {}", revision(put)))))
         }
-        (Kind::Read { times: 2.., .. }, Outcome::OverMemory) => Ok(()),
+        (Kind::List { limit, .. }, Outcome::Listed { revision, keys, count }) => {
+            let all = past.keys_at(*revision);
+            let is_whole = (*keys, *count) == (if *limit > 0 { all.min(*limit) } else { all }, all);
+            is_whole.then_some(()).ok_or_else(|| (LISTS_ARE_WHOLE, format!("the store had {all} keys")))
+        }
+        (Kind::Read { .. }, Outcome::OverMemory) => Ok(()),
         (_, Outcome::OverBudget) => wrong("it was refused for its work"),
         (_, Outcome::OverMemory) => wrong("it was refused for its memory"),
         (_, Outcome::Refused(why)) if !EXPECTED.iter().any(|refusal| refusal.to_string() == *why) => wrong(why),
@@ -95,6 +105,8 @@ fn count(past: &Past, history: &[Operation], reached: &mut BTreeMap<&'static str
         events.chunk_by(|a, b| revision(a) == revision(b)).filter(|events| events.len() >= LARGE_EVENTS).count() as u64
     };
     add(PACED, past.paced_batches);
+    add(PUTS_IN_SWEEP, past.puts_in_sweep);
+    add(DELETES_IN_SWEEP, past.deletes_in_sweep);
     add(REVOKED, past.revoked_leases);
     add(LARGE_DELETES, large(&past.events));
     for Operation { op, outcome, .. } in history {
@@ -103,7 +115,7 @@ fn count(past: &Past, history: &[Operation], reached: &mut BTreeMap<&'static str
             (Kind::Scan(scan), Outcome::OverBudget) => {
                 add(if scan.is_direct { REFUSED_BY_APPLY } else { REFUSED_BY_NODE }, 1)
             }
-            (Kind::Read { .. }, Outcome::Done { .. }) => add(LARGE_READS, 1),
+            (Kind::Read { .. }, Outcome::Done { .. }) | (_, Outcome::Listed { .. }) => add(LARGE_READS, 1),
             (Kind::Read { .. }, Outcome::OverMemory) => add(OVER_MEMORY, 1),
             (Kind::Compact { .. }, Outcome::Done { .. }) => add(COMPACTIONS, op.is_follow_up.into()),
             (_, Outcome::Watched { received, progress }) => {

@@ -3,7 +3,7 @@
 use quorate_check::etcd::watches::{GAPS_ARE_TOLD, PROGRESS_IS_TRUE, TELLS_CHANGES, WHOLE_REVISIONS};
 use quorate_kv::api::Event;
 
-use super::op::{End, Received, Watcher};
+use super::op::{End, Received, Watcher, revision};
 use super::past::{Past, Wrong};
 
 /// `progress` is the revision up to which the node has said that its watchers have everything.
@@ -44,8 +44,4 @@ pub(super) fn check(past: &Past, watcher: &Watcher, received: &Received, progres
         }
         _ => Ok(()),
     }
-}
-
-pub(super) fn revision(event: &Event) -> u64 {
-    event.kv.as_ref().map_or(0, |kv| kv.mod_revision.unsigned_abs())
 }

@@ -1,6 +1,6 @@
 //! What has happened to one machine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// All that the rules know of a machine. The default is a machine to which nothing has happened.
@@ -58,6 +58,8 @@ pub enum DiskHistory {
 pub(super) struct LogDamage {
     /// Where it must be reported: the file, and the offset of the batch.
     pub(super) spots: BTreeSet<(PathBuf, u64)>,
+    /// What these places had before they were first aimed at.
+    pub(super) intact: BTreeMap<(PathBuf, u64), Option<Vec<u8>>>,
     /// The node must refuse to start.
     pub(super) must_refuse: bool,
 }

@@ -22,6 +22,12 @@ pub(super) struct Spot {
     len: u64,
 }
 
+impl Spot {
+    pub(super) fn bytes(&self, drive: &Drive) -> Option<Vec<u8>> {
+        Some(drive.content(&self.path)?.get(self.start as usize..(self.start + self.covered) as usize)?.to_vec())
+    }
+}
+
 /// Damages bytes in one of the spots; returns which ones changed.
 pub(super) fn strike(drive: &Drive, spots: &[Spot], at: usize, rot: Rot, pick: u64) -> Vec<(PathBuf, u64)> {
     const SECTOR: u64 = 512;
