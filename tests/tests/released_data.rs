@@ -166,3 +166,55 @@ fn a_backup_is_restored() {
         });
     }
 }
+
+/// A request of the user `ann`, who may read and write below `app/`.
+fn as_ann(node: &Node, method: &str, target: &str) -> http::Response {
+    let request = http::with_header(&http::request(method, target, None), ("authorization", "Basic YW5uOm9sZC1hbm4="));
+    http::Client::new(node.api_port, DEADLINE).exchange(&request).expect("a response")
+}
+
+/// The node has the lease, the users and the permissions of `full/`. Ends the lease.
+fn has_the_lease_and_the_users(node: &Node) {
+    assert_eq!(http::get(node.api_port, "/kv/app/2").expect("a response").status, 401);
+    assert_eq!(as_ann(node, "GET", "/kv/secret").status, 403);
+    let leases = as_ann(node, "GET", "/leases").json();
+    let id = leases["leases"][0]["id"].as_str().unwrap_or_else(|| panic!("{leases}"));
+    assert_eq!(as_ann(node, "GET", "/kv/app/leased").status, 200);
+    assert_eq!(as_ann(node, "DELETE", &format!("/leases/{id}")).status, 200);
+    assert_eq!(as_ann(node, "GET", "/kv/app/leased").status, 404);
+}
+
+#[test]
+fn history_leases_and_users_survive_the_conversion_and_a_restore() {
+    let directory = unpacked(RELEASES[2]);
+    let responses = fs::read(directory.path().join("full.json")).expect("it is in the archive");
+    let responses: serde_json::Map<String, Value> = serde_json::from_slice(&responses).expect("JSON");
+    assert_eq!(responses.len(), 6);
+    let mut opened = node("n1", "full", &directory);
+    for is_converted in [false, true] {
+        start_alone(&mut opened, &[]);
+        opened.wait_ready();
+        for (path, response) in &responses {
+            assert_eq!(&as_ann(&opened, "GET", path).json(), response, "{path}, converted: {is_converted}");
+        }
+        assert_eq!(as_ann(&opened, "GET", "/kv?prefix=app/&revision=7").status, 410);
+        eventually("the store has value files", DEADLINE, || {
+            let files = Vec::from_iter(
+                fs::read_dir(opened.data_dir.join("store")).expect("a store").flatten().map(|file| file.file_name()),
+            );
+            files.iter().any(|name| name.to_string_lossy().contains("values")).then_some(()).ok_or(format!("{files:?}"))
+        });
+        if is_converted {
+            has_the_lease_and_the_users(&opened);
+        }
+        assert!(opened.stop(Signal::TERM).success());
+    }
+
+    let (mut restored, mut restore) = (node("n1", "restored", &directory), quorate());
+    restore.arg("restore").arg(directory.path().join("full-backup")).arg("--data-dir").arg(&restored.data_dir);
+    assert!(output(restore).status.success());
+    start_alone(&mut restored, &[]);
+    restored.wait_ready();
+    assert_eq!(as_ann(&restored, "GET", "/kv?prefix=app/").json()["items"], responses["/kv?prefix=app/"]["items"]);
+    has_the_lease_and_the_users(&restored);
+}
