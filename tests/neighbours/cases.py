@@ -19,14 +19,16 @@ class Case:
     needs: tuple
     # The outcome without which the case has not measured what its name says.
     expects: str | None
+    # How much longer than other cases it may take.
+    extra_s: int
 
 
 CASES = []
 
 
-def case(name, *needs, expects=OK):
+def case(name, *needs, expects=OK, extra_s=0):
     def add(run):
-        CASES.append(Case(name, run, needs, expects))
+        CASES.append(Case(name, run, needs, expects, extra_s))
         return run
 
     return add
@@ -69,9 +71,10 @@ async def _(noise):
 
 # ---- Reads
 
-repeated("Range: whole store", 8, [Rpc("KV/Range", get(*EVERYTHING))], expects=RESPONSE_SIZE)
+repeated("Range: whole store", 4, [Rpc("KV/Range", get(*EVERYTHING))])
+repeated("Range: whole store, sorted by value", 4, [Rpc("KV/Range", get(*EVERYTHING, by_value=True))], expects=RESPONSE_SIZE)
 repeated("RangeStream: whole store", 4, [Rpc("KV/RangeStream", get(*EVERYTHING))])
-repeated("Range: largest response", 8, [LARGEST_RANGE])
+repeated("Range: 96 MiB", 8, [LARGEST_RANGE])
 repeated("Range: whole store, count_only", 8, [Rpc("KV/Range", get(*EVERYTHING, count_only=True))])
 repeated("Range: whole store, sorted by value, limit 1,000", 4, [Rpc("KV/Range", get(*prefix("k/"), 1000, by_value=True))])
 repeated(
@@ -81,7 +84,7 @@ repeated(
 )
 
 
-@case("Range: largest response, old revision (4 at once)", data.overwrites)
+@case("Range: 96 MiB, old revision (4 at once)", data.overwrites)
 async def _(noise):
     await noise.repeat(4, Rpc("KV/Range", get(key(KEYS - scaled(KEYS_THAT_FIT)), key(KEYS), revision=Revisions.loaded)))
 
@@ -452,3 +455,25 @@ async def _(noise):
     revision = revision_of(await noise.cluster.call(Rpc("KV/Range", get("probe"))))
     await noise.once(Rpc("KV/Compact", message(revision)))
     await asyncio.gather(noise.once(Rpc("Maintenance/Defragment")), noise.until_deadline())
+
+
+# ---- Large deletes. They come last, since they empty the store.
+
+
+async def until_swept(noise, request):
+    """Sends a request that deletes all keys, and waits for the event of the last one."""
+    stream = noise.open(await noise.connect(), "Watch/Watch", keep=True)
+    await stream.send(watch(key(KEYS - 1)))
+    await stream.messages(1)
+    await noise.once(request)
+    await stream.messages(1)
+
+
+@case("DeleteRange of the whole store, until its last event", extra_s=120)
+async def _(noise):
+    await until_swept(noise, Rpc("KV/DeleteRange", message(*prefix("k/"))))
+
+
+@case("LeaseRevoke with as many keys, until its last event", data.leased_keys, extra_s=120)
+async def _(noise):
+    await until_swept(noise, Rpc("Lease/LeaseRevoke", message(LARGE_LEASE)))

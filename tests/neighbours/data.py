@@ -53,6 +53,10 @@ async def keys(cluster):
     Revisions.loaded = revision_of(await cluster.call(Rpc("KV/Put", put("probe"))))
 
 
+async def leased_keys(cluster):
+    await cluster.call_all(puts(range(KEYS), LARGE_LEASE), 8)
+
+
 async def overwrites(cluster):
     for _ in range(2):
         await cluster.call_all(puts(range(KEYS - KEYS // 10, KEYS)), 8)

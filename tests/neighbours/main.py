@@ -33,10 +33,11 @@ async def measure(cluster, case, failures):
     for node in cluster.nodes:
         node.reset_peak()
     start, noise, problems = time.monotonic(), Noise(cluster, DURATION_S), []
+    within_s = DURATION_S + FINISHES_WITHIN_S + case.extra_s
     try:
-        await asyncio.wait_for(case.run(noise), DURATION_S + FINISHES_WITHIN_S)
+        await asyncio.wait_for(case.run(noise), within_s)
     except asyncio.TimeoutError:
-        noise.outcomes[f"unfinished after {DURATION_S + FINISHES_WITHIN_S:.0f} s"] += 1
+        noise.outcomes[f"unfinished after {within_s:.0f} s"] += 1
     except OSError as error:
         problems.append(f"the noisy client failed: {error}")
     noise.close()
