@@ -1,5 +1,6 @@
 //! A state machine that reports everything that it does.
 
+use std::cell::Cell;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -90,11 +91,12 @@ impl Observed {
         change: impl FnOnce(&mut dyn StateMut) -> Bytes,
     ) -> Bytes {
         let keeps_pairs = self.witness.trace.is_recording();
-        let (deleted, before) = (self.work_max.is_some().then(Vec::new), meter::work());
-        let mut changes = Changes { state, hashes: Vec::new(), pairs: keeps_pairs.then(Pairs::new), deleted };
+        let (deleted, exempt) = (self.work_max.is_some().then(Vec::new), Cell::new(meter::work()));
+        let (pairs, counted) = (keeps_pairs.then(Pairs::new), self.machine.layout().counted);
+        let mut changes = Changes { state, hashes: Vec::new(), pairs, deleted, counted, exempt };
         let response = change(&mut changes);
         if let Some(deleted) = &changes.deleted {
-            self.check_work(context, &Call { command, deleted }, before);
+            self.check_work(context, &Call { command, deleted }, work_since(changes.exempt.get()));
         }
         let due = context.log_id.index.is_multiple_of(HASHED_EVERY) && self.allowed_damage.has_whole_store(self.node);
         let mut whole = (due && keeps_pairs).then(Pairs::new);
@@ -136,10 +138,7 @@ impl Observed {
         }
     }
 
-    /// `before` is what the meter showed before the call.
-    fn check_work(&self, context: &Context, call: &Call<'_>, before: Work) {
-        let after = meter::work();
-        let work = Work { rows: after.rows - before.rows, bytes: after.bytes - before.bytes };
+    fn check_work(&self, context: &Context, call: &Call<'_>, work: Work) {
         let Some(work_max) = self.work_max.as_ref().map(|of| of(call)).filter(|max| work.exceeds(*max)) else { return };
         let command = call.command.map_or_else(|| "on_deadline".to_owned(), self.witness.words.command);
         let (work, work_max, node, at) = (in_words(work), in_words(work_max), self.node, context.log_id);
@@ -196,6 +195,11 @@ pub(super) fn state_hash(state: &dyn StateRef, mut pairs: Option<&mut Pairs>) ->
     all
 }
 
+fn work_since(before: Work) -> Work {
+    let now = meter::work();
+    Work { rows: now.rows - before.rows, bytes: now.bytes - before.bytes }
+}
+
 /// Passes changes on, and hashes them.
 struct Changes<'a> {
     state: &'a mut dyn StateMut,
@@ -205,6 +209,10 @@ struct Changes<'a> {
     pairs: Option<Pairs>,
     /// The keys that were deleted, if the run is metered.
     deleted: Option<Vec<Bytes>>,
+    /// The counted prefixes of the machine.
+    counted: &'static [&'static [u8]],
+    /// The meter's work before the call, and that of counts within those prefixes: a store of format 1 has to visit their rows.
+    exempt: Cell<Work>,
 }
 
 impl Changes<'_> {
@@ -241,7 +249,16 @@ impl StateRef for Changes<'_> {
     }
 
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
-        self.state.count(from, to)
+        let before = meter::work();
+        let count = self.state.count(from, to);
+        if let Bound::Included(first) = from
+            && self.counted.iter().any(|prefix| first.starts_with(prefix))
+        {
+            let mut exempt = self.exempt.get();
+            exempt += work_since(before);
+            self.exempt.set(exempt);
+        }
+        count
     }
 
     /// An unmetered run reads the whole range: which blocks are read from the disk is part of its schedule.
