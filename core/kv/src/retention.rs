@@ -102,7 +102,7 @@ pub(crate) fn follows_quota(state: &dyn StateMut) -> bool {
     state.get(VOLUME).is_some()
 }
 
-/// The last revision to which the history was compacted because it had more [bytes](Retention::bytes) than it may, from machine version 4 on.
+/// The last revision to which the history was compacted because it had more bytes than its limit, from machine version 4 on.
 pub fn compacted_for_size(state: &(impl StateRef + ?Sized)) -> Option<u64> {
     state.get(OUTGROWN)?.try_get_u64_le().ok()
 }
