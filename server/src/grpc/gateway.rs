@@ -45,7 +45,7 @@ async fn answer(method: &Method, request: Request) -> Result<Response, Status> {
             };
             match call(head, Box::pin(request)).await? {
                 Unary::Whole(payload) => Ok(payload.respond(|text| json(StatusCode::OK, text.into()))),
-                Unary::InParts(_) => Err(Status::internal("a response in parts cannot be JSON")),
+                Unary::InParts(..) => Err(Status::internal("a response in parts cannot be JSON")),
             }
         }
         Calls::Streaming(call) => {

@@ -15,7 +15,9 @@ impl Respond for Ranged {
     async fn respond<P: Platform>(self, format: Format) -> Result<Unary, Status> {
         match self {
             Self::Whole(response) => response.respond::<P>(format).await,
-            Self::InParts { head, chunks_bytes, chunks } => Unary::in_parts(&head, chunks_bytes, chunks),
+            Self::InParts { head, chunks_bytes, chunks, demand } => {
+                Unary::in_parts(&head, chunks_bytes, chunks, demand)
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use quorate_kv::api::TxnRequest;
 use quorate_kv::json::{self, Json};
 use tonic::Status;
 
-use crate::memory::Reserved;
+use crate::memory::{Demand, Reserved};
 use crate::origin::Origin;
 use crate::service::{Credentials, Denial, Error, Payload, json_structure_bytes};
 
@@ -101,7 +101,7 @@ fn too_large() -> Status {
 pub(super) enum Unary {
     Whole(Payload),
     /// Only as protobuf. If a part fails, the call ends with that status within its message.
-    InParts(Messages<Bytes>),
+    InParts(Messages<Bytes>, Demand),
 }
 
 impl Unary {
@@ -110,10 +110,11 @@ impl Unary {
         head: &impl Message,
         parts_bytes: u64,
         parts: BoxStream<'static, Result<Bytes, Error>>,
+        demand: Demand,
     ) -> Result<Self, Status> {
         let len = u32::try_from(head.encoded_len() as u64 + parts_bytes).map_err(|_| too_large())?;
         let first = Bytes::from([&[0][..], &len.to_be_bytes(), &head.encode_to_vec()].concat());
-        Ok(Self::InParts(stream::iter([Ok(first)]).chain(parts.err_into()).boxed()))
+        Ok(Self::InParts(stream::iter([Ok(first)]).chain(parts.err_into()).boxed(), demand))
     }
 }
 

@@ -51,7 +51,11 @@ async fn call(method: &Method, request: Request) -> Result<Response, Status> {
             };
             match call(head, Box::pin(request)).await? {
                 Unary::Whole(payload) => payload.respond(|only| respond(Some(only), None)),
-                Unary::InParts(parts) => respond(None, Some(parts)),
+                Unary::InParts(parts, demand) => {
+                    let mut response = respond(None, Some(parts));
+                    response.extensions_mut().insert(demand);
+                    response
+                }
             }
         }
         Calls::Streaming(call) => respond(None, Some(call(head, requests.boxed()).await?)),

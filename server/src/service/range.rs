@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::scans::Reader;
 use super::{Error, Store};
-use crate::memory::Reserved;
+use crate::memory::{Demand, Reserved};
 
 pub(super) const PINNED_VIEWS_MAX: usize = 2;
 
@@ -23,6 +23,8 @@ pub(crate) enum Ranged {
         head: RangeResponse,
         chunks_bytes: u64,
         chunks: BoxStream<'static, Result<Bytes, Error>>,
+        /// Of the memory in which each chunk has its reservation.
+        demand: Demand,
     },
 }
 
@@ -110,6 +112,7 @@ impl<P: Platform> Store<P> {
                     head: RangeResponse { header, ..head },
                     chunks_bytes: kvs_bytes,
                     chunks: chunks.boxed(),
+                    demand: self.scans.demand(),
                 }
             }
         })

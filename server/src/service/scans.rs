@@ -19,7 +19,7 @@ use quorate_kv::Reserve;
 
 use super::turns::Turns;
 use super::{Error, Part, Store};
-use crate::memory::{Pool, Reservation, Reserved};
+use crate::memory::{Demand, Pool, Reservation, Reserved};
 
 /// So long a large read waits for memory, and the large response to a write.
 const MEMORY_WITHIN: Duration = Duration::from_secs(30);
@@ -37,6 +37,11 @@ pub(super) struct Scans {
 impl Scans {
     pub(super) fn new(memory_bytes: usize) -> Self {
         Self { short: Turns::of(8), long: Turns::of(4), surveys: Turns::of(1), memory: Pool::new(memory_bytes) }
+    }
+
+    /// Tells whether reads wait for memory.
+    pub(super) fn demand(&self) -> Demand {
+        self.memory.empty().demand()
     }
 }
 

@@ -86,8 +86,10 @@ async fn a_large_range_is_one_message_that_is_read_as_it_is_sent() {
         put_all(&app, 10 * batch..10 * batch + 10, 100_000).await;
     }
     let open = async |range: &RangeRequest| {
-        let mut body =
-            app.clone().oneshot(request("KV/Range", frame(range).into())).await.expect("a response").into_body();
+        let response = app.clone().oneshot(request("KV/Range", frame(range).into())).await.expect("a response");
+        let is_reserved = response.extensions().get::<crate::memory::Demand>().is_some();
+        assert!(is_reserved, "a connection would count its parts again, and refuse some");
+        let mut body = response.into_body();
         (body.frame().await.expect("a frame").expect("it is whole").into_data().expect("data"), body)
     };
     for (limit, keys, len) in [(0, 30, 100_000), (25, 25, 99_999)] {
