@@ -80,20 +80,27 @@ pub(super) async fn start(bench: &Arc<Bench>, api: &[Endpoint]) -> Result<(Arc<T
     note(format_args!("wrote them in {:.1} s", load.started.elapsed().as_secs_f64()));
 
     let (tallies, mut clients) = (bench.begin(), Clients::new());
-    let mut spawn = |until: Instant, work: futures_util::future::BoxFuture<'static, ()>| {
+    let (ends, after) = (tallies.ends, load.newest.load(Relaxed));
+    // Work with an operation has to finish after the run; other work is dropped at its end.
+    let mut spawn = |finishes: Option<Operation>, work: futures_util::future::BoxFuture<'static, ()>| {
+        let (tallies, until) = (tallies.clone(), if finishes.is_some() { ends + GRACE } else { ends });
         clients.spawn(async move {
-            drop(timeout_at(until.into(), work).await);
+            if let (Err(_), Some(operation)) = (timeout_at(until.into(), work).await, finishes) {
+                let why = format!("a watcher or a list had not finished {} s after the run", GRACE.as_secs());
+                tallies.add(operation, Duration::ZERO, Err(why));
+            }
             Ok::<_, AdminError>(())
         });
     };
-    let (ends, after) = (tallies.ends, load.newest.load(Relaxed));
-    (0..api.len()).for_each(|node| spawn(ends + GRACE, Box::pin(load.clone().watch(node, after, tallies.clone()))));
-    (0..bench.clients as usize).for_each(|client| spawn(ends, Box::pin(load.clone().update(client, tallies.clone()))));
+    for node in 0..api.len() {
+        spawn(Some(Operation::Event), Box::pin(load.clone().watch(node, after, tallies.clone())));
+    }
+    (0..bench.clients as usize).for_each(|client| spawn(None, Box::pin(load.clone().update(client, tallies.clone()))));
     if bench.list_every > 0 {
-        spawn(ends + GRACE, Box::pin(load.clone().list(tallies.clone())));
+        spawn(Some(Operation::List), Box::pin(load.clone().list(tallies.clone())));
     }
     if let Some(seconds) = bench.compact_every {
-        spawn(ends, Box::pin(load.compact(Duration::from_secs(seconds.into()), tallies.clone())));
+        spawn(None, Box::pin(load.compact(Duration::from_secs(seconds.into()), tallies.clone())));
     }
     Ok((tallies, clients))
 }
