@@ -14,6 +14,7 @@ use super::building::Building;
 use super::garbage::Plan;
 use super::index::{IndexRow, IndexView};
 use super::layer::{Layer, ROW_BYTES};
+use super::values::StoredTail;
 
 /// Why a rewrite cannot go on.
 #[derive(Debug)]
@@ -35,7 +36,8 @@ pub(super) struct Rewrite<D: Disk> {
     /// The last key that is copied.
     last: Option<Bytes>,
     step_bytes: u64,
-    /// What the commits since the last step have added. The next step copies that much more, or it might never reach the end.
+    /// What the commits since the last step have added to the index. The next step copies that much more, or it might never reach the end.
+    /// Their tails are in no victim, so they do not count: commits wait for that step.
     added_bytes: u64,
 }
 
@@ -67,7 +69,8 @@ impl<D: Disk> Rewrite<D> {
 
     /// Repeats the newest commit, which has written this layer.
     pub(super) fn follow(&mut self, disk: &D, newest: &IndexView, layer: &Layer) -> Result<(), RewriteError> {
-        self.added_bytes += layer.bytes;
+        let added = layer.iter().filter_map(|(key, value)| Some(key.len() + value.as_ref()?.parts().0.len()));
+        self.added_bytes += added.map(|bytes| ROW_BYTES + bytes as u64).sum::<u64>();
         self.has_followed = true;
         let Some(last) = self.last.clone() else { return Ok(()) };
         let copied = layer.iter().map(|(key, _)| &**key).take_while(|key| **key <= last[..]);
@@ -86,20 +89,28 @@ impl<D: Disk> Rewrite<D> {
         &self,
         changes: impl Iterator<Item = Result<(Bytes, Option<IndexRow>), StoreError>>,
     ) -> Result<(Rows, bool), StoreError> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let (mut rows, mut bytes) = (Rows::new(), 0);
         for change in changes {
-            let (key, mut row) = change?;
-            let moves =
-                |row: &mut IndexRow| row.tail.as_ref().is_some_and(|it| self.plan.victims.contains(&it.extent.file));
-            if let Some(moved) = row.take_if(moves) {
-                row = Some(moved.read()?.into());
-            }
+            let (key, row) = change?;
             bytes += ROW_BYTES + (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
+            if let Some(tail) = row.as_ref().and_then(|row| self.tail_in_victim(row)) {
+                tail.prefetch();
+                bytes += u64::from(tail.extent.len);
+            }
             rows.push((key, row));
             if bytes >= self.step_bytes {
-                return Ok((rows, false));
+                break;
             }
         }
-        Ok((rows, true))
+        for (_, row) in &mut rows {
+            if let Some(moved) = row.take_if(|row| self.tail_in_victim(row).is_some()) {
+                *row = Some(moved.read()?.into());
+            }
+        }
+        Ok((rows, bytes < self.step_bytes))
+    }
+
+    fn tail_in_victim<'a>(&self, row: &'a IndexRow) -> Option<&'a StoredTail> {
+        row.tail.as_ref().filter(|tail| self.plan.victims.contains(&tail.extent.file))
     }
 }

@@ -157,6 +157,21 @@ fn garbage_is_reclaimed_once_it_is_due_while_commits_go_on() {
 }
 
 #[test]
+fn a_commit_of_large_values_does_not_make_the_next_step_long() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        it.commit(&large(0..200, 1)).await;
+        it.commit(&removed((0..200).filter(|key| key % 4 != 1))).await;
+        assert!(it.rig.store.rewrite_step(None).await.unwrap().is_some());
+        it.commit(&large(200..203, 2)).await;
+        let before = it.disk.value_reads();
+        assert!(it.rig.store.rewrite_step(None).await.unwrap().is_some());
+        assert_eq!(it.disk.value_reads() - before, 2);
+        it.check().await;
+    });
+}
+
+#[test]
 fn a_store_keeps_format_1_until_all_members_can_read_format_2() {
     block_on(async {
         let (dir, disk) = (TempDir::new(), CutDisk::never());
