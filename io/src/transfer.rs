@@ -157,8 +157,8 @@ impl<R: AsyncRuntime> Sending<R> {
         receivers
     }
 
-    /// The bytes by which the log may exceed its limit: as many as a transfer has sent. So a transfer that is faster than the writes is never
-    /// overtaken, however long it takes, and a slower one gains nothing.
+    /// The bytes by which the log may exceed its limit: as many as a transfer has sent. So a transfer that is faster than the writes is not
+    /// overtaken while the volume has room, and a slower one gains nothing.
     pub(crate) fn credit(&self) -> u64 {
         self.credit.load(Ordering::Relaxed)
     }
