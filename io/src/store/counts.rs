@@ -105,7 +105,8 @@ impl CountsWriter {
     fn add(&mut self, upto: Bound<&[u8]>, more: i64) {
         if let Some((first, rows)) = self.buckets.range_mut::<[u8], _>((Unbounded, upto)).next_back() {
             *rows = rows.saturating_add_signed(more);
-            if !self.changed.contains(first) {
+            // Keys mostly come in ascending order.
+            if self.changed.last() != Some(first) {
                 self.changed.insert(first.clone());
             }
         }

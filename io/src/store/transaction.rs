@@ -1,8 +1,10 @@
 //! A write transaction of the index. It keeps the counts and the live bytes of the value files in step with the rows.
 
 use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-use ::redb::WriteTransaction;
+use ::redb::{ReadableTable, Table, WriteTransaction};
 use quorate_core::snapshot::Manifest;
 use quorate_core::store_file;
 use quorate_core::store_index::{self, FileId, Row};
@@ -10,7 +12,7 @@ use quorate_core::store_index::{self, FileId, Row};
 use super::StoreError;
 use super::counts::CountsWriter;
 use super::index::{IndexRow, Summary, TableKeys, UsedFile};
-use super::redb::{At, COUNTS, META, OpenFile, STATE, begin_write};
+use super::redb::{At, COUNTS, META, OpenFile, STATE, StoreFile, begin_write};
 
 /// See the module. Its file must be open to writes during every call. After an error it must be dropped.
 pub(super) struct Transaction {
@@ -37,7 +39,7 @@ impl Transaction {
         Ok(Self { write: begin_write(file)?, tally })
     }
 
-    /// Sets keys, and removes those without a row. Fastest in key order.
+    /// Sets keys, and removes those without a row. The keys must be in ascending order.
     pub(super) fn change<'a>(
         &mut self,
         file: &OpenFile,
@@ -51,23 +53,25 @@ impl Transaction {
                 None => state.remove(key).map(drop).at(place),
             });
         };
-        let mut encoded = Vec::new();
-        for (key, row) in changes {
+        let (mut changes, mut encoded) = (changes.into_iter().peekable(), Vec::new());
+        let last = state.last().at(place)?.map(|(last, _)| last.value().to_vec());
+        while let Some((key, row)) = changes.next_if(|(key, _)| Some(*key) <= last.as_deref()) {
             let old = match row {
-                Some(row) => {
-                    encoded.clear();
-                    Row { head: &row.head, tail: row.tail.as_ref().map(|tail| tail.extent) }.encode(&mut encoded);
-                    tally.add(key.len() + encoded.len(), row);
-                    state.insert(key, &encoded[..])
-                }
+                Some(row) => state.insert(key, tally.add(key, row, &mut encoded)),
                 None => state.remove(key),
             };
-            let old = old.at(place)?;
-            tally.counts.note(key, old.is_some(), row.is_some());
-            if old.is_some_and(|old| tally.subtract(key, old.value()).is_none()) {
-                return Err(StoreError::damaged(&place.path, "its list of value files does not match its rows"));
+            tally.replace(place, key, old.at(place)?.as_ref().map(|old| old.value()), row.is_some())?;
+            if row.is_none() {
+                remove_adjacent(&mut state, place, tally, key, &mut changes)?;
             }
         }
+        // A cursor builds each leaf once, where `insert` would search the tree and change the leaf for every row.
+        let mut end = state.upper_bound_mut(Bound::<&[u8]>::Unbounded).at(place)?;
+        for (key, row) in changes.filter_map(|(key, row)| Some((key, row?))) {
+            end.insert_before(key, tally.add(key, row, &mut encoded)).at(place)?;
+            tally.counts.note(key, false, true);
+        }
+        end.close().at(place)?;
         tally.files.retain(|_, used| used.live_bytes > 0);
         let mut counts = self.write.open_table(COUNTS).at(place)?;
         tally.counts.balance(&TableKeys(&state, place))?.into_iter().try_for_each(|(first, rows)| match rows {
@@ -106,13 +110,48 @@ impl Transaction {
     }
 }
 
+/// Takes the next changes for as long as they remove the rows that directly follow `after`, and removes those as one range. redb then drops
+/// whole leaves. Compactions and large deletes consist of such runs.
+fn remove_adjacent<'a>(
+    state: &mut Table<'_, &'static [u8], &'static [u8]>,
+    place: &StoreFile,
+    tally: &mut Tally,
+    after: &[u8],
+    changes: &mut Peekable<impl Iterator<Item = (&'a [u8], Option<&'a IndexRow>)>>,
+) -> Result<(), StoreError> {
+    if !matches!(changes.peek(), Some((_, None))) {
+        return Ok(());
+    }
+    let mut last = None;
+    for pair in state.range((Excluded(after), Unbounded)).at(place)? {
+        let (next, old) = pair.at(place)?;
+        let Some((key, _)) = changes.next_if(|(key, row)| row.is_none() && *key == next.value()) else { break };
+        tally.replace(place, key, Some(old.value()), false)?;
+        last = Some(key);
+    }
+    last.map_or(Ok(()), |last| state.retain_in((Excluded(after), Included(last)), |_, _| false).at(place))
+}
+
 impl Tally {
-    fn add(&mut self, index_bytes: usize, row: &IndexRow) {
-        self.index_bytes += index_bytes as u64;
+    /// Counts the bytes of a new row, and returns its encoding.
+    fn add<'a>(&mut self, key: &[u8], row: &IndexRow, encoded: &'a mut Vec<u8>) -> &'a [u8] {
+        encoded.clear();
+        Row { head: &row.head, tail: row.tail.as_ref().map(|tail| tail.extent) }.encode(encoded);
+        self.index_bytes += (key.len() + encoded.len()) as u64;
         if let Some(tail) = &row.tail {
             let unused = || UsedFile { file: tail.file.clone(), live_bytes: 0 };
             self.files.entry(tail.extent.file).or_insert_with(unused).live_bytes += u64::from(tail.extent.len);
         }
+        encoded
+    }
+
+    /// Notes that a key no longer has its `old` row, and whether it has another.
+    fn replace(&mut self, place: &StoreFile, key: &[u8], old: Option<&[u8]>, exists: bool) -> Result<(), StoreError> {
+        self.counts.note(key, old.is_some(), exists);
+        if old.is_some_and(|old| self.subtract(key, old).is_none()) {
+            return Err(StoreError::damaged(&place.path, "its list of value files does not match its rows"));
+        }
+        Ok(())
     }
 
     /// `None` if the row was not counted.

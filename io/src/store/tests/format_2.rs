@@ -277,3 +277,27 @@ fn a_damaged_cut_or_missing_value_file_is_found() {
         });
     }
 }
+
+#[test]
+fn runs_of_removed_and_appended_rows_change_no_other_row() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        let key = |n: u16| n.to_be_bytes().to_vec();
+        let put = |n: u16| (key(n), Some(vec![n as u8; 20]));
+        it.commit(&Vec::from_iter((0..8_000).step_by(2).map(put))).await;
+        let changes = (0..10_000).filter_map(|n| match n {
+            // A run ends at a row that stays, at a put, at a key that is absent, and at the last row.
+            1_000 => None,
+            2_000 | 3_001 | 9_000.. => Some(put(n)),
+            4_001 => Some((key(n), None)),
+            _ => (n % 2 == 0).then(|| (key(n), None)),
+        });
+        it.apply(&Vec::from_iter(changes)).await;
+        let view = it.rig.store.view();
+        assert!((0..10_000).map(key).all(|key| view.get(&key).as_deref() == it.model.get(&key).map(Vec::as_slice)));
+        drop(view);
+        it.rig.build().await.unwrap();
+        assert_eq!(it.rig.store.view().count(Unbounded, Unbounded), 1_003);
+        it.check().await;
+    });
+}
