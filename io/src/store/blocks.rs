@@ -41,6 +41,9 @@ const BLOCK: u64 = BLOCK_BYTES as u64;
 /// At most this many times a block of sums is read, until two reads return the same.
 const READS_MAX: usize = 5;
 
+/// Blocks are synced in slices of this size, so that a sync of the log, which is on the same disk, does not wait for a whole commit.
+const SLICE_BYTES: usize = 4 << 20;
+
 type Content = Box<[u8]>;
 
 /// Why a file cannot be opened.
@@ -130,6 +133,8 @@ struct Unsynced {
     groups: BTreeSet<u64>,
     /// Whether blocks were written since the last sync.
     blocks: bool,
+    /// The bytes of the current [slice](SLICE_BYTES).
+    slice_bytes: usize,
     header: bool,
     /// The greatest sequence that may be in the file.
     sequence: u64,
@@ -269,12 +274,6 @@ impl Blocks {
         }
     }
 
-    /// Makes the blocks durable that redb has written so far, before a header refers to them: the next header then waits less.
-    pub(super) fn sync_blocks(&self) -> io::Result<()> {
-        self.check_gate()?;
-        Ok(self.put_sums(&mut lock(&self.unsynced))?)
-    }
-
     fn flush_stages(&self, unsynced: &mut Unsynced) -> Result<(), Stop> {
         loop {
             let cut = match lock(&self.state).spill.first_mut() {
@@ -332,6 +331,11 @@ impl Blocks {
 
     /// Writes whole blocks from `block` on, which is 1 or more, and sets their sums.
     fn put_blocks(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> Result<(), Stop> {
+        if unsynced.slice_bytes >= SLICE_BYTES {
+            self.sync()?;
+            unsynced.slice_bytes = 0;
+        }
+        unsynced.slice_bytes += data.len();
         unsynced.blocks = true;
         for (block, run) in runs(block, data.len() as u64) {
             let data = &data[run.clone()];
@@ -360,6 +364,7 @@ impl Blocks {
         if unsynced.blocks {
             self.sync()?;
             unsynced.blocks = false;
+            unsynced.slice_bytes = 0;
         }
         Ok(())
     }

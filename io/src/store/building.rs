@@ -34,8 +34,6 @@ pub(crate) struct Building<D: Disk> {
     /// `None` in format 1.
     splitter: Option<Splitter>,
     appender: Appender,
-    /// Bytes of rows since the last sync.
-    unsynced_bytes: usize,
 }
 
 impl<D: Disk> Building<D> {
@@ -68,7 +66,7 @@ impl<D: Disk> Building<D> {
         drop(writing);
         let splitter = layout.map(|layout| Splitter { layout, tail_bytes_min: home.thresholds.tail_bytes_min });
         let appender = Appender::new(FileId::first_of(generation));
-        Ok(Self { transaction, file, home: home.clone(), splitter, appender, unsynced_bytes: 0 })
+        Ok(Self { transaction, file, home: home.clone(), splitter, appender })
     }
 
     /// Adds whole values.
@@ -76,7 +74,7 @@ impl<D: Disk> Building<D> {
         self.change(disk, pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect())
     }
 
-    /// Sets keys, and removes those without a row. A row with a tail keeps it; any other may be split. Fastest in key order.
+    /// Sets keys, and removes those without a row. A row with a tail keeps it; any other may be split. The keys must be in ascending order.
     pub(super) fn change(&mut self, disk: &D, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<(), StoreError> {
         let value_bytes = self.transaction.value_bytes();
         for (key, row) in &mut rows {
@@ -85,17 +83,9 @@ impl<D: Disk> Building<D> {
             {
                 *tail = Some(self.appender.append(disk, &self.home, value_bytes, (&bytes, crc32c::crc32c(&bytes)))?);
             }
-            self.unsynced_bytes += key.len() + row.as_ref().map_or(0, |row| row.head.len());
         }
-        let place = &self.file.place;
-        let _writing = place.blocks.writing();
-        self.transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref())))?;
-        // So the last sync is short, however large the file is, and the log, which is on the same disk, does not wait for gigabytes.
-        if self.unsynced_bytes >= self.home.cache_bytes / 4 {
-            place.blocks.sync_blocks().map_err(|e| StoreError::io(&place.path, e))?;
-            self.unsynced_bytes = 0;
-        }
-        Ok(())
+        let _writing = self.file.place.blocks.writing();
+        self.transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref())))
     }
 
     /// Makes the files durable. Their names become so when it is installed.

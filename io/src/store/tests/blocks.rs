@@ -517,3 +517,15 @@ fn any_offset_and_length_reads_back() {
         backend.read(500 * 4096, &mut [0; 4096]).unwrap_err();
     }
 }
+
+#[test]
+fn many_blocks_are_synced_in_slices_and_a_failed_slice_ends_all_writing() {
+    let file = MemFile::default();
+    let blocks = Arc::new(Blocks::create(Box::new(file.clone()), GENERATION));
+    let (_writing, backend) = (blocks.writing(), Backend(blocks.clone()));
+    let write = |block: usize| backend.write((block * BLOCK_BYTES) as u64, &[1; BLOCK_BYTES]);
+    (1..=2_048).try_for_each(write).unwrap();
+    assert_eq!(Vec::from_iter(lock(&file.0).journal.split(|op| *op == Op::Sync).map(<[Op]>::len)), [1_024; 2]);
+    lock(&file.0).fail_sync = true;
+    assert!(write(2_049).is_err() && blocks.is_fenced());
+}
