@@ -10,6 +10,7 @@ use imbl::OrdMap;
 use quorate_core::Value;
 
 use super::StoreError;
+use super::filter::Filter;
 use super::key::LayerKey;
 use super::tail::StoreTail;
 
@@ -17,6 +18,8 @@ use super::tail::StoreTail;
 pub(super) const ROWS_FEW: usize = 512;
 /// What a row of a layer takes in memory beside its key and its value.
 pub(super) const ROW_BYTES: u64 = 160;
+/// A layer with fewer rows is searched quickly without a filter.
+const FILTER_ROWS_MIN: usize = 64;
 
 /// A pair, or a tombstone.
 type Change<'a> = (Cow<'a, LayerKey>, Option<Value>);
@@ -35,14 +38,23 @@ pub(crate) struct Layer {
     /// The keys of counted prefixes that it has created (1) or removed (-1).
     pub(super) created: OrdMap<LayerKey, i8>,
     pub(super) bytes: u64,
+    filter: Option<Filter>,
 }
 
 impl Layer {
+    /// The value or the tombstone of a key that it has changed.
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Value>> {
+        self.filter.as_ref().is_none_or(|filter| filter.may_contain(key)).then(|| self.map.get(key))?
+    }
+
     pub(super) fn set(&mut self, key: LayerKey, value: Option<Value>) {
         let in_memory = |value: &Value| value.parts().0.len() + StoreTail::of(value).map_or(0, StoreTail::memory_bytes);
         let row_bytes = ROW_BYTES + key.len() as u64;
         let size = |value: &Option<Value>| row_bytes + value.as_ref().map_or(0, in_memory) as u64;
         self.bytes += size(&value);
+        if self.map.len() >= FILTER_ROWS_MIN {
+            self.filter.get_or_insert_with(|| Filter::of(self.map.keys().map(|key| &**key))).insert(&key);
+        }
         if let Some(old) = self.map.insert(key, value) {
             self.bytes -= size(&old);
         }

@@ -26,7 +26,7 @@
 //!
 //! | what | where |
 //! |---|---|
-//! | reading and changing the state in memory | `view`, `batch`, `layer`, `layers`, `tail` |
+//! | reading and changing the state in memory | `view`, `batch`, `layer`, `filter`, `layers`, `tail` |
 //! | the files | `directory`, `open`; the index: `blocks`, `redb`, `index`, `counts`; `values` |
 //! | commits, installs, rewrites | `writer`, then `transaction`, `building`, `rewrite`; when to rewrite: `garbage` |
 //!
@@ -68,6 +68,7 @@ mod counts;
 pub(crate) mod directory;
 mod error;
 mod fault;
+mod filter;
 mod garbage;
 mod index;
 mod kept;

@@ -2,49 +2,59 @@
 //! Each such read would search all layers and the index.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use quorate_core::Value;
 
 use super::key::LayerKey;
+use super::layer::ROW_BYTES;
 
 const SHORT_ROWS_MAX: usize = 8;
-const LONG_ROWS_MAX: usize = 2;
-
-type Rows<K> = RefCell<VecDeque<(K, Option<Value>)>>;
+/// Room for the keys of a transaction, which reads all of them before it writes the first.
+const LONG_BYTES_MAX: usize = 128 << 10;
 
 /// See the module. The view must not change.
 #[derive(Debug, Default)]
 pub(super) struct ReadCache {
-    short: Rows<u128>,
+    short: RefCell<VecDeque<(u128, Option<Value>)>>,
     /// Apart, so that they do not displace the settings.
-    long: Rows<LayerKey>,
+    long: RefCell<LongRows>,
+}
+
+#[derive(Debug, Default)]
+struct LongRows {
+    rows: BTreeMap<LayerKey, Option<Value>>,
+    bytes: usize,
 }
 
 impl ReadCache {
     /// The value of a key; `read` finds it unless it is known.
     pub(super) fn get(&self, key: &[u8], read: impl FnOnce() -> Option<Value>) -> Option<Value> {
-        match packed(key) {
-            Some(key) => cached(&self.short, SHORT_ROWS_MAX, |known| *known == key, || (key, read())),
-            None => cached(&self.long, LONG_ROWS_MAX, |known| **known == *key, || (LayerKey::copy_of(key), read())),
+        let Some(key) = packed(key) else { return self.long.borrow_mut().get(key, read) };
+        let mut rows = self.short.borrow_mut();
+        if let Some((_, value)) = rows.iter().find(|(known, _)| *known == key) {
+            return value.clone();
         }
+        let value = read();
+        rows.truncate(SHORT_ROWS_MAX - 1);
+        rows.push_front((key, value.clone()));
+        value
     }
 }
 
-fn cached<K>(
-    rows: &Rows<K>,
-    rows_max: usize,
-    is_wanted: impl Fn(&K) -> bool,
-    read: impl FnOnce() -> (K, Option<Value>),
-) -> Option<Value> {
-    let mut rows = rows.borrow_mut();
-    if let Some((_, value)) = rows.iter().find(|(known, _)| is_wanted(known)) {
-        return value.clone();
+impl LongRows {
+    fn get(&mut self, key: &[u8], read: impl FnOnce() -> Option<Value>) -> Option<Value> {
+        if let Some(value) = self.rows.get(key) {
+            return value.clone();
+        }
+        if self.bytes >= LONG_BYTES_MAX {
+            *self = Self::default();
+        }
+        let value = read();
+        self.bytes += ROW_BYTES as usize + key.len() + value.as_ref().map_or(0, |value| value.parts().0.len());
+        self.rows.insert(LayerKey::copy_of(key), value.clone());
+        value
     }
-    let (key, value) = read();
-    rows.truncate(rows_max - 1);
-    rows.push_front((key, value.clone()));
-    value
 }
 
 /// A key of up to 15 bytes, and its length.
@@ -65,6 +75,6 @@ fn only_the_last_keys_are_read_once() {
         reads.take()
     };
     assert_eq!([0, 1, 15, 16, 0, 1, 15, 16].map(get), [1, 1, 1, 1, 0, 0, 0, 0]);
-    assert_eq!([17, 16, 18, 16].map(get), [1, 0, 1, 1]);
+    assert_eq!([17, 18, 19, 16, LONG_BYTES_MAX, 17, 20, 17].map(get), [1, 1, 1, 0, 1, 0, 1, 1]);
     assert_eq!([2, 3, 4, 5, 6, 7, 1, 0].map(get), [1, 1, 1, 1, 1, 1, 0, 1]);
 }

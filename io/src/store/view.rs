@@ -76,7 +76,7 @@ impl StoreView {
 
     /// The value of a key as it is stored.
     pub(super) fn look_up(&self, key: &[u8]) -> Option<Value> {
-        if let Some(change) = self.active.map.get(key).or_else(|| self.frozen.map.get(key)) {
+        if let Some(change) = self.active.get(key).or_else(|| self.frozen.get(key)) {
             return change.clone();
         }
         let row = self.base.row(key).map_err(|error| self.failed(error)).ok()??;
