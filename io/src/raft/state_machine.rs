@@ -358,10 +358,19 @@ impl<P: Platform> StateMachineStore<P> {
         })
     }
 
-    /// Drops a layer, on another thread if that takes long.
+    /// Drops a layer, on the applier's thread if that takes long. Every batch may replace one, so they would pile up behind a commit
+    /// on the store's worker.
     fn discard(&self, layer: Layer) {
         if layer.is_large() {
             self.inner.applier.post(move |_| drop(layer));
+        }
+    }
+
+    /// Drops a layer that shares no rows with the newest view. That takes longer than writes should wait for the applier.
+    fn discard_committed(&self, layer: Layer) {
+        match &self.inner.disk {
+            Some(disk) if layer.is_large() => disk.home.jobs.post(move |_| drop(layer)),
+            _ => self.discard(layer),
         }
     }
 

@@ -76,8 +76,8 @@ impl Layers {
         self.newest.active.bytes + self.newest.frozen.bytes
     }
 
-    /// Makes a batch visible, and returns the layers that are no longer in use. The batch may have begun before a commit, so its frozen layer and
-    /// its base are not used. Nothing else changes the active layer while entries are applied.
+    /// Makes a batch visible, and returns the frozen and the active layer if they are no longer in use. The batch may have begun before a commit, so its
+    /// frozen layer and its base are not used. Nothing else changes the active layer while entries are applied.
     pub(crate) fn publish(&mut self, batch: Batch) -> [Option<Layer>; 2] {
         let Batch { view, changes, merged, position, kept, .. } = batch;
         let committed = (!view.frozen.map.ptr_eq(&self.newest.frozen.map)).then(|| view.frozen.clone());

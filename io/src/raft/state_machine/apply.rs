@@ -52,7 +52,7 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// Makes a batch visible, then answers its proposers.
     fn publish(&self, batch: Batch, answers: Answers<P::Runtime>) {
-        let replaced = {
+        let [committed, active] = {
             let mut layers = lock(&self.inner.layers);
             let replaced = layers.publish(batch);
             // Whoever sees that an entry is applied can rely on it that a response to an own write is there.
@@ -61,7 +61,8 @@ impl<P: Platform> StateMachineStore<P> {
             }
             replaced
         };
-        replaced.into_iter().flatten().for_each(|layer| self.discard(layer));
+        committed.into_iter().for_each(|layer| self.discard_committed(layer));
+        active.into_iter().for_each(|layer| self.discard(layer));
         self.update_applied();
         self.update_pressure();
         *lock(&self.inner.next_deadline) = answers.next_deadline;

@@ -85,7 +85,7 @@ impl<P: Platform> StateMachineStore<P> {
             (None, BaseView::Disk(_)) => return Err(StoreError::Stopped),
         };
         lock(&self.inner.layers).committed(&freeze, base);
-        self.discard(freeze.layer);
+        self.discard_committed(freeze.layer);
         self.update_pressure();
         self.inner.meters.commits.record(begun.elapsed());
         tracing::info!(upto = upto.map(|id| id.to_string()), "made a snapshot");
