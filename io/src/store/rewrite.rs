@@ -94,7 +94,6 @@ impl<D: Disk> Rewrite<D> {
             let (key, row) = change?;
             bytes += ROW_BYTES + (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
             if let Some(tail) = row.as_ref().and_then(|row| self.tail_in_victim(row)) {
-                tail.prefetch();
                 bytes += u64::from(tail.extent.len);
             }
             rows.push((key, row));
@@ -102,6 +101,7 @@ impl<D: Disk> Rewrite<D> {
                 break;
             }
         }
+        StoredTail::prefetch_all(rows.iter().filter_map(|(_, row)| self.tail_in_victim(row.as_ref()?)));
         for (_, row) in &mut rows {
             if let Some(moved) = row.take_if(|row| self.tail_in_victim(row).is_some()) {
                 *row = Some(moved.read()?.into());

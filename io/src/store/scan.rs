@@ -8,12 +8,11 @@ use bytes::Bytes;
 use super::StoreError;
 use super::base::BaseView;
 use super::index::IndexRow;
+use super::values::StoredTail;
 
 /// So many rows, or so many bytes, are prefetched together. At most twice as many are ahead of the reader.
 const BATCH_ROWS: usize = 512;
 const BATCH_BYTES: usize = 2 << 20;
-/// One of so many tails is probed to find out whether they are cached.
-const PROBE_EVERY: usize = 16;
 
 /// See the module.
 #[derive(Debug)]
@@ -53,10 +52,7 @@ impl Scan {
                 break;
             }
         }
-        let tails = rows.iter().filter_map(|(_, row)| row.tail.as_ref());
-        if tails.clone().step_by(PROBE_EVERY).any(|tail| tail.prefetch()) {
-            tails.for_each(|tail| _ = tail.prefetch());
-        }
+        StoredTail::prefetch_all(rows.iter().filter_map(|(_, row)| row.tail.as_ref()));
         self.after = rows.back().map(|(key, _)| key.clone()).or(self.after.take());
         Ok(rows)
     }

@@ -27,6 +27,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 const FILES: u64 = 128;
 /// No tail begins after this offset.
 const FILE_BYTES_MAX: u64 = 2 << 30;
+/// One of so many tails is probed to find out whether they are cached.
+const PROBE_EVERY: usize = 16;
 
 type Remove = Box<dyn FnOnce(Box<dyn File>, PathBuf) + Send + Sync>;
 
@@ -143,6 +145,13 @@ impl StoredTail {
 
     pub(super) fn prefetch(&self) -> bool {
         self.file.file().prefetch(self.extent.offset.into(), self.extent.len.into())
+    }
+
+    /// Has the disk read all of them at once, unless a sample is cached.
+    pub(super) fn prefetch_all<'a>(tails: impl Iterator<Item = &'a Self> + Clone) {
+        if tails.clone().step_by(PROBE_EVERY).any(Self::prefetch) {
+            tails.for_each(|tail| _ = tail.prefetch());
+        }
     }
 }
 

@@ -10,6 +10,9 @@ use crate::store::{FORMAT_2, Goal, Rewritten, StoreError};
 
 /// After each step, a rewrite that nobody waits for pauses so many times as long as the step took.
 const PAUSE_TIMES: u32 = 3;
+/// A step also makes up for the commits during the pause before it. Without this limit, steps and pauses would lengthen each other under load,
+/// and commits wait for each step.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 impl<P: Platform> StateMachineStore<P> {
     /// Whether [`rewrite`](Self::rewrite) has something to do. It waits for no disk.
@@ -22,7 +25,7 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.layers).may_free_much()
     }
 
-    /// Converts the store to format 2, or reclaims its garbage, if that is due. It leaves most of the disk's time to others.
+    /// Converts the store to format 2, or reclaims its garbage, if that is due. It pauses between its steps.
     ///
     /// # Errors
     /// The disk lacks space, or fails. The store can be used on, unless it has a [`fault`](Self::fault).
@@ -46,7 +49,7 @@ impl<P: Platform> StateMachineStore<P> {
     async fn rewrite_until(&self, defragment: Option<u64>) -> Result<(), StoreError> {
         while let Some(took) = self.rewrite_step(defragment).await? {
             if defragment.is_none() {
-                P::Runtime::sleep(took * PAUSE_TIMES).await;
+                P::Runtime::sleep((took * PAUSE_TIMES).min(PAUSE_MAX)).await;
             }
         }
         Ok(())
