@@ -19,7 +19,7 @@ const STORE_BYTES: usize = 96 << 20;
 /// The store gets a quarter of what the limit has beyond this, up to so many times its default. A commit rewrites each index page that it touches,
 /// so in a large store fewer, larger commits write much less.
 const STORE_GROWS_FROM_BYTES: u64 = 4 << 30;
-const STORE_TIMES_MAX: usize = 4;
+const STORE_TIMES_MAX: usize = 8;
 
 /// The shares of a limit, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +102,6 @@ mod tests {
             Shares::of(mib << 20).fit(&mut config);
             config.store.cache_bytes >> 20
         };
-        assert_eq!([256, 1024, 4096, 4480, 65_536].map(cache), [8, 32, 32, 64, 128]);
+        assert_eq!([256, 1024, 4096, 4480, 65_536].map(cache), [8, 32, 32, 64, 256]);
     }
 }
