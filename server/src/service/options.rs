@@ -49,9 +49,9 @@ impl Budgets {
     }
 
     /// What the watch hub reads before it lets other tasks run. It gets one turn while hundreds of writes get theirs, and must match all of them.
-    /// Most of these bytes are in memory, and are not copied.
+    /// An event takes three rows. Most of the bytes are in memory, and are not copied.
     pub(super) fn matching(self) -> Work {
-        Work { rows: self.step.rows, bytes: 32 * self.step.bytes }
+        Work { rows: 3 * self.step.rows, bytes: 32 * self.step.bytes }
     }
 
     /// A response of etcd's `Range` with more bytes is sent as it is read.
