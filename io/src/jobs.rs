@@ -22,12 +22,41 @@ pub struct JobsStopped;
 type Completion = Box<dyn FnOnce() + Send>;
 type Job<D> = Box<dyn FnOnce(&D) -> Completion + Send>;
 
+/// Jobs run in the order of their arrival, except that a `High` one overtakes `Low` ones at the end of the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    Low,
+    Normal,
+    High,
+}
+
+/// This many low-priority jobs stay ahead of each high-priority one, so that they do not starve.
+const NOT_OVERTAKEN: usize = 2;
+
 struct JobQueue<D> {
     jobs: VecDeque<Job<D>>,
+    /// The low-priority jobs that follow `jobs`.
+    low: VecDeque<Job<D>>,
     /// No handle is left, or no more jobs are taken: the worker stops when the queue is empty.
     closed: bool,
     /// The worker has stopped: a job put here would wait permanently.
     stopped: bool,
+}
+
+impl<D> JobQueue<D> {
+    fn push(&mut self, job: Job<D>, priority: Priority) {
+        let ahead = match priority {
+            Priority::Low => return self.low.push_back(job),
+            Priority::Normal => self.low.len(),
+            Priority::High => self.low.len().min(NOT_OVERTAKEN),
+        };
+        self.jobs.extend(self.low.drain(..ahead));
+        self.jobs.push_back(job);
+    }
+
+    fn pop(&mut self) -> Option<Job<D>> {
+        self.jobs.pop_front().or_else(|| self.low.pop_front())
+    }
 }
 
 struct Handle<D: Disk> {
@@ -42,15 +71,16 @@ impl<D: Disk> Drop for Handle<D> {
     }
 }
 
-/// A queue of closures that do synchronous disk I/O, and the [`Worker`] that runs them in order, each in one step.
+/// A queue of closures that do synchronous disk I/O, and the [`Worker`] that runs them in order of arrival and priority, each in one step.
 /// Cheap to clone; the worker finishes the queue and stops when the last clone is dropped.
 pub struct Jobs<D: Disk> {
     handle: Arc<Handle<D>>,
+    priority: Priority,
 }
 
 impl<D: Disk> Clone for Jobs<D> {
     fn clone(&self) -> Self {
-        Self { handle: self.handle.clone() }
+        self.with_priority(self.priority)
     }
 }
 
@@ -63,12 +93,18 @@ impl<D: Disk> fmt::Debug for Jobs<D> {
 impl<D: Disk> Jobs<D> {
     /// Starts a worker on `disk`.
     pub fn start(disk: &D, name: &str) -> Self {
-        let queue = Arc::new(Mutex::new(JobQueue { jobs: VecDeque::new(), closed: false, stopped: false }));
+        let queue = JobQueue { jobs: VecDeque::new(), low: VecDeque::new(), closed: false, stopped: false };
+        let queue = Arc::new(Mutex::new(queue));
         let wake = disk.start(name, JobWorker { disk: disk.clone(), queue: queue.clone() });
-        Self { handle: Arc::new(Handle { queue, wake }) }
+        Self { handle: Arc::new(Handle { queue, wake }), priority: Priority::Normal }
     }
 
-    /// Runs `job` after those before it and returns its value once its I/O has taken place. Dropping the future does
+    /// A handle to the same queue whose jobs have this priority.
+    pub(crate) fn with_priority(&self, priority: Priority) -> Self {
+        Self { handle: self.handle.clone(), priority }
+    }
+
+    /// Queues `job`, and returns its value once its I/O has taken place. Dropping the future does
     /// not take the job back.
     ///
     /// # Errors
@@ -86,7 +122,7 @@ impl<D: Disk> Jobs<D> {
         receiver.await.map_err(|_| JobsStopped)
     }
 
-    /// Runs `job` after those before it; its outcome is not reported. If the worker has stopped, `job` is dropped.
+    /// Queues `job`; its outcome is not reported. If the worker has stopped, `job` is dropped.
     pub fn post<F>(&self, job: F)
     where
         F: FnOnce(&D) + Send + 'static,
@@ -117,7 +153,7 @@ impl<D: Disk> Jobs<D> {
             drop(job);
             return;
         }
-        queue.jobs.push_back(job);
+        queue.push(job, self.priority);
         then(&mut queue);
         drop(queue);
         self.handle.wake.wake();
@@ -135,7 +171,7 @@ impl<D: Disk> Worker for JobWorker<D> {
     fn work(&mut self) -> Step<Completion> {
         let (job, closed) = {
             let mut queue = lock(&self.queue);
-            (queue.jobs.pop_front(), queue.closed)
+            (queue.pop(), queue.closed)
         };
         match job {
             Some(job) => Step::Done(job(&self.disk)),
@@ -154,7 +190,7 @@ impl<D> Drop for JobWorker<D> {
         let abandoned = {
             let mut queue = lock(&self.queue);
             queue.stopped = true;
-            std::mem::take(&mut queue.jobs)
+            (std::mem::take(&mut queue.jobs), std::mem::take(&mut queue.low))
         };
         drop(abandoned);
     }

@@ -240,6 +240,20 @@ fn every_job_is_done_or_refused() {
     });
 }
 
+#[test]
+fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
+    use jobs::Priority::{High, Low, Normal};
+    in_many_orders(|| {
+        let (jobs, done) = (Jobs::start(&Workers, "test"), Arc::new(Mutex::new(Vec::new())));
+        for (number, priority) in [Low, Low, Low, Normal, High, Low, Low, Low].into_iter().enumerate() {
+            let done = done.clone();
+            jobs.with_priority(priority).post(move |_| lock(&done).push(number));
+        }
+        block_on(jobs.finish());
+        assert_eq!(*lock(&done), Vec::from_iter(0..8));
+    });
+}
+
 /// Otherwise its thread would wait permanently.
 #[test]
 fn a_worker_stops_when_nobody_can_give_it_a_job() {

@@ -10,7 +10,7 @@ use super::base::Base;
 use super::disk::Compaction;
 use super::leadership::Leaders;
 use super::lifecycle::Lifecycle;
-use crate::jobs::lock;
+use crate::jobs::{Priority, lock};
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
 
@@ -56,7 +56,8 @@ impl<P: Platform> DiskWatch<P> {
                 Some(held) if disk.is_taken(&path, held)? => Ok(Some(StopError::LockLost(path))),
                 _ => Ok::<_, io::Error>(None),
             };
-            match jobs.run(look).await {
+            // At normal priority, it would put all pending removals ahead of the next commit.
+            match jobs.with_priority(Priority::High).run(look).await {
                 Ok(Ok(Some(error))) if !self.life.is_stopping() => {
                     let is_taken = matches!(error, StopError::LockLost(_));
                     self.life.fail(error);

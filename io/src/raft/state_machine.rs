@@ -26,7 +26,7 @@ use quorate_core::{Digest, FEATURE_LEVEL, LogId, StateMachine};
 pub use commit::SnapshotBuilder;
 pub(crate) use open::OpenedStore;
 
-use crate::jobs::{Jobs, lock};
+use crate::jobs::{Jobs, Priority, lock};
 use crate::own_writes::OwnWrites;
 use crate::platform::{Instant, Moment, Platform, Watch, WatchOf, WatchSender};
 use crate::raft::log_store::LogStore;
@@ -139,13 +139,14 @@ struct OnDisk<D: Disk> {
 }
 
 impl<D: Disk> OnDisk<D> {
-    /// Runs a job of the writer, after all that are queued.
+    /// Runs a job of the writer.
     async fn write<T: Send + 'static>(
         &self,
+        priority: Priority,
         job: impl FnOnce(&mut Writer<D>, &D) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let writer = self.writer.clone();
-        self.home.jobs.run(move |disk| job(&mut lock(&writer), disk)).await?
+        self.home.jobs.with_priority(priority).run(move |disk| job(&mut lock(&writer), disk)).await?
     }
 }
 
@@ -313,7 +314,7 @@ impl<P: Platform> StateMachineStore<P> {
     /// If the store was found damaged, records that durably for the next start.
     pub(crate) async fn mark_damaged(&self) {
         let (Some(disk), Some(StoreError::Damaged { what, .. })) = (&self.inner.disk, self.fault()) else { return };
-        let marked = disk.write(move |writer, disk| writer.mark_damaged(disk, &what)).await;
+        let marked = disk.write(Priority::Normal, move |writer, disk| writer.mark_damaged(disk, &what)).await;
         // Without the record the next start finds the damage only when it reads there.
         if let Err(error) = marked {
             tracing::warn!(%error, "the state machine's store is damaged, and this could not be recorded for the next start");
@@ -332,7 +333,7 @@ impl<P: Platform> StateMachineStore<P> {
                 Ok(())
             };
             // If the worker has stopped, nothing can write any more.
-            let _ = disk.write(close).await;
+            let _ = disk.write(Priority::Normal, close).await;
         }
     }
 
@@ -369,7 +370,7 @@ impl<P: Platform> StateMachineStore<P> {
     /// Drops a layer that shares no rows with the newest view. That takes longer than writes should wait for the applier.
     fn discard_committed(&self, layer: Layer) {
         match &self.inner.disk {
-            Some(disk) if layer.is_large() => disk.home.jobs.post(move |_| drop(layer)),
+            Some(disk) if layer.is_large() => disk.home.jobs.with_priority(Priority::High).post(move |_| drop(layer)),
             _ => self.discard(layer),
         }
     }

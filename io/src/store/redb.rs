@@ -26,6 +26,7 @@ use quorate_core::store_file::StoreFileError;
 use super::StoreError;
 use super::blocks::{Backend, Blocks, OpenBlocksError};
 use super::directory::{CURRENT, StoreDirectory, bytes_error};
+use crate::jobs::Priority;
 use crate::reserve::{PatientFile, Reserve};
 
 pub(super) const STATE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("state");
@@ -136,7 +137,7 @@ pub(super) fn open_database<D: Disk>(
 ) -> Result<OpenFile, StoreError> {
     let place = StoreFile { path: home.path(generation), blocks: Arc::new(blocks) };
     let database = start_redb(&place, home.cache_bytes)?;
-    let (jobs, doomed) = (home.jobs.clone(), place.path.clone());
+    let (jobs, doomed) = (home.jobs.with_priority(Priority::Low), place.path.clone());
     let close = Box::new(move |closing: Closing, remove: bool| {
         let doomed = doomed.clone();
         jobs.post(move |disk| {

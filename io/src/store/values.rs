@@ -17,7 +17,7 @@ use quorate_core::store_index::{Extent, FileId};
 
 use super::StoreError;
 use super::directory::{StoreDirectory, remove_if_there};
-use crate::jobs::Jobs;
+use crate::jobs::{Jobs, Priority};
 use crate::reread::read_checked;
 use crate::reserve::PatientFile;
 
@@ -69,9 +69,9 @@ impl ValueFile {
         Self { id, path, file: Some(file), len: len.into(), doomed: AtomicBool::new(false), remove: None }
     }
 
-    /// Leaves its removal to a disk worker: freeing a large file takes time.
+    /// Leaves its removal to a disk worker: freeing a large file takes time. A rewrite can free most files at once, so commits go first.
     pub(super) fn removed_by<D: Disk>(mut self, jobs: &Jobs<D>) -> Self {
-        let jobs = jobs.clone();
+        let jobs = jobs.with_priority(Priority::Low);
         self.remove = Some(Box::new(move |file, path| {
             jobs.post(move |disk| {
                 drop(file);

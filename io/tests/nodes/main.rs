@@ -13,6 +13,7 @@ mod common;
 mod conformance;
 mod copies;
 mod deadlines;
+mod defragment;
 mod first_node;
 mod force;
 mod host;

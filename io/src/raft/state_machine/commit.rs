@@ -7,7 +7,7 @@ use std::time::Duration;
 use openraft::storage::RaftSnapshotBuilder;
 
 use super::{OnDisk, Snapshot, StateMachineStore};
-use crate::jobs::lock;
+use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
@@ -87,8 +87,9 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.layers).committed(&freeze, base);
         self.discard_committed(freeze.layer);
         self.update_pressure();
-        self.inner.meters.commits.record(begun.elapsed());
-        tracing::info!(upto = upto.map(|id| id.to_string()), "made a snapshot");
+        let took = begun.elapsed();
+        self.inner.meters.commits.record(took);
+        tracing::info!(upto = upto.map(|id| id.to_string()), took_ms = took.as_millis() as u64, "made a snapshot");
         Ok(())
     }
 
@@ -102,7 +103,7 @@ impl<P: Platform> StateMachineStore<P> {
         let (home, mut has_waited) = (&disk.home, false);
         loop {
             let freezing = freeze.clone();
-            match self.remember(disk.write(move |writer, disk| writer.commit(disk, &freezing)).await)? {
+            match self.remember(disk.write(Priority::High, move |writer, disk| writer.commit(disk, &freezing)).await)? {
                 Committed::Done(view) => return Ok(Some(BaseView::Disk(view))),
                 Committed::Superseded => return Ok(None),
                 Committed::Full => home.mark_full(),

@@ -8,7 +8,7 @@ use quorate_core::snapshot::Manifest;
 
 use super::StateMachineStore;
 use super::commit::WhenFull;
-use crate::jobs::lock;
+use crate::jobs::{Priority, lock};
 use crate::platform::Platform;
 use crate::snapshot::{Received, SnapshotData, SnapshotReceiver, Source};
 use crate::store::{BaseView, Building, Layers, MemoryBase, Position, StoreDirectory, StoreError, layout_for};
@@ -58,7 +58,8 @@ impl<P: Platform> StateMachineStore<P> {
         let received = self.received(&position, data).await?;
         let (epoch, base) = match (&self.inner.disk, received) {
             (Some(disk), Received::File(built)) => {
-                let installed = self.remember(disk.write(move |writer, disk| writer.install(disk, *built)).await)?;
+                let installed = self
+                    .remember(disk.write(Priority::Normal, move |writer, disk| writer.install(disk, *built)).await)?;
                 (installed.generation(), BaseView::Disk(installed))
             }
             (None, Received::Memory(base, _)) => {
@@ -72,7 +73,7 @@ impl<P: Platform> StateMachineStore<P> {
         let layers = Layers::new(epoch, base, position, self.inner.setup.clone());
         let replaced = std::mem::replace(&mut *lock(&self.inner.layers), layers);
         // Not under the lock.
-        replaced.into_layers().into_iter().for_each(|layer| self.discard(layer));
+        replaced.into_layers().into_iter().for_each(|layer| self.discard_committed(layer));
         // The digests were of another state.
         lock(&self.inner.digests).clear();
         self.update_applied();

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::StateMachineStore;
-use crate::jobs::lock;
+use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::store::{FORMAT_2, Goal, Rewritten, StoreError};
 
@@ -33,12 +33,16 @@ impl<P: Platform> StateMachineStore<P> {
         self.rewrite_until(None).await
     }
 
-    /// Reclaims nearly all garbage of the durable state, at full speed.
+    /// Reclaims nearly all garbage of the durable state, at full speed. Returns when the old files are removed, except those that a view holds.
     ///
     /// # Errors
     /// As [`rewrite`](Self::rewrite).
     pub async fn defragment(&self) -> Result<(), StoreError> {
-        self.rewrite_until(Some(self.inner.next_generation.load(Ordering::Relaxed))).await
+        self.rewrite_until(Some(self.inner.next_generation.load(Ordering::Relaxed))).await?;
+        if let Some(disk) = &self.inner.disk {
+            disk.write(Priority::Low, |_, _| Ok(())).await?;
+        }
+        Ok(())
     }
 
     /// Whether all members can read format 2.
@@ -67,8 +71,9 @@ impl<P: Platform> StateMachineStore<P> {
         let goal = Goal { may_convert: self.may_convert(), defragment };
         // The job remembers its own failure: its caller may have gone.
         let store = self.clone();
-        let step =
-            disk.write(move |writer, disk| Ok((Moment::<P>::now(), store.remember(writer.rewrite(disk, goal))?)));
+        let step = disk.write(Priority::Low, move |writer, disk| {
+            Ok((Moment::<P>::now(), store.remember(writer.rewrite(disk, goal))?))
+        });
         let (begun, rewritten) = self.remember(step.await)?;
         self.inner
             .is_rewriting

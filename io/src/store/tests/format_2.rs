@@ -6,6 +6,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use quorate_core::{Command, NodeId, Stamp, StateRef};
 
 use super::rig::{Change, CutDisk, Pairs, Rig, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs};
+use crate::jobs::Priority;
 use crate::raft::types::raft;
 use crate::store::{StoreError, open};
 use crate::tokio::RealDisk;
@@ -127,6 +128,29 @@ fn a_file_without_live_values_goes_with_the_commit_or_the_last_view() {
         drop(view);
         assert_eq!((it.value_bytes().await, it.rig.store.may_free_much()), (0, false));
         it.commit(&large(0..2, 2)).await;
+        it.check().await;
+    });
+}
+
+#[test]
+fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        it.commit(&large(0..100, 1)).await;
+        let (view, files) = (it.rig.store.view(), value_files(&it.dir).len());
+        it.commit(&removed(0..100)).await;
+        it.apply(&removed([0])).await;
+        let (jobs, dir) = (it.rig.store.staging_place().unwrap().0.jobs, it.dir.0.clone());
+        let (resume, paused) = std::sync::mpsc::channel::<()>();
+        jobs.post(move |_| _ = paused.recv());
+        drop(view);
+        let (jobs, before) = (jobs.with_priority(Priority::High), dir.read_dir().unwrap().count());
+        let after = jobs.run(move |_| dir.read_dir().unwrap().count());
+        let (built, after, ()) = futures_util::future::join3(it.rig.build(), after, async { drop(resume) }).await;
+        built.unwrap();
+        assert!(files > 10);
+        assert_eq!(before - after.unwrap(), 4, "two before the commit, and two before the count");
+        assert_eq!(it.value_bytes().await, 0);
         it.check().await;
     });
 }
