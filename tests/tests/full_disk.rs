@@ -102,9 +102,9 @@ fn lone_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
     assert_eq!(ready.status, 200, "it serves reads: {}", ready.text());
 
     for life in 0..5 {
-        // Fill the space that the restart has freed. For the node, another process may have done this.
-        fill();
+        // Fill the space that the restart has freed. `fill` first empties its file, and a running node would take that space.
         cluster.nodes[0].kill();
+        fill();
         let start = command(&cluster, 0, &disk);
         cluster.nodes[0].start(start);
         cluster.nodes[0].wait_ready();
