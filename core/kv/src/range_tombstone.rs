@@ -160,3 +160,32 @@ impl Fragment {
         Place { revision: tombstone.revision, sub: sub + before }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::{Bytes, FRAGMENT, Fragment, RANGE_TOMBSTONE, RangeTombstone, row};
+
+    proptest! {
+        #[test]
+        fn any_row_is_rejected_or_encodes_to_the_same_bytes(
+            key in vec(any::<u8>(), 10..=12),
+            value in vec(prop_oneof![4 => Just(0), 1 => any::<u8>()], 0..32),
+        ) {
+            let (mut state, value) = (BTreeMap::<Bytes, Bytes>::new(), Bytes::from(value));
+            let [of_tombstone, of_fragment] = [RANGE_TOMBSTONE, FRAGMENT].map(|kind| Bytes::from(row(kind, &key)));
+            if let Some(tombstone) = RangeTombstone::decode(&of_tombstone, value.clone()) {
+                tombstone.write(&mut state);
+                prop_assert_eq!(&state[&of_tombstone], &value);
+            }
+            if let Some(fragment) = Fragment::decode(&of_fragment, value.clone()).filter(|it| !it.rows.is_empty()) {
+                fragment.write(&mut state);
+                prop_assert_eq!(&state[&of_fragment], &value);
+            }
+        }
+    }
+}
