@@ -1,6 +1,9 @@
 //! A client of etcd's API. What it concludes from an error is what etcd's own clients conclude.
 
+use std::time::Duration;
+
 use axum::Router;
+use openraft_rt::AsyncRuntime;
 use prost::Message;
 use quorate::{Node, Reason, WriteError};
 use quorate_check::etcd::request::{Answer, Done, Range, Span, Step, Write};
@@ -8,7 +11,7 @@ use quorate_check::etcd::store::COMPACTED;
 use quorate_check::etcd::{Op, Outcome, Page};
 use quorate_kv::api::{DeleteRangeResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnResponse};
 use quorate_kv::{self as kv, Action};
-use quorate_sim::platform::SimPlatform;
+use quorate_sim::platform::{SimPlatform, SimRuntime};
 use quorate_sim::subject;
 
 use super::translate::{
@@ -20,6 +23,8 @@ use crate::messages::{CompactionRequest, HeaderOnly, LeaseGrantRequest, LeaseId,
 
 /// A list has fewer pages than this.
 const PAGES_MAX: usize = 1_000;
+/// A client reads a stream slowly, so that writes and compactions happen between its chunks.
+const CHUNK_PAUSE: Duration = Duration::from_millis(30);
 
 /// Sends the requests of an operation, and says what the client learned.
 pub(super) async fn ask(services: Services, op: Op) -> subject::Answer<Outcome> {
@@ -113,7 +118,10 @@ async fn streamed(services: &Router, request: &RangeRequest) -> Result<RangeResp
     loop {
         match chunks.next().await {
             Ok(Some(Chunk { range_response: chunk })) => {
-                merged = RangeResponse { kvs: [merged.kvs, chunk.kvs].concat(), ..chunk }
+                merged = RangeResponse { kvs: [merged.kvs, chunk.kvs].concat(), ..chunk };
+                if merged.header.is_none() {
+                    SimRuntime::sleep(CHUNK_PAUSE).await;
+                }
             }
             Ok(None) => return Ok(merged),
             // A compaction may overtake the revision that the first chunk has chosen. The client then learns nothing.

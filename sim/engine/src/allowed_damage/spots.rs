@@ -83,7 +83,10 @@ pub(super) fn store_files(drive: &Drive) -> Vec<Spot> {
         let written = bytes.chunks(BLOCK_BYTES as usize).enumerate().filter(|(_, block)| block.iter().any(|b| *b != 0));
         spots.extend(written.map(|(number, block)| {
             let (start, len) = (number as u64 * BLOCK_BYTES, block.len() as u64);
-            Spot { path: path.clone(), start, covered: len, len }
+            // Each commit starts a new block of a value file, so most of a block is padding.
+            let is_padded = FileClass::of(&path) == FileClass::Store && path.extension().is_none();
+            let padding = block.iter().rev().take_while(|byte| is_padded && **byte == 0).count() as u64;
+            Spot { path: path.clone(), start, covered: len - padding, len }
         }));
     }
     spots
