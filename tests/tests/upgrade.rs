@@ -163,7 +163,9 @@ fn upgrade_and_downgrade(commit: &str, old: Known) {
             if cluster.nodes[0].process().ended().is_some() {
                 let log = cluster.nodes[0].process().log();
                 let end = log.lines().last().unwrap_or_default();
-                assert!(!cluster.nodes[0].ended().success() && end.contains("newer program"), "{end}");
+                // Which one depends on whether the node has converted its store yet.
+                let causes = ["newer program", "format version 2, which this program does not know; upgrade this node"];
+                assert!(!cluster.nodes[0].ended().success() && causes.iter().any(|it| end.contains(it)), "{end}");
                 return Ok(());
             }
             pause(Duration::from_millis(100));
