@@ -167,10 +167,13 @@ mod tests {
 
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::{Bytes, FRAGMENT, Fragment, RANGE_TOMBSTONE, RangeTombstone, row};
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(0), ..ProptestConfig::default() })]
+
         #[test]
         fn any_row_is_rejected_or_encodes_to_the_same_bytes(
             key in vec(any::<u8>(), 10..=12),
