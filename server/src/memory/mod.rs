@@ -66,6 +66,11 @@ impl Shares {
         }
     }
 
+    /// Transparent huge pages save TLB misses and page faults in large caches, and raise the resident memory.
+    pub(crate) fn allow_huge_pages(self) -> bool {
+        self.store > 0
+    }
+
     /// Makes the caches of a node, and its limit for writes in flight, smaller if its share is less than they need, and the store's larger
     /// if there is much memory.
     pub(crate) fn fit(self, config: &mut NodeConfig) {
@@ -93,6 +98,11 @@ mod tests {
             let sum = node + store + connections + streams + requests + decoding + http1 + reads + responses + watches;
             assert!(((mib << 20) - 80..=mib << 20).contains(&(sum as u64)), "{mib} MiB: {sum}");
         }
+    }
+
+    #[test]
+    fn huge_pages_are_allowed_beyond_four_gibibytes() {
+        assert_eq!([256, 4096, 4097].map(|mib| Shares::of(mib << 20).allow_huge_pages()), [false, false, true]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use quorate::exit_code;
 
 use super::task::{complaint, fail};
 use crate::config::ServerConfig;
+use crate::memory::Shares;
 
 /// How long the process waits at its end until the last lines of the log are read.
 const LAST_LINES: Duration = Duration::from_secs(1);
@@ -27,8 +28,10 @@ pub(super) fn serve(config: &ServerConfig) -> ExitCode {
 /// Runs the node. The error is the reason why it ended, and the exit code for it.
 fn run(config: &ServerConfig) -> Result<(), (String, u8)> {
     crate::cli::warn_of_unknown_variables();
-    // Transparent huge pages cost a node tens of megabytes, and no measurement showed a gain. If the kernel refuses, they stay.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    if !Shares::of(config.memory_limit()).allow_huge_pages() {
+        // If the kernel refuses, they stay enabled.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         runtime.worker_threads(workers());
