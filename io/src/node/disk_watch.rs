@@ -10,7 +10,7 @@ use super::base::Base;
 use super::disk::Compaction;
 use super::leadership::Leaders;
 use super::lifecycle::Lifecycle;
-use crate::jobs::{Priority, lock};
+use crate::jobs::lock;
 use crate::node::StopError;
 use crate::platform::{AsyncRuntime, Platform};
 
@@ -47,7 +47,8 @@ impl<P: Platform> DiskWatch<P> {
     /// restart would not find them: nothing in them may be acknowledged. And when another process has taken the lock of the
     /// directory: then nothing more may be written there.
     pub(crate) async fn watch_directory(&self) {
-        let (Some(dir), Some(jobs)) = (self.base.config.storage.dir(), &self.base.dir.jobs) else { return };
+        // On the store's worker, the check would wait for commits.
+        let (Some(dir), Some(jobs)) = (self.base.config.storage.dir(), self.base.log.jobs()) else { return };
         loop {
             P::Runtime::sleep(LOOK_EVERY).await;
             let (held, path) = (self.base.dir.lock.clone(), dir.to_owned());
@@ -56,8 +57,7 @@ impl<P: Platform> DiskWatch<P> {
                 Some(held) if disk.is_taken(&path, held)? => Ok(Some(StopError::LockLost(path))),
                 _ => Ok::<_, io::Error>(None),
             };
-            // At normal priority, it would put all pending removals ahead of the next commit.
-            match jobs.with_priority(Priority::High).run(look).await {
+            match jobs.run(look).await {
                 Ok(Ok(Some(error))) if !self.life.is_stopping() => {
                     let is_taken = matches!(error, StopError::LockLost(_));
                     self.life.fail(error);
