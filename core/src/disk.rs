@@ -23,6 +23,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// How many reads in a row may read nothing before the end of the file, until [`File::read_at`] fails.
 const READS_IN_VAIN_MAX: u32 = 100;
@@ -281,6 +282,11 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     fn free_bytes(&self, path: &Path) -> Option<u64> {
         let _ = path;
         None
+    }
+
+    /// Blocks the calling worker, so that others get the disk and the CPU. It is a hint, and may return at once.
+    fn throttle(&self, pause: Duration) {
+        let _ = pause;
     }
 
     /// Starts a worker. It runs until [`Step::Stop`], or until the process ends.

@@ -42,7 +42,7 @@ pub struct Metrics {
     pub store_dirty_bytes: u64,
     /// Applying a batch of entries.
     pub applies: Timings,
-    /// Making the applied state durable, which is how a snapshot is made.
+    /// Making the applied state durable, which is how a snapshot is made. The pauses that spread it over time do not count.
     pub store_commits: Timings,
     /// How often a leader's snapshot has replaced its state.
     pub snapshots_installed: u64,

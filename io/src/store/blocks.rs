@@ -32,6 +32,7 @@ use quorate_core::store_file::{
     group_at, group_of, runs,
 };
 
+use super::pacer::{Pacer, SEEK_COST};
 use crate::jobs::lock;
 use crate::reread::read_checked;
 use crate::reserve::is_full;
@@ -160,6 +161,7 @@ pub(super) struct Blocks {
     spills: AtomicBool,
     /// The first damage that was found.
     damage: OnceLock<String>,
+    pub(super) pacer: Pacer,
 }
 
 /// Lets redb write for as long as it lives.
@@ -209,6 +211,7 @@ impl Blocks {
             gate: AtomicU8::new(CLOSED),
             spills: AtomicBool::new(false),
             damage: OnceLock::new(),
+            pacer: Pacer::default(),
         }
     }
 
@@ -331,9 +334,10 @@ impl Blocks {
 
     /// Writes whole blocks from `block` on, which is 1 or more, and sets their sums.
     fn put_blocks(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> Result<(), Stop> {
+        let end_slice = |unsynced: &mut Unsynced| self.sync().map(|()| unsynced.slice_bytes = 0);
+        self.pacer.charge(SEEK_COST + data.len() as u64, || end_slice(unsynced))?;
         if unsynced.slice_bytes >= SLICE_BYTES {
-            self.sync()?;
-            unsynced.slice_bytes = 0;
+            end_slice(unsynced)?;
         }
         unsynced.slice_bytes += data.len();
         unsynced.blocks = true;

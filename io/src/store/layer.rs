@@ -37,7 +37,7 @@ pub(crate) struct Layer {
     pub(super) map: OrdMap<LayerKey, Option<Value>>,
     /// The keys of counted prefixes that it has created (1) or removed (-1).
     pub(super) created: OrdMap<LayerKey, i8>,
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     filter: Option<Filter>,
 }
 

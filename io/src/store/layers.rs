@@ -76,6 +76,11 @@ impl Layers {
         self.newest.active.bytes + self.newest.frozen.bytes
     }
 
+    /// The part of [`dirty_bytes`](Self::dirty_bytes) that is not frozen.
+    pub(crate) fn active_bytes(&self) -> u64 {
+        self.newest.active.bytes
+    }
+
     /// Makes a batch visible, and returns the frozen and the active layer if they are no longer in use. The batch may have begun before a commit, so its
     /// frozen layer and its base are not used. Nothing else changes the active layer while entries are applied.
     pub(crate) fn publish(&mut self, batch: Batch) -> [Option<Layer>; 2] {

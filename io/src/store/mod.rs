@@ -28,7 +28,7 @@
 //! |---|---|
 //! | reading and changing the state in memory | `view`, `batch`, `layer`, `filter`, `layers`, `tail` |
 //! | the files | `directory`, `open`; the index: `blocks`, `redb`, `index`, `counts`; `values` |
-//! | commits, installs, rewrites | `writer`, then `transaction`, `building`, `rewrite`; when to rewrite: `garbage` |
+//! | commits, installs, rewrites | `writer`, then `transaction`, `building`, `rewrite`; how fast to commit: `pacer`; when to rewrite: `garbage` |
 //!
 //! # What holds on a disk
 //!
@@ -77,6 +77,7 @@ mod layer;
 mod layers;
 mod memory;
 pub(crate) mod open;
+mod pacer;
 mod read_cache;
 mod redb;
 mod rewrite;
@@ -99,6 +100,7 @@ pub(crate) use fault::Fault;
 pub(crate) use layer::Layer;
 pub(crate) use layers::{Freeze, Layers};
 pub(crate) use memory::MemoryBase;
+pub(crate) use pacer::Schedule;
 pub(crate) use scan::Scan;
 pub(crate) use tail::Reporting;
 pub use thresholds::Thresholds;

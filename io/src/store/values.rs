@@ -221,7 +221,7 @@ impl Appender {
         Ok(())
     }
 
-    fn sync(&mut self) -> Result<(), StoreError> {
+    pub(super) fn sync(&mut self) -> Result<(), StoreError> {
         self.write()?;
         if let Some(file) = self.file.as_ref().filter(|_| self.unsynced_bytes > 0) {
             // Even if it reports a lack of space: what was written is unknown, so it is a final failure.

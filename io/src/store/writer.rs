@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate_core::disk::Disk;
 use quorate_core::snapshot::Manifest;
@@ -16,6 +17,7 @@ use super::directory::{StoreDirectory, mark_damaged};
 use super::garbage::{self, Effort, Plan};
 use super::index::{IndexRow, IndexView};
 use super::layers::Freeze;
+use super::pacer::Schedule;
 use super::rewrite::{Rewrite, RewriteError};
 use super::tail::{Splitter, StoreTail};
 use super::transaction::Transaction;
@@ -105,6 +107,22 @@ impl<D: Disk> Writer<D> {
         }
     }
 
+    /// Spreads a [`commit`](Self::commit) over time, unless the disk is full or being defragmented. Also returns for how long it paused.
+    pub(crate) fn commit_paced(
+        &mut self,
+        disk: &D,
+        freeze: &Freeze,
+        schedule: Schedule,
+    ) -> Result<(Committed, Duration), StoreError> {
+        let is_full = self.home.reserve.as_ref().is_some_and(|reserve| reserve.is_full());
+        if is_full || self.rewrite.as_ref().is_some_and(|rewrite| rewrite.plan.effort == Effort::Thorough) {
+            return Ok((self.commit(disk, freeze)?, Duration::ZERO));
+        }
+        let blocks = self.newest.file.place.blocks.clone();
+        let (committed, paused) = blocks.pacer.pace(schedule, || self.commit(disk, freeze));
+        Ok((committed?, paused))
+    }
+
     /// Writes a frozen layer and its manifest, durably.
     pub(crate) fn commit(&mut self, disk: &D, freeze: &Freeze) -> Result<Committed, StoreError> {
         let file = self.newest.file.clone();
@@ -157,6 +175,9 @@ impl<D: Disk> Writer<D> {
         for (key, change) in freeze.layer.iter().skip(self.placed.len()) {
             let row = change.as_ref().map(|value| self.place(disk, store_bytes, key, value)).transpose()?;
             self.placed.push(row);
+            if let Some(tail) = change.as_ref().and_then(StoreTail::of) {
+                self.newest.file.place.blocks.pacer.charge(tail.memory_bytes() as u64, || self.appender.sync())?;
+            }
         }
         if self.appender.finish()? {
             disk.sync_dir(&self.home.dir).map_err(|e| StoreError::io(&self.home.dir, io::Error::other(e)))?;

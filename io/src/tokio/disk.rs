@@ -5,6 +5,7 @@ use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate_core::disk::{Disk, File, OpenMode, Worker};
@@ -338,6 +339,10 @@ impl Disk for RealDisk {
         let volume = rustix::fs::statvfs(path).ok()?;
         // A volume without a size has no limit, or does not say.
         (volume.f_blocks > 0).then(|| volume.f_bavail.saturating_mul(volume.f_frsize))
+    }
+
+    fn throttle(&self, pause: Duration) {
+        std::thread::sleep(pause);
     }
 
     fn start<W: Worker>(&self, name: &str, worker: W) -> Unpark {

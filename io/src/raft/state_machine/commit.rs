@@ -1,17 +1,19 @@
 //! Making the applied state durable. That is all there is to building a snapshot.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::storage::RaftSnapshotBuilder;
+use quorate_core::disk::Disk;
 
 use super::{OnDisk, Snapshot, StateMachineStore};
 use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
-use crate::store::{BaseView, Committed, Freeze, StoreError};
+use crate::store::{BaseView, Committed, Freeze, Schedule, StoreError, Writer};
 
 /// At this many times [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) nothing more is applied until some of it
 /// is durable. Proposals are refused a little earlier.
@@ -69,17 +71,18 @@ impl<P: Platform> StateMachineStore<P> {
         let upto = freeze.to.applied;
         self.inner.durable.clone().wait_until(|durable| *durable >= upto).await.map_err(|_| StoreError::Stopped)?;
         let begun = Moment::<P>::now();
-        let base = match (&self.inner.disk, &freeze.base) {
+        let (base, paused) = match (&self.inner.disk, &freeze.base) {
             (_, BaseView::Memory(base)) => {
                 let (mut base, layer) = (base.clone(), freeze.layer.clone());
                 let merge = move || {
                     base.change(layer.whole());
                     BaseView::Memory(base)
                 };
-                if freeze.layer.is_large() { self.inner.applier.run(|_| merge()).await? } else { merge() }
+                let base = if freeze.layer.is_large() { self.inner.applier.run(|_| merge()).await? } else { merge() };
+                (base, Duration::ZERO)
             }
             (Some(disk), BaseView::Disk(_)) => match self.commit_to(disk, &freeze, when_full).await? {
-                Some(base) => base,
+                Some(committed) => committed,
                 None => return Ok(()),
             },
             (None, BaseView::Disk(_)) => return Err(StoreError::Stopped),
@@ -87,24 +90,26 @@ impl<P: Platform> StateMachineStore<P> {
         lock(&self.inner.layers).committed(&freeze, base);
         self.discard_committed(freeze.layer);
         self.update_pressure();
-        let took = begun.elapsed();
+        // Alerts take a long commit for a slow disk.
+        let took = begun.elapsed().saturating_sub(paused);
         self.inner.meters.commits.record(took);
         tracing::info!(upto = upto.map(|id| id.to_string()), took_ms = took.as_millis() as u64, "made a snapshot");
         Ok(())
     }
 
-    /// Commits until the layer is durable; `None` if something newer was faster, or if the disk is full and `when_full` says so.
+    /// Commits until the layer is durable, and returns the new base and for how long the commit paused. `None` if something newer was
+    /// faster, or if the disk is full and `when_full` says so.
     async fn commit_to(
         &self,
         disk: &OnDisk<P::Disk>,
         freeze: &Freeze,
         when_full: WhenFull,
-    ) -> Result<Option<BaseView>, StoreError> {
+    ) -> Result<Option<(BaseView, Duration)>, StoreError> {
         let (home, mut has_waited) = (&disk.home, false);
         loop {
-            let freezing = freeze.clone();
-            match self.remember(disk.write(Priority::High, move |writer, disk| writer.commit(disk, &freezing)).await)? {
-                Committed::Done(view) => return Ok(Some(BaseView::Disk(view))),
+            let (committed, paused) = self.remember(self.try_commit(disk, freeze.clone()).await)?;
+            match committed {
+                Committed::Done(view) => return Ok(Some((BaseView::Disk(view), paused))),
                 Committed::Superseded => return Ok(None),
                 Committed::Full => home.mark_full(),
             }
@@ -122,5 +127,20 @@ impl<P: Platform> StateMachineStore<P> {
                 return Err(StoreError::Stopped);
             }
         }
+    }
+
+    async fn try_commit(&self, disk: &OnDisk<P::Disk>, freeze: Freeze) -> Result<(Committed, Duration), StoreError> {
+        let (store, dirty_bytes_max) = (Arc::downgrade(&self.inner), self.inner.dirty_bytes_max);
+        let commit = move |writer: &mut Writer<_>, disk: &P::Disk| {
+            let throttled = disk.clone();
+            let schedule = Schedule {
+                frozen_bytes: freeze.layer.bytes,
+                dirty_bytes_max,
+                active_bytes: Box::new(move || store.upgrade().map_or(0, |store| lock(&store.layers).active_bytes())),
+                sleep: Box::new(move |pause| throttled.throttle(pause)),
+            };
+            writer.commit_paced(disk, &freeze, schedule)
+        };
+        disk.write(Priority::High, commit).await
     }
 }

@@ -5,6 +5,7 @@ mod crash;
 mod disk_full;
 mod format_2;
 mod model;
+mod pacing;
 mod rig;
 mod store;
 mod transfer;
