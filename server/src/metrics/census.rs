@@ -1,4 +1,4 @@
-//! How many keys and leases there are. The state does not say, so it takes a pass over them.
+//! How many keys and leases there are. Counting leases takes a pass over them, and so does counting keys in store format 1.
 //!
 //! A small store is counted for each scrape. A large one is counted in the background, seldom, and scrapes show the last result.
 
