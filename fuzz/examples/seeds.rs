@@ -286,6 +286,10 @@ fn etcd_requests() {
     ] {
         write("etcd_request", name, [&grant[..], &put, &txn, &put, &middle, &range, &txn].concat());
     }
+    let leased = |key: u8| step(1, &[0x0a, 1, key, 0x18, 7]);
+    let (keys, delete) = (Vec::from_iter((b'a'..=b'p').flat_map(leased)), step(2, b"\x0a\x01a\x12\x01k"));
+    let script = [step(12, &[]), grant, keys, delete, leased(b'g'), step(7, &[7]), range, step(9, &[1]).repeat(12)];
+    write("etcd_request", "tombstones", script.concat());
     // The decoder of protobuf takes 100 levels, and an action adds one.
     let wrap =
         |inner| TxnRequest { success: vec![quorate_kv::api::Request::Txn(inner).into()], ..TxnRequest::default() };

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
-use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::api::{EventType, KeyValue, RangeRequest, Request, TxnRequest};
-use quorate_kv::{self as kv, Action, Answer, Done, Kv, Once, Put, Reply, Retention};
+use quorate_core::{Context, LogId, StateMachine, Work};
+use quorate_kv::api::{Event, EventType, KeyValue, RangeRequest, Request, TxnRequest};
+use quorate_kv::{self as kv, Action, Answer, Done, Kv, Once, Put, Reply, Retention, Settings};
 
 use super::input::Input;
+
+/// With this budget a command deletes two keys by itself, and leaves a range tombstone for the rest.
+const SMALL_BUDGET: Work = Work { rows: 64, ..Settings::WORK_MAX };
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
@@ -54,7 +57,7 @@ impl Store {
         let mut numbers = Input(bytes);
         let (first, second) = (numbers.u64(), numbers.u64());
         let id = first.cast_signed();
-        match kind % 12 {
+        match kind % 13 {
             0 => self.txn(alone(Request::Range(Message::decode(bytes)?))),
             1 => self.txn(alone(Request::Put(Message::decode(bytes)?))),
             2 => self.txn(alone(Request::DeleteRange(Message::decode(bytes)?))),
@@ -69,6 +72,7 @@ impl Store {
                 self.act(&Action::Put(Put { key, value, condition: None, lease: id, ttl_s: second.cast_signed() }));
             }
             11 => self.twice(Message::decode(bytes)?),
+            12 => drop(self.act(&Action::Configure(Settings::default().with_work_max(SMALL_BUDGET)))),
             _ => self.wait(Duration::from_secs(first % 10_000)),
         }
         Ok(())
@@ -105,7 +109,7 @@ impl Store {
     /// `keys` are what there was at `revision`.
     fn check_since(&self, revision: u64, mut keys: Keys) {
         assert_eq!(self.keys(revision), keys);
-        for event in kv::events(&self.state, revision + 1, usize::MAX).expect("they are the newest").events {
+        for event in self.events_after(revision) {
             let new = event.kv.clone().expect("an event has a key");
             let old = match event.r#type() {
                 EventType::Put => keys.insert(new.key.clone(), new),
@@ -117,6 +121,15 @@ impl Store {
         for KeyValue { key, lease, .. } in keys.values().filter(|one| one.lease != 0) {
             assert!(kv::lease(&self.state, *lease).is_some() && kv::attached(&self.state, *lease).contains(key));
         }
+    }
+
+    /// Sweeps only a copy, so that later requests meet the range tombstones. At time 0 nothing else is due.
+    fn events_after(&self, revision: u64) -> Vec<Event> {
+        let (mut swept, context) = (self.state.clone(), Context::new(LogId::default()).as_version(Kv.version()));
+        while !kv::pending_deletes(&swept, 0).is_empty() {
+            Kv.on_deadline(&context, &mut swept);
+        }
+        kv::events(&swept, revision + 1, usize::MAX).expect("they are the newest").events
     }
 
     fn keys(&self, revision: u64) -> Keys {
