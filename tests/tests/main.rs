@@ -10,6 +10,7 @@ mod command_line;
 mod containers;
 mod counter;
 mod damaged_data;
+mod disk_space;
 mod docs;
 mod durability;
 mod etcd_flags;

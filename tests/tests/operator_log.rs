@@ -158,3 +158,19 @@ fn a_disk_whose_syncs_take_long_is_told_of() {
     let log = cluster.nodes[0].process().log();
     assert_eq!(log.matches("the disk is slow").count(), 1);
 }
+
+#[test]
+fn a_size_limit_that_overtakes_a_compaction_is_logged() {
+    let mut cluster = Cluster::started("log-outgrown", 1);
+    let mut client = http::Client::new(cluster.nodes[0].api_port, DEADLINE);
+    let mut send =
+        |method: &str, path: &str, body: &str| client.send(method, path, Some(body.as_bytes())).expect("a response");
+    assert_eq!(send("PUT", "/cluster/history", r#"{"keep_bytes": 10000}"#).status, 200);
+    for _ in 0..40 {
+        cluster.put(0, "a", &format!("\"{}\"", "x".repeat(1_000)));
+    }
+    assert!(send("POST", "/v3/kv/compaction", r#"{"revision": 3}"#).text().contains("compacted"));
+    assert!(cluster.nodes[0].stop(Signal::TERM).success());
+    let log = std::fs::read_to_string(&cluster.nodes[0].log).expect("it logged");
+    assert!(log.contains("has overtaken a client's own compaction"), "{log}");
+}

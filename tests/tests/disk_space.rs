@@ -1,0 +1,69 @@
+//! A running node returns disk space, and reports it as etcd does.
+
+use std::fs;
+
+use e2e::{Cluster, DEADLINE, Node, eventually, http};
+use serde_json::{Value, json};
+
+const MB: u64 = 1_000_000;
+
+fn call(node: &Node, method: &str, path: &str, body: &Value) -> Value {
+    let mut client = http::Client::new(node.api_port, DEADLINE);
+    let response = client.send(method, path, Some(body.to_string().as_bytes())).expect("a response");
+    assert_eq!(response.status, 200, "{path}: {}", response.text());
+    response.json()
+}
+
+fn number(text: &Value) -> u64 {
+    text.as_str().and_then(|text| text.parse().ok()).expect("a number as a string")
+}
+
+fn status(node: &Node) -> Value {
+    call(node, "POST", "/v3/maintenance/status", &json!({}))
+}
+
+fn defragment(node: &Node) {
+    call(node, "POST", "/v3/maintenance/defragment", &json!({}));
+}
+
+/// Waits until the store's files, `dbSize` and `dbSizeInUse` have these sizes in MB, or up to a tenth and 2 MB more.
+fn wait_for_sizes(node: &Node, expected: [u64; 3]) {
+    eventually(&format!("the sizes are {expected:?}"), 3 * DEADLINE, || {
+        let files = fs::read_dir(node.data_dir.join("store")).expect("a store").flatten();
+        let (bytes, status) = (files.filter_map(|file| Some(file.metadata().ok()?.len())).sum(), status(node));
+        let sizes = [bytes, number(&status["dbSize"]), number(&status["dbSizeInUse"])].map(|bytes| bytes / MB);
+        let is_near = sizes.iter().zip(expected).all(|(size, least)| (least..=least * 11 / 10 + 2).contains(size));
+        is_near.then_some(()).ok_or(format!("{sizes:?}"))
+    });
+}
+
+/// Commits so many values of 1 MB. Then it overwrites all but every tenth, so that no value file is empty, and compacts the history.
+fn with_garbage(test: &str, values: u64) -> Cluster {
+    let cluster = Cluster::started(test, 1);
+    let (node, value) = (&cluster.nodes[0], format!("\"{}\"", "x".repeat(MB as usize)));
+    (0..values).for_each(|key| _ = cluster.put(0, &format!("k{key:03}"), &value));
+    defragment(node);
+    wait_for_sizes(node, [values; 3]);
+    call(node, "PUT", "/cluster/history", &json!({"keep_seconds": 0}));
+    (0..values).filter(|key| key % 10 > 0).for_each(|key| _ = cluster.put(0, &format!("k{key:03}"), "0"));
+    // A compaction keeps what its own revision has replaced.
+    cluster.put(0, "last", "0");
+    call(node, "POST", "/v3/kv/compaction", &json!({"revision": status(node)["header"]["revision"]}));
+    cluster
+}
+
+#[test]
+fn much_garbage_is_reclaimed_without_a_request() {
+    let cluster = with_garbage("space-by-itself", 80);
+    wait_for_sizes(&cluster.nodes[0], [8; 3]);
+}
+
+#[test]
+fn little_garbage_is_reported_and_stays_until_a_defragmentation() {
+    let cluster = with_garbage("space-defragment", 40);
+    let node = &cluster.nodes[0];
+    wait_for_sizes(node, [40, 40, 4]);
+    defragment(node);
+    assert!(number(&status(node)["dbSize"]) < 7 * MB);
+    wait_for_sizes(node, [4; 3]);
+}
