@@ -135,9 +135,7 @@ impl<P: Platform> Parts<P> {
 
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
         while self.array.is_some() {
-            P::yield_now().await;
-            // This node has applied the revision: it has read the first part.
-            let (_, page) = pinned(&self.store, &self.listing, Consistency::Stale).await?;
+            let page = self.store.continue_listing(&item::span_of(&self.listing.prefix), self.listing.clone()).await?;
             let part = self.render(Vec::new(), &page);
             if !part.is_empty() {
                 return Ok(Some((part, self)));
@@ -153,6 +151,9 @@ impl<P: Platform> Parts<P> {
             _ => write_groups(&mut json, &mut self.is_empty, page),
         }
         self.listing.after.clone_from(&page.next);
+        // A page reads rows ahead for all its items, also for those that then exceed its bytes.
+        let items = page.kvs.len() + page.groups.len();
+        self.listing.items_max = items + items / 8 + 1;
         match (&page.next, self.array) {
             (Some(_), _) => {}
             (None, Some(Array::Items)) if !self.listing.delimiter.is_empty() => {

@@ -3,7 +3,7 @@
 use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_core::StateRef;
-use quorate_kv::{Action, Command, Done, Outcome, Put, Refusal, Response, Span};
+use quorate_kv::{Action, Command, Done, Listed, Listing, Outcome, Put, Refusal, Response, Span};
 
 use super::{Error, Once, Store};
 
@@ -45,6 +45,15 @@ impl<P: Platform> Store<P> {
         let view = self.view(consistency).await?;
         self.rights(&view)?.read(span)?;
         self.scan(&view, move |state| quorate_kv::check_readable(state).and_then(|()| read(state))).await
+    }
+
+    /// Reads a further page at a revision that this node has applied. It runs on a thread: in the caller's task, pages that follow each other
+    /// without a wait would delay other requests.
+    pub(crate) async fn continue_listing(&self, span: &Span, listing: Listing) -> Result<Listed, Error> {
+        let view = self.view(Consistency::Stale).await?;
+        self.rights(&view)?.read(span)?;
+        let read = move |state: &dyn StateRef| quorate_kv::check_readable(state).and_then(|()| listing.page(state));
+        Ok(self.query_after(self.options.budgets.beyond_a_step(), &view, read).await??)
     }
 
     /// Reads a state, on another thread if that takes long. Returns its revision, too.

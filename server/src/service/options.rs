@@ -43,6 +43,11 @@ impl Default for Budgets {
 }
 
 impl Budgets {
+    /// A read that is charged this much makes no attempt in its caller's task.
+    pub(super) fn beyond_a_step(self) -> Work {
+        Work::rows(self.step.rows + 1)
+    }
+
     /// What is read for one response of a watch. A transaction with more work is a heavy one.
     pub(super) fn piece(self) -> Work {
         Work { rows: 8 * self.step.rows, bytes: 4 * self.step.bytes }

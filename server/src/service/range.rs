@@ -145,9 +145,8 @@ impl<P: Platform> Store<P> {
         source: Source,
         finish: fn(RangeResponse) -> T,
     ) -> impl Stream<Item = Result<Reserved<T>, Error>> + Send {
-        // A chunk is longer than a step, so no attempt is made in the caller's task.
         let budgets = self.options.budgets;
-        let (beyond_a_step, bytes_max) = (Work::rows(budgets.step.rows + 1), budgets.piece().bytes as usize);
+        let (beyond_a_step, bytes_max) = (budgets.beyond_a_step(), budgets.piece().bytes as usize);
         stream::try_unfold(Some((range, source)), move |next| {
             let (store, span) = (self.clone(), span.clone());
             async move {

@@ -72,11 +72,21 @@ impl<P: Platform> Store<P> {
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
-        let found = self.query_within(Work::default(), u64::MAX, view, read).await?;
+        self.query_after(Work::default(), view, read).await
+    }
+
+    /// The same for a read that also does `other` work.
+    pub(super) async fn query_after<T: Send + 'static>(
+        &self,
+        other: Work,
+        view: &View,
+        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
+    ) -> Result<T, ReadError> {
+        let found = self.query_within(other, u64::MAX, view, read).await?;
         Ok(found.expect("no state has so many removed rows").0)
     }
 
-    /// The same for a read that also does `other` work; with whether it was a long one. `None` if it passes over more removed rows than so many.
+    /// The same, with whether it was a long read. `None` if it passes over more removed rows than so many.
     pub(super) async fn query_within<T: Send + 'static>(
         &self,
         other: Work,
