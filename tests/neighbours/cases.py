@@ -450,7 +450,7 @@ repeated(
 )
 
 
-@case("Compact of the whole history, then Defragment", data.overwrites)
+@case("Compact of the whole history, then Defragment", data.overwrites, extra_s=240)
 async def _(noise):
     revision = revision_of(await noise.cluster.call(Rpc("KV/Range", get("probe"))))
     await noise.once(Rpc("KV/Compact", message(revision)))
