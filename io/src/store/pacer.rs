@@ -15,7 +15,7 @@ const SLICE_COST: u64 = 1 << 20;
 /// What a write at a random offset costs beside its bytes.
 pub(super) const SEEK_COST: u64 = 8 << 10;
 const PAUSE: Duration = Duration::from_millis(20);
-/// The limit for all pauses of one commit. The other jobs of the store's worker wait meanwhile.
+/// The limit for all pauses of one commit, which are spread over its length. The other jobs of the store's worker wait meanwhile.
 const PAUSED_MAX: Duration = Duration::from_secs(5);
 
 /// What the pace of one commit depends on.
@@ -54,6 +54,12 @@ struct State {
 }
 
 impl Pacer {
+    /// Takes over the estimate of the index that this one replaces.
+    pub(super) fn inherit(&self, replaced: &Self) {
+        let amplification = lock(&replaced.0).amplification;
+        lock(&self.0).amplification = amplification;
+    }
+
     /// Runs a commit. Also returns for how long it paused.
     pub(super) fn pace<T>(&self, schedule: Schedule, commit: impl FnOnce() -> T) -> (T, Duration) {
         let (frozen_bytes, active_bytes) = (schedule.frozen_bytes, (schedule.active_bytes)());
@@ -74,13 +80,13 @@ impl Pacer {
         let Some(schedule) = &state.schedule else { return Ok(()) };
         let completes_slice = state.cost % SLICE_COST + cost >= SLICE_COST;
         state.cost += cost;
-        if !completes_slice || state.paused >= PAUSED_MAX {
+        if !completes_slice {
             return Ok(());
         }
         let before = std::mem::replace(&mut state.active_bytes, (schedule.active_bytes)());
         let progress = (state.cost as f64 / state.amplification / schedule.frozen_bytes as f64).min(1.0);
         let is_ahead = (state.active_bytes as f64) < progress * schedule.deadline_bytes() as f64;
-        if is_ahead && state.active_bytes != before {
+        if is_ahead && state.active_bytes != before && state.paused < PAUSED_MAX.mul_f64(progress) {
             sync()?;
             (schedule.sleep)(PAUSE);
             state.paused += PAUSE;
@@ -139,6 +145,15 @@ mod tests {
     fn the_last_large_commit_predicts_the_cost() {
         let pacer = Pacer::default();
         assert_eq!([400, 0, 400].map(|slices| commit(&pacer, 100, slices, 20).1), [80, 0, 50]);
+        let rewritten = Pacer::default();
+        rewritten.inherit(&pacer);
+        assert_eq!(commit(&rewritten, 100, 400, 20).1, 50);
+    }
+
+    #[test]
+    fn the_first_half_of_a_long_commit_gets_half_of_the_pauses() {
+        let pacer = Pacer::default();
+        assert_eq!([1_000, 500].map(|slices| PAUSE * commit(&pacer, 100, slices, 1).0), [PAUSED_MAX, PAUSED_MAX / 2]);
     }
 
     #[test]

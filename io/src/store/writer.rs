@@ -1,8 +1,8 @@
 //! All that changes a store on disk: commits, installs and rewrites. They run one at a time, as jobs of the store's worker.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorate_core::disk::Disk;
@@ -69,6 +69,8 @@ pub(crate) struct Writer<D: Disk> {
     epoch: u64,
     /// The newest commit. It is durable unless the index has spilled.
     newest: Arc<IndexView>,
+    /// Earlier commits of this generation that may still have readers.
+    earlier: Vec<Weak<IndexView>>,
     appender: Appender,
     /// The first rows of a commit that has found no space for its other tails.
     placed: Vec<Option<IndexRow>>,
@@ -98,6 +100,7 @@ impl<D: Disk> Writer<D> {
             next_generation,
             epoch,
             newest: opened,
+            earlier: Vec::new(),
             appender,
             placed,
             retired,
@@ -219,6 +222,10 @@ impl<D: Disk> Writer<D> {
 
     fn write_rows(&mut self, disk: &D, freeze: &Freeze) -> Result<(), StoreError> {
         let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.placed));
+        // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after which readers use the
+        // write buffer, and so wait for the pauses of the next commit.
+        let readers = Vec::from_iter(self.earlier.iter().filter_map(Weak::upgrade));
+        self.earlier = readers.iter().chain([&old]).map(Arc::downgrade).collect();
         // Whatever happens from here on, the index may refer to them.
         rows.iter().flatten().filter_map(|row| row.tail.as_ref()).for_each(|tail| tail.file.set_doomed(false));
         let mut transaction = Transaction::begin(&old.file, old.summary.as_ref(), self.home.thresholds.bucket_rows)?;
@@ -270,7 +277,8 @@ impl<D: Disk> Writer<D> {
         self.close();
         let old = std::mem::replace(&mut self.newest, Arc::new(installed?));
         old.file.set_doomed(true);
-        (self.appender, self.placed) = (appender, Vec::new());
+        self.newest.file.place.blocks.pacer.inherit(&old.file.place.blocks.pacer);
+        (self.appender, self.placed, self.earlier) = (appender, Vec::new(), Vec::new());
         self.retire(&old);
         self.flush().map(drop)
     }

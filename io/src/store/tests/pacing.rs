@@ -1,12 +1,16 @@
 //! Commits that pause. The simulator has none, because nothing is applied there while a job of a disk worker runs.
 
-use std::sync::Arc;
+use std::ops::Bound::Unbounded;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Layout, LogId, Value};
 
 use super::rig::{CutDisk, Rig, TempDir, block_on, home, pairs};
+use crate::store::index::IndexView;
 use crate::store::key::LayerKey;
 use crate::store::tail::StoreTail;
 use crate::store::{BaseView, Committed, Freeze, Layer, Position, Reporting, Schedule, Thresholds, Writer, open};
@@ -26,10 +30,9 @@ fn layer() -> Layer {
     layer
 }
 
-/// Commits with a fault in one of the pauses, retries with free space, and returns how many rows the reopened store has.
-async fn rows_after(fault: fn(&CutDisk), faulty_pause: u64) -> usize {
-    let dir = TempDir::new();
-    let mut rig = Rig::open(Some((&CutDisk::never(), &dir))).await.unwrap();
+/// Runs `job` on the worker of an empty store in format 2.
+async fn with_writer(dir: &TempDir, job: impl FnOnce(&CutDisk, Writer<CutDisk>, Arc<IndexView>) + Send + 'static) {
+    let mut rig = Rig::open(Some((&CutDisk::never(), dir))).await.unwrap();
     rig.upgrade(1).await;
     rig.store.rewrite().await.unwrap();
     rig.close().await;
@@ -37,25 +40,44 @@ async fn rows_after(fault: fn(&CutDisk), faulty_pause: u64) -> usize {
     let mut home = home(&CutDisk::never(), &dir.0);
     home.thresholds = Thresholds::default();
     let jobs = home.jobs.clone();
-    let commit = jobs.run(move |disk| {
+    let done = jobs.run(move |disk| {
         let base = Arc::new(open::open(disk, &home).unwrap());
-        let mut writer = Writer::new(home, Layout::default(), Arc::default(), base.clone());
-        let to = Position { applied: Some(LogId::new(1, 2)), ..Position::default() };
-        let freeze = Freeze { epoch: base.generation(), from: None, to, layer: layer(), base: BaseView::Disk(base) };
-        let (applied, pauses, faulty) = (AtomicU64::new(0), AtomicU64::new(1), disk.clone());
-        let schedule = Schedule {
-            frozen_bytes: freeze.layer.bytes,
-            dirty_bytes_max: u64::MAX,
-            active_bytes: Box::new(move || applied.fetch_add(1, Relaxed)),
-            sleep: Box::new(move |_| _ = (pauses.fetch_add(1, Relaxed) == faulty_pause).then(|| fault(&faulty))),
-        };
+        job(disk, Writer::new(home, Layout::default(), Arc::default(), base.clone()), base);
+    });
+    done.await.unwrap();
+    jobs.finish().await;
+}
+
+/// Overwrites all rows of a commit.
+fn freeze_after(base: &Arc<IndexView>) -> Freeze {
+    let from = base.manifest().applied;
+    let to = Position { applied: Some(LogId::new(1, from.map_or(2, |id| id.index + 1))), ..Position::default() };
+    Freeze { epoch: base.generation(), from, to, layer: layer(), base: BaseView::Disk(base.clone()) }
+}
+
+/// Pauses after every slice, and calls `pause` with the number of each, from 1.
+fn pausing(freeze: &Freeze, pause: impl Fn(u64) + Send + 'static) -> Schedule {
+    let (applied, pauses) = (AtomicU64::new(0), AtomicU64::new(1));
+    Schedule {
+        frozen_bytes: freeze.layer.bytes,
+        dirty_bytes_max: u64::MAX,
+        active_bytes: Box::new(move || applied.fetch_add(1, Relaxed)),
+        sleep: Box::new(move |_| pause(pauses.fetch_add(1, Relaxed))),
+    }
+}
+
+/// Commits with a fault in one of the pauses, retries with free space, and returns how many rows the reopened store has.
+async fn rows_after(fault: fn(&CutDisk), faulty_pause: u64) -> usize {
+    let dir = TempDir::new();
+    with_writer(&dir, move |disk, mut writer, base| {
+        let (freeze, faulty) = (freeze_after(&base), disk.clone());
+        let schedule = pausing(&freeze, move |pause| _ = (pause == faulty_pause).then(|| fault(&faulty)));
         let first = writer.commit_paced(disk, &freeze, schedule);
         assert!(matches!(first, Ok((Committed::Full, _)) | Err(_)), "pause {faulty_pause}: {first:?}");
         disk.set_full(false);
         assert_eq!(matches!(writer.commit(disk, &freeze), Ok(Committed::Done(_))), first.is_ok());
-    });
-    commit.await.unwrap();
-    jobs.finish().await;
+    })
+    .await;
 
     let reopened = Rig::open(Some((&CutDisk::never(), &dir))).await.unwrap();
     reopened.store.view().verify().unwrap();
@@ -72,4 +94,30 @@ fn a_crash_in_a_pause_leaves_the_previous_commit() {
 #[test]
 fn a_commit_resumes_if_the_disk_fills_in_a_pause() {
     (1..=4).for_each(|pause| assert_eq!(block_on(rows_after(|disk| disk.set_full(true), pause)), usize::from(ROWS)));
+}
+
+#[test]
+fn reads_do_not_wait_for_a_pause_after_an_old_reader_has_ended_during_a_commit() {
+    for last_pause_of_reader in 3..=5 {
+        block_on(with_writer(&TempDir::new(), move |disk, mut writer, base| {
+            let mut commit = |base: Arc<IndexView>, pause: Box<dyn Fn(u64) + Send>| {
+                let freeze = freeze_after(&base);
+                match writer.commit_paced(disk, &freeze, pausing(&freeze, pause)).unwrap().0 {
+                    Committed::Done(view) => view,
+                    other => panic!("{other:?}"),
+                }
+            };
+            let first = commit(base, Box::new(drop));
+            let old_reader = Mutex::new(Some(first.clone()));
+            let second = commit(first, Box::new(drop));
+            let end_reader = move |pause| drop(old_reader.lock().unwrap().take_if(|_| pause == last_pause_of_reader));
+            let third = commit(second, Box::new(end_reader));
+            let read = move |view: Arc<IndexView>| {
+                let (sender, rows) = mpsc::channel();
+                thread::spawn(move || sender.send(view.rows(Unbounded, Unbounded).unwrap().count()));
+                assert!(rows.recv_timeout(Duration::from_secs(30)).expect("the read ends") >= ROWS.into());
+            };
+            commit(third.clone(), Box::new(move |_| read(third.clone())));
+        }));
+    }
 }
