@@ -28,13 +28,16 @@ pub(crate) use open::OpenedStore;
 
 use crate::jobs::{Jobs, Priority, lock};
 use crate::own_writes::OwnWrites;
-use crate::platform::{Instant, Moment, Platform, Watch, WatchOf, WatchSender};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf, WatchSender};
 use crate::raft::log_store::LogStore;
 use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
 use crate::snapshot::{ChunkReader, SnapshotData, Source};
 use crate::store::{BaseView, Fault, Layer, Layers, Position, Setup, StoreDirectory, StoreError, StoreView, Writer};
 use crate::timings::Histogram;
 use crate::transfer::{PartialSnapshots, Sending};
+
+/// Nearly all reads hold their view for less time.
+const READS_END_WITHIN: Duration = Duration::from_millis(100);
 
 /// Follows the last entry that is durable in the local log. Builds fail once its sender is dropped.
 pub type DurableWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
@@ -367,12 +370,15 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    /// Drops a layer that shares no rows with the newest view. That takes longer than writes should wait for the applier.
+    /// Drops a layer that shares no rows with the newest view. That takes longer than writes should wait for the applier, or for the thread of
+    /// a reader that has the last reference. So the store's worker drops it, after the reads in flight.
     fn discard_committed(&self, layer: Layer) {
-        match &self.inner.disk {
-            Some(disk) if layer.is_large() => disk.home.jobs.with_priority(Priority::High).post(move |_| drop(layer)),
-            _ => self.discard(layer),
-        }
+        let Some(disk) = self.inner.disk.as_ref().filter(|_| layer.is_large()) else { return self.discard(layer) };
+        let jobs = disk.home.jobs.with_priority(Priority::High);
+        drop(P::Runtime::spawn(async move {
+            P::Runtime::sleep(READS_END_WITHIN).await;
+            jobs.post(move |_| drop(layer));
+        }));
     }
 
     fn update_pressure(&self) {

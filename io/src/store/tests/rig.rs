@@ -309,9 +309,19 @@ impl Rig {
             None => Location::Memory,
             Some((disk, dir)) => Location::Dir(home(disk, &dir.0)),
         };
+        let disk = dir.map_or_else(CutDisk::never, |(disk, _)| disk.clone());
+        Self::open_machine(&disk, location, dirty_bytes_max, Arc::new(Script)).await
+    }
+
+    pub async fn open_machine(
+        disk: &CutDisk,
+        location: Location<CutDisk>,
+        dirty_bytes_max: u64,
+        machine: Arc<dyn StateMachine>,
+    ) -> Result<Self, StoreError> {
         let (durable, watch) = WatchOf::channel(ALL_DURABLE);
-        let applier = Jobs::start(dir.map_or(&CutDisk::never(), |(disk, _)| disk), "apply");
-        let store = StateMachineStore::open(applier, location, dirty_bytes_max, Arc::new(Script), watch).await?;
+        let store =
+            StateMachineStore::open(Jobs::start(disk, "apply"), location, dirty_bytes_max, machine, watch).await?;
         Ok(Self { store, durable })
     }
 

@@ -11,6 +11,7 @@ use quorate_core::snapshot::CHUNK_BYTES;
 use quorate_core::{Command, Context, LogId, Member, Membership, NodeId, Stamp, StateMachine, StateMut, StateRef};
 
 use super::rig::{ALL_DURABLE, Change, CutDisk, Pairs, Rig, TempDir, block_on, encode, home, manifest, pairs};
+use crate::raft::state_machine::Location;
 use crate::raft::types::{membership_from, membership_to, raft};
 use crate::store::layer::ROW_BYTES;
 use crate::store::{BaseView, Batch, Committed, Freeze, Layer, Position, StoreError, Writer, open};
@@ -170,6 +171,42 @@ fn what_is_put_does_not_keep_the_command_that_it_came_in() {
     Slices.apply(&Context::new(LogId::default()), &command, &mut batch);
     assert_eq!(&batch.get(&[7]).unwrap()[..], [7, 7]);
     assert!(command.is_unique(), "it has no other holder");
+}
+
+/// Puts so many rows that their layer is large. All share the bytes that the machine holds.
+struct Sharing(Arc<[u8]>);
+
+impl StateMachine for Sharing {
+    fn apply(&self, _: &Context, _: &Bytes, state: &mut dyn StateMut) -> Bytes {
+        let value = Bytes::from_owner(self.0.clone());
+        (0..9_000).for_each(|row| state.put(format!("{row}").into(), value.clone()));
+        Bytes::new()
+    }
+}
+
+#[test]
+fn a_read_in_flight_does_not_free_a_large_committed_layer() {
+    block_on(async {
+        let (dir, disk, shared) = (TempDir::new(), CutDisk::never(), Arc::<[u8]>::from([7]));
+        let (machine, home) = (Arc::new(Sharing(shared.clone())), home(&disk, &dir.0));
+        let (worker, is_freed) = (home.jobs.clone(), || Arc::strong_count(&shared) == 2);
+        let mut rig = Rig::open_machine(&disk, Location::Dir(home), u64::MAX, machine).await.unwrap();
+        rig.apply(1, &[]).await;
+        let view = rig.store.view();
+        rig.build().await.unwrap();
+        // Without an await, so that no time passes for the store's tasks.
+        let (sender, is_idle) = std::sync::mpsc::channel();
+        worker.post(move |_| _ = sender.send(()));
+        is_idle.recv().unwrap();
+        drop(view);
+        assert!(!is_freed());
+        let freed = async {
+            while !is_freed() {
+                ::tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        ::tokio::time::timeout(Duration::from_secs(30), freed).await.expect("the store's worker frees it");
+    });
 }
 
 #[test]
