@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use quorate_core::StateRef;
+use quorate_core::{StateRef, Value};
 
 use crate::Refusal;
 use crate::api::KeyValue;
@@ -52,10 +52,10 @@ impl Listing {
     pub fn page(&self, state: &(impl StateRef + ?Sized)) -> Result<Listed, Refusal> {
         let past = check_past(state, self.revision)?;
         let mut keys = self.cursor(past);
-        let (mut page, mut bytes, mut last) = (Listed::default(), 0, None);
+        let (mut page, mut records, mut bytes, mut last) = (Listed::default(), Vec::new(), 0, None);
         while let Some((key, now)) = keys.next(state) {
             let Some(record) = back_to(state, past.unwrap_or(u64::MAX), now) else { continue };
-            if page.kvs.len() + page.groups.len() >= self.items_max || bytes > self.bytes_max {
+            if records.len() + page.groups.len() >= self.items_max || bytes > self.bytes_max {
                 page.next = last;
                 break;
             }
@@ -66,9 +66,11 @@ impl Listing {
             } else {
                 let record = if self.keys_only { record.without_value() } else { record };
                 bytes += key.len() + record.value.len() + NUMBERS_BYTES;
-                page.kvs.push(record.shown(last.insert(key).clone()));
+                records.push((last.insert(key).clone(), record));
             }
         }
+        Value::prefetch(records.iter().map(|(_, record)| &record.value));
+        page.kvs = records.into_iter().map(|(key, record)| record.shown(key)).collect();
         Ok(page)
     }
 
