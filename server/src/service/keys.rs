@@ -53,7 +53,7 @@ impl<P: Platform> Store<P> {
         let view = self.view(Consistency::Stale).await?;
         self.rights(&view)?.read(span)?;
         let read = move |state: &dyn StateRef| quorate_kv::check_readable(state).and_then(|()| listing.page(state));
-        Ok(self.query_after(self.options.budgets.beyond_a_step(), &view, read).await??)
+        Ok(self.query_charged(self.options.budgets.beyond_a_step(), &view, read).await??)
     }
 
     /// Reads a state, on another thread if that takes long. Returns its revision, too.

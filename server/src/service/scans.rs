@@ -72,11 +72,11 @@ impl<P: Platform> Store<P> {
         view: &View,
         read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
     ) -> Result<T, ReadError> {
-        self.query_after(Work::default(), view, read).await
+        self.query_charged(Work::default(), view, read).await
     }
 
-    /// The same for a read that also does `other` work.
-    pub(super) async fn query_after<T: Send + 'static>(
+    /// The same for a read that is also charged for `other` work.
+    pub(super) async fn query_charged<T: Send + 'static>(
         &self,
         other: Work,
         view: &View,
