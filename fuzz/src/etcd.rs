@@ -126,7 +126,10 @@ impl Store {
     /// Sweeps only a copy, so that later requests meet the range tombstones. At time 0 nothing else is due.
     fn events_after(&self, revision: u64) -> Vec<Event> {
         let (mut swept, context) = (self.state.clone(), Context::new(LogId::default()).as_version(Kv.version()));
+        // Each range tombstone may pass the fragments of all later ones.
+        let mut steps = 0..swept.len().pow(2);
         while !kv::pending_deletes(&swept, 0).is_empty() {
+            steps.next().expect("the sweep ends");
             Kv.on_deadline(&context, &mut swept);
         }
         kv::events(&swept, revision + 1, usize::MAX).expect("they are the newest").events
