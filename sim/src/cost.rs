@@ -103,7 +103,7 @@ impl Subject for Cost {
     }
 
     fn is_write(op: &Op) -> bool {
-        !matches!(op.kind, Kind::Get | Kind::List { .. } | Kind::Read { .. } | Kind::Watch(_))
+        !matches!(op.kind, Kind::Get | Kind::List { .. } | Kind::Read { .. } | Kind::Watch(_) | Kind::Defragment)
     }
 
     fn fate(outcome: &Outcome) -> Fate {

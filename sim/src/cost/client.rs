@@ -28,6 +28,7 @@ pub(super) async fn ask(node: &Node<SimPlatform>, etcd: &Router, op: &Op) -> Ans
         Kind::Compact { revision } => {
             call(etcd, "KV/Compact", &CompactionRequest { revision: revision.cast_signed() }).await
         }
+        Kind::Defragment => node.defragment().await.map(|()| 0).map_err(|_| answer(Outcome::Failed)),
         Kind::Grant { ttl_s } => call(etcd, "Lease/LeaseGrant", &LeaseGrantRequest { id: op.id(), ttl: *ttl_s }).await,
         Kind::Revoke { lease } => call(etcd, "Lease/LeaseRevoke", &LeaseId { id: *lease }).await,
         Kind::Scan(scan) if scan.is_direct => propose(node, Action::Txn(requests::scan(op, *scan))).await,

@@ -71,6 +71,7 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix) -> Kind {
         0..40 => Kind::Load { keys: batches(rng, 2), lease: 0 },
         40..55 => Kind::Grant { ttl_s: if rng.chance(300) { 1 } else { 600 } },
         55..60 => Kind::Compact { revision: rng.below(BACK_MAX) },
+        60..68 => Kind::Defragment,
         _ => Kind::Put,
     }
 }

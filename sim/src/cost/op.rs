@@ -44,6 +44,8 @@ pub(super) enum Kind {
     Compact {
         revision: u64,
     },
+    /// Rewrites the store of the node that is asked.
+    Defragment,
     /// Grants a lease with the operation's id.
     Grant {
         ttl_s: i64,

@@ -12,7 +12,7 @@ use super::past::{CHANGES_NOTHING, Past, Wrong};
 use super::watchers;
 
 /// How often clients must have met each situation in a thousand seeds.
-pub const REACHED: [(&str, u64); 14] = [
+pub const REACHED: [(&str, u64); 15] = [
     (AT_BUDGET, 300),
     (REFUSED_BY_NODE, 500),
     (REFUSED_BY_APPLY, 200),
@@ -22,6 +22,7 @@ pub const REACHED: [(&str, u64); 14] = [
     (PUTS_IN_SWEEP, 1_000),
     (DELETES_IN_SWEEP, 20),
     (COMPACTIONS, 300),
+    (DEFRAGMENTED, 200),
     (PACED, 300),
     (REVOKED, 200),
     (UP_TO_DATE, 2_000),
@@ -38,6 +39,7 @@ const LARGE_DELETES: &str = "revisions that deleted hundreds of keys";
 const PUTS_IN_SWEEP: &str = "keys put into the range of a pending delete";
 const DELETES_IN_SWEEP: &str = "deletes in the range of a pending delete";
 const COMPACTIONS: &str = "compactions after a range delete";
+const DEFRAGMENTED: &str = "defragmentations";
 const PACED: &str = "batches that removed compacted rows";
 const REVOKED: &str = "revoked leases";
 const UP_TO_DATE: &str = "resuming watchers that caught up";
@@ -118,6 +120,7 @@ fn count(past: &Past, history: &[Operation], reached: &mut BTreeMap<&'static str
             (Kind::Read { .. }, Outcome::Done { .. }) | (_, Outcome::Listed { .. }) => add(LARGE_READS, 1),
             (Kind::Read { .. }, Outcome::OverMemory) => add(OVER_MEMORY, 1),
             (Kind::Compact { .. }, Outcome::Done { .. }) => add(COMPACTIONS, op.is_follow_up.into()),
+            (Kind::Defragment, Outcome::Done { .. }) => add(DEFRAGMENTED, 1),
             (_, Outcome::Watched { received, progress }) => {
                 for Received { events, fragments, end, .. } in received.iter() {
                     add(UP_TO_DATE, (progress.is_some() && end.is_none()).into());
