@@ -9,7 +9,7 @@ from typing import Callable
 import data
 from client import OK, Http, Rest, Rpc
 from data import FIRST_LEASE, KEYS, LARGE_LEASE, LEASES, LONG_TTL_S, PASSWORD, VALUE, Revisions, key, scaled
-from messages import decode, delete_op, framed, get, get_op, message, nested_txn, prefix, put, put_op, revision_of, txn, watch
+from messages import decode, delete_op, framed, get, get_op, message, nested_txn, prefix, put, put_op, revision_of, txn, values_differ, watch
 
 
 @dataclass
@@ -60,8 +60,8 @@ TINY_OPERATIONS = Rpc("KV/Txn", nested_txn([scaled(32), 32, 31], lambda n: delet
 REST_READS = [{"get": {"prefix": f"k/00{n:02}", "limit": 400}} for n in range(scaled(96))]
 
 
-def writing_txn(*operations):
-    return Rpc("KV/Txn", txn([*operations, put_op("written")]))
+def writing_txn(*operations, conditions=()):
+    return Rpc("KV/Txn", txn([*operations, put_op("written")], conditions))
 
 
 @case("no load", expects=None)
@@ -104,7 +104,7 @@ repeated("GET /history: pages of 4 MiB", 8, [Rest("GET /history/versions?limit=1
 # ---- Writes
 
 repeated("Txn, writing: reads 99,900 rows", 4, [writing_txn(get_op(*first(99_900), count_only=True))])
-repeated("Txn, writing: reads 127 MiB", 4, [writing_txn(get_op(*prefix("large/"), count_only=True))], data.large_values)
+repeated("Txn, writing: reads 127 MiB", 4, [writing_txn(conditions=[values_differ(*prefix("large/"))])], data.large_values)
 repeated("Txn, writing: returns 50,000 keys", 4, [writing_txn(get_op(*first(50_000)))])
 repeated("Txn, writing: above the budget", 8, [writing_txn(*[get_op(*EVERYTHING, count_only=True)] * 127)], expects=WORK_BUDGET)
 repeated("Txn, writing: 10,648 nested puts", 4, [Rpc("KV/Txn", nested_txn([scaled(22), 22, 22], lambda n: put_op(f"n/{n}")))])

@@ -61,8 +61,14 @@ def put(key, value="1", lease=0, prev_kv=False):
     return message(key, value, lease, prev_kv)
 
 
-def txn(operations):
-    return message(None, list(operations))
+def txn(operations, conditions=()):
+    return message(list(conditions), list(operations))
+
+
+def values_differ(key, end):
+    """A condition that reads all values of a range."""
+    not_equal, value = 3, 3
+    return message(not_equal, value, key) + field(7, "x") + field(64, end)
 
 
 def get_op(*args, **options):
