@@ -136,6 +136,8 @@ struct Unsynced {
     blocks: bool,
     /// The bytes of the current [slice](SLICE_BYTES).
     slice_bytes: usize,
+    /// See [`Blocks::output_bytes`].
+    output_bytes: u64,
     header: bool,
     /// The greatest sequence that may be in the file.
     sequence: u64,
@@ -260,6 +262,11 @@ impl Blocks {
         block_at(last as u64) + BLOCK
     }
 
+    /// The bytes of all block writes since the file was opened.
+    pub(super) fn output_bytes(&self) -> u64 {
+        lock(&self.unsynced).output_bytes
+    }
+
     /// Whether something that redb believes to be durable is in memory only.
     pub(super) fn is_spilled(&self) -> bool {
         !lock(&self.state).spill.is_empty()
@@ -340,6 +347,7 @@ impl Blocks {
             end_slice(unsynced)?;
         }
         unsynced.slice_bytes += data.len();
+        unsynced.output_bytes += data.len() as u64;
         unsynced.blocks = true;
         for (block, run) in runs(block, data.len() as u64) {
             let data = &data[run.clone()];

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ::redb::ReadableDatabase;
 use bytes::Bytes;
 use quorate_core::Layout;
 use quorate_core::disk::{Disk, OpenMode};
@@ -12,7 +13,7 @@ use quorate_core::store_index::FileId;
 use super::blocks::Blocks;
 use super::directory::{StoreDirectory, remove_if_there};
 use super::index::{IndexRow, IndexView, Summary};
-use super::redb::{OpenFile, open_database};
+use super::redb::{At, OpenFile, open_database};
 use super::tail::Splitter;
 use super::transaction::Transaction;
 use super::values::Appender;
@@ -24,11 +25,19 @@ pub(crate) fn layout_for(manifest: &Manifest, layout: Layout) -> Option<Layout> 
     (manifest.membership.membership.feature_level() >= FORMAT_2).then_some(layout)
 }
 
-/// A generation that is being filled, in one transaction. Dropping it removes its files. A full disk is an error here, without harm to the
-/// current store. After an error it must be dropped.
+/// A commit of redb reads and writes every page that its transaction has changed, and the store's worker does nothing else meanwhile. So a
+/// transaction is committed after this many times [`Thresholds::step_bytes`](super::Thresholds::step_bytes) of rows and evicted pages.
+const CHECKPOINT_STEPS: u64 = 8;
+
+/// A generation that is being filled. Dropping it removes its files. A full disk is an error here, without harm to the current store. After an
+/// error it must be dropped.
 pub(crate) struct Building<D: Disk> {
-    // Before the file, which it writes to.
-    transaction: Transaction,
+    // Before the file, which it writes to. `None` after an error.
+    transaction: Option<Transaction>,
+    /// The bytes of all rows that were changed.
+    row_bytes: u64,
+    /// [`Self::work_bytes`] when the transaction began.
+    checkpoint_bytes: u64,
     file: OpenFile,
     home: StoreDirectory<D>,
     /// `None` in format 1.
@@ -66,35 +75,55 @@ impl<D: Disk> Building<D> {
         drop(writing);
         let splitter = layout.map(|layout| Splitter { layout, tail_bytes_min: home.thresholds.tail_bytes_min });
         let appender = Appender::new(FileId::first_of(generation));
-        Ok(Self { transaction, file, home: home.clone(), splitter, appender })
+        let transaction = Some(transaction);
+        Ok(Self { transaction, row_bytes: 0, checkpoint_bytes: 0, file, home: home.clone(), splitter, appender })
     }
 
     /// Adds whole values.
     pub(crate) fn add(&mut self, disk: &D, pairs: Vec<(Bytes, Bytes)>) -> Result<(), StoreError> {
-        self.change(disk, pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect())
+        self.change(disk, pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect())?;
+        self.checkpoint_if_due()
     }
 
     /// Sets keys, and removes those without a row. A row with a tail keeps it; any other may be split. The keys must be in ascending order.
     pub(super) fn change(&mut self, disk: &D, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<(), StoreError> {
-        let value_bytes = self.transaction.value_bytes();
+        let transaction = self.transaction.as_mut().ok_or(StoreError::Stopped)?;
+        let value_bytes = transaction.value_bytes();
         for (key, row) in &mut rows {
             if let (Some(splitter), Some(IndexRow { head, tail: tail @ None })) = (&self.splitter, &mut *row)
                 && let Some(bytes) = splitter.split(shown(key).as_deref(), head)
             {
                 *tail = Some(self.appender.append(disk, &self.home, value_bytes, (&bytes, crc32c::crc32c(&bytes)))?);
             }
+            self.row_bytes += (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
         }
         let _writing = self.file.place.blocks.writing();
-        self.transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref())))
+        transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref())))
+    }
+
+    /// Commits the changes so far if they are many, so that no commit takes long.
+    pub(super) fn checkpoint_if_due(&mut self) -> Result<(), StoreError> {
+        if (self.work_bytes() - self.checkpoint_bytes) / CHECKPOINT_STEPS >= self.home.thresholds.step_bytes {
+            let _writing = self.file.place.blocks.writing();
+            self.transaction = self.transaction.take().map(|it| it.checkpoint(&self.file)).transpose()?;
+            self.checkpoint_bytes = self.work_bytes();
+        }
+        Ok(())
+    }
+
+    fn work_bytes(&self) -> u64 {
+        self.row_bytes + self.file.place.blocks.output_bytes()
     }
 
     /// Makes the files durable. Their names become so when it is installed.
     pub(crate) fn finish(self, manifest: &Manifest) -> Result<Built, StoreError> {
         let Self { file, transaction, mut appender, .. } = self;
         appender.finish()?;
+        // Without a reader, redb would free pages in a second, non-durable commit: see `Writer::write_rows`.
+        let reader = file.database().begin_read().at(&file.place)?;
         let writing = file.place.blocks.writing();
-        let summary = transaction.commit(&file, manifest)?;
-        drop(writing);
+        let summary = transaction.ok_or(StoreError::Stopped)?.commit(&file, manifest)?;
+        drop((writing, reader));
         Ok(Built { file, manifest: manifest.clone(), summary, next_file: appender.next_file(), is_fresh: true })
     }
 }

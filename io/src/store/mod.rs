@@ -27,7 +27,7 @@
 //! | what | where |
 //! |---|---|
 //! | reading and changing the state in memory | `view`, `batch`, `layer`, `filter`, `layers`, `tail` |
-//! | the files | `directory`, `open`; the index: `blocks`, `redb`, `index`, `counts`; `values` |
+//! | the files | `directory`, `open`, `removal`; the index: `blocks`, `redb`, `index`, `counts`; `values` |
 //! | commits, installs, rewrites | `writer`, then `transaction`, `building`, `rewrite`; how fast to commit: `pacer`; when to rewrite: `garbage` |
 //!
 //! # What holds on a disk
@@ -80,6 +80,7 @@ pub(crate) mod open;
 mod pacer;
 mod read_cache;
 mod redb;
+mod removal;
 mod rewrite;
 mod scan;
 mod tail;

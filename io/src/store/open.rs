@@ -72,7 +72,7 @@ fn open_existing<D: Disk>(disk: &D, home: &StoreDirectory<D>, generation: u64) -
     spend(home.reserve.as_ref(), || blocks.settle_header()).map_err(|e| StoreError::io(&path, e))?;
     blocks.let_spill();
     let file = Arc::new(open_database(home, generation, blocks)?);
-    IndexView::load(file, |id| Ok(ValueFile::open(disk, &home.dir, id)?.removed_by(&home.jobs)))
+    IndexView::load(file, |id| Ok(ValueFile::open(disk, &home.dir, id)?.removed_by(home)))
 }
 
 /// What [`inspect`] found.

@@ -26,7 +26,7 @@ use quorate_core::store_file::StoreFileError;
 use super::StoreError;
 use super::blocks::{Backend, Blocks, OpenBlocksError};
 use super::directory::{CURRENT, StoreDirectory, bytes_error};
-use crate::jobs::Priority;
+use super::removal::Remover;
 use crate::reserve::{PatientFile, Reserve};
 
 pub(super) const STATE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("state");
@@ -137,23 +137,19 @@ pub(super) fn open_database<D: Disk>(
 ) -> Result<OpenFile, StoreError> {
     let place = StoreFile { path: home.path(generation), blocks: Arc::new(blocks) };
     let database = start_redb(&place, home.cache_bytes)?;
-    let (jobs, doomed) = (home.jobs.with_priority(Priority::Low), place.path.clone());
-    let close = Box::new(move |closing: Closing, remove: bool| {
-        let doomed = doomed.clone();
-        jobs.post(move |disk| {
-            let mut closing = closing;
+    let (remover, path) = (Remover::new(home), place.path.clone());
+    let close = Box::new(move |mut closing: Closing, remove: bool| {
+        let len = closing.blocks.written_bytes();
+        remover.jobs.post(move |_| {
             if remove {
                 closing.blocks.fence();
             }
-            let writing = closing.blocks.writing();
-            let database = closing.database.take();
-            drop(database);
-            drop(writing);
-            if remove {
-                // It stays a leftover if this fails, and the next open removes it.
-                let _ = disk.remove(&doomed);
-            }
+            let _writing = closing.blocks.writing();
+            drop(closing.database.take());
         });
+        if remove {
+            remover.remove(&path, len);
+        }
     });
     Ok(OpenFile { place, generation, database: Some(database), doomed: AtomicBool::new(false), close })
 }

@@ -63,7 +63,7 @@ impl<D: Disk> Rewrite<D> {
         let changes = source.by_ref().map(|pair| pair.map(|(key, row)| (key, Some(row))));
         let (rows, is_complete) = self.take_step(changes).map_err(RewriteError::Source)?;
         self.last = rows.last().map(|(key, _)| key.clone()).or(from);
-        self.copy.change(disk, rows).map_err(RewriteError::Copy)?;
+        self.copy.change(disk, rows).and_then(|()| self.copy.checkpoint_if_due()).map_err(RewriteError::Copy)?;
         Ok(is_complete)
     }
 

@@ -85,6 +85,12 @@ impl Transaction {
         self.tally.iter().flat_map(|tally| tally.files.values()).map(|used| used.live_bytes).sum()
     }
 
+    /// Commits the rows so far, without a manifest, and continues. It is for a generation that is being built: a crash discards that.
+    pub(super) fn checkpoint(self, file: &OpenFile) -> Result<Self, StoreError> {
+        self.write.commit().at(&file.place)?;
+        Ok(Self { write: begin_write(file)?, tally: self.tally })
+    }
+
     /// Every tail that the rows refer to must be durable. The commit is durable unless the file has spilled.
     pub(super) fn commit(mut self, file: &OpenFile, manifest: &Manifest) -> Result<Option<Summary>, StoreError> {
         // Creates the tables of an empty index.

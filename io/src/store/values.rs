@@ -17,7 +17,7 @@ use quorate_core::store_index::{Extent, FileId};
 
 use super::StoreError;
 use super::directory::{StoreDirectory, remove_if_there};
-use crate::jobs::{Jobs, Priority};
+use super::removal::Remover;
 use crate::reread::read_checked;
 use crate::reserve::PatientFile;
 
@@ -30,7 +30,7 @@ const FILE_BYTES_MAX: u64 = 2 << 30;
 /// One of so many tails is probed to find out whether they are cached.
 const PROBE_EVERY: usize = 16;
 
-type Remove = Box<dyn FnOnce(Box<dyn File>, PathBuf) + Send + Sync>;
+type Remove = Box<dyn FnOnce(&Path, u64) + Send + Sync>;
 
 /// An open value file.
 pub(crate) struct ValueFile {
@@ -62,23 +62,17 @@ impl ValueFile {
         let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
         let file = Self::new(id, path, Box::new(PatientFile::<D>::new(file, home.reserve.clone())), 0);
         file.set_doomed(true);
-        Ok(file.removed_by(&home.jobs))
+        Ok(file.removed_by(home))
     }
 
     fn new(id: FileId, path: PathBuf, file: Box<dyn File>, len: u64) -> Self {
         Self { id, path, file: Some(file), len: len.into(), doomed: AtomicBool::new(false), remove: None }
     }
 
-    /// Leaves its removal to a disk worker: freeing a large file takes time. A rewrite can free most files at once, so commits go first.
-    pub(super) fn removed_by<D: Disk>(mut self, jobs: &Jobs<D>) -> Self {
-        let jobs = jobs.with_priority(Priority::Low);
-        self.remove = Some(Box::new(move |file, path| {
-            jobs.post(move |disk| {
-                drop(file);
-                // It stays a leftover if this fails, and the next start removes it.
-                let _ = disk.remove(&path);
-            });
-        }));
+    /// Leaves its removal to the directory's worker.
+    pub(super) fn removed_by<D: Disk>(mut self, home: &StoreDirectory<D>) -> Self {
+        let remover = Remover::new(home);
+        self.remove = Some(Box::new(move |path, len| remover.remove(path, len)));
         self
     }
 
@@ -119,8 +113,10 @@ impl ValueFile {
 
 impl Drop for ValueFile {
     fn drop(&mut self) {
-        if let (true, Some(file), Some(remove)) = (*self.doomed.get_mut(), self.file.take(), self.remove.take()) {
-            remove(file, std::mem::take(&mut self.path));
+        // Closed first: whichever comes last frees the blocks.
+        self.file = None;
+        if let (true, Some(remove)) = (*self.doomed.get_mut(), self.remove.take()) {
+            remove(&self.path, self.len());
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_core::{Command, NodeId, Stamp, StateRef};
 
@@ -128,6 +129,29 @@ fn a_file_without_live_values_goes_with_the_commit_or_the_last_view() {
         drop(view);
         assert_eq!((it.value_bytes().await, it.rig.store.may_free_much()), (0, false));
         it.commit(&large(0..2, 2)).await;
+        it.check().await;
+    });
+}
+
+#[test]
+fn no_job_of_a_rewrite_writes_or_frees_much_of_a_large_index() {
+    const JOB_BYTES_MAX: u64 = 256 << 10;
+    block_on(async {
+        let mut it = Subject::new().await;
+        it.commit(&Vec::from_iter((0..2_000_u16).map(|n| (n.to_be_bytes().repeat(500), Some(vec![1]))))).await;
+        let (traffic, mut steps) = (it.disk.traffic(), Vec::new());
+        traffic.written.store(0, SeqCst);
+        for _ in 0..10_000 {
+            let is_done = it.rig.store.rewrite_step(Some(3)).await.unwrap().is_none();
+            steps.push(traffic.written.swap(0, SeqCst));
+            if is_done {
+                break;
+            }
+        }
+        it.value_bytes().await;
+        assert_eq!(Vec::from_iter(it.dir.names().into_iter().filter(|name| name.ends_with(".db"))), ["store-3.db"]);
+        let (written_max, freed_max) = (steps.into_iter().max().unwrap(), traffic.freed_max.load(SeqCst));
+        assert!(written_max < JOB_BYTES_MAX && freed_max < JOB_BYTES_MAX, "wrote {written_max}, freed {freed_max}");
         it.check().await;
     });
 }

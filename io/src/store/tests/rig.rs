@@ -54,14 +54,32 @@ impl Drop for TempDir {
 /// The real disk until a number of changes has been made; none afterwards, as if the process had been killed. It can
 /// also be full: then nothing can be written, only synced, renamed and removed.
 #[derive(Clone, Debug)]
-pub struct CutDisk(Arc<AtomicI64>, Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>);
+pub struct CutDisk(Arc<AtomicI64>, Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>, Arc<Traffic>);
+
+/// What was done to a disk, in bytes.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    pub written: AtomicU64,
+    /// The most that one call has freed.
+    pub freed_max: AtomicU64,
+}
 
 #[derive(Debug)]
 pub struct CutFile(RealFile, CutDisk, bool);
 
 impl CutDisk {
     pub fn never() -> Self {
-        Self(Arc::new(AtomicI64::new(i64::MAX)), Arc::default(), Arc::default(), Arc::new(u64::MAX.into()))
+        Self(
+            Arc::new(AtomicI64::new(i64::MAX)),
+            Arc::default(),
+            Arc::default(),
+            Arc::new(u64::MAX.into()),
+            Arc::default(),
+        )
+    }
+
+    pub fn traffic(&self) -> &Traffic {
+        &self.4
     }
 
     /// From now on a directory has room for so many bytes, as far as `free_bytes` is concerned.
@@ -105,6 +123,7 @@ impl File for CutFile {
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.1.change()?;
         self.1.space()?;
+        self.1.traffic().written.fetch_add(data.len() as u64, Ordering::SeqCst);
         self.0.write_at(offset, data)
     }
     fn len(&self) -> io::Result<u64> {
@@ -112,6 +131,7 @@ impl File for CutFile {
     }
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.1.change()?;
+        self.1.traffic().freed_max.fetch_max(self.len()?.saturating_sub(len), Ordering::SeqCst);
         self.0.set_len(len)
     }
     fn allocate(&self, len: u64) -> io::Result<()> {
@@ -145,6 +165,7 @@ impl Disk for CutDisk {
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.change()?;
+        self.traffic().freed_max.fetch_max(path.metadata()?.len(), Ordering::SeqCst);
         RealDisk.remove(path)
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
