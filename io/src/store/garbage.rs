@@ -78,9 +78,17 @@ impl Plan {
     }
 }
 
+/// The size that is assumed for the rows that a commit replaces. Only the commit finds out their true size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Estimate {
+    Mean,
+    WorstCase,
+}
+
 /// Whether so many changed rows may be what keeps a noticeable amount of space in use. They free it only when they are committed.
-pub(super) fn may_free_much(view: &IndexView, thresholds: &Thresholds, rows: u64) -> bool {
+pub(super) fn may_free_much(view: &IndexView, thresholds: &Thresholds, rows: u64, estimate: Estimate) -> bool {
     let Some(summary) = &view.summary else { return false };
     let bytes = summary.index_bytes + view.files().map(|used| used.live_bytes).sum::<u64>();
-    rows.saturating_mul(bytes / summary.counts.rows().max(1)).min(bytes) >= thresholds.garbage_bytes_min / 4
+    let row_bytes = if estimate == Estimate::Mean { bytes / summary.counts.rows().max(1) } else { bytes };
+    rows.saturating_mul(row_bytes).min(bytes) >= thresholds.garbage_bytes_min / 4
 }

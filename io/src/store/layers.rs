@@ -6,7 +6,7 @@ use quorate_core::{LogId, Value};
 
 use super::base::{BaseView, Position};
 use super::batch::Batch;
-use super::garbage;
+use super::garbage::{self, Estimate};
 use super::index::IndexView;
 use super::kept::Kept;
 use super::key::LayerKey;
@@ -66,9 +66,9 @@ impl Layers {
     }
 
     /// Whether a commit may free a noticeable amount of disk space.
-    pub(crate) fn may_free_much(&self) -> bool {
+    pub(crate) fn may_free_much(&self, estimate: Estimate) -> bool {
         let StoreView { base, setup, active, .. } = &self.newest;
-        matches!(base, BaseView::Disk(index) if garbage::may_free_much(index, &setup.thresholds, active.map.len() as u64))
+        matches!(base, BaseView::Disk(index) if garbage::may_free_much(index, &setup.thresholds, active.map.len() as u64, estimate))
     }
 
     /// The memory of the rows that are not durable.

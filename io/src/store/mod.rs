@@ -98,6 +98,7 @@ pub(crate) use building::{Building, Built, layout_for};
 pub use directory::StoreDirectory;
 pub use error::StoreError;
 pub(crate) use fault::Fault;
+pub(crate) use garbage::Estimate;
 pub(crate) use layer::Layer;
 pub(crate) use layers::{Freeze, Layers};
 pub(crate) use memory::MemoryBase;

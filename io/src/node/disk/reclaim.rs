@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::node::base::Base;
 use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
+use crate::store::Estimate;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The wait after a rewrite has failed. It doubles with each further failure.
@@ -11,11 +12,13 @@ const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
 /// A store that applies fewer entries than this between two looks is not committed soon by the number of its entries.
 const QUIET_ENTRIES_MAX: u64 = 100;
+/// A few rows can be far larger than the mean. So a quiet store that has changed is committed at one of this many looks, unless it is small.
+const WORST_CASE_EVERY: u64 = 30;
 
 /// Rewrites the store whenever that is due.
 pub(crate) async fn reclaim<P: Platform>(base: &Base<P>) {
     let (store, mut retry, mut last) = (&base.store, RETRY_MIN, 0);
-    loop {
+    for look in 1.. {
         if store.may_convert() {
             P::Runtime::sleep(LOOK_EVERY).await;
         } else {
@@ -24,7 +27,8 @@ pub(crate) async fn reclaim<P: Platform>(base: &Base<P>) {
         }
         let applied = store.applied().map_or(0, |last| last.index);
         let is_quiet = applied.saturating_sub(std::mem::replace(&mut last, applied)) < QUIET_ENTRIES_MAX;
-        if is_quiet && store.may_free_much() && base.consensus.make_snapshot().await.is_err() {
+        let estimate = if look % WORST_CASE_EVERY == 0 { Estimate::WorstCase } else { Estimate::Mean };
+        if is_quiet && store.may_free_much(estimate) && base.consensus.make_snapshot().await.is_err() {
             return;
         }
         if !store.is_rewrite_due() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::StateMachineStore;
 use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::store::{FORMAT_2, Goal, Rewritten, StoreError};
+use crate::store::{Estimate, FORMAT_2, Goal, Rewritten, StoreError};
 
 /// After each step, a rewrite that nobody waits for pauses so many times as long as the step took.
 const PAUSE_TIMES: u32 = 3;
@@ -21,8 +21,8 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Whether a commit may free a noticeable amount of disk space.
-    pub(crate) fn may_free_much(&self) -> bool {
-        lock(&self.inner.layers).may_free_much()
+    pub(crate) fn may_free_much(&self, estimate: Estimate) -> bool {
+        lock(&self.inner.layers).may_free_much(estimate)
     }
 
     /// Converts the store to format 2, or reclaims its garbage, if that is due. It pauses between its steps.

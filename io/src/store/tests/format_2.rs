@@ -9,7 +9,7 @@ use quorate_core::{Command, NodeId, Stamp, StateRef};
 use super::rig::{Change, CutDisk, Pairs, Rig, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs};
 use crate::jobs::Priority;
 use crate::raft::types::raft;
-use crate::store::{StoreError, open};
+use crate::store::{Estimate, StoreError, open};
 use crate::tokio::RealDisk;
 
 const VALUE_BYTES: usize = 10_000;
@@ -123,12 +123,26 @@ fn a_file_without_live_values_goes_with_the_commit_or_the_last_view() {
         it.commit(&large(0..20, 1)).await;
         let (view, before) = (it.rig.store.view(), it.model.clone());
         it.apply(&removed(0..20)).await;
-        assert!(it.rig.store.may_free_much());
+        assert!(it.rig.store.may_free_much(Estimate::Mean));
         it.commit(&[]).await;
         assert!(pairs(&view) == before && it.value_bytes().await > 19 * VALUE_BYTES);
         drop(view);
-        assert_eq!((it.value_bytes().await, it.rig.store.may_free_much()), (0, false));
+        assert_eq!((it.value_bytes().await, it.rig.store.may_free_much(Estimate::WorstCase)), (0, false));
         it.commit(&large(0..2, 2)).await;
+        it.check().await;
+    });
+}
+
+#[test]
+fn only_the_worst_case_estimate_covers_a_few_large_rows_among_many_small_ones() {
+    block_on(async {
+        let mut it = Subject::new().await;
+        let small = (0..1_000_u16).map(|n| (n.to_be_bytes().to_vec(), Some(vec![1])));
+        it.commit(&Vec::from_iter(small.chain(large(0..20, 1)))).await;
+        let estimates = |it: &Subject| [Estimate::Mean, Estimate::WorstCase].map(|by| it.rig.store.may_free_much(by));
+        assert_eq!(estimates(&it), [false, false]);
+        it.apply(&removed(0..20)).await;
+        assert_eq!(estimates(&it), [false, true]);
         it.check().await;
     });
 }
