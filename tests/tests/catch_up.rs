@@ -53,8 +53,11 @@ impl Load {
 
 /// The last node misses `load`, starts again, and catches up while the others continue. Returns the peak memory of a node,
 /// in MiB.
-fn miss_and_catch_up(test: &str, load: &Load) -> u64 {
-    let mut cluster = Cluster::started(test, 3);
+fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
+    let mut cluster = Cluster::new(test, 3);
+    cluster.flags = flags.iter().map(|&flag| flag.to_owned()).collect();
+    (0..3).for_each(|index| cluster.start(index));
+    cluster.wait_leader();
     cluster.put(0, "first", "1");
     cluster.nodes[2].kill();
     cluster.wait_leader();
@@ -101,7 +104,7 @@ fn miss_and_catch_up(test: &str, load: &Load) -> u64 {
 
 #[test]
 fn a_member_that_missed_a_hundred_thousand_writes_catches_up_through_a_snapshot_under_load() {
-    miss_and_catch_up("catch-up", &Load { writes: 100_000, keys: 20_000, value_bytes: 100 });
+    miss_and_catch_up("catch-up", &[], &Load { writes: 100_000, keys: 20_000, value_bytes: 100 });
 }
 
 #[test]
@@ -109,6 +112,7 @@ fn a_member_that_missed_a_hundred_thousand_writes_catches_up_through_a_snapshot_
 fn a_gibibyte_of_data_takes_less_than_400_mib_of_memory() {
     let mib = std::env::var("E2E_DATA_MIB").map_or(1024, |mib| mib.parse().expect("a number"));
     let load = Load { writes: mib << 10, keys: mib << 10, value_bytes: 1024 };
-    let peak = miss_and_catch_up("large-data", &load);
+    // The default limit, and with it the size of the caches, depends on the host.
+    let peak = miss_and_catch_up("large-data", &["--memory-limit-mib", "1024"], &load);
     assert!(peak < 400, "{peak} MiB");
 }
