@@ -20,6 +20,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
 
 use quorate_core::disk::{Disk, File, OpenMode};
 
@@ -79,6 +80,25 @@ struct Inner<D: Disk> {
     sparse: AtomicBool,
     /// For a sparse one: how much was written by [`PatientFile`]s since the last look at the free space.
     written: AtomicU64,
+    /// The threads with a [`Claim`].
+    claimants: Mutex<Vec<ThreadId>>,
+}
+
+/// While it lives, the [`PatientFile`]s of other threads find no space. Otherwise a commit of the store could take each piece of the reserve as
+/// it is given back, before there is enough for a segment of the log.
+struct Claim<'a>(&'a Mutex<Vec<ThreadId>>);
+
+impl<'a> Claim<'a> {
+    fn new(claimants: &'a Mutex<Vec<ThreadId>>) -> Self {
+        lock(claimants).push(thread::current().id());
+        Self(claimants)
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        lock(self.0).retain(|claimant| *claimant != thread::current().id());
+    }
 }
 
 /// The reserve of one data directory. Cheap to clone; all clones are one reserve. Everything but
@@ -118,6 +138,7 @@ impl<D: Disk> Reserve<D> {
             full: AtomicBool::new(false),
             sparse: AtomicBool::new(false),
             written: AtomicU64::new(0),
+            claimants: Mutex::default(),
         };
         let reserve = Self { inner: Arc::new(inner) };
         reserve.refill()?;
@@ -153,6 +174,9 @@ impl<D: Disk> Reserve<D> {
 
     /// Whether a write that can wait leaves what has to be free. While the disk is not full, one look is good for a piece.
     fn has_room(&self, bytes: u64) -> bool {
+        if lock(&self.inner.claimants).iter().any(|claimant| *claimant != thread::current().id()) {
+            return false;
+        }
         if !self.is_sparse() {
             return true;
         }
@@ -198,11 +222,13 @@ impl<D: Disk> Reserve<D> {
     /// # Errors
     /// Those of `op`; a lack of space once the reserve is used up.
     pub fn spend<T>(&self, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let mut claim = None;
         loop {
             let done = if self.is_free(self.left()) { op() } else { Err(io::ErrorKind::StorageFull.into()) };
             match done {
                 Err(error) if is_full(&error) => {
                     self.mark_full();
+                    claim.get_or_insert_with(|| Claim::new(&self.inner.claimants));
                     if !self.give_back()? {
                         let text = format!(
                             "{error}; the reserve is used up: free {} bytes, or, if they are free, inodes (df -i)",
