@@ -26,6 +26,8 @@ fn command(cluster: &Cluster, index: usize, disk: &SmallDisk) -> Command {
 fn fill_by_writing(cluster: &Cluster, through: usize, acknowledged: &mut BTreeMap<String, String>) {
     let mut client = cluster.nodes[through].client();
     let value = format!("\"{}\"", "x".repeat(BIG));
+    // A leader can accept one write before it learns that its followers' disks are full.
+    let mut may_be_unknown = cluster.nodes.len() > 1;
     for number in 0..2 * XFS_MIB {
         let key = format!("big{number}");
         match client.put(&key, &value) {
@@ -34,6 +36,7 @@ fn fill_by_writing(cluster: &Cluster, through: usize, acknowledged: &mut BTreeMa
                 assert!(why.starts_with("507 ") && why.contains("urn:quorate:problem:disk-full"), "{why}");
                 return;
             }
+            Answer::Unknown(why) if may_be_unknown && why.contains("the disk is full at") => may_be_unknown = false,
             Answer::Unknown(why) => panic!("on a full disk the outcome of a write must be known: {why}"),
         }
     }
