@@ -124,9 +124,9 @@ async fn streamed(services: &Router, request: &RangeRequest) -> Result<RangeResp
                 }
             }
             Ok(None) => return Ok(merged),
-            // A compaction may overtake the revision that the first chunk has chosen. The client then learns nothing.
+            // A compaction may overtake the revision that the first chunk has chosen. The client then retries without a stream.
             Err(status) if !merged.kvs.is_empty() && status.text == COMPACTED => {
-                return Err(Status { code: Code::Unavailable, ..status });
+                return call(services, "KV/Range", request).await;
             }
             Err(status) => return Err(status),
         }
