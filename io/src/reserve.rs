@@ -20,7 +20,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread::{self, ThreadId};
 
 use quorate_core::disk::{Disk, File, OpenMode};
 
@@ -38,7 +37,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// Runs an operation that must not fail for lack of space, with space from the reserve if need be.
-pub(crate) fn spend<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn spend<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     match reserve {
         Some(reserve) => reserve.spend(op),
         None => op(),
@@ -80,24 +79,24 @@ struct Inner<D: Disk> {
     sparse: AtomicBool,
     /// For a sparse one: how much was written by [`PatientFile`]s since the last look at the free space.
     written: AtomicU64,
-    /// The threads with a [`Claim`].
-    claimants: Mutex<Vec<ThreadId>>,
+    /// The number of [`Claim`]s.
+    claims: AtomicU64,
 }
 
-/// While it lives, the [`PatientFile`]s of other threads find no space. Otherwise a commit of the store could take each piece of the reserve as
-/// it is given back, before there is enough for a segment of the log.
-struct Claim<'a>(&'a Mutex<Vec<ThreadId>>);
+/// While it lives, a [`PatientFile`] finds no space. Otherwise a commit of the store could take each piece of the reserve as it is given back,
+/// before there is enough for a segment of the log.
+struct Claim<'a>(&'a AtomicU64);
 
 impl<'a> Claim<'a> {
-    fn new(claimants: &'a Mutex<Vec<ThreadId>>) -> Self {
-        lock(claimants).push(thread::current().id());
-        Self(claimants)
+    fn new(claims: &'a AtomicU64) -> Self {
+        claims.fetch_add(1, Ordering::AcqRel);
+        Self(claims)
     }
 }
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        lock(self.0).retain(|claimant| *claimant != thread::current().id());
+        self.0.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
@@ -138,7 +137,7 @@ impl<D: Disk> Reserve<D> {
             full: AtomicBool::new(false),
             sparse: AtomicBool::new(false),
             written: AtomicU64::new(0),
-            claimants: Mutex::default(),
+            claims: AtomicU64::new(0),
         };
         let reserve = Self { inner: Arc::new(inner) };
         reserve.refill()?;
@@ -174,7 +173,7 @@ impl<D: Disk> Reserve<D> {
 
     /// Whether a write that can wait leaves what has to be free. While the disk is not full, one look is good for a piece.
     fn has_room(&self, bytes: u64) -> bool {
-        if lock(&self.inner.claimants).iter().any(|claimant| *claimant != thread::current().id()) {
+        if self.inner.claims.load(Ordering::Acquire) > 0 {
             return false;
         }
         if !self.is_sparse() {
@@ -221,14 +220,23 @@ impl<D: Disk> Reserve<D> {
     ///
     /// # Errors
     /// Those of `op`; a lack of space once the reserve is used up.
-    pub fn spend<T>(&self, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    pub fn spend<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut claim = None;
+        self.retry(op, || _ = claim.get_or_insert_with(|| Claim::new(&self.inner.claims)))
+    }
+
+    /// As [`spend`](Self::spend), for an operation on a [`PatientFile`], which its own [`Claim`] would exclude.
+    pub(crate) fn spend_unclaimed<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        self.retry(op, || {})
+    }
+
+    fn retry<T>(&self, mut op: impl FnMut() -> io::Result<T>, mut on_full: impl FnMut()) -> io::Result<T> {
         loop {
             let done = if self.is_free(self.left()) { op() } else { Err(io::ErrorKind::StorageFull.into()) };
             match done {
                 Err(error) if is_full(&error) => {
                     self.mark_full();
-                    claim.get_or_insert_with(|| Claim::new(&self.inner.claimants));
+                    on_full();
                     if !self.give_back()? {
                         let text = format!(
                             "{error}; the reserve is used up: free {} bytes, or, if they are free, inodes (df -i)",

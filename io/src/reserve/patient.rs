@@ -81,21 +81,20 @@ mod tests {
     use crate::tokio::RealDisk;
 
     #[test]
-    fn another_thread_does_not_get_the_space_that_is_given_back_for_an_operation() {
+    fn it_does_not_get_the_space_that_is_given_back_for_another_operation() {
         let dir = std::env::temp_dir().join(format!("quorate-patient-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let reserve = Reserve::open(&RealDisk, &dir, 1 << 20, 0).unwrap();
         let file = PatientFile::new(RealDisk.open(&dir.join("file"), OpenMode::Create).unwrap(), Some(reserve.clone()));
         let write = || file.write_at(0, b"x").map_err(|error| error.kind());
-        let write_elsewhere = || std::thread::scope(|scope| scope.spawn(write).join().unwrap());
         let mut attempts = Vec::new();
         let operation = || {
-            attempts.push((write(), write_elsewhere()));
+            attempts.push(write());
             if attempts.len() < 2 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
         };
         reserve.spend(operation).unwrap();
-        assert_eq!(attempts, [(Ok(()), Ok(())), (Ok(()), Err(io::ErrorKind::StorageFull))]);
-        assert_eq!(write_elsewhere(), Ok(()));
+        assert_eq!(attempts, [Ok(()), Err(io::ErrorKind::StorageFull)]);
+        assert_eq!(write(), Ok(()));
         std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -23,7 +23,6 @@ use super::index::IndexView;
 use super::redb::{At, OpenFile, StoreFile, open_blocks, open_database, start_redb};
 use super::values::ValueFile;
 use crate::reread::drop_cached;
-use crate::reserve::spend;
 
 const INSPECT_CACHE_BYTES: usize = 16 << 20;
 
@@ -69,7 +68,11 @@ pub(crate) fn open<D: Disk>(disk: &D, home: &StoreDirectory<D>) -> Result<IndexV
 fn open_existing<D: Disk>(disk: &D, home: &StoreDirectory<D>, generation: u64) -> Result<IndexView, StoreError> {
     let path = home.path(generation);
     let blocks = open_blocks(disk, &path, generation, OpenMode::Existing, home.reserve.clone())?;
-    spend(home.reserve.as_ref(), || blocks.settle_header()).map_err(|e| StoreError::io(&path, e))?;
+    let settled = match &home.reserve {
+        Some(reserve) => reserve.spend_unclaimed(|| blocks.settle_header()),
+        None => blocks.settle_header(),
+    };
+    settled.map_err(|e| StoreError::io(&path, e))?;
     blocks.let_spill();
     let file = Arc::new(open_database(home, generation, blocks)?);
     IndexView::load(file, |id| Ok(ValueFile::open(disk, &home.dir, id)?.removed_by(home)))
