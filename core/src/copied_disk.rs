@@ -16,7 +16,7 @@
 //! A peer has promised: the term in which it voted last; every committed entry that is durable on it; and the entries that
 //! it acknowledged to the leader of that same term, since only the leader of another term may replace them (Raft §5.3,
 //! `matchIndex`). A leader knows those entries exactly, from its own bookkeeping. The term and the committed entries come with
-//! every ping.
+//! every ping. A process that is refused sends a last ping before it ends, in case it is the original.
 //!
 //! **The limit** is the memory of the peers, which ends with their own processes. An older disk is not detected if every peer
 //! that knew the node's promises has restarted, or cannot be reached when the process starts. This does no harm if a leader

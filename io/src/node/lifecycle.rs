@@ -147,7 +147,8 @@ impl<P: Platform> Lifecycle<P> {
     /// Consensus stops permanently at the first storage error, and the node with it.
     pub(crate) async fn watch_consensus(&self) {
         self.base.consensus.watch().ended().await;
-        if !self.is_stopping() {
+        // A node that a peer has refused ends consensus itself, and reports the refusal afterwards.
+        if !self.is_stopping() && !self.base.identity.is_refused_for_disk() {
             let Base { config, log, store, consensus, .. } = &*self.base;
             self.fail(why_ended(&config.storage, log, store, &consensus.why_ended()));
         }

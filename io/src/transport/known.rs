@@ -48,6 +48,11 @@ impl KnownPeers {
         }
     }
 
+    /// Whether a handshake with this peer has succeeded.
+    pub(crate) fn has_met(&self, id: NodeId) -> bool {
+        lock(&self.0).contains_key(&id)
+    }
+
     /// Whether a process may speak for a peer.
     ///
     /// # Errors

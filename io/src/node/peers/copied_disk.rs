@@ -28,9 +28,16 @@ impl<P: Platform> PeerWatch<P> {
     /// Stops this node once a peer says that it runs on a copy of its disk, or on an older state of it.
     pub(crate) async fn watch_identity(&self) {
         let refusal = self.base.identity.refused_for_disk().await;
-        self.life.fail(refused_for_disk(refusal));
-        // It neither leads nor votes from here on.
+        // It neither leads nor votes from here on, so its promises are final.
         self.base.consensus.shutdown().await;
+        self.report_promises().await;
+        self.life.fail(refused_for_disk(refusal));
+    }
+
+    /// Pings the peers that this process has met. It may be the original, refused by a peer that met the copy first. A follower
+    /// learns what is durable on its leader only from pings, and would accept a copy that lacks what was committed since the last one.
+    async fn report_promises(&self) {
+        self.ping_members(|id| self.base.identity.known().has_met(id)).await;
     }
 
     /// Stops this node if its leader has other entries than those that this node has committed. Consensus relies on a correct leader, and

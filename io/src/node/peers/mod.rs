@@ -101,13 +101,18 @@ impl<P: Platform> PeerWatch<P> {
 
     /// The members that answer when they are asked now, this one included.
     pub(crate) async fn who_answers(&self) -> BTreeSet<NodeId> {
+        self.ping_members(|_| true).await.into_iter().chain([self.base.node_id()]).collect()
+    }
+
+    /// Pings the other members that `select` accepts, and returns those that respond.
+    async fn ping_members(&self, select: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let roles = self.base.consensus.roles();
         let ping = &Request::Bootstrap(self.cluster.own_announcement());
-        let asked = roles.others().map(|(id, member)| async move {
+        let asked = roles.others().filter(|(id, _)| select(*id)).map(|(id, member)| async move {
             let target = Target { node: Some(id), addrs: member.peer_addrs.clone() };
             self.base.transport.call(&target, ping, PING_WITHIN).await.is_ok().then_some(id)
         });
-        join_all(asked).await.into_iter().flatten().chain([self.base.node_id()]).collect()
+        join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// Whether this node leads, and the voters that can connect to it are no quorum. Its heartbeats may arrive all the same, on
