@@ -23,6 +23,8 @@ pub(crate) struct Lifecycle<P: Platform> {
     leaving: AtomicBool,
     /// The first failure; the node has then stopped.
     failure: Mutex<SenderOf<P, Option<StopError>>>,
+    /// It has failed, and still has to tell its peers something: see [`fail_reporting`](Self::fail_reporting).
+    reporting: Mutex<SenderOf<P, bool>>,
     /// How stopping ended, once it has.
     finished: Mutex<SenderOf<P, Finished>>,
     /// Turns `true` when the background tasks should end.
@@ -33,12 +35,14 @@ pub(crate) struct Lifecycle<P: Platform> {
 impl<P: Platform> Lifecycle<P> {
     pub(crate) fn new(base: &Arc<Base<P>>) -> Self {
         let (failure, _) = WatchOf::<P>::channel(None);
+        let (reporting, _) = WatchOf::<P>::channel(false);
         let (finished, _) = WatchOf::<P>::channel(None);
         let (shutdown, _) = WatchOf::<P>::channel(false);
         Self {
             stopping: AtomicBool::new(false),
             leaving: AtomicBool::new(false),
             failure: Mutex::new(failure),
+            reporting: Mutex::new(reporting),
             finished: Mutex::new(finished),
             shutdown: Mutex::new(shutdown),
             base: base.clone(),
@@ -72,6 +76,21 @@ impl<P: Platform> Lifecycle<P> {
             }
             first
         });
+    }
+
+    /// Records a failure at once, but holds back [`stopped`](Self::stopped) until `report` is done, because the host may exit then.
+    pub(crate) async fn fail_reporting(&self, error: StopError, report: impl Future<Output = ()>) {
+        lock(&self.reporting).send_if_different(true);
+        self.fail(error);
+        report.await;
+        lock(&self.reporting).send_if_different(false);
+    }
+
+    /// Waits until no [report](Self::fail_reporting) is under way.
+    pub(crate) async fn reported(&self) {
+        let mut reporting = lock(&self.reporting).subscribe();
+        // The sender is in `self`.
+        let _ = reporting.wait_until(|reporting| !*reporting).await;
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -134,7 +153,12 @@ impl<P: Platform> Lifecycle<P> {
     pub(crate) async fn stopped(&self) -> Result<(), StopError> {
         let Self { failure, finished, .. } = self;
         let (mut failure, mut finished) = (lock(failure).subscribe(), lock(finished).subscribe());
-        let (failed, stopped) = (failure.wait_until(Option::is_some), finished.wait_until(Option::is_some));
+        let failed = async {
+            let failure = failure.wait_until(Option::is_some).await;
+            self.reported().await;
+            failure
+        };
+        let stopped = finished.wait_until(Option::is_some);
         match P::Runtime::select3(failed, stopped, self.base.platform.ended()).await {
             Select3::First(Ok(Some(error))) => Err(error),
             Select3::Second(Ok(Some(result))) => result,
@@ -147,8 +171,7 @@ impl<P: Platform> Lifecycle<P> {
     /// Consensus stops permanently at the first storage error, and the node with it.
     pub(crate) async fn watch_consensus(&self) {
         self.base.consensus.watch().ended().await;
-        // A node that a peer has refused ends consensus itself, and reports the refusal afterwards.
-        if !self.is_stopping() && !self.base.identity.is_refused_for_disk() {
+        if !self.is_stopping() {
             let Base { config, log, store, consensus, .. } = &*self.base;
             self.fail(why_ended(&config.storage, log, store, &consensus.why_ended()));
         }

@@ -120,11 +120,6 @@ impl Identity {
         }
     }
 
-    /// Whether a peer has refused this process because of its disk.
-    pub(crate) fn is_refused_for_disk(&self) -> bool {
-        lock(&self.0.refused).is_some()
-    }
-
     fn note_refusal(&self, refusal: &Refusal) {
         if refusal.is_of_disk() {
             lock(&self.0.refused).get_or_insert_with(|| refusal.clone());

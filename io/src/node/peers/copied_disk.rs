@@ -10,7 +10,7 @@ use quorate_core::{LogId, NodeId, Vote};
 use super::PeerWatch;
 use crate::jobs::lock;
 use crate::node::StopError;
-use crate::platform::Platform;
+use crate::platform::{AsyncRuntime, Platform};
 use crate::transport::Target;
 
 /// How long a process that runs may take to answer.
@@ -28,15 +28,14 @@ impl<P: Platform> PeerWatch<P> {
     /// Stops this node once a peer says that it runs on a copy of its disk, or on an older state of it.
     pub(crate) async fn watch_identity(&self) {
         let refusal = self.base.identity.refused_for_disk().await;
-        // It neither leads nor votes from here on, so its promises are final.
-        self.base.consensus.shutdown().await;
-        self.report_promises().await;
-        self.life.fail(refused_for_disk(refusal));
+        self.life.fail_reporting(refused_for_disk(refusal), self.report_promises()).await;
     }
 
     /// Pings the peers that this process has met. It may be the original, refused by a peer that met the copy first. A follower
     /// learns what is durable on its leader only from pings, and would accept a copy that lacks what was committed since the last one.
     async fn report_promises(&self) {
+        // It neither leads nor votes from here on, so its promises are final. A hung disk can keep consensus from ending.
+        let _ = P::Runtime::timeout(ANSWER_WITHIN, self.base.consensus.shutdown()).await;
         self.ping_members(|id| self.base.identity.known().has_met(id)).await;
     }
 
