@@ -76,7 +76,9 @@ async fn alarm<P: Platform>(store: Store<P>, request: AlarmRequest) -> Result<Al
             .filter(|alarm| kind == 0 || alarm.kind == kind)
             .collect(),
     };
-    Ok(AlarmResponse { header: Some(store.now().await?), alarms })
+    let is_write = matches!(action, ACTIVATE | DEACTIVATE);
+    let header = store.now().await.map_err(|error| if is_write { error.after_write() } else { error })?;
+    Ok(AlarmResponse { header: Some(header), alarms })
 }
 
 async fn hash<P: Platform>(store: Store<P>, HashRequest { revision }: HashRequest) -> Result<HashResponse, Error> {

@@ -129,7 +129,7 @@ impl Error {
     }
 
     /// The error of a later step of a request that has written something.
-    pub(super) fn after_write(self) -> Self {
+    pub(crate) fn after_write(self) -> Self {
         if let Self::NotApplied(reason) = self { Self::Unknown(reason) } else { self }
     }
 
