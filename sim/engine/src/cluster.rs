@@ -346,13 +346,16 @@ impl Cluster {
             return;
         }
         member.moves_at_start = moves;
+        let applied = member.slot().take().and_then(|ended| ended.node.store().applied());
+        if let Some(applied) = applied.filter(|_| !self.allowed_damage.is_doubted(number)) {
+            self.witness.ended_at(number, applied.index);
+        }
         if self.memory && member.boots > 0 {
             self.witness.begin_life(number);
         }
         member.boots += 1;
         member.program = machine.version();
         self.allowed_damage.booting(number);
-        *member.slot() = None;
         member.take_exit_cause();
         let torn = if self.allowed_damage.has_damaged_log(number) || self.memory {
             self.witness.discard(number);

@@ -141,11 +141,11 @@ pub struct AppliedEntry {
 }
 
 impl Oracles {
-    /// A node, which is in `term`, has applied a command.
+    /// A node has applied a command. `term` is the node's term, if it is known.
     fn applied(
         &mut self,
         (node, at): (u32, At),
-        term: u64,
+        term: Option<u64>,
         under_load: bool,
         applied: AppliedEntry,
     ) -> Result<(), Violation> {
@@ -171,7 +171,9 @@ impl Oracles {
         if let Some(hash) = state_hash {
             self.equality_applying.observe(at, index, hash)?;
         }
-        self.completeness.observe_committed(at, term, (index, id.term));
+        if let Some(term) = term {
+            self.completeness.observe_committed(at, term, (index, id.term));
+        }
         self.on_quorum.observe_committed(at, index, id.term);
         self.stays.observe_applied(at, index);
         self.versions.entry(index).or_insert(version);
@@ -317,7 +319,20 @@ impl Witness {
             let (confirmed, rest) = std::mem::take(unconfirmed).into_iter().partition(|a| a.at.index <= upto);
             *unconfirmed = rest;
             let confirmed: Vec<AppliedEntry> = confirmed;
-            confirmed.into_iter().try_for_each(|applied| o.applied((node, at), term, under_load, applied))
+            confirmed.into_iter().try_for_each(|applied| o.applied((node, at), Some(term), under_load, applied))
+        });
+    }
+
+    /// A process has ended with its store at this index. Apply outlasts consensus and its metrics, and the next process does not
+    /// apply again what the store has committed. So this may be the only report of those entries.
+    pub(crate) fn ended_at(&self, node: u32, upto: u64) {
+        let at = self.at(node);
+        self.note(|o| {
+            let unconfirmed = std::mem::take(&mut o.nodes.entry(node).or_default().unconfirmed);
+            unconfirmed.into_iter().take_while(|applied| applied.at.index <= upto).try_for_each(|applied| {
+                *o.witnessed.others.entry("entries applied after a process's last metrics").or_default() += 1;
+                o.applied((node, at), None, false, applied)
+            })
         });
     }
 
