@@ -14,8 +14,10 @@ pub(super) const DATA_KEYS: u32 = 500;
 pub(super) const BATCH_KEYS: u32 = 50;
 pub(super) const VALUE_BYTES: usize = 40;
 
-/// The replicated work budget of a transaction. Its bytes exceed [`REQUEST_BYTES`], so a read-only transaction reaches the memory limit first.
+/// The replicated work budget of a transaction. Its bytes exceed [`REQUEST_BYTES`], so a read of the current keys reaches the memory limit first.
 pub(super) const BUDGET: Work = Work { rows: 600, bytes: 512 << 10 };
+/// The budget of a read-only transaction. At an old revision it can visit that many rows and return no key.
+pub(super) const READ_ONLY_ROWS: u64 = 100 * BUDGET.rows;
 /// The limit of the history, in runs that have one.
 pub(super) const HISTORY_BYTES: u64 = 24 << 10;
 const STEP: Work = Work { rows: 16, bytes: 4 << 10 };

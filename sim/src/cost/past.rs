@@ -2,7 +2,7 @@
 //! its results.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,8 @@ const LEAVES_NO_ROWS: &str = "a revoked lease leaves no rows";
 
 /// The readable history has at most so many times its limit and the largest entry: it is cut at marks, before a write.
 const HISTORY_TIMES: u64 = 2;
+/// What a range reads beside its keys: the start of the history, and the counters and a range tombstone for each batch of keys.
+const RANGE_ROWS: u64 = 32;
 /// Far more than any sweep of a run needs.
 const SWEEP_STEPS_MAX: usize = 1_000;
 
@@ -92,6 +94,17 @@ impl Past {
         let (all, events) = (all_keys(at).span(), self.events.iter().take_while(|event| revision(event) <= at));
         let change = |event: &Event| i64::from(event.r#type() == EventType::Put) - i64::from(event.prev_kv.is_some());
         events.filter(|event| event.kv.as_ref().is_some_and(|kv| all.contains(&kv.key))).map(change).sum()
+    }
+
+    /// The most rows that a read of all keys `at` a revision visits in a store of revision `now` or less: one for each key and for
+    /// each later change. During a sweep it also visits a range tombstone for each key with a lease, and for each put that has split one.
+    pub(super) fn rows_to_read(&self, at: u64, now: u64) -> u64 {
+        let (all, events) = (all_keys(at).span(), self.events.iter().take_while(|event| revision(event) <= now));
+        let changes = events.filter_map(|event| event.kv.as_ref()).filter(|kv| all.contains(&kv.key));
+        let keys: BTreeSet<_> = changes.clone().map(|kv| &kv.key).collect();
+        let leased: BTreeSet<_> = changes.clone().filter(|kv| kv.lease != 0).map(|kv| &kv.key).collect();
+        let later = changes.filter(|kv| kv.mod_revision.unsigned_abs() > at).count();
+        (keys.len() + later + leased.len()) as u64 + self.puts_in_sweep + RANGE_ROWS
     }
 
     /// The state after a sweep that no write disturbs. At time 0 nothing else is due.

@@ -6,7 +6,7 @@ use quorate_check::history::Violation;
 use quorate_kv::Refusal;
 use quorate_sim::subject::{Applied, Judgement, Versions};
 
-use super::limits::{BUDGET, DATA_KEYS};
+use super::limits::{BUDGET, DATA_KEYS, READ_ONLY_ROWS};
 use super::op::{Keys, Kind, Op, Operation, Outcome, Received, Scan, Way, revision};
 use super::past::{CHANGES_NOTHING, Past, Wrong};
 use super::watchers;
@@ -35,6 +35,7 @@ const REFUSED_BY_NODE: &str = "transactions that a node refused for the work bud
 const REFUSED_BY_APPLY: &str = "transactions that apply refused for the work budget";
 const LARGE_READS: &str = "reads of all keys";
 const OVER_MEMORY: &str = "reads refused for their memory";
+const OLD_READS_OVER_BUDGET: &str = "reads of an old revision refused for the work budget";
 const LARGE_DELETES: &str = "revisions that deleted hundreds of keys";
 const PUTS_IN_SWEEP: &str = "keys put into the range of a pending delete";
 const DELETES_IN_SWEEP: &str = "deletes in the range of a pending delete";
@@ -59,9 +60,10 @@ pub(super) fn judge(history: &[Operation], log: &Applied, versions: &Versions) -
     let checked = Past::of(log, versions).and_then(|past| {
         count(&past, history, &mut reached);
         let loaded_ns = history.iter().filter(|it| has_loaded_fixed_keys(it)).filter_map(|it| it.complete_ns).min();
-        history.iter().enumerate().try_for_each(|(index, Operation { op, outcome, invoke_ns, .. })| {
+        history.iter().enumerate().try_for_each(|(index, Operation { op, outcome, invoke_ns, complete_ns, .. })| {
             let is_loaded = loaded_ns.is_some_and(|loaded_ns| loaded_ns < *invoke_ns);
-            check(&past, op, outcome, is_loaded).map_err(|(property, what)| Violation::new(property, what, [index]))
+            check(&past, op, outcome, is_loaded, || revision_max_at(history, *complete_ns))
+                .map_err(|(property, what)| Violation::new(property, what, [index]))
         })
     });
     Judgement { violation: checked.err(), reached, written: Vec::new() }
@@ -71,7 +73,23 @@ fn has_loaded_fixed_keys(Operation { op, outcome, .. }: &Operation) -> bool {
     matches!((&op.kind, outcome), (Kind::Load { keys: Keys::Fixed(_), .. }, Outcome::Done { .. }))
 }
 
-fn check(past: &Past, op: &Op, outcome: &Outcome, is_loaded: bool) -> Result<(), Wrong> {
+/// The store's revision at a time is at most that of any operation that began later.
+fn revision_max_at(history: &[Operation], time_ns: Option<u64>) -> u64 {
+    let later = history.iter().filter(|later| time_ns.is_some_and(|time_ns| time_ns < later.invoke_ns));
+    let revisions = later.filter_map(|later| match later.outcome {
+        Outcome::Done { revision: revision @ 1.. } => Some(revision),
+        _ => None,
+    });
+    revisions.min().unwrap_or(u64::MAX)
+}
+
+fn check(
+    past: &Past,
+    op: &Op,
+    outcome: &Outcome,
+    is_loaded: bool,
+    revision_max: impl Fn() -> u64,
+) -> Result<(), Wrong> {
     let wrong = |what: &str| Err((REFUSES_AT_LIMIT, format!("{what}; the work budget is {BUDGET}")));
     match (&op.kind, outcome) {
         (Kind::Scan(scan), Outcome::Done { .. }) if is_loaded && scan.rows > BUDGET.rows => wrong("it was applied"),
@@ -88,6 +106,11 @@ fn check(past: &Past, op: &Op, outcome: &Outcome, is_loaded: bool) -> Result<(),
             is_whole.then_some(()).ok_or_else(|| (LISTS_ARE_WHOLE, format!("the store had {all} keys")))
         }
         (Kind::Read { .. }, Outcome::OverMemory) => Ok(()),
+        (Kind::Read { times, revision: revision @ 1.. }, Outcome::OverBudget)
+            if *times as u64 * past.rows_to_read(*revision, revision_max()) > READ_ONLY_ROWS =>
+        {
+            Ok(())
+        }
         (_, Outcome::OverBudget) => wrong("it was refused for its work"),
         (_, Outcome::OverMemory) => wrong("it was refused for its memory"),
         (_, Outcome::Refused(why)) if !EXPECTED.iter().any(|refusal| refusal.to_string() == *why) => wrong(why),
@@ -119,6 +142,7 @@ fn count(past: &Past, history: &[Operation], reached: &mut BTreeMap<&'static str
             }
             (Kind::Read { .. }, Outcome::Done { .. }) | (_, Outcome::Listed { .. }) => add(LARGE_READS, 1),
             (Kind::Read { .. }, Outcome::OverMemory) => add(OVER_MEMORY, 1),
+            (Kind::Read { .. }, Outcome::OverBudget) => add(OLD_READS_OVER_BUDGET, 1),
             (Kind::Compact { .. }, Outcome::Done { .. }) => add(COMPACTIONS, op.is_follow_up.into()),
             (Kind::Defragment, Outcome::Done { .. }) => add(DEFRAGMENTED, 1),
             (_, Outcome::Watched { received, progress }) => {
