@@ -23,8 +23,8 @@ pub(crate) struct Lifecycle<P: Platform> {
     leaving: AtomicBool,
     /// The first failure; the node has then stopped.
     failure: Mutex<SenderOf<P, Option<StopError>>>,
-    /// It has failed, and still has to tell its peers something: see [`fail_reporting`](Self::fail_reporting).
-    reporting: Mutex<SenderOf<P, bool>>,
+    /// `true` while a failed node sends its last ping: see [`fail_with_last_ping`](Self::fail_with_last_ping).
+    sends_last_ping: Mutex<SenderOf<P, bool>>,
     /// How stopping ended, once it has.
     finished: Mutex<SenderOf<P, Finished>>,
     /// Turns `true` when the background tasks should end.
@@ -35,14 +35,14 @@ pub(crate) struct Lifecycle<P: Platform> {
 impl<P: Platform> Lifecycle<P> {
     pub(crate) fn new(base: &Arc<Base<P>>) -> Self {
         let (failure, _) = WatchOf::<P>::channel(None);
-        let (reporting, _) = WatchOf::<P>::channel(false);
+        let (sends_last_ping, _) = WatchOf::<P>::channel(false);
         let (finished, _) = WatchOf::<P>::channel(None);
         let (shutdown, _) = WatchOf::<P>::channel(false);
         Self {
             stopping: AtomicBool::new(false),
             leaving: AtomicBool::new(false),
             failure: Mutex::new(failure),
-            reporting: Mutex::new(reporting),
+            sends_last_ping: Mutex::new(sends_last_ping),
             finished: Mutex::new(finished),
             shutdown: Mutex::new(shutdown),
             base: base.clone(),
@@ -78,19 +78,19 @@ impl<P: Platform> Lifecycle<P> {
         });
     }
 
-    /// Records a failure at once, but holds back [`stopped`](Self::stopped) until `report` is done, because the host may exit then.
-    pub(crate) async fn fail_reporting(&self, error: StopError, report: impl Future<Output = ()>) {
-        lock(&self.reporting).send_if_different(true);
+    /// Records a failure at once, but delays [`stopped`](Self::stopped) until `ping` is done, because the host may exit then.
+    pub(crate) async fn fail_with_last_ping(&self, error: StopError, ping: impl Future<Output = ()>) {
+        lock(&self.sends_last_ping).send_if_different(true);
         self.fail(error);
-        report.await;
-        lock(&self.reporting).send_if_different(false);
+        ping.await;
+        lock(&self.sends_last_ping).send_if_different(false);
     }
 
-    /// Waits until no [report](Self::fail_reporting) is under way.
-    pub(crate) async fn reported(&self) {
-        let mut reporting = lock(&self.reporting).subscribe();
+    /// Waits for the [last ping](Self::fail_with_last_ping), if one is in flight.
+    pub(crate) async fn wait_for_last_ping(&self) {
+        let mut sends = lock(&self.sends_last_ping).subscribe();
         // The sender is in `self`.
-        let _ = reporting.wait_until(|reporting| !*reporting).await;
+        let _ = sends.wait_until(|sends| !*sends).await;
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -155,7 +155,7 @@ impl<P: Platform> Lifecycle<P> {
         let (mut failure, mut finished) = (lock(failure).subscribe(), lock(finished).subscribe());
         let failed = async {
             let failure = failure.wait_until(Option::is_some).await;
-            self.reported().await;
+            self.wait_for_last_ping().await;
             failure
         };
         let stopped = finished.wait_until(Option::is_some);

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | writes under way end | `DRAIN` in [`writes`](super::writes) |
 //! | a leader hands over | [`HAND_OVER`] for its turn, and again for the next leader |
-//! | instead of these, a node that a peer has refused sends its last ping | [`END_WITHIN`] |
+//! | a node that a peer has refused sends its last ping | [`END_WITHIN`] |
 //! | tasks and connections end | |
 //! | consensus ends, then the log, then the store | [`END_WITHIN`] each |
 //! | the directory is released, if nothing writes there | |
@@ -101,9 +101,9 @@ impl<P: Platform> Node<P> {
         if failed.is_none() {
             writes.drain().await;
             leaders.leave_leadership(|_, _, _| true).await;
-        } else {
-            let _ = P::Runtime::timeout(END_WITHIN, life.reported()).await;
         }
+        // A peer may also have refused this node during the drain.
+        let _ = P::Runtime::timeout(END_WITHIN, life.wait_for_last_ping()).await;
         life.end_tasks();
         if let Some(server) = lock(&base.server).take() {
             server.shutdown();

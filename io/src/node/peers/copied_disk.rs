@@ -28,7 +28,7 @@ impl<P: Platform> PeerWatch<P> {
     /// Stops this node once a peer says that it runs on a copy of its disk, or on an older state of it.
     pub(crate) async fn watch_identity(&self) {
         let refusal = self.base.identity.refused_for_disk().await;
-        self.life.fail_reporting(refused_for_disk(refusal), self.report_promises()).await;
+        self.life.fail_with_last_ping(refused_for_disk(refusal), self.report_promises()).await;
     }
 
     /// Pings the peers that this process has met. It may be the original, refused by a peer that met the copy first. A follower
