@@ -67,7 +67,8 @@ impl Bootstrap {
     /// for `grace`.
     ///
     /// # Errors
-    /// This node's name is not on the list, or this node has accepted a record with another list.
+    /// This node's name is not on the list, or this node has accepted a record with another list. A single node may
+    /// change its address.
     pub fn new(
         list: InitialCluster,
         own: Announcement,
@@ -79,8 +80,12 @@ impl Bootstrap {
         }
         let hash = list.hash();
         let fresh = Promise::new(own.node_id, hash);
+        let is_same_cluster = |kept: &Promise| {
+            [hash, list.former_hash()].contains(&kept.list)
+                || kept.record.as_ref().is_some_and(|record| record.differs_only_in_own_address(&list))
+        };
         let kept = match kept {
-            Some(kept) if [hash, list.former_hash()].contains(&kept.list) => Promise { list: hash, ..kept },
+            Some(kept) if is_same_cluster(&kept) => Promise { list: hash, ..kept },
             Some(kept) if kept.record.is_some() => return Err(BootstrapError::ListChanged),
             // Ballots continue from the promised one, even with another list. A node that has moved has one.
             kept => {
@@ -327,5 +332,12 @@ impl Bootstrap {
 impl BootstrapRecord {
     fn names(&self, node_id: u64) -> bool {
         self.membership().members.contains_key(&NodeId(node_id))
+    }
+
+    /// Whether the record and the list have the same token and the same single member. That member has chosen the record by
+    /// accepting it, so its address no longer matters. With an ephemeral port, the address changes at every start.
+    fn differs_only_in_own_address(&self, list: &InitialCluster) -> bool {
+        let names = self.initial_members.iter().map(|member| &member.name);
+        self.token == list.token && list.members.len() == 1 && names.eq(list.members.keys())
     }
 }

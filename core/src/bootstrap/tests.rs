@@ -305,6 +305,19 @@ fn what_cannot_work_is_refused_with_the_reason() {
 }
 
 #[test]
+fn a_single_node_resumes_its_bootstrap_at_a_new_address() {
+    let mut node = blank(&list(&["a"]), "a", 1);
+    let Decision::Found(record) = settle(&mut node) else { panic!("a single node needs no peer") };
+    let restart = |list| Bootstrap::new(list, own("a", 1), Some(node.promise().clone()), GRACE).map(|it| it.decide());
+
+    let mut moved = list(&["a"]);
+    moved.members.insert("a".to_owned(), vec!["a:49152".to_owned()]);
+    assert_eq!(restart(moved.clone()), Ok(Decision::Found(record)));
+    assert_eq!(restart(InitialCluster { token: "other".to_owned(), ..moved }), Err(BootstrapError::ListChanged));
+    assert_eq!(restart(list(&["a", "b"])), Err(BootstrapError::ListChanged));
+}
+
+#[test]
 fn the_files_round_trip_and_damage_is_seen() {
     let mut node = blank(&list(&["only"]), "only", 3);
     let mut kept = Vec::new();

@@ -115,6 +115,28 @@ fn in_memory_two_of_three_bootstrap_nothing() {
 }
 
 #[test]
+fn a_single_node_that_crashed_during_its_bootstrap_restarts_on_another_port() {
+    run(async {
+        let (dir, addrs) = (Dir::new("single-moved"), addrs(2));
+        let (old, new) = addrs.split_at(1);
+        let waiting = with(config(0, old, &dir.0), |config| config.initial_state = InitialState::Existing);
+        let node = Node::start(waiting.clone(), Pairs).await.unwrap();
+        let own = Announcement { name: "n0".to_owned(), node_id: node.node_id().0, ..Announcement::default() };
+        node.stop().await.unwrap();
+        let mut crashed = Bootstrap::new(waiting.initial_cluster, own, None, Duration::ZERO).unwrap();
+        while let Decision::Keep(promise) = crashed.decide() {
+            crashed.kept(promise);
+        }
+        std::fs::write(dir.0.join("n0").join(PROMISE_FILE_NAME), crashed.promise().to_file()).unwrap();
+
+        let node = start(0, new, &dir, 200).await;
+        are_the_voters(std::slice::from_ref(&node)).await;
+        until("the new address", async || node.cluster().nodes[0].member.peer_addrs == new).await;
+        node.stop().await.unwrap();
+    });
+}
+
+#[test]
 fn a_promise_of_another_node_or_a_damaged_one_is_refused_until_there_is_a_cluster() {
     run(async {
         let (dir, addrs) = (Dir::new("promises"), addrs(1));

@@ -166,8 +166,6 @@ fn a_stop_that_the_end_of_a_runtime_cuts_short_is_done_by_the_next_one() {
     let dir = Dir::new("host-cut-short");
     let first = several_threads();
     let node = first.block_on(start(&dir, false)).unwrap();
-    // The next start gets another port. A node that has not finished its bootstrap takes that for another initial cluster.
-    first.block_on(node.ready()).unwrap();
     first.block_on(async { node.stop().now_or_never() });
     drop(first);
     several_threads().block_on(async {
