@@ -362,6 +362,26 @@ impl<P: Platform> StateMachineStore<P> {
         })
     }
 
+    /// Runs a job that changes the store's files, and [remembers](Self::remember) its failure before the next job runs. A failure
+    /// closes the writer, so the next job could only report [`StoreError::Stopped`], which hides the cause.
+    async fn change_files<T: Send + 'static>(
+        &self,
+        disk: &OnDisk<P::Disk>,
+        priority: Priority,
+        job: impl FnOnce(&mut Writer<P::Disk>, &P::Disk) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let inner = Arc::downgrade(&self.inner);
+        let changed = disk.write(priority, move |writer, disk| {
+            let result = job(writer, disk);
+            match inner.upgrade() {
+                Some(inner) => Self { inner }.remember(result),
+                None => result,
+            }
+        });
+        // The worker itself may have stopped.
+        self.remember(changed.await)
+    }
+
     /// Drops a layer, on the applier's thread if that takes long. Every batch may replace one, so they would pile up behind a commit
     /// on the store's worker.
     fn discard(&self, layer: Layer) {

@@ -107,7 +107,7 @@ impl<P: Platform> StateMachineStore<P> {
     ) -> Result<Option<(BaseView, Duration)>, StoreError> {
         let (home, mut has_waited) = (&disk.home, false);
         loop {
-            let (committed, paused) = self.remember(self.try_commit(disk, freeze.clone()).await)?;
+            let (committed, paused) = self.try_commit(disk, freeze.clone()).await?;
             match committed {
                 Committed::Done(view) => return Ok(Some((BaseView::Disk(view), paused))),
                 Committed::Superseded => return Ok(None),
@@ -141,6 +141,6 @@ impl<P: Platform> StateMachineStore<P> {
             };
             writer.commit_paced(disk, &freeze, schedule)
         };
-        disk.write(Priority::High, commit).await
+        self.change_files(disk, Priority::High, commit).await
     }
 }

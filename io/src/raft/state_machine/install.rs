@@ -58,8 +58,8 @@ impl<P: Platform> StateMachineStore<P> {
         let received = self.received(&position, data).await?;
         let (epoch, base) = match (&self.inner.disk, received) {
             (Some(disk), Received::File(built)) => {
-                let installed = self
-                    .remember(disk.write(Priority::Normal, move |writer, disk| writer.install(disk, *built)).await)?;
+                let installed =
+                    self.change_files(disk, Priority::Normal, move |writer, disk| writer.install(disk, *built)).await?;
                 (installed.generation(), BaseView::Disk(installed))
             }
             (None, Received::Memory(base, _)) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::StateMachineStore;
 use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::store::{Estimate, FORMAT_2, Goal, Rewritten, StoreError};
+use crate::store::{Estimate, FORMAT_2, Goal, Rewritten, StoreError, Writer};
 
 /// After each step, a rewrite that nobody waits for pauses so many times as long as the step took.
 const PAUSE_TIMES: u32 = 3;
@@ -69,12 +69,8 @@ impl<P: Platform> StateMachineStore<P> {
         self.check()?;
         self.inner.is_rewriting.store(true, Ordering::Relaxed);
         let goal = Goal { may_convert: self.may_convert(), defragment };
-        // The job remembers its own failure: its caller may have gone.
-        let store = self.clone();
-        let step = disk.write(Priority::Low, move |writer, disk| {
-            Ok((Moment::<P>::now(), store.remember(writer.rewrite(disk, goal))?))
-        });
-        let (begun, rewritten) = self.remember(step.await)?;
+        let step = move |writer: &mut Writer<_>, disk: &_| Ok((Moment::<P>::now(), writer.rewrite(disk, goal)?));
+        let (begun, rewritten) = self.change_files(disk, Priority::Low, step).await?;
         self.inner
             .is_rewriting
             .store(matches!(rewritten, Rewritten::Stepped { is_done: false, .. }), Ordering::Relaxed);
