@@ -9,13 +9,13 @@ use openraft_rt::AsyncRuntime;
 use quorate::Consistency;
 use quorate::inside::tokio::TokioRuntime;
 use quorate::{StartError, StopError, exit_code};
+use quorate_core::store_file::decode_current;
 
+/// The current store file. A stop during a rewrite leaves a second one, which the next start removes.
 fn store_file(dir: &Path, n: usize) -> PathBuf {
     let dir = dir.join(format!("n{n}/store"));
-    let names = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let mut stores: Vec<_> = names.filter(|path| path.extension().is_some_and(|e| e == "db")).collect();
-    assert_eq!(stores.len(), 1, "{stores:?}");
-    stores.remove(0)
+    let generation = decode_current(&std::fs::read(dir.join("CURRENT")).unwrap()).unwrap();
+    dir.join(format!("store-{generation}.db"))
 }
 
 /// A byte of every block, the header's excepted.
