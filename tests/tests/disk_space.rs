@@ -1,6 +1,7 @@
 //! A running node returns disk space, and reports it as etcd does.
 
 use std::fs;
+use std::ops::RangeInclusive;
 
 use e2e::{Cluster, DEADLINE, Node, eventually, http};
 use serde_json::{Value, json};
@@ -28,11 +29,15 @@ fn defragment(node: &Node) {
 
 /// Waits until the store's files, `dbSize` and `dbSizeInUse` have these sizes in MB, or up to a tenth and 2 MB more.
 fn wait_for_sizes(node: &Node, expected: [u64; 3]) {
+    wait_for_sizes_in(node, expected.map(|least| least..=least * 11 / 10 + 2));
+}
+
+fn wait_for_sizes_in(node: &Node, expected: [RangeInclusive<u64>; 3]) {
     eventually(&format!("the sizes are {expected:?}"), 3 * DEADLINE, || {
         let files = fs::read_dir(node.data_dir.join("store")).expect("a store").flatten();
         let (bytes, status) = (files.filter_map(|file| Some(file.metadata().ok()?.len())).sum(), status(node));
         let sizes = [bytes, number(&status["dbSize"]), number(&status["dbSizeInUse"])].map(|bytes| bytes / MB);
-        let is_near = sizes.iter().zip(expected).all(|(size, least)| (least..=least * 11 / 10 + 2).contains(size));
+        let is_near = sizes.iter().zip(&expected).all(|(size, range)| range.contains(size));
         is_near.then_some(()).ok_or(format!("{sizes:?}"))
     });
 }
@@ -54,8 +59,10 @@ fn with_garbage(test: &str, values: u64) -> Cluster {
 
 #[test]
 fn much_garbage_is_reclaimed_without_a_request() {
-    let cluster = with_garbage("space-by-itself", 80);
-    wait_for_sizes(&cluster.nodes[0], [8; 3]);
+    let cluster = with_garbage("space-by-itself", 100);
+    // A rewrite starts at 64 MiB (67 MB) of garbage, which a commit in the middle of the compaction can reach.
+    // The rest of the 90 MB is then too little for a second rewrite.
+    wait_for_sizes_in(&cluster.nodes[0], [10..=35, 10..=35, 10..=35]);
 }
 
 #[test]
