@@ -3,7 +3,7 @@
 
 use prost::Message;
 
-use crate::bootstrap::{RecordDamage, known, seal, unseal};
+use crate::bootstrap::{RecordFileError, check_version, decode_file, encode_file};
 use crate::proto::LogIdProto;
 use crate::types::{ClusterId, LogId, NodeId};
 
@@ -39,16 +39,16 @@ impl Admission {
     /// The file's content.
     pub fn to_file(&self) -> Vec<u8> {
         let Self { cluster, node, at } = *self;
-        seal(&AdmissionProto { version: VERSION, cluster: cluster.0, node: node.0, at: Some(at.into()) })
+        encode_file(&AdmissionProto { version: VERSION, cluster: cluster.0, node: node.0, at: Some(at.into()) })
     }
 
     /// Reads the file's content.
     ///
     /// # Errors
     /// The file is damaged, or newer than this program.
-    pub fn from_file(bytes: &[u8]) -> Result<Self, RecordDamage> {
-        let proto: AdmissionProto = unseal(bytes)?;
-        known(proto.version, VERSION)?;
+    pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
+        let proto: AdmissionProto = decode_file(bytes)?;
+        check_version(proto.version, VERSION)?;
         let at = proto.at.map(LogId::from).unwrap_or_default();
         Ok(Self { cluster: ClusterId(proto.cluster), node: NodeId(proto.node), at })
     }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_round_trips_and_damage_and_newer_versions_are_seen() {
+    fn file_round_trips_and_detects_corruption_and_newer_versions() {
         let admission = Admission { cluster: ClusterId(7), node: NodeId(9), at: LogId::new(2, 30) };
         let bytes = admission.to_file();
         assert_eq!(Admission::from_file(&bytes), Ok(admission));
@@ -69,7 +69,7 @@ mod tests {
             assert!(Admission::from_file(&bad).is_err(), "byte {at}");
             assert!(Admission::from_file(&bytes[..at]).is_err(), "length {at}");
         }
-        let newer = seal(&AdmissionProto { version: 2, ..AdmissionProto::default() });
+        let newer = encode_file(&AdmissionProto { version: 2, ..AdmissionProto::default() });
         let error = Admission::from_file(&newer).unwrap_err();
         assert!(error.is_newer() && error.to_string().contains("format 2, this one knows 1"), "{error}");
     }

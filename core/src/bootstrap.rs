@@ -76,8 +76,8 @@ use crate::types::{ClusterId, LogId};
 pub use claim::{Claim, Doubt};
 pub use decide::{Bootstrap, Decision};
 pub use force::{Forcing, forcing};
-pub use record::{Ballot, BootstrapRecord, PROMISE_FILE_NAME, Promise, RecordDamage};
-pub(crate) use record::{known, seal, unseal};
+pub use record::{Ballot, BootstrapRecord, PROMISE_FILE_NAME, Promise, RecordFileError};
+pub(crate) use record::{check_version, decode_file, encode_file};
 
 /// The file's name in the data directory.
 pub const FILE_NAME: &str = "bootstrap";

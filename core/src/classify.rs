@@ -105,7 +105,7 @@ mod tests {
 
     /// Every combination of (leader?, voter?, observation), written out.
     #[test]
-    fn every_combination() {
+    fn status_covers_every_combination_of_role_and_observation() {
         let table = [
             // leads, votes, observed                   status
             (false, false, None, Learner),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn members_come_in_the_order_of_their_ids_and_nobody_else_does() {
+    fn only_members_are_listed_in_id_order() {
         let ids = [3, 1, 2].map(NodeId);
         let members = ids.map(|id| (id, Member::default())).into_iter().collect();
         let membership = Membership { configs: vec![BTreeSet::from(ids)], members };

@@ -22,7 +22,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// What a leader has led is forgotten with it, as far as no command says so. While a state waits for a deadline, not more than this is lost.
-const TOLD_EVERY_NS: u64 = 10_000_000_000;
+const TICK_INTERVAL_NS: u64 = 10_000_000_000;
 
 /// How long the cluster had been led at some entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl ClusterTime {
 
     /// The time, as far as somebody knows it who has heard that the leader of `term` had led for `led_ns` nanoseconds. All that is older than
     /// that leader must have been applied.
-    pub fn heard(self, term: u64, led_ns: u64) -> Duration {
+    pub fn estimate(self, term: u64, led_ns: u64) -> Duration {
         if term < self.term { self.now() } else { self.after(term, led_ns).now() }
     }
 
@@ -57,7 +57,7 @@ impl ClusterTime {
     /// the time for a while.
     pub fn is_due(self, deadline: Duration, term: u64, led_ns: u64) -> bool {
         let now = self.after(term, led_ns);
-        now.now() >= deadline || now.now_ns - self.now_ns >= TOLD_EVERY_NS
+        now.now() >= deadline || now.now_ns - self.now_ns >= TICK_INTERVAL_NS
     }
 
     /// The same time in a log whose last applied entry has this term. A restored cluster counts its terms from the beginning.
@@ -95,7 +95,7 @@ pub struct LeaderClock {
     term: u64,
     led: Duration,
     /// Up to here it is decided what counts: a confirmation that becomes known later does not change it.
-    read: Duration,
+    last_read: Duration,
     /// When a quorum last confirmed the leader, as far as it was known when the clock was read.
     confirmed: Duration,
 }
@@ -103,13 +103,13 @@ pub struct LeaderClock {
 impl LeaderClock {
     /// How long the leader of `term` has led, in nanoseconds. A confirmation counts for the time `lasts`. The clock begins when it is first read
     /// in a term.
-    pub fn read(&mut self, term: u64, now: Duration, lasts: Duration) -> u64 {
+    pub fn read(&mut self, term: u64, now: Duration, validity: Duration) -> u64 {
         if term > self.term {
-            *self = Self { term, led: Duration::ZERO, read: now, confirmed: now };
+            *self = Self { term, led: Duration::ZERO, last_read: now, confirmed: now };
         }
-        let upto = now.min(self.confirmed.saturating_add(lasts));
-        self.led += upto.saturating_sub(self.read);
-        self.read = self.read.max(now);
+        let up_to = now.min(self.confirmed.saturating_add(validity));
+        self.led += up_to.saturating_sub(self.last_read);
+        self.last_read = self.last_read.max(now);
         u64::try_from(self.led.as_nanos()).unwrap_or(u64::MAX)
     }
 
@@ -129,14 +129,14 @@ mod tests {
     use super::*;
 
     const SECOND: u64 = 1_000_000_000;
-    const LASTS: Duration = Duration::from_millis(500);
+    const VALIDITY: Duration = Duration::from_millis(500);
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
     }
 
     #[test]
-    fn it_adds_up_the_terms_and_never_goes_back() {
+    fn cluster_time_sums_terms_and_is_monotonic() {
         let time = ClusterTime::default().after(3, SECOND).after(3, 4 * SECOND);
         assert_eq!(time.after(3, 2 * SECOND).now(), ms(4_000), "proposed earlier, and appended later");
         let time = time.after(5, 0);
@@ -147,7 +147,7 @@ mod tests {
 
     /// Otherwise a long lease would never end in a cluster whose leader is restarted now and then.
     #[test]
-    fn the_time_is_told_at_a_deadline_and_now_and_then_before() {
+    fn a_tick_is_due_at_a_deadline_and_periodically_before_it() {
         let (time, deadline) = (ClusterTime::default().after(3, SECOND), ms(60_000));
         assert!(!time.is_due(deadline, 3, 2 * SECOND) && !time.is_due(deadline, 4, 9 * SECOND));
         assert!(time.is_due(deadline, 3, 11 * SECOND) && time.is_due(deadline, 4, 10 * SECOND));
@@ -155,17 +155,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_heard_from_a_leader_counts_until_another_one_tells_the_time() {
+    fn estimate_ignores_leaders_of_older_terms() {
         let time = ClusterTime::default().after(3, SECOND).after(5, SECOND);
         assert_eq!(
-            [time.heard(5, 3 * SECOND), time.heard(5, 0), time.heard(6, SECOND)],
+            [time.estimate(5, 3 * SECOND), time.estimate(5, 0), time.estimate(6, SECOND)],
             [ms(4_000), ms(2_000), ms(3_000)]
         );
-        assert_eq!(time.heard(3, 9 * SECOND), ms(2_000));
+        assert_eq!(time.estimate(3, 9 * SECOND), ms(2_000));
     }
 
     #[test]
-    fn a_restored_cluster_goes_on_from_its_time() {
+    fn a_restored_cluster_continues_from_the_time_of_the_backup() {
         let backup = ClusterTime::default().after(2, SECOND).after(3, 9 * SECOND);
         let restored = backup.in_term(0);
         assert_eq!((backup.in_term(3), restored.now()), (backup, ms(10_000)));
@@ -173,25 +173,25 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_was_suspended_has_not_led_meanwhile() {
+    fn leader_clock_excludes_suspended_time() {
         let mut clock = LeaderClock::default();
-        assert_eq!(clock.read(1, ms(7_000), LASTS), 0);
+        assert_eq!(clock.read(1, ms(7_000), VALIDITY), 0);
         clock.confirm(1, ms(7_050));
-        assert_eq!(clock.read(1, ms(7_100), LASTS), SECOND / 10);
-        assert_eq!(clock.read(1, ms(3_607_100), LASTS), SECOND * 55 / 100, "an hour later");
+        assert_eq!(clock.read(1, ms(7_100), VALIDITY), SECOND / 10);
+        assert_eq!(clock.read(1, ms(3_607_100), VALIDITY), SECOND * 55 / 100, "an hour later");
         clock.confirm(1, ms(3_607_150));
-        assert_eq!(clock.read(1, ms(3_607_200), LASTS), SECOND * 65 / 100);
-        assert_eq!(clock.read(2, ms(3_607_300), LASTS), 0, "another term");
+        assert_eq!(clock.read(1, ms(3_607_200), VALIDITY), SECOND * 65 / 100);
+        assert_eq!(clock.read(2, ms(3_607_300), VALIDITY), 0, "another term");
     }
 
     proptest! {
         /// Whatever becomes known, and however late: between two readings the clock runs at most as fast as time.
         #[test]
-        fn the_clock_of_a_leader_is_never_fast(steps in vec((0..900u64, 0..900u64), 1..40)) {
+        fn leader_clock_never_runs_faster_than_real_time(steps in vec((0..900u64, 0..900u64), 1..40)) {
             let (mut clock, mut now, mut before) = (LeaderClock::default(), Duration::ZERO, 0);
             for (pause, late) in steps {
                 now += ms(pause);
-                let led = clock.read(1, now, LASTS);
+                let led = clock.read(1, now, VALIDITY);
                 prop_assert!(led >= before && led - before <= pause * 1_000_000);
                 before = led;
                 clock.confirm(1, now.saturating_sub(ms(late)));

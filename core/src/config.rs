@@ -82,7 +82,7 @@ impl Timing {
     ///
     /// One heartbeat at a time is under way to each follower. So the newest answer that a leader has is up to two round trips and a
     /// heartbeat interval old, and must be younger than the lease.
-    pub fn answer_ms(&self) -> u64 {
+    pub fn rpc_timeout_ms(&self) -> u64 {
         let lease = self.election_timeout_max_ms;
         (self.election_timeout_min_ms * 5 / 8).min((lease - self.heartbeat_ms) / 2)
     }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timings_that_cannot_work_are_refused() {
+    fn invalid_timings_are_rejected() {
         assert_eq!(Timing::new(40, 200, 400), Ok(Timing::default()));
         assert_eq!(Timing::new(0, 250, 500), Err(TimingError::NoHeartbeat));
         assert_eq!(Timing::new(100, 299, 600), Err(TimingError::ElectionTooShort { min: 299, heartbeat: 100 }));

@@ -8,9 +8,9 @@
 //! | a process of a peer shakes hands, and | verdict |
 //! |---|---|
 //! | no process is known, or it is the known one | welcome |
-//! | it is another one, and the known one still answers | [copied](RefusalCode::Copied) |
-//! | it is no later start than the known one | [stale](RefusalCode::StaleEpoch): its disk does not know of that start |
-//! | it is a later start, and its disk lacks something that the peer had promised | [rolled back](RefusalCode::RolledBack) |
+//! | it is another one, and the known one still answers | [copied](RejectCode::Copied) |
+//! | it is no later start than the known one | [stale](RejectCode::StaleEpoch): its disk does not know of that start |
+//! | it is a later start, and its disk lacks something that the peer had promised | [rolled back](RejectCode::RolledBack) |
 //! | it is a later start, and its disk has all of that | welcome: the node was restarted |
 //!
 //! A peer has promised: the term in which it voted last; every committed entry that is durable on it; and the entries that
@@ -24,7 +24,7 @@
 //! The node may refuse writes then, until its boot epoch is a new one: see [`exactly_once`](crate::exactly_once).
 
 use crate::process::{Process, Promises};
-use crate::wire::{Refusal, RefusalCode};
+use crate::wire::{HandshakeError, RejectCode};
 
 /// What a node remembers of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl KnownProcess {
     ///
     /// # Errors
     /// The refusal to send to that process.
-    pub fn admit(&self, other: &Process) -> Result<(), Refusal> {
+    pub fn admit(&self, other: &Process) -> Result<(), HandshakeError> {
         let (known, boot_epoch) = (&self.process, other.boot_epoch);
         if other.run == known.run {
             return Ok(());
@@ -51,22 +51,22 @@ impl KnownProcess {
                 "this process is its start {boot_epoch}, but its start {} was seen before, in another process",
                 known.boot_epoch
             );
-            return Err(Refusal::new(RefusalCode::StaleEpoch, text));
+            return Err(HandshakeError::new(RejectCode::StaleEpoch, text));
         }
         // What it had when it started it must still have.
         let promises = self.promises.with(Promises { term: known.term, ..Promises::default() });
         match promises.broken_by(other) {
-            Some(text) => Err(Refusal::new(RefusalCode::RolledBack, text)),
+            Some(text) => Err(HandshakeError::new(RejectCode::RolledBack, text)),
             None => Ok(()),
         }
     }
 }
 
 /// The refusal of a process while another one of the same node runs.
-pub fn copied(boot_epoch: u64) -> Refusal {
+pub fn copied(boot_epoch: u64) -> HandshakeError {
     let text =
         format!("another process answers as this node; the refused one is start {boot_epoch} of its data directory");
-    Refusal::new(RefusalCode::Copied, text)
+    HandshakeError::new(RejectCode::Copied, text)
 }
 
 #[cfg(test)]
@@ -79,26 +79,26 @@ mod tests {
     }
 
     #[test]
-    fn every_row_of_the_table_has_its_verdict() {
+    fn admit_follows_the_documented_table() {
         let promises =
             Promises { term: 4, committed: Some(LogId::new(3, 11)), acknowledged: Some((4, LogId::new(4, 13))) };
         let known = KnownProcess { process: process(5, 1, 3, Some((3, 10))), promises };
         for (other, expected) in [
             (process(5, 1, 3, Some((3, 10))), None),
-            (process(4, 2, 4, Some((4, 13))), Some(RefusalCode::StaleEpoch)),
-            (process(5, 2, 4, Some((4, 13))), Some(RefusalCode::StaleEpoch)),
+            (process(4, 2, 4, Some((4, 13))), Some(RejectCode::StaleEpoch)),
+            (process(5, 2, 4, Some((4, 13))), Some(RejectCode::StaleEpoch)),
             (process(6, 2, 4, Some((4, 13))), None),
             (process(6, 2, 4, Some((4, 14))), None),
-            (process(6, 2, 4, Some((4, 12))), Some(RefusalCode::RolledBack)),
+            (process(6, 2, 4, Some((4, 12))), Some(RejectCode::RolledBack)),
             // Another leader has replaced what was not committed.
             (process(6, 2, 5, Some((4, 12))), None),
             (process(6, 2, 5, Some((3, 11))), None),
-            (process(6, 2, 5, Some((3, 10))), Some(RefusalCode::RolledBack)),
-            (process(6, 2, 5, None), Some(RefusalCode::RolledBack)),
+            (process(6, 2, 5, Some((3, 10))), Some(RejectCode::RolledBack)),
+            (process(6, 2, 5, None), Some(RejectCode::RolledBack)),
             // Everything is there but the vote.
-            (process(6, 2, 3, Some((4, 13))), Some(RefusalCode::RolledBack)),
+            (process(6, 2, 3, Some((4, 13))), Some(RejectCode::RolledBack)),
         ] {
-            assert_eq!(known.admit(&other).err().map(|refusal| refusal.code), expected, "{other:?}");
+            assert_eq!(known.admit(&other).err().map(|error| error.code), expected, "{other:?}");
         }
     }
 }

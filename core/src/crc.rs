@@ -35,7 +35,7 @@ pub(crate) fn combine(mut first: u32, second: u32, mut len: usize) -> u32 {
 }
 
 #[test]
-fn it_agrees_with_the_library() {
+fn combine_matches_the_crc32c_crate() {
     for len in [1, 2, 255, 4_096, 12_345, (1 << 31) + 7] {
         assert_eq!(combine(0xdead_beef, 0x1234_5678, len), crc32c::crc32c_combine(0xdead_beef, 0x1234_5678, len));
     }

@@ -10,7 +10,7 @@ use crate::value::Value;
 pub struct Digest(u64);
 
 /// Mixes the bits of what is added: any odd number with many bits set will do.
-const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Digest {
     /// The digest of a state whose beginning is not known. It never changes, and is compared with nothing.
@@ -30,7 +30,7 @@ impl Digest {
 
     fn add(&mut self, crc: u32, len: usize) {
         if *self != Self::UNKNOWN {
-            let mixed = (self.0 ^ u64::from(crc) ^ ((len as u64) << 32)).wrapping_mul(SPREAD);
+            let mixed = (self.0 ^ u64::from(crc) ^ ((len as u64) << 32)).wrapping_mul(MULTIPLIER);
             self.0 = (mixed ^ (mixed >> 32)).max(1);
         }
     }
@@ -50,7 +50,7 @@ impl Digest {
     }
 
     /// Adds the response to the command at `index`.
-    pub fn answered(&mut self, index: u64, response: &[u8]) {
+    pub fn add_response(&mut self, index: u64, response: &[u8]) {
         self.add(crc32c::crc32c_append(crc32c::crc32c(&index.to_le_bytes()), response), response.len());
     }
 }
@@ -66,13 +66,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_differs_is_seen_and_what_is_unknown_stays_so() {
+    fn any_difference_changes_the_digest_and_unknown_stays_unknown() {
         let of = |changes: &[(&str, Option<&str>)], response: &str, begin: Digest| {
             let mut digest = begin;
             for (key, value) in changes {
                 digest.changed(key.as_bytes(), value.map(str::as_bytes));
             }
-            digest.answered(7, response.as_bytes());
+            digest.add_response(7, response.as_bytes());
             digest
         };
         let (a, b) = (("a", Some("1")), ("b", Some("2")));

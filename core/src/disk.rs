@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How many reads in a row may read nothing before the end of the file, until [`File::read_at`] fails.
-const READS_IN_VAIN_MAX: u32 = 100;
+const EMPTY_READS_MAX: u32 = 100;
 
 /// A file that is open for reading and writing. Dropping it closes it and syncs nothing.
 #[expect(clippy::len_without_is_empty, reason = "a file is no collection, and no caller needs is_empty")]
@@ -42,22 +42,22 @@ pub trait File: Debug + Send + Sync + 'static {
     /// Whatever the operating system says; also if reads return nothing, again and again, before the end of the file.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut got = self.read_cached(offset, buf);
-        let mut in_vain = 0;
+        let mut retries = 0;
         while got < buf.len() {
             let at = offset + got as u64;
             let why = match self.read_once(at, &mut buf[got..]) {
                 Ok(0) if self.len()? <= at => break,
                 Ok(0) => "nothing was read before the end of the file".to_owned(),
                 Ok(n) => {
-                    (got, in_vain) = (got + n, 0);
+                    (got, retries) = (got + n, 0);
                     continue;
                 }
                 Err(e) if matches!(e.kind(), io::ErrorKind::Interrupted | io::ErrorKind::WouldBlock) => e.to_string(),
                 Err(e) => return Err(e),
             };
-            in_vain += 1;
-            if in_vain == READS_IN_VAIN_MAX {
-                return Err(io::Error::other(format!("{in_vain} reads at offset {at} returned no data: {why}")));
+            retries += 1;
+            if retries == EMPTY_READS_MAX {
+                return Err(io::Error::other(format!("{retries} reads at offset {at} returned no data: {why}")));
             }
         }
         Ok(got)

@@ -26,18 +26,18 @@ use crate::types::{NodeId, Stamp};
 /// Which writes a replica has applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedWrites {
-    origins: BTreeMap<NodeId, Origin>,
+    origins: BTreeMap<NodeId, NodeWrites>,
 }
 
 /// The writes of one node since its last start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Origin {
+struct NodeWrites {
     boot_epoch: u64,
     /// Numbers of writes that do nothing any more: rising, with a gap between each two ranges.
     done: Vec<Range<u64>>,
 }
 
-impl Origin {
+impl NodeWrites {
     fn is_done(&self, number: u64) -> bool {
         let after = self.done.partition_point(|range| range.end <= number);
         self.done.get(after).is_some_and(|range| range.contains(&number))
@@ -68,7 +68,7 @@ impl AppliedWrites {
             return false;
         }
         if stamp.boot_epoch > origin.boot_epoch {
-            *origin = Origin { boot_epoch: stamp.boot_epoch, done: Vec::new() };
+            *origin = NodeWrites { boot_epoch: stamp.boot_epoch, done: Vec::new() };
         }
         if origin.is_done(stamp.number) {
             return false;
@@ -92,7 +92,7 @@ impl AppliedWrites {
 
     /// Adds a row that [`AppliedWrites::changes`] gave; `None` if the bytes are none.
     pub fn restore(&mut self, id: NodeId, row: &[u8]) -> Option<()> {
-        self.origins.insert(id, Origin::decode(row)?);
+        self.origins.insert(id, NodeWrites::decode(row)?);
         Some(())
     }
 }
@@ -100,7 +100,7 @@ impl AppliedWrites {
 /// ```text
 /// boot epoch u64 | for each range: first u64 | after the last u64          little endian
 /// ```
-impl Origin {
+impl NodeWrites {
     fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(8 + 16 * self.done.len());
         out.put_u64_le(self.boot_epoch);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_does_nothing_whenever_it_comes() {
+    fn duplicate_writes_are_ignored_in_any_order() {
         let mut writes = AppliedWrites::default();
         assert!(writes.begin(&stamp(1, 1, 0, 0), true));
         assert!(!writes.begin(&stamp(1, 1, 0, 0), true), "a copy");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_a_few_ranges() {
+    fn applied_numbers_merge_into_few_ranges() {
         let mut writes = AppliedWrites::default();
         for number in (0..10_000).filter(|number| *number != 5_000) {
             assert!(writes.begin(&stamp(1, 1, number, number.min(5_000)), true));
@@ -172,7 +172,7 @@ mod tests {
     proptest! {
         /// Beside a set of all numbers. Rows can be stored and read after every write.
         #[test]
-        fn ranges_are_the_set_of_numbers(writes in vec((1..3_u64, 0..40_u64, 0..40_u64), 0..200)) {
+        fn ranges_match_a_model_set_of_numbers(writes in vec((1..3_u64, 0..40_u64, 0..40_u64), 0..200)) {
             let (mut applied, mut stored) = (AppliedWrites::default(), AppliedWrites::default());
             let mut done: BTreeSet<(u64, u64)> = BTreeSet::new();
             for (origin, number, oldest) in writes {
@@ -195,7 +195,7 @@ mod tests {
         }
 
         #[test]
-        fn garbage_is_refused_without_a_panic(row in vec(any::<u8>(), 0..100)) {
+        fn garbage_is_rejected_without_a_panic(row in vec(any::<u8>(), 0..100)) {
             let mut writes = AppliedWrites::default();
             if writes.restore(NodeId(1), &row).is_some() {
                 let kept: Vec<_> = writes.changes(&AppliedWrites::default()).collect();

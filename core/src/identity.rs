@@ -11,8 +11,8 @@
 //! It is written once, after the log's first segment is durable and before the node sends anything. From then on
 //! a directory without a log is damaged, not empty.
 
+use crate::format_version::newer_format;
 use crate::log::format::LogIdentity;
-use crate::newer::newer_format;
 use crate::types::NodeId;
 
 /// The file's name in the data directory.
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_round_trips_and_damage_and_newer_versions_are_seen() {
+    fn identity_round_trips_and_detects_corruption_and_newer_versions() {
         let identity = LogIdentity { uuid: 5 << 90, node_id: NodeId(42) };
         let bytes = encode(identity);
         assert_eq!(decode(&bytes), Ok(identity));

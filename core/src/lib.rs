@@ -81,12 +81,12 @@ pub mod wire;
 mod classify;
 mod crc;
 mod digest;
+mod format_version;
 mod machine;
-mod newer;
+mod metered;
 mod proto;
 mod types;
 mod value;
-mod work;
 
 // The words of Raft.
 pub use types::{
@@ -95,10 +95,10 @@ pub use types::{
 
 // What a user implements, and what `apply` is given.
 pub use machine::{Context, StateMachine, StateMut, StateRef, fenced};
-pub use value::{Layout, Tail, Value};
+pub use value::{Layout, Value, ValueTail};
 
 // What reading a state costs.
-pub use work::{Metered, Work};
+pub use metered::{MeteredState, Work};
 
 // What a node says about every member.
 pub use classify::{MemberStatus, NodeStatus, Observation, classify};
@@ -107,5 +107,5 @@ pub use classify::{MemberStatus, NodeStatus, Observation, classify};
 pub use digest::Digest;
 
 // The errors of decoders.
-pub use newer::newer_format;
+pub use format_version::newer_format;
 pub use proto::DecodeError;

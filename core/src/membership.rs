@@ -22,12 +22,12 @@
 //! minority can be replaced, but a lost majority cannot.
 
 pub mod correction;
-pub mod repeat;
+pub mod retry;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::{Member, Membership, NodeId};
-use crate::wire::{MemberRefusal, RefusalKind};
+use crate::wire::{MemberErrorKind, MembershipError};
 
 /// A learner has caught up when it lacks at most this many entries.
 pub const CAUGHT_UP_ENTRIES: u64 = 256;
@@ -130,18 +130,18 @@ pub enum Verdict {
     /// Ask again when the change under way is finished.
     Wait,
     /// The change is refused.
-    Refuse(MemberRefusal),
+    Refuse(MembershipError),
 }
 
-fn refuse(kind: RefusalKind, text: String) -> Verdict {
-    Verdict::Refuse(MemberRefusal::new(kind, text))
+fn reject(kind: MemberErrorKind, text: String) -> Verdict {
+    Verdict::Refuse(MembershipError::new(kind, text))
 }
 
 /// The member that `who` means: an id of 16 hexadecimal digits, or a name.
 ///
 /// # Errors
 /// No member has this id or name, or several have this name.
-pub fn find(membership: &Membership, who: &str) -> Result<NodeId, MemberRefusal> {
+pub fn find(membership: &Membership, who: &str) -> Result<NodeId, MembershipError> {
     if who.len() == 16
         && let Ok(id) = who.parse()
         && membership.members.contains_key(&id)
@@ -151,11 +151,11 @@ pub fn find(membership: &Membership, who: &str) -> Result<NodeId, MemberRefusal>
     let named: Vec<_> = membership.members.iter().filter(|(_, member)| member.name == who).map(|(id, _)| *id).collect();
     match named[..] {
         [id] => Ok(id),
-        [] => Err(MemberRefusal::new(RefusalKind::NotFound, format!("no member has the name or the id {who:?}"))),
+        [] => Err(MembershipError::new(MemberErrorKind::NotFound, format!("no member has the name or the id {who:?}"))),
         _ => {
             let ids: Vec<_> = named.iter().map(ToString::to_string).collect();
             let text = format!("{} members are named {who:?}; say which by its id: {}", ids.len(), ids.join(", "));
-            Err(MemberRefusal::new(RefusalKind::Conflict, text))
+            Err(MembershipError::new(MemberErrorKind::Conflict, text))
         }
     }
 }
@@ -183,7 +183,7 @@ impl LeaderView<'_> {
         match (change, member) {
             (Change::Add { .. }, Some(_)) => Verdict::Done,
             (Change::Add { member, .. }, None) => self.add(id, member),
-            (_, None) => refuse(RefusalKind::NotFound, format!("node {id} is no member")),
+            (_, None) => reject(MemberErrorKind::NotFound, format!("node {id} is no member")),
             (Change::Remove { force, .. }, Some(member)) => self.remove(id, member, force),
             (Change::Promote { .. }, Some(member)) => self.promote(id, member),
             (Change::Move { name, peer_addrs, api_addrs, machine_version, feature_level, .. }, Some(member)) => {
@@ -193,8 +193,8 @@ impl LeaderView<'_> {
                 if moved == *member {
                     return Verdict::Done;
                 }
-                if let Some(refusal) = self.refuse_old(&moved) {
-                    return refusal;
+                if let Some(error) = self.reject_old(&moved) {
+                    return error;
                 }
                 let set = BTreeMap::from([(id, moved)]);
                 Verdict::Propose(Proposal::Members { set, drop: BTreeSet::new() })
@@ -223,12 +223,12 @@ impl LeaderView<'_> {
         self.next_step()
     }
 
-    fn sight(self, id: NodeId) -> MemberProgress {
+    fn progress(self, id: NodeId) -> MemberProgress {
         self.seen.get(&id).copied().unwrap_or_default()
     }
 
     /// Refuses a node whose program lacks something that the cluster uses.
-    fn refuse_old(self, member: &Member) -> Option<Verdict> {
+    fn reject_old(self, member: &Member) -> Option<Verdict> {
         let Member { name, machine_version: version, feature_level: level, .. } = member;
         let (needed_version, needed_level) = (self.membership.machine_version(), self.membership.feature_level());
         let why = if *version < needed_version {
@@ -239,13 +239,13 @@ impl LeaderView<'_> {
             return None;
         };
         let text = format!("{name:?} runs a program with {why}: start it with a newer program");
-        Some(refuse(RefusalKind::Conflict, text))
+        Some(reject(MemberErrorKind::Conflict, text))
     }
 
     fn add(self, id: NodeId, mut member: Member) -> Verdict {
         let members = &self.membership.members;
-        if let Some(refusal) = self.refuse_old(&member) {
-            return refusal;
+        if let Some(error) = self.reject_old(&member) {
+            return error;
         }
         let name = &member.name;
         for (other_id, other) in members {
@@ -255,18 +255,18 @@ impl LeaderView<'_> {
                     "the name {name:?} belongs to member {other_id}; if that node is lost, remove it first, or give \
                      the new one another name"
                 );
-                return refuse(RefusalKind::Taken, text);
+                return reject(MemberErrorKind::Taken, text);
             }
-            if !self.sight(*other_id).reachable {
+            if !self.progress(*other_id).reachable {
                 continue;
             }
             if other.name == *name {
                 let text = format!("member {other_id} has the name {name:?} and answers, so it is not replaced");
-                return refuse(RefusalKind::Conflict, text);
+                return reject(MemberErrorKind::Conflict, text);
             }
             if let Some(addr) = other.peer_addrs.iter().find(|addr| member.peer_addrs.contains(addr)) {
                 let text = format!("{addr} is the address of member {:?}, which answers", other.name);
-                return refuse(RefusalKind::Conflict, text);
+                return reject(MemberErrorKind::Conflict, text);
             }
         }
         let (old, drop): (Vec<_>, Vec<_>) =
@@ -285,38 +285,38 @@ impl LeaderView<'_> {
         let voters = self.voters(None, Some(id));
         if voters.is_empty() {
             let text = format!("{:?} is the last voter: without it there is no cluster", member.name);
-            return refuse(RefusalKind::WouldLoseQuorum, text);
+            return reject(MemberErrorKind::WouldLoseQuorum, text);
         }
         match self.lacks_quorum(&voters) {
             Some(why) if !force => {
                 let text = format!("without {:?} the cluster could not go on: {why}", member.name);
-                refuse(RefusalKind::WouldLoseQuorum, text)
+                reject(MemberErrorKind::WouldLoseQuorum, text)
             }
             _ => Verdict::Propose(Proposal::Voters { add: None, remove: Some(id) }),
         }
     }
 
     fn promote(self, id: NodeId, member: &Member) -> Verdict {
-        let (name, sight) = (&member.name, self.sight(id));
+        let (name, progress) = (&member.name, self.progress(id));
         if self.membership.is_voter(id) {
-            return refuse(RefusalKind::Conflict, format!("{name:?} is a voter already"));
+            return reject(MemberErrorKind::Conflict, format!("{name:?} is a voter already"));
         }
-        if !sight.reachable {
-            return refuse(RefusalKind::Unreachable, format!("{name:?} does not answer"));
+        if !progress.reachable {
+            return reject(MemberErrorKind::Unreachable, format!("{name:?} does not answer"));
         }
-        if sight.disk_full {
-            return refuse(RefusalKind::Conflict, format!("the disk of {name:?} is full: free space there first"));
+        if progress.disk_full {
+            return reject(MemberErrorKind::Conflict, format!("the disk of {name:?} is full: free space there first"));
         }
-        if !sight.is_ready() {
-            let behind = sight.behind.map_or("all".to_owned(), |entries| entries.to_string());
+        if !progress.is_ready() {
+            let behind = progress.behind.map_or("all".to_owned(), |entries| entries.to_string());
             let text = format!("{name:?} has not caught up: it lacks {behind} entries; try again later");
-            return refuse(RefusalKind::Conflict, text);
+            return reject(MemberErrorKind::Conflict, text);
         }
         let replaced = member.replaces.filter(|old| self.membership.is_voter(*old));
         match self.lacks_quorum(&self.voters(Some(id), replaced)) {
             Some(why) => {
                 let text = format!("with {name:?} as a voter the cluster could not go on: {why}");
-                refuse(RefusalKind::WouldLoseQuorum, text)
+                reject(MemberErrorKind::WouldLoseQuorum, text)
             }
             None => Verdict::Propose(Proposal::Voters { add: Some(id), remove: replaced }),
         }
@@ -330,8 +330,8 @@ impl LeaderView<'_> {
 
     /// Why no quorum of these voters can be counted on, in words; `None` if one can.
     fn lacks_quorum(self, voters: &BTreeSet<NodeId>) -> Option<String> {
-        let has_space = |id| self.sight(id).reachable && !self.sight(id).disk_full;
-        let has_all = |id| self.sight(id).reachable && self.sight(id).behind == Some(0);
+        let has_space = |id| self.progress(id).reachable && !self.progress(id).disk_full;
+        let has_all = |id| self.progress(id).reachable && self.progress(id).behind == Some(0);
         let nobody_writes = !self.membership.has_quorum(has_space);
         let counts = |id| has_space(id) || (nobody_writes && has_all(id));
         let missing: Vec<_> = voters.iter().filter(|id| !counts(**id)).collect();

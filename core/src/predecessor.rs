@@ -2,7 +2,7 @@
 //!
 //! The first node of a cluster can be started without a list of initial members; the others join it. If it loses its disk, the same
 //! command starts a node that knows nobody, and that would bootstrap a second, empty cluster. It has no address to ask. But the
-//! members of the old cluster still dial its address, and say in the handshake [whom they want](Wanted) to reach there.
+//! members of the old cluster still dial its address, and say in the handshake [whom they want](DialTarget) to reach there.
 //!
 //! So a blank node without a list first [listens](Listening) for a moment. If it is wanted, it asks that cluster to be admitted, as a
 //! node that was told to join does, until that cluster [is gone](is_gone). If nobody dials it, it bootstraps a cluster: a single node has
@@ -25,14 +25,14 @@ use std::time::Duration;
 
 use crate::bootstrap::{Claim, DEFAULT_TOKEN};
 use crate::types::ClusterId;
-use crate::wire::{Contact, Wanted};
+use crate::wire::{Contact, DialTarget};
 
 /// By now a member knows whether the node that it wants is lost: it misses three of its pings, which come every second or two.
-const KNOWN_WITHIN: Duration = Duration::from_secs(8);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Where a node stands that was started without a list, and has no other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum SingleNodeState {
     /// It belongs to no cluster.
     Blank,
     /// It has bootstrapped a cluster not long ago.
@@ -63,50 +63,50 @@ pub enum Verdict {
 }
 
 /// What to do: see the table of the [module](self). `name` and `token` are the node's own.
-pub fn judge(standing: Standing, name: &str, token: &str, wanted: Option<&Wanted>) -> Verdict {
-    let Some(wanted) = wanted else {
-        return match standing {
-            Standing::Blank => Verdict::Stop,
-            Standing::InDoubt | Standing::Settled => Verdict::Tell,
-            Standing::Refusing => Verdict::Ignore,
+pub fn classify_dial(state: SingleNodeState, name: &str, token: &str, target: Option<&DialTarget>) -> Verdict {
+    let Some(target) = target else {
+        return match state {
+            SingleNodeState::Blank => Verdict::Stop,
+            SingleNodeState::InDoubt | SingleNodeState::Settled => Verdict::Tell,
+            SingleNodeState::Refusing => Verdict::Ignore,
         };
     };
     // A node that joined without a token does not know that of its cluster.
-    let is_other_token = !wanted.has_token(token) && !wanted.has_token(DEFAULT_TOKEN) && token != DEFAULT_TOKEN;
-    if !wanted.is_named(name) || is_other_token {
+    let is_other_token = !target.has_token(token) && !target.has_token(DEFAULT_TOKEN) && token != DEFAULT_TOKEN;
+    if !target.is_named(name) || is_other_token {
         return Verdict::Ignore;
     }
-    match (standing, wanted.contact) {
-        (Standing::Blank, Contact::Lost) => Verdict::Join,
-        (Standing::Blank, _) => Verdict::Listen,
-        (Standing::InDoubt, Contact::Lost) => Verdict::Refuse,
-        (Standing::Refusing, Contact::Lately) => Verdict::Serve,
-        (Standing::Settled, Contact::Lost) => Verdict::Tell,
+    match (state, target.contact) {
+        (SingleNodeState::Blank, Contact::Lost) => Verdict::Join,
+        (SingleNodeState::Blank, _) => Verdict::Listen,
+        (SingleNodeState::InDoubt, Contact::Lost) => Verdict::Refuse,
+        (SingleNodeState::Refusing, Contact::Lately) => Verdict::Serve,
+        (SingleNodeState::Settled, Contact::Lost) => Verdict::Tell,
         _ => Verdict::Ignore,
     }
 }
 
 /// Whether the cluster that looked for a node no longer exists. `answers` has what is at each address of its other members: a cluster,
 /// [`ClusterId::NONE`] for a node that belongs to none, or `None` for silence. Those that are silent must be too few for a quorum.
-pub fn is_gone(answers: &[Option<ClusterId>]) -> bool {
-    let silent = answers.iter().filter(|answer| answer.is_none()).count();
-    let members = answers.len() + 1;
-    silent < answers.len()
+pub fn is_gone(responses: &[Option<ClusterId>]) -> bool {
+    let silent = responses.iter().filter(|response| response.is_none()).count();
+    let members = responses.len() + 1;
+    silent < responses.len()
         && silent <= members / 2
-        && answers.iter().flatten().all(|cluster| *cluster == ClusterId::NONE)
+        && responses.iter().flatten().all(|cluster| *cluster == ClusterId::NONE)
 }
 
 /// What a blank node has heard since it began to listen.
 #[derive(Clone, Debug)]
 pub struct Listening {
-    within: Duration,
-    heard: Option<(Verdict, Claim)>,
+    timeout: Duration,
+    strongest: Option<(Verdict, Claim)>,
 }
 
 /// What a blank node does after it has listened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Heard {
+pub enum ListenResult {
     /// It listens on.
     NotYet,
     /// It bootstraps a cluster.
@@ -119,28 +119,28 @@ pub enum Heard {
 
 impl Listening {
     /// Listens for so long: a member that is up dials every address of its cluster within that time.
-    pub fn new(within: Duration) -> Self {
-        Self { within, heard: None }
+    pub fn new(timeout: Duration) -> Self {
+        Self { timeout, strongest: None }
     }
 
-    /// A member has dialled, and [`judge`] says this about it. What says most counts.
-    pub fn hear(&mut self, verdict: Verdict, claim: Claim) {
-        let says_more = |(before, heard): &(Verdict, Claim)| {
-            verdict > *before || (verdict == *before && heard.peer_addrs.is_empty())
+    /// A member has dialled, and [`classify_dial`] says this about it. What says most counts.
+    pub fn observe(&mut self, verdict: Verdict, claim: Claim) {
+        let outranks = |(before, known): &(Verdict, Claim)| {
+            verdict > *before || (verdict == *before && known.peer_addrs.is_empty())
         };
-        if verdict >= Verdict::Stop && self.heard.as_ref().is_none_or(says_more) {
-            self.heard = Some((verdict, claim));
+        if verdict >= Verdict::Stop && self.strongest.as_ref().is_none_or(outranks) {
+            self.strongest = Some((verdict, claim));
         }
     }
 
     /// What to do `after` this time.
-    pub fn decide(&self, after: Duration) -> Heard {
-        match &self.heard {
-            Some((Verdict::Join, claim)) => Heard::Join(claim.clone()),
-            Some((Verdict::Listen, _)) if after < KNOWN_WITHIN.max(self.within) => Heard::NotYet,
-            _ if after < self.within => Heard::NotYet,
-            Some((Verdict::Stop, claim)) => Heard::Stop(claim.clone()),
-            _ => Heard::Nobody,
+    pub fn decide(&self, after: Duration) -> ListenResult {
+        match &self.strongest {
+            Some((Verdict::Join, claim)) => ListenResult::Join(claim.clone()),
+            Some((Verdict::Listen, _)) if after < DETECTION_TIMEOUT.max(self.timeout) => ListenResult::NotYet,
+            _ if after < self.timeout => ListenResult::NotYet,
+            Some((Verdict::Stop, claim)) => ListenResult::Stop(claim.clone()),
+            _ => ListenResult::Nobody,
         }
     }
 }

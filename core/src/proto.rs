@@ -217,7 +217,7 @@ pub(crate) const ENTRY_HEAD_BYTES: usize = 17;
 /// The length in bytes of a stamp: origin u64 | boot epoch u64 | number u64 | oldest u64.
 const STAMP_BYTES: usize = 32;
 /// The length in bytes of the time that a leader had led: nanoseconds u64.
-const LED_BYTES: usize = 8;
+const TIME_BYTES: usize = 8;
 
 const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
@@ -230,7 +230,7 @@ const TICK: u8 = 6;
 /// The length in bytes of an encoded command with its stamp and its time.
 pub(crate) fn command_len(command: &Command) -> usize {
     let stamp = command.stamp.map_or(0, |_| STAMP_BYTES);
-    stamp + command.led_ns.map_or(0, |_| LED_BYTES) + command.bytes.len()
+    stamp + command.led_ns.map_or(0, |_| TIME_BYTES) + command.bytes.len()
 }
 
 /// Appends the encoded entry, which is the same on disk and on the wire, except its command's bytes. Those come last and are
@@ -275,7 +275,7 @@ pub(crate) fn decode_entry(mut bytes: Bytes) -> Result<Entry, DecodeError> {
         kind @ COMMAND | kind @ STAMPED_COMMAND..=TICK => {
             let has_stamp = matches!(kind, STAMPED_COMMAND | STAMPED_TIMED_COMMAND);
             let has_time = kind >= TIMED_COMMAND;
-            let head = usize::from(has_stamp) * STAMP_BYTES + usize::from(has_time) * LED_BYTES;
+            let head = usize::from(has_stamp) * STAMP_BYTES + usize::from(has_time) * TIME_BYTES;
             if bytes.len() < head {
                 return Err(invalid("its command ends too early"));
             }
@@ -403,7 +403,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn an_entry_without_a_whole_head_is_an_error(entry in entry(), len in 0..ENTRY_HEAD_BYTES) {
+        fn an_entry_with_a_truncated_header_is_an_error(entry in entry(), len in 0..ENTRY_HEAD_BYTES) {
             let mut out = Vec::new();
             encode_entry(&entry, &mut out);
             out.truncate(len);
@@ -417,7 +417,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn a_voter_that_is_no_member_is_refused(mut membership in membership()) {
+        fn a_voter_that_is_not_a_member_is_rejected(mut membership in membership()) {
             let voter = *membership.configs[0].first().unwrap();
             membership.members.remove(&voter);
             prop_assert!(decode_membership(&encode_membership(&membership)).is_err());
@@ -425,7 +425,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_membership_without_voters_is_refused() {
+    fn a_membership_without_voters_is_rejected() {
         let members = BTreeMap::from([(NodeId(1), Member::default())]);
         for configs in [vec![], vec![BTreeSet::new()], vec![BTreeSet::from([NodeId(1)]), BTreeSet::new()]] {
             let membership = Membership { configs, members: members.clone() };

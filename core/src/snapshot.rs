@@ -30,19 +30,19 @@
 //!
 //! A *backup* is a file with manifest, chunks and trailer, one after the other: see [`PartReader`].
 
+mod backup;
 mod manifest;
-mod parts;
 mod resume;
 
 use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+pub use backup::{BackupVerifier, Part, PartReader};
 pub use manifest::Manifest;
-pub use parts::{BackupVerifier, Part, PartReader};
 pub use resume::ResumePoint;
 
-use crate::newer::newer_format;
+use crate::format_version::newer_format;
 
 /// A chunk is closed once its body has at least this many bytes, so it is larger by at most one pair. A longer value is cut
 /// into pieces of this length.
@@ -91,7 +91,7 @@ pub enum SnapshotError {
     TooLarge,
 }
 
-fn damaged(what: &'static str, why: &'static str) -> SnapshotError {
+fn corrupt(what: &'static str, why: &'static str) -> SnapshotError {
     SnapshotError::Damaged { what, why }
 }
 
@@ -131,11 +131,11 @@ impl Trailer {
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         const WHAT: &str = "snapshot trailer";
         if bytes.len() != TRAILER_BYTES {
-            return Err(damaged(WHAT, "wrong length"));
+            return Err(corrupt(WHAT, "wrong length"));
         }
         check_magic(WHAT, bytes, TRAILER_MAGIC)?;
         if crc32c::crc32c(&bytes[..36]) != u32_at(bytes, 36) {
-            return Err(damaged(WHAT, "checksum"));
+            return Err(corrupt(WHAT, "checksum"));
         }
         Ok(Self {
             chunks: u64_at(bytes, 8),
@@ -166,10 +166,10 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 /// Checks the magic and the version, which manifests, chunks and trailers start with.
 fn check_magic(what: &'static str, bytes: &[u8], magic: [u8; 4]) -> Result<(), SnapshotError> {
     if bytes.len() < 6 {
-        return Err(damaged(what, "too short"));
+        return Err(corrupt(what, "too short"));
     }
     if bytes[..4] != magic {
-        return Err(damaged(
+        return Err(corrupt(
             what,
             "it does not begin as one: it may be another file, a compressed one, or an error message that was saved",
         ));
@@ -277,7 +277,7 @@ pub fn chunk_len(header: &[u8]) -> Result<usize, SnapshotError> {
     const WHAT: &str = "snapshot chunk";
     check_magic(WHAT, header, CHUNK_MAGIC)?;
     if header.len() < CHUNK_HEADER_BYTES {
-        return Err(damaged(WHAT, "too short"));
+        return Err(corrupt(WHAT, "too short"));
     }
     Ok(CHUNK_HEADER_BYTES + u32_at(header, 20) as usize)
 }
@@ -290,42 +290,42 @@ impl Chunk {
     pub fn decode(bytes: &Bytes) -> Result<Self, SnapshotError> {
         const WHAT: &str = "snapshot chunk";
         if chunk_len(bytes)? != bytes.len() {
-            return Err(damaged(WHAT, "wrong length"));
+            return Err(corrupt(WHAT, "wrong length"));
         }
         let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..24]), &bytes[CHUNK_HEADER_BYTES..]);
         if crc != u32_at(bytes, 24) {
-            return Err(damaged(WHAT, "checksum"));
+            return Err(corrupt(WHAT, "checksum"));
         }
         let is_cut = match bytes[6..8] {
             [0, 0] => false,
             [1, 0] => true,
-            _ => return Err(damaged(WHAT, "a mark that this version does not know")),
+            _ => return Err(corrupt(WHAT, "a mark that this version does not know")),
         };
         let count = u32_at(bytes, 16) as usize;
         let mut rest = bytes.slice(CHUNK_HEADER_BYTES..);
         if count == 0 || count > rest.len() / PAIR_HEADER_BYTES {
-            return Err(damaged(WHAT, "impossible pair count"));
+            return Err(corrupt(WHAT, "impossible pair count"));
         }
         let mut pairs: Vec<(Bytes, Bytes)> = Vec::with_capacity(count);
         for _ in 0..count {
             if rest.len() < PAIR_HEADER_BYTES {
-                return Err(damaged(WHAT, "a pair is cut off"));
+                return Err(corrupt(WHAT, "a pair is cut off"));
             }
             let (key_len, value_len) = (u32_at(&rest, 0) as usize, u32_at(&rest, 4) as usize);
             let mut pair = rest.split_off(PAIR_HEADER_BYTES);
             if pair.len() < key_len || pair.len() - key_len < value_len {
-                return Err(damaged(WHAT, "a pair is cut off"));
+                return Err(corrupt(WHAT, "a pair is cut off"));
             }
             let key = pair.split_to(key_len);
             let value = pair.split_to(value_len);
             if pairs.last().is_some_and(|(last, _)| *last >= key) {
-                return Err(damaged(WHAT, "keys do not rise"));
+                return Err(corrupt(WHAT, "keys do not rise"));
             }
             pairs.push((key, value));
             rest = pair;
         }
         if !rest.is_empty() {
-            return Err(damaged(WHAT, "bytes after the last pair"));
+            return Err(corrupt(WHAT, "bytes after the last pair"));
         }
         Ok(Self { sequence: u64_at(bytes, 8), pairs, is_cut })
     }
@@ -339,7 +339,7 @@ pub struct ChunkVerifier {
     /// The key of the last whole pair.
     last_key: Option<Bytes>,
     /// A pair whose value continues in the next chunk: its key, and the pieces so far.
-    begun: Option<(Bytes, Vec<Bytes>)>,
+    partial: Option<(Bytes, Vec<Bytes>)>,
 }
 
 impl ChunkVerifier {
@@ -354,14 +354,14 @@ impl ChunkVerifier {
         }
         let is_one_piece = is_cut && pairs.len() == 1;
         let (first, piece) = pairs.first_mut().expect("a chunk has a pair");
-        if let Some((key, mut pieces)) = self.begun.take() {
+        if let Some((key, mut pieces)) = self.partial.take() {
             if *first != key {
                 return Err(SnapshotError::Inconsistent("a value that is cut does not continue"));
             }
             pieces.push(piece.clone());
             if is_one_piece {
                 pairs.clear();
-                self.begun = Some((key, pieces));
+                self.partial = Some((key, pieces));
             } else {
                 *piece = pieces.concat().into();
             }
@@ -369,7 +369,7 @@ impl ChunkVerifier {
             return Err(SnapshotError::Inconsistent("keys do not rise from one chunk to the next"));
         }
         if is_cut && let Some((key, piece)) = pairs.pop() {
-            self.begun = Some((key, vec![piece]));
+            self.partial = Some((key, vec![piece]));
         }
         if let Some((key, _)) = pairs.last() {
             // A copy, so that the verifier does not keep the chunk's bytes alive.
@@ -388,7 +388,7 @@ impl ChunkVerifier {
     /// The point from which a sender can continue without remembering what it has sent; `None` if it has to send everything.
     /// This drops a value that is not whole: it is sent again.
     pub fn resume(&mut self) -> Option<ResumePoint> {
-        self.begun = None;
+        self.partial = None;
         self.last_key.clone().map(|after| ResumePoint { tally: self.tally, after })
     }
 
@@ -397,7 +397,7 @@ impl ChunkVerifier {
     /// # Errors
     /// They do not.
     pub fn finish(&self, trailer: &Trailer) -> Result<(), SnapshotError> {
-        if self.begun.is_some() {
+        if self.partial.is_some() {
             return Err(SnapshotError::Inconsistent("the last value is cut and does not continue"));
         }
         if self.tally == *trailer {
@@ -449,14 +449,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn chunks_carry_the_pairs(pairs in pairs(), cut in 1_usize..10) {
+        fn pairs_round_trip_through_chunks(pairs in pairs(), cut in 1_usize..10) {
             let (chunks, trailer) = encode(&pairs, cut);
             prop_assert_eq!(Trailer::decode(&trailer.encode()).unwrap(), trailer);
             prop_assert_eq!(decode(&chunks, &trailer).unwrap(), pairs);
         }
 
         #[test]
-        fn a_changed_byte_is_found(pairs in pairs(), cut in 1_usize..10, at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
+        fn a_corrupt_byte_is_detected(pairs in pairs(), cut in 1_usize..10, at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
             let (mut chunks, trailer) = encode(&pairs, cut);
             prop_assume!(!chunks.is_empty());
             let which = at.index(chunks.len());
@@ -472,7 +472,7 @@ mod tests {
         }
 
         #[test]
-        fn lost_swapped_and_repeated_chunks_are_found(pairs in pairs(), cut in 1_usize..5, at in any::<prop::sample::Index>()) {
+        fn lost_swapped_and_duplicate_chunks_are_detected(pairs in pairs(), cut in 1_usize..5, at in any::<prop::sample::Index>()) {
             let (chunks, trailer) = encode(&pairs, cut);
             prop_assume!(chunks.len() >= 2);
             let which = at.index(chunks.len() - 1);
@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_version_is_refused_by_name() {
+    fn an_unknown_version_is_reported_with_its_number() {
         let mut bytes = Trailer::default().encode().to_vec();
         bytes[4] = 9;
         let error = Trailer::decode(&bytes).unwrap_err();
@@ -535,7 +535,7 @@ mod tests {
         }
 
         #[test]
-        fn a_transfer_goes_on_from_anywhere(pairs in large_pairs(), cut in 1_usize..4, at in any::<prop::sample::Index>()) {
+        fn a_transfer_resumes_after_any_chunk(pairs in large_pairs(), cut in 1_usize..4, at in any::<prop::sample::Index>()) {
             let (chunks, _) = encode(&pairs, cut);
             let (mut verifier, mut out) = (ChunkVerifier::default(), Pairs::new());
             let mut take = |verifier: &mut ChunkVerifier, chunk: &Bytes| {
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_cut_must_go_on() {
+    fn a_split_value_must_continue_in_the_next_chunk() {
         let chunks = |pairs: &[(&[u8], usize)]| {
             let mut writer = ChunkWriter::default();
             pairs.iter().for_each(|(key, len)| writer.push(key, &vec![7; *len]).unwrap());

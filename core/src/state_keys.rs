@@ -16,7 +16,7 @@ const QUORATE: u8 = 0x00;
 const MACHINE: u8 = 0x01;
 
 /// All keys of Quorate itself.
-pub const OWN_KEYS: Range<[u8; 2]> = [RESERVED, QUORATE]..[RESERVED, MACHINE];
+pub const INTERNAL_KEYS: Range<[u8; 2]> = [RESERVED, QUORATE]..[RESERVED, MACHINE];
 
 /// The beginning of the keys of [applied writes](crate::exactly_once).
 const WRITES: [u8; 3] = [RESERVED, QUORATE, b'w'];
@@ -43,15 +43,15 @@ pub fn stored_bound(bound: Bound<&[u8]>) -> Bound<Cow<'_, [u8]>> {
 }
 
 /// A stored key, as the state machine knows it; `None` for one of Quorate's own.
-pub fn shown(key: &[u8]) -> Option<Cow<'_, [u8]>> {
+pub fn machine_key(key: &[u8]) -> Option<Cow<'_, [u8]>> {
     match key {
         [RESERVED, MACHINE, rest @ ..] => Some([&[RESERVED], rest].concat().into()),
-        _ => is_machines(key).then(|| key.into()),
+        _ => is_machine_key(key).then(|| key.into()),
     }
 }
 
 /// Whether a stored key is one of the state machine's.
-pub fn is_machines(key: &[u8]) -> bool {
+pub fn is_machine_key(key: &[u8]) -> bool {
     !matches!(key, [RESERVED, second, ..] if *second != MACHINE)
 }
 
@@ -84,19 +84,19 @@ mod tests {
 
     proptest! {
         #[test]
-        fn keys_keep_their_order_and_come_back(one in key(), other in key()) {
+        fn stored_keys_keep_their_order_and_round_trip(one in key(), other in key()) {
             prop_assert_eq!(stored(&one).cmp(&stored(&other)), one.cmp(&other));
-            prop_assert_eq!(shown(&stored(&one)).map(Cow::into_owned), Some(one.clone()));
+            prop_assert_eq!(machine_key(&stored(&one)).map(Cow::into_owned), Some(one.clone()));
             prop_assert_eq!(origin(&stored(&one)), None);
         }
     }
 
     #[test]
-    fn the_machine_does_not_see_the_others() {
+    fn internal_keys_are_hidden_from_the_state_machine() {
         let key = of_writes(NodeId(7));
-        assert_eq!((shown(&key), origin(&key)), (None, Some(NodeId(7))));
+        assert_eq!((machine_key(&key), origin(&key)), (None, Some(NodeId(7))));
         for key in [TIME, RESTORES] {
-            assert_eq!((shown(&key), origin(&key)), (None, None));
+            assert_eq!((machine_key(&key), origin(&key)), (None, None));
         }
     }
 }

@@ -34,7 +34,7 @@
 
 use std::ops::Range;
 
-use crate::newer::newer_format;
+use crate::format_version::newer_format;
 
 /// Length of a block in bytes: redb's page size.
 pub const BLOCK_BYTES: usize = 4096;
@@ -132,13 +132,13 @@ pub fn decode_headers(bytes: &[u8], generation: u64) -> Result<Headers, StoreFil
         (None, Some(b)) => Ok(Headers { newest: b, unreadable: Some("A"), lost_a: false }),
         (None, None) => Err([0, 1]
             .into_iter()
-            .find_map(|n| unknown_version(copy(n), BLOCKS_MAGIC).filter(|_| is_whole(copy(n))))
+            .find_map(|n| unknown_version(copy(n), BLOCKS_MAGIC).filter(|_| has_valid_crc(copy(n))))
             .map_or(StoreFileError::Damaged, StoreFileError::UnknownVersion)),
     }
 }
 
 /// Whether the checksum of a copy of the header is right, whatever its version.
-fn is_whole(copy: &[u8]) -> bool {
+fn has_valid_crc(copy: &[u8]) -> bool {
     let (head, block) = copy.split_at(BLOCK_BYTES);
     crc32c::crc32c_append(crc32c::crc32c(&head[..32]), block).to_le_bytes() == head[32..36]
 }
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_valid_copy_counts() {
+    fn the_newest_valid_header_copy_wins() {
         let (old, new) = (header(4), header(5));
         let whole = decode_headers(&headers(&new, &old), 7);
         assert_eq!(whole, Ok(Headers { newest: new.clone(), unreadable: None, lost_a: false }), "between two writes");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_named() {
+    fn an_unknown_version_is_reported_with_its_number() {
         let mut bytes = headers(&header(1), &header(1));
         for copy in [0, HEADER_BYTES] {
             bytes[copy + 4] = 2;
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_and_sums_do_not_overlap() {
+    fn blocks_and_checksums_do_not_overlap() {
         assert_eq!((block_at(0), block_at(1), block_at(1024)), (BLOCK, 5 * BLOCK, 1028 * BLOCK));
         assert_eq!((group_at(0), group_at(1), block_at(1025)), (4 * BLOCK, 1029 * BLOCK, 1030 * BLOCK));
         let cut: Vec<_> = runs(0, 1026 * BLOCK).map(|(block, range)| (block, range.len() as u64 / BLOCK)).collect();
@@ -277,7 +277,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_changed_bit_is_no_current(generation in any::<u64>(), bit in 0..CURRENT_BYTES * 8) {
+        fn a_bit_flip_in_the_current_file_is_detected(generation in any::<u64>(), bit in 0..CURRENT_BYTES * 8) {
             let mut bytes = encode_current(generation);
             prop_assert_eq!(decode_current(&bytes), Ok(generation));
             bytes[bit / 8] ^= 1 << (bit % 8);
@@ -285,7 +285,7 @@ mod tests {
         }
 
         #[test]
-        fn a_changed_bit_is_no_header(sequence in any::<u64>(), bit in 0..HEADER_BYTES * 8) {
+        fn a_bit_flip_in_a_header_is_detected(sequence in any::<u64>(), bit in 0..HEADER_BYTES * 8) {
             let mut copy = header(sequence).encode(7);
             prop_assert_eq!(Header::decode(&copy, 7), Some(header(sequence)));
             copy[bit / 8] ^= 1 << (bit % 8);

@@ -69,14 +69,14 @@ pub struct Extent {
 
 /// What the index has for a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Row<'a> {
+pub struct StoredRow<'a> {
     /// The start of the value; all of it if there is no tail.
     pub head: &'a [u8],
     /// The rest.
     pub tail: Option<Extent>,
 }
 
-impl<'a> Row<'a> {
+impl<'a> StoredRow<'a> {
     /// Appends its bytes.
     pub fn encode(&self, to: &mut Vec<u8>) {
         to.put_u8(if self.tail.is_some() { WITH_TAIL } else { INLINE });
@@ -105,14 +105,14 @@ impl<'a> Row<'a> {
 
 /// How much of its files a store uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
+pub struct FileUsage {
     /// The lengths of all keys and rows.
     pub index_bytes: u64,
     /// The live bytes of each value file that has any.
     pub live_bytes: BTreeMap<FileId, u64>,
 }
 
-impl Usage {
+impl FileUsage {
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
         let files = self.live_bytes.iter().flat_map(|(file, live)| [file.0, *live]);
@@ -142,23 +142,23 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rows_usage_and_names_survive_their_encoding(
+        fn rows_usage_and_file_names_round_trip(
             head in vec(any::<u8>(), 0..40),
             tail in proptest::option::of((any::<u64>(), any::<u32>(), 1..=u32::MAX, any::<u32>())),
             live_bytes in btree_map(any::<u64>().prop_map(FileId), any::<u64>(), 0..4),
         ) {
             let tail = tail.map(|(file, offset, len, crc)| Extent { file: FileId(file), offset, len, crc });
-            let (row, mut bytes) = (Row { head: &head, tail }, Vec::new());
+            let (row, mut bytes) = (StoredRow { head: &head, tail }, Vec::new());
             row.encode(&mut bytes);
-            prop_assert_eq!(Row::decode(&bytes), Some(row));
+            prop_assert_eq!(StoredRow::decode(&bytes), Some(row));
             prop_assert!(live_bytes.keys().all(|file| FileId::parse(&file.name()) == Some(*file)));
-            let usage = Usage { index_bytes: head.len() as u64, live_bytes };
-            prop_assert_eq!(Usage::decode(&usage.encode()), Some(usage));
+            let usage = FileUsage { index_bytes: head.len() as u64, live_bytes };
+            prop_assert_eq!(FileUsage::decode(&usage.encode()), Some(usage));
         }
 
         #[test]
         fn decoding_never_panics(bytes in vec(0..3_u8, 0..60)) {
-            let _ = (Row::decode(&bytes), Usage::decode(&bytes));
+            let _ = (StoredRow::decode(&bytes), FileUsage::decode(&bytes));
         }
     }
 

@@ -33,12 +33,12 @@ use crate::crc;
 #[derive(Clone, Default)]
 pub struct Value {
     head: Bytes,
-    tail: Option<Arc<dyn Tail>>,
+    tail: Option<Arc<dyn ValueTail>>,
 }
 
 /// The end of a [`Value`], as a store holds it.
 #[doc(hidden)]
-pub trait Tail: Any + Send + Sync {
+pub trait ValueTail: Any + Send + Sync {
     /// Its length.
     fn size(&self) -> usize;
     /// Its CRC-32C.
@@ -77,7 +77,7 @@ impl Value {
     /// Has the disk begin to read values that are about to be [read](Self::read). It reads many at once far faster than one after the other.
     pub fn prefetch<'a>(values: impl Iterator<Item = &'a Self> + Clone) {
         let tails = values.filter_map(|value| value.tail.as_deref());
-        if tails.clone().skip(1).step_by(PROBE_EVERY).any(Tail::prefetch) {
+        if tails.clone().skip(1).step_by(PROBE_EVERY).any(ValueTail::prefetch) {
             tails.for_each(|tail| _ = tail.prefetch());
         }
     }
@@ -117,17 +117,17 @@ impl Value {
     }
 
     #[doc(hidden)]
-    pub fn from_parts(head: Bytes, tail: Option<Arc<dyn Tail>>) -> Self {
+    pub fn from_parts(head: Bytes, tail: Option<Arc<dyn ValueTail>>) -> Self {
         Self { head, tail }
     }
 
     #[doc(hidden)]
-    pub fn into_parts(self) -> (Bytes, Option<Arc<dyn Tail>>) {
+    pub fn into_parts(self) -> (Bytes, Option<Arc<dyn ValueTail>>) {
         (self.head, self.tail)
     }
 
     #[doc(hidden)]
-    pub fn parts(&self) -> (&Bytes, Option<&dyn Tail>) {
+    pub fn parts(&self) -> (&Bytes, Option<&dyn ValueTail>) {
         (&self.head, self.tail.as_deref())
     }
 }
@@ -197,7 +197,7 @@ mod tests {
 
     struct Counting(Bytes, AtomicUsize);
 
-    impl Tail for Counting {
+    impl ValueTail for Counting {
         fn size(&self) -> usize {
             self.0.len()
         }
@@ -214,7 +214,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_split_changes_no_result_and_only_bytes_of_the_tail_read_it(
+        fn split_values_equal_inline_values_and_read_the_tail_lazily(
             head in vec(any::<u8>(), 0..20),
             rest in vec(any::<u8>(), 1..600),
             at in 0..40_usize,

@@ -59,12 +59,12 @@ fn vote(committed: bool) -> Vote {
 fn messages() {
     let last_log_id = Some(LogId::new(2, 2));
     let (expected, actual) = (vote(true), vote(false));
-    let ask = VoteRequest { vote: vote(false), last_log_id, leadership_transfer: true };
+    let request_vote = VoteRequest { vote: vote(false), last_log_id, leadership_transfer: true };
     let append = AppendRequest { vote: vote(true), prev: None, leader_commit: last_log_id, entries: entries() };
     let command = Bytes::from_static(b"command");
     let requests = [
         Request::Append(append),
-        Request::Vote(ask),
+        Request::Vote(request_vote),
         Request::TransferLeader(TransferLeader { from: vote(true), to: NodeId(2), last_log_id }),
         Request::Write(ForwardWrite { origin: NodeId(3), hops: 1, deadline_ms: 500, command: command.clone().into() }),
         Request::Bootstrap(prost_announcement().into()),
@@ -80,7 +80,7 @@ fn messages() {
         Request::Member(MemberRequest { deadline_ms: 500, action: join }).encode(),
         Request::Member(MemberRequest { deadline_ms: 500, action: remove }).encode(),
         Response::Member(Ok(done)).encode(),
-        Response::Member(Err(MemberRefusal::new(RefusalKind::Taken, "taken"))).encode(),
+        Response::Member(Err(MembershipError::new(MemberErrorKind::Taken, "taken"))).encode(),
     ];
     let member = membership().members[&NodeId(1)].clone();
     let responses = [
@@ -88,7 +88,7 @@ fn messages() {
         Response::Failed(WriteError::NotApplied(Reason::Storage("full".to_owned()))),
         Response::Append(AppendResponse::Conflict(LogId::new(1, 1))),
         Response::Vote(VoteResponse { vote: vote(false), granted: true, last_log_id }),
-        Response::TransferLeader(Err(TransferRefusal::VoteChanged { expected, actual })),
+        Response::TransferLeader(Err(TransferError::VoteChanged { expected, actual })),
         Response::Written { log_id: LogId::new(2, 3), response: Some(command.clone()) },
         Response::NotLeader(Some(LeaderHint { id: NodeId(1), member })),
     ];
@@ -147,7 +147,7 @@ fn frames() {
         membership: Some(LogId::new(1, 1)),
     };
     let welcome = Welcome { version: 1, cluster_id: ClusterId(5), node_id: NodeId(2), process, name: "n2".to_owned() };
-    let refusal = Refusal::new(RefusalCode::OtherCluster, "another cluster");
+    let refusal = HandshakeError::new(RejectCode::OtherCluster, "another cluster");
     let head = [3, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0];
     for (kind, name, parts) in [
         (FrameKind::Hello, "hello", hello.encode()),

@@ -7,8 +7,8 @@ use quorate_core::admission::Admission;
 use quorate_core::bootstrap::{BootstrapRecord, Promise};
 use quorate_core::log::record;
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, Hello,
-    NAME_BYTES_MAX, Refusal, Request, Response, SnapshotPart, SnapshotReply, Welcome, decode_frame, encode_frame,
+    AppendRequest, AppendResponse, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError,
+    Hello, NAME_BYTES_MAX, Request, Response, SnapshotPart, SnapshotReply, Welcome, decode_frame, encode_frame,
 };
 use quorate_core::{DecodeError, identity};
 
@@ -34,7 +34,7 @@ fn frames(stream: &[u8], piece: usize, bytes_max: usize) -> (Vec<Frame>, Option<
 }
 
 /// Encodes what was decoded and decodes it again: it must be the same.
-fn survives<T: PartialEq + Debug>(
+fn round_trips<T: PartialEq + Debug>(
     value: Result<T, DecodeError>,
     encode: impl FnOnce(&T) -> Vec<Bytes>,
     decode: impl FnOnce(Bytes) -> Result<T, DecodeError>,
@@ -49,15 +49,15 @@ fn handshake(payload: &Bytes) {
     if let Ok(mut hello) = Hello::decode(payload.clone()) {
         let _ = hello.version();
         hello.name.truncate(hello.name.floor_char_boundary(NAME_BYTES_MAX));
-        survives(Ok(hello), Hello::encode, Hello::decode);
+        round_trips(Ok(hello), Hello::encode, Hello::decode);
     }
     if let Ok(mut welcome) = Welcome::decode(payload.clone()) {
         welcome.name.truncate(welcome.name.floor_char_boundary(NAME_BYTES_MAX));
-        survives(Ok(welcome), Welcome::encode, Welcome::decode);
+        round_trips(Ok(welcome), Welcome::encode, Welcome::decode);
     }
-    if let Ok(mut refusal) = Refusal::decode(payload.clone()) {
+    if let Ok(mut refusal) = HandshakeError::decode(payload.clone()) {
         refusal.text.truncate(refusal.text.floor_char_boundary(NAME_BYTES_MAX));
-        survives(Ok(refusal), Refusal::encode, Refusal::decode);
+        round_trips(Ok(refusal), HandshakeError::encode, HandshakeError::decode);
     }
 }
 
@@ -108,16 +108,20 @@ pub fn message(data: &[u8]) {
     let mut input = Input(data);
     let what = input.u8();
     let payload = Bytes::copy_from_slice(input.0);
-    survives(Request::decode(what, payload.clone()), |m| m.encode().1, |bytes| Request::decode(what, bytes));
-    survives(Response::decode(what, payload.clone()), |m| m.encode().1, |bytes| Response::decode(what, bytes));
-    survives(SnapshotPart::decode(what, payload.clone()), |m| m.encode().1, |bytes| SnapshotPart::decode(what, bytes));
-    survives(
+    round_trips(Request::decode(what, payload.clone()), |m| m.encode().1, |bytes| Request::decode(what, bytes));
+    round_trips(Response::decode(what, payload.clone()), |m| m.encode().1, |bytes| Response::decode(what, bytes));
+    round_trips(
+        SnapshotPart::decode(what, payload.clone()),
+        |m| m.encode().1,
+        |bytes| SnapshotPart::decode(what, bytes),
+    );
+    round_trips(
         SnapshotReply::decode(what, payload.clone()),
         |m| m.encode().1,
         |bytes| SnapshotReply::decode(what, bytes),
     );
-    survives(AppendRequest::decode(payload.clone()), AppendRequest::encode, AppendRequest::decode);
-    survives(AppendResponse::decode(payload.clone()), AppendResponse::encode, AppendResponse::decode);
+    round_trips(AppendRequest::decode(payload.clone()), AppendRequest::encode, AppendRequest::decode);
+    round_trips(AppendResponse::decode(payload.clone()), AppendResponse::encode, AppendResponse::decode);
     records(&payload);
     small_files(&payload);
 }

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 use quorate_core::{Context, LogId, StateMachine, Work};
 use quorate_kv::api::{Event, EventType, KeyValue, RangeRequest, Request, TxnRequest};
-use quorate_kv::{self as kv, Action, Answer, Done, Kv, Once, Put, Reply, Retention, Settings};
+use quorate_kv::{
+    self as kv, Action, Answer, Done, IdempotentCommand, IdempotentResponse, Kv, Put, Retention, Settings,
+};
 
 use super::input::Input;
 
@@ -46,39 +48,39 @@ impl Store {
         if txn.check().is_err() {
             return;
         }
-        let outcome = self.act(&Action::Txn(txn.clone())).outcome;
+        let outcome = self.execute(&Action::Txn(txn.clone())).outcome;
         if txn.only_reads() && outcome.is_ok() {
             assert_eq!(kv::read_txn(&self.state, &txn).map(Done::Txn), outcome);
         }
     }
 
     fn step(&mut self, kind: u8, bytes: &[u8]) -> Result<(), DecodeError> {
-        let alone = |request: Request| TxnRequest { success: vec![request.into()], ..TxnRequest::default() };
+        let single = |request: Request| TxnRequest { success: vec![request.into()], ..TxnRequest::default() };
         let mut numbers = Input(bytes);
         let (first, second) = (numbers.u64(), numbers.u64());
         let id = first.cast_signed();
         match kind % 13 {
-            0 => self.txn(alone(Request::Range(Message::decode(bytes)?))),
-            1 => self.txn(alone(Request::Put(Message::decode(bytes)?))),
-            2 => self.txn(alone(Request::DeleteRange(Message::decode(bytes)?))),
+            0 => self.txn(single(Request::Range(Message::decode(bytes)?))),
+            1 => self.txn(single(Request::Put(Message::decode(bytes)?))),
+            2 => self.txn(single(Request::DeleteRange(Message::decode(bytes)?))),
             3 => self.txn(Message::decode(bytes)?),
-            4 => drop(self.act(&Action::Compact { revision: id })),
-            5 => drop(self.act(&Action::Grant { id, ttl_s: second.cast_signed() })),
-            6 => drop(self.act(&Action::Renew { ids: vec![id, second.cast_signed()] })),
-            7 => drop(self.act(&Action::Revoke { id })),
-            8 => drop(self.act(&Action::Retain(Retention { seconds: first, bytes: second }))),
+            4 => drop(self.execute(&Action::Compact { revision: id })),
+            5 => drop(self.execute(&Action::Grant { id, ttl_s: second.cast_signed() })),
+            6 => drop(self.execute(&Action::Renew { ids: vec![id, second.cast_signed()] })),
+            7 => drop(self.execute(&Action::Revoke { id })),
+            8 => drop(self.execute(&Action::Retain(Retention { seconds: first, bytes: second }))),
             10 => {
                 let (key, value) = (Bytes::copy_from_slice(numbers.bytes(2)), Bytes::copy_from_slice(bytes));
-                self.act(&Action::Put(Put { key, value, condition: None, lease: id, ttl_s: second.cast_signed() }));
+                self.execute(&Action::Put(Put { key, value, condition: None, lease: id, ttl_s: second.cast_signed() }));
             }
-            11 => self.twice(Message::decode(bytes)?),
-            12 => drop(self.act(&Action::Configure(Settings::default().with_work_max(SMALL_BUDGET)))),
+            11 => self.apply_twice(Message::decode(bytes)?),
+            12 => drop(self.execute(&Action::Configure(Settings::default().with_work_max(SMALL_BUDGET)))),
             _ => self.wait(Duration::from_secs(first % 10_000)),
         }
         Ok(())
     }
 
-    fn act(&mut self, action: &Action) -> Answer {
+    fn execute(&mut self, action: &Action) -> Answer {
         let (revision, keys) = (kv::revision(&self.state), self.keys(0));
         let answer = Kv.apply(&self.context, &action.encode(), &mut self.state);
         let answer = Answer::decode(&answer).expect("the machine understands what has passed the checks");
@@ -89,13 +91,17 @@ impl Store {
     }
 
     /// Any bytes as a named write, on a copy of the state. If they have got a receipt, their repeat changes nothing.
-    fn twice(&self, once: Once) {
-        let (mut state, command) = (self.state.clone(), once.into_command());
-        let first = Reply::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply");
+    fn apply_twice(&self, request: IdempotentCommand) {
+        let (mut state, command) = (self.state.clone(), request.into_command());
+        let first = IdempotentResponse::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply");
         let before = state.clone();
-        match Reply::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply") {
-            Reply::Repeated(kept) => assert!(state == before && (kept.is_cut || first == Reply::First(kept.answer))),
-            again => assert!(matches!(again, Reply::First(_)) && kv::revision(&state) == kv::revision(&self.state)),
+        match IdempotentResponse::from_response(&Kv.apply(&self.context, &command, &mut state)).expect("a reply") {
+            IdempotentResponse::Repeated(cached) => {
+                assert!(state == before && (cached.is_cut || first == IdempotentResponse::First(cached.answer)))
+            }
+            again => assert!(
+                matches!(again, IdempotentResponse::First(_)) && kv::revision(&state) == kv::revision(&self.state)
+            ),
         }
     }
 

@@ -112,7 +112,7 @@ fn edits(data: &[u8]) {
         let (tag, len) = (if input.u8().is_multiple_of(2) { 0xa2 } else { 0xaa }, usize::from(input.u8() % 32));
         let message = input.bytes(len);
         let (command, before) = (Bytes::from([&[tag, 1, message.len() as u8], message].concat()), state.clone());
-        let answer = Kv.apply(&Context::new(LogId::default()).as_version(kv::access::VERSION), &command, &mut state);
-        assert!(kv::access::Barred::from_response(&answer).is_none() || state == before);
+        let answer = Kv.apply(&Context::new(LogId::default()).as_version(kv::auth::VERSION), &command, &mut state);
+        assert!(kv::auth::PermissionError::from_response(&answer).is_none() || state == before);
     }
 }

@@ -4,12 +4,12 @@
 //! and calls them with the committed corpus, so that an ordinary `cargo test` repeats what a fuzzer once found.
 
 mod codec;
+mod disk;
 mod etcd;
 mod input;
 mod json;
 mod kv;
 mod log;
-mod medium;
 mod snapshot;
 mod store_file;
 

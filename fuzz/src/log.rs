@@ -10,8 +10,8 @@ use quorate_core::log::writer::{LogOptions, Resume};
 use quorate_core::log::{LogWriter, Recovered};
 use quorate_core::{Entry, LogId, Member, Membership, NodeId, Payload, Vote};
 
+use super::disk::LogDisk;
 use super::input::Input;
-use super::medium::Medium;
 
 const LOG: LogIdentity = LogIdentity { uuid: 0xfeed, node_id: NodeId(7) };
 const SMALL: LogOptions = LogOptions { segment_bytes: 6 * BLOCK_BYTES, batch_bytes_max: 3000 };
@@ -28,7 +28,7 @@ pub fn log_recovery(data: &[u8]) {
     match input.u8() % 4 {
         0 => arbitrary(&mut input),
         1 => History::default().write(&mut input),
-        2 => damaged(&mut input),
+        2 => corrupted(&mut input),
         _ => resealed(&mut input),
     }
 }
@@ -38,16 +38,16 @@ fn arbitrary(input: &mut Input<'_>) {
     let log = (flags & 1 == 1).then_some(LOG);
     let applied = (flags & 2 == 2).then(|| LogId::new(input.u64(), input.u64()));
     let len = input.0.len() / usize::from(count.max(1));
-    let mut medium = Medium::default();
+    let mut disk = LogDisk::default();
     for number in 0..u64::from(count) {
-        medium.files.insert(first.saturating_add(number), input.bytes(len).to_vec());
+        disk.files.insert(first.saturating_add(number), input.bytes(len).to_vec());
     }
-    check_recovery(&mut medium, log, applied);
+    check_recovery(&mut disk, log, applied);
 }
 
 /// Recovers, lets the recovered log write its first flush, and recovers again.
-fn check_recovery(medium: &mut Medium, log: Option<LogIdentity>, applied: Option<LogId>) -> Option<Recovered> {
-    let recovered = medium.recover(log, applied).ok()?;
+fn check_recovery(disk: &mut LogDisk, log: Option<LogIdentity>, applied: Option<LogId>) -> Option<Recovered> {
+    let recovered = disk.recover(log, applied).ok()?;
     let resume = &recovered.resume;
     let segment = resume.segments.keys().next_back().copied().unwrap_or(0);
     if resume.base.boot_epoch.max(resume.sequence).max(segment) > COUNTER_MAX - 4 {
@@ -56,8 +56,8 @@ fn check_recovery(medium: &mut Medium, log: Option<LogIdentity>, applied: Option
     }
     let identity = log.or(recovered.log).unwrap_or(LOG);
     let (_, first) = LogWriter::open(identity, SMALL, recovered.resume.clone());
-    medium.flush(&first);
-    let again = medium.recover(Some(identity), applied).expect("what was recovered is whole");
+    disk.flush(&first);
+    let again = disk.recover(Some(identity), applied).expect("what was recovered is whole");
     assert_eq!(facts(&again), facts(&recovered));
     assert_eq!(again.resume.base.boot_epoch, recovered.resume.base.boot_epoch + 1);
     assert!(!again.reset && again.cut.is_none());
@@ -95,9 +95,9 @@ impl State {
             Record::Vote(vote) => self.vote = Some(*vote),
             Record::Committed(id) => self.committed = Some(*id),
             Record::Truncate(after) => self.entries.retain(|id| Some(id.index) <= after.map(|a| a.index)),
-            Record::Purge(upto) => {
-                self.entries.retain(|id| id.index > upto.index);
-                self.purged = Some(*upto);
+            Record::Purge(up_to) => {
+                self.entries.retain(|id| id.index > up_to.index);
+                self.purged = Some(*up_to);
             }
         }
         self.last = self.entries.last().copied().or(self.purged);
@@ -118,7 +118,7 @@ fn state_after(records: &[Record]) -> State {
 /// A log that is written, flushed and recovered after crashes, as the input says.
 #[derive(Default)]
 struct History {
-    medium: Medium,
+    disk: LogDisk,
     /// Everything that was pushed and has not been lost.
     pushed: Vec<Record>,
     /// How many of them are durable, and how many are sealed, so that a single flipped bit cannot remove them.
@@ -135,11 +135,11 @@ impl History {
         let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
         let mut coins = Coins(input.u64());
         if coins.flip() {
-            self.medium.kill_in(&first, input.index(first.steps.len()), || coins.flip());
-            self.medium.lose_power(|| coins.flip());
+            self.disk.kill_in(&first, input.index(first.steps.len()), || coins.flip());
+            self.disk.lose_power(|| coins.flip());
             writer = self.reopen(None);
         } else {
-            self.medium.flush(&first);
+            self.disk.flush(&first);
             writer.on_done();
         }
         for _ in 0..ACTIONS_MAX {
@@ -203,9 +203,9 @@ impl History {
             }
             _ => {
                 let both: Vec<_> = durable.into_iter().filter(|id| state.entries.contains(id)).collect();
-                let Some(upto) = both.get(input.index(both.len())).copied() else { return };
-                self.applied = self.applied.max(both.get(input.index(both.len())).copied()).max(Some(upto));
-                Record::Purge(upto)
+                let Some(up_to) = both.get(input.index(both.len())).copied() else { return };
+                self.applied = self.applied.max(both.get(input.index(both.len())).copied()).max(Some(up_to));
+                Record::Purge(up_to)
             }
         };
         self.push(writer, record);
@@ -214,7 +214,7 @@ impl History {
     /// Flushes once; `false` if there was nothing to do.
     fn flush(&mut self, writer: &mut LogWriter) -> bool {
         let Some(flush) = writer.next_batch() else { return false };
-        self.medium.flush(&flush);
+        self.disk.flush(&flush);
         writer.on_done();
         let before = self.durable;
         self.durable = self.tickets_before + usize::try_from(flush.through).expect("tickets are few");
@@ -230,18 +230,18 @@ impl History {
         let (steps, power) = (usize::from(input.u8() % 12), input.u8());
         let mut coins = Coins(input.u64());
         if let Some(flush) = writer.next_batch() {
-            self.medium.kill_in(&flush, steps, || coins.flip());
+            self.disk.kill_in(&flush, steps, || coins.flip());
         }
         // The writes of a killed process stay in the page cache, where the next process finds them. A power loss removes them.
         if power & 1 == 1 {
-            self.medium.lose_power(|| coins.flip());
+            self.disk.lose_power(|| coins.flip());
         }
         if power & 2 == 2 {
-            let recovered = self.medium.recover(Some(LOG), self.applied).expect("no damage was done");
+            let recovered = self.disk.recover(Some(LOG), self.applied).expect("no damage was done");
             let (_, first) = LogWriter::open(LOG, SMALL, recovered.resume);
-            self.medium.kill_in(&first, usize::from(power >> 4), || coins.flip());
+            self.disk.kill_in(&first, usize::from(power >> 4), || coins.flip());
             if power & 4 == 4 {
-                self.medium.lose_power(|| coins.flip());
+                self.disk.lose_power(|| coins.flip());
             }
         }
         self.reopen(Some(LOG))
@@ -249,7 +249,7 @@ impl History {
 
     /// Restarts after a crash. Everything durable must be there, and the result must be a state that the log had.
     fn reopen(&mut self, log: Option<LogIdentity>) -> LogWriter {
-        let recovered = self.medium.recover(log, self.applied).expect("no damage was done");
+        let recovered = self.disk.recover(log, self.applied).expect("no damage was done");
         assert!(!recovered.reset);
         let found = facts(&recovered).0;
         let count = self.matching(self.durable, &found);
@@ -258,7 +258,7 @@ impl History {
         self.pushed.truncate(count);
         (self.durable, self.sealed, self.tickets_before) = (count, count, count);
         let (mut writer, first) = LogWriter::open(LOG, SMALL, recovered.resume);
-        self.medium.flush(&first);
+        self.disk.flush(&first);
         writer.on_done();
         writer
     }
@@ -276,9 +276,9 @@ impl History {
 
     /// Checks that every entry that was found is one that was written, to the byte.
     fn check_content(&self, recovered: &Recovered) {
-        for (id, place, membership) in &recovered.entries {
+        for (id, location, membership) in &recovered.entries {
             let bytes =
-                self.medium.read(place.segment, place.offset, place.len.into()).expect("its place is in a file");
+                self.disk.read(location.segment, location.offset, location.len.into()).expect("its place is in a file");
             let record = decode_one(&bytes.to_vec().into()).expect("its record is whole");
             assert!(self.pushed.contains(&record), "{id} was never written");
             assert!(matches!(&record, Record::Entry(entry) if entry.log_id == *id
@@ -300,16 +300,16 @@ impl Coins {
 /// At most this many bits are flipped: a crc32c detects any three wrong bits.
 const FLIPS_MAX: usize = 3;
 
-fn damaged(input: &mut Input<'_>) {
+fn corrupted(input: &mut Input<'_>) {
     let mut changes = Input(input.bytes(16));
     let mut history = History::default();
     history.write(input);
     let (mut flips, mut others) = (0, 0);
     while !changes.is_empty() {
         let (kind, segment, at, len) = (changes.u8(), changes.u8(), changes.u16(), changes.u8());
-        let numbers: Vec<u64> = history.medium.files.keys().copied().collect();
+        let numbers: Vec<u64> = history.disk.files.keys().copied().collect();
         let Some(&number) = numbers.get(usize::from(segment) % numbers.len().max(1)) else { break };
-        let file = history.medium.files.get_mut(&number).expect("it is listed");
+        let file = history.disk.files.get_mut(&number).expect("it is listed");
         if file.is_empty() {
             continue;
         }
@@ -329,14 +329,14 @@ fn damaged(input: &mut Input<'_>) {
                 others += 1;
             }
             4 => {
-                history.medium.files.remove(&number);
+                history.disk.files.remove(&number);
                 others += 1;
             }
             5 => {
                 // A misdirected write: a block of one file is written to another.
                 let block = file[offset / 4096 * 4096..].iter().copied().take(4096).collect::<Vec<u8>>();
                 let to = numbers[usize::from(len) % numbers.len()];
-                let to = history.medium.files.get_mut(&to).expect("it is listed");
+                let to = history.disk.files.get_mut(&to).expect("it is listed");
                 let start = usize::from(len) / 16 * 4096;
                 to.resize(to.len().max(start + block.len()), 0);
                 to[start..start + block.len()].copy_from_slice(&block);
@@ -345,19 +345,19 @@ fn damaged(input: &mut Input<'_>) {
             _ => {}
         }
     }
-    let Ok(recovered) = history.medium.recover(Some(LOG), history.applied) else { return };
+    let Ok(recovered) = history.disk.recover(Some(LOG), history.applied) else { return };
     let found = facts(&recovered).0;
     let from = if flips <= 1 && others == 0 { history.sealed } else { 0 };
     if recovered.reset {
         let all_sealed = from == history.pushed.len() && from > 0;
         assert!(!all_sealed, "a flipped bit in a sealed log was taken for an installed snapshot");
-        let once = (0..=history.pushed.len()).map(|n| state_after(&history.pushed[..n]).reset(history.applied));
-        assert!(once.into_iter().any(|state| state == found), "{found:?} was never a state of the log");
+        let earlier = (0..=history.pushed.len()).map(|n| state_after(&history.pushed[..n]).reset(history.applied));
+        assert!(earlier.into_iter().any(|state| state == found), "{found:?} was never a state of the log");
     } else {
         assert!(history.matching(from, &found).is_some(), "{found:?} was no state of the log since ticket {from}");
     }
     history.check_content(&recovered);
-    check_recovery(&mut history.medium, Some(LOG), history.applied);
+    check_recovery(&mut history.disk, Some(LOG), history.applied);
 }
 
 fn resealed(input: &mut Input<'_>) {
@@ -366,18 +366,18 @@ fn resealed(input: &mut Input<'_>) {
     history.write(input);
     while !changes.is_empty() {
         let (segment, block, at, value) = (changes.u8(), changes.u8(), changes.u8(), changes.u8());
-        let count = history.medium.files.len().max(1);
-        let Some(file) = history.medium.files.values_mut().nth(usize::from(segment) % count) else { break };
+        let count = history.disk.files.len().max(1);
+        let Some(file) = history.disk.files.values_mut().nth(usize::from(segment) % count) else { break };
         let offset = usize::from(block) % 16 * BLOCK_BYTES as usize + usize::from(at);
         if let Some(byte) = file.get_mut(offset) {
             *byte ^= value;
         }
     }
     let mut previous = 0;
-    for file in history.medium.files.values_mut() {
+    for file in history.disk.files.values_mut() {
         previous = reseal(file, previous);
     }
-    check_recovery(&mut history.medium, Some(LOG), history.applied);
+    check_recovery(&mut history.disk, Some(LOG), history.applied);
 }
 
 /// Corrects the checksums of a segment, and the chain through it.

@@ -7,7 +7,7 @@ use quorate_core::snapshot::{
     BackupVerifier, CHUNK_HEADER_BYTES, Chunk, ChunkVerifier, ChunkWriter, FORMAT_VERSION, Manifest, SnapshotError,
     Trailer, chunk_len,
 };
-use quorate_core::state_keys::is_machines;
+use quorate_core::state_keys::is_machine_key;
 
 use super::input::Input;
 
@@ -35,7 +35,7 @@ fn verify(chunks: &[Bytes], trailer: &[u8]) -> Result<Pairs, SnapshotError> {
 }
 
 /// `content` after a header of 16 or 28 bytes that makes it a manifest or a chunk with valid lengths and checksums.
-fn sealed(magic: &[u8; 4], mark: u8, before_len: &[u8], content: &[u8]) -> Bytes {
+fn with_header(magic: &[u8; 4], mark: u8, before_len: &[u8], content: &[u8]) -> Bytes {
     let mut out = [magic, &FORMAT_VERSION.to_le_bytes()[..], &[mark, 0], before_len].concat();
     out.extend_from_slice(&(content.len() as u32).to_le_bytes());
     let crc = crc32c::crc32c_append(crc32c::crc32c(&out), content);
@@ -75,16 +75,16 @@ pub fn snapshot(data: &[u8]) {
     let (before_len, body) = data.split_at(header_rest.min(data.len()));
     if before_len.len() == header_rest {
         for is_cut in 0..2 {
-            let chunk = sealed(b"QSNC", is_cut, before_len, body);
+            let chunk = with_header(b"QSNC", is_cut, before_len, body);
             assert_eq!(chunk_len(&chunk), Ok(chunk.len()));
             decoders(&chunk);
         }
     }
-    decoders(&sealed(b"QSNM", 0, &[], data));
-    changed(data);
+    decoders(&with_header(b"QSNM", 0, &[], data));
+    corrupted(data);
 }
 
-fn changed(data: &[u8]) {
+fn corrupted(data: &[u8]) {
     let mut input = Input(data);
     let (chunk_pairs, changes) = (usize::from(input.u8() % 8) + 1, input.u8() % 4);
     let mut changes = Input(input.bytes(usize::from(changes) * 5));
@@ -124,7 +124,7 @@ fn changed(data: &[u8]) {
     let parts: Vec<&[u8]> = encoded.chain([&*trailer]).collect();
     // The verifier refuses a chunk that is cut to nothing, but in the bytes of a backup such a chunk leaves no trace.
     if let Ok(pairs) = backup(&parts) {
-        assert_eq!(pairs, written.iter().filter(|(key, _)| is_machines(key)).count() as u64);
+        assert_eq!(pairs, written.iter().filter(|(key, _)| is_machine_key(key)).count() as u64);
     }
     if let Ok(read) = verify(&chunks, &trailer) {
         assert_eq!(read, written);

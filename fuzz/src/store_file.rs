@@ -4,7 +4,7 @@ use quorate_core::store_file::{
     BLOCK_BYTES, CURRENT_BYTES, HEADER_BYTES, Header, block_at, decode_current, decode_headers, encode_current,
     group_at, group_of, runs,
 };
-use quorate_core::store_index::{Row, Usage};
+use quorate_core::store_index::{FileUsage, StoredRow};
 
 use super::input::Input;
 
@@ -18,21 +18,21 @@ pub fn store_file(data: &[u8]) {
         let whole = headers.newest.encode(7);
         assert!([0, HEADER_BYTES].iter().any(|at| data.get(*at..at + HEADER_BYTES) == Some(&whole[..])));
     }
-    if let Some(row) = Row::decode(data) {
+    if let Some(row) = StoredRow::decode(data) {
         let mut encoded = Vec::new();
         row.encode(&mut encoded);
         assert_eq!(encoded, data);
     }
-    if let Some(usage) = Usage::decode(data) {
+    if let Some(usage) = FileUsage::decode(data) {
         assert_eq!(usage.encode(), data);
     }
     let mut input = Input(data);
-    changed_headers(&mut input);
-    changed_current(&mut input);
-    places(1 + input.u64() % (1 << 40), u64::from(input.u16()));
+    corrupt_headers(&mut input);
+    corrupt_current(&mut input);
+    block_layout(1 + input.u64() % (1 << 40), u64::from(input.u16()));
 }
 
-fn changed_headers(input: &mut Input<'_>) {
+fn corrupt_headers(input: &mut Input<'_>) {
     let mut header =
         || Header { sequence: u64::from(input.u16()), len: input.u64(), block: vec![input.u8(); BLOCK_BYTES].into() };
     let written = [header(), header()];
@@ -52,7 +52,7 @@ fn changed_headers(input: &mut Input<'_>) {
     }
 }
 
-fn changed_current(input: &mut Input<'_>) {
+fn corrupt_current(input: &mut Input<'_>) {
     let generation = input.u64();
     let mut bytes = encode_current(generation);
     let at = input.index(CURRENT_BYTES);
@@ -63,7 +63,7 @@ fn changed_current(input: &mut Input<'_>) {
     }
 }
 
-fn places(block: u64, blocks: u64) {
+fn block_layout(block: u64, blocks: u64) {
     let mut next = block;
     for (first, range) in runs(block, blocks * BLOCK_BYTES as u64) {
         assert_eq!(first, next);

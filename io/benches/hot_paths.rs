@@ -13,7 +13,7 @@ use futures_util::stream;
 use openraft::async_runtime::watch::Watch;
 use openraft::storage::RaftStateMachine;
 use quorate::inside::Jobs;
-use quorate::inside::raft::state_machine::{Location, StateMachineStore};
+use quorate::inside::raft::state_machine::{StateMachineStore, StoreLocation};
 use quorate::inside::raft::types::entry_to;
 use quorate::inside::tokio::{RealDisk, TokioPlatform, TokioRuntime};
 use quorate_core::log::format::LogIdentity;
@@ -32,7 +32,7 @@ const LOG: LogIdentity = LogIdentity { uuid: 1, node_id: NodeId(1) };
 const VALUE_BYTES: usize = 256;
 const KEYS: u64 = 10_000;
 /// Entries of one message, of one flush, of one call of the state machine.
-const TOGETHER: u64 = 16;
+const BATCH_LEN: u64 = 16;
 
 fn main() {
     divan::main();
@@ -59,7 +59,7 @@ fn request() -> AppendRequest {
         vote,
         prev: Some(LogId::new(1, 9)),
         leader_commit: Some(LogId::new(1, 9)),
-        entries: entries(10, TOGETHER),
+        entries: entries(10, BATCH_LEN),
     }
 }
 
@@ -72,13 +72,13 @@ fn command_decode(bencher: Bencher<'_, '_>) {
 #[divan::bench]
 fn append_request_encode(bencher: Bencher<'_, '_>) {
     let request = request();
-    bencher.counter(ItemsCount::new(TOGETHER)).bench_local(|| divan::black_box(&request).encode());
+    bencher.counter(ItemsCount::new(BATCH_LEN)).bench_local(|| divan::black_box(&request).encode());
 }
 
 #[divan::bench]
 fn append_request_decode(bencher: Bencher<'_, '_>) {
     let bytes = Bytes::from(request().encode().concat());
-    bencher.counter(ItemsCount::new(TOGETHER)).bench_local(|| AppendRequest::decode(divan::black_box(bytes.clone())));
+    bencher.counter(ItemsCount::new(BATCH_LEN)).bench_local(|| AppendRequest::decode(divan::black_box(bytes.clone())));
 }
 
 /// What a flush writes, without the disk.
@@ -86,8 +86,8 @@ fn append_request_decode(bencher: Bencher<'_, '_>) {
 fn log_append(bencher: Bencher<'_, '_>) {
     let (mut writer, _) = LogWriter::open(LOG, LogOptions::default(), Resume::default());
     writer.on_done();
-    let entries = entries(0, TOGETHER);
-    bencher.counter(ItemsCount::new(TOGETHER)).bench_local(|| {
+    let entries = entries(0, BATCH_LEN);
+    bencher.counter(ItemsCount::new(BATCH_LEN)).bench_local(|| {
         for entry in &entries {
             writer.push(Record::Entry(entry.clone()));
         }
@@ -120,7 +120,7 @@ fn segments() -> BTreeMap<u64, Bytes> {
             }
         }
         writer.on_done();
-        for entry in entries(round * TOGETHER, TOGETHER) {
+        for entry in entries(round * BATCH_LEN, BATCH_LEN) {
             writer.push(Record::Entry(entry));
         }
         flush = writer.next_batch().expect("entries are queued");
@@ -141,7 +141,7 @@ fn recovery_scan(bencher: Bencher<'_, '_>) {
 /// A store in memory with all keys.
 fn filled(runtime: &Runtime) -> (Store, u64) {
     let (_, durable) = <<TokioRuntime as openraft_rt::AsyncRuntime>::Watch as Watch>::channel(None);
-    let opened = Store::open(Jobs::start(&RealDisk, "apply"), Location::Memory, 16 << 20, Arc::new(Kv), durable);
+    let opened = Store::open(Jobs::start(&RealDisk, "apply"), StoreLocation::Memory, 16 << 20, Arc::new(Kv), durable);
     let mut store = runtime.block_on(opened).expect("memory does not fail");
     apply(runtime, &mut store, entries(0, KEYS));
     (store, KEYS)
@@ -157,10 +157,10 @@ fn apply_puts(bencher: Bencher<'_, '_>) {
     let runtime = Runtime::new().expect("a runtime");
     let (mut store, mut next) = filled(&runtime);
     bencher
-        .counter(ItemsCount::new(TOGETHER))
+        .counter(ItemsCount::new(BATCH_LEN))
         .with_inputs(|| {
-            next += TOGETHER;
-            entries(next - TOGETHER, TOGETHER)
+            next += BATCH_LEN;
+            entries(next - BATCH_LEN, BATCH_LEN)
         })
         .bench_local_values(|entries| apply(&runtime, &mut store, entries));
 }

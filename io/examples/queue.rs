@@ -37,8 +37,8 @@ impl StateMachine for Queue {
                 None
             }
             Command::Take => {
-                let (place, task) = TASKS.first(state)?;
-                TASKS.remove(state, &place);
+                let (key, task) = TASKS.first(state)?;
+                TASKS.remove(state, &key);
                 Some(task)
             }
         }

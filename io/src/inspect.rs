@@ -6,15 +6,15 @@ use std::path::Path;
 
 use quorate_core::LogId;
 use quorate_core::admission::{self, Admission};
-use quorate_core::bootstrap::{self, BootstrapRecord, Claim, PROMISE_FILE_NAME, Promise, RecordDamage};
+use quorate_core::bootstrap::{self, BootstrapRecord, Claim, PROMISE_FILE_NAME, Promise, RecordFileError};
 use quorate_core::disk::{Disk, File, OpenMode, read_file};
 use quorate_core::identity::{self, IdentityError};
-use quorate_core::log::Damage;
+use quorate_core::log::LogCorruption;
 use quorate_core::log::format::{BatchKind, LogIdentity, parse_segment_name, segment_name};
 use quorate_core::log::record::{Base, Record};
-use quorate_core::log::recovery::{DamageKind, Found, FoundBatch, Recovered, SegmentFacts, Tail, recover};
+use quorate_core::log::recovery::{CorruptionKind, Found, FoundBatch, Recovered, SegmentFacts, Tail, recover};
 
-use crate::node::{HALF_RESTORED, RealDisk};
+use crate::node::{RESTORE_MARKER, RealDisk};
 use crate::raft::log_store::scan_dir;
 use crate::store::StoreError;
 use crate::store::open;
@@ -51,7 +51,7 @@ pub fn has_data(dir: &Path) -> io::Result<bool> {
 
 /// Whether a file of this name is data of a node.
 fn is_data(name: &str) -> bool {
-    let files = [identity::FILE_NAME, bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, HALF_RESTORED];
+    let files = [identity::FILE_NAME, bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, RESTORE_MARKER];
     files.contains(&name) || parse_segment_name(name).is_some()
 }
 
@@ -64,10 +64,10 @@ pub fn inspect_on<D: Disk>(disk: &D, dir: &Path, records: bool) -> io::Result<In
     if !names.iter().any(|name| is_data(name)) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "no node has kept data in this directory"));
     }
-    let mut report = Report::default();
+    let mut report = InspectReport::default();
     report.in_use(disk, dir, &names);
-    if names.iter().any(|name| name == HALF_RESTORED) {
-        report.damaged("restore", "not completed: restore the backup again; the directory need not be emptied first");
+    if names.iter().any(|name| name == RESTORE_MARKER) {
+        report.corrupt("restore", "not completed: restore the backup again; the directory need not be emptied first");
     }
     let identity = report.identity(disk, dir)?;
     report.bootstrap(disk, dir)?;
@@ -80,26 +80,26 @@ pub fn inspect_on<D: Disk>(disk: &D, dir: &Path, records: bool) -> io::Result<In
     report.admission(disk, dir)?;
     let applied = report.store(disk, dir)?;
     report.log(disk, dir, identity, applied, records)?;
-    Ok(Inspection { text: report.text, damage: report.damage })
+    Ok(Inspection { text: report.text, damage: report.corruption })
 }
 
 #[derive(Default)]
-struct Report {
+struct InspectReport {
     text: String,
-    damage: Option<String>,
+    corruption: Option<String>,
 }
 
 fn or_none(value: Option<impl Display>) -> String {
     value.map_or_else(|| "none".to_owned(), |value| value.to_string())
 }
 
-fn looks_for_it(claim: &Claim) -> String {
+fn describe_claim(claim: &Claim) -> String {
     let addrs = if claim.peer_addrs.is_empty() { "no known address".to_owned() } else { claim.peer_addrs.join(" ") };
     format!("{}, a member of cluster {}, looks for this node; members are at {addrs}", claim.member, claim.cluster_id())
 }
 
 /// The content of a file; `None` if it is not there.
-fn content<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Vec<u8>>> {
+fn read_if_exists<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Vec<u8>>> {
     match read_file(disk, path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -107,20 +107,20 @@ fn content<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-impl Report {
+impl InspectReport {
     fn line(&mut self, what: &str, text: impl Display) {
         // Writing to a string does not fail.
         let _ = writeln!(self.text, "{what:<10} {text}");
     }
 
-    fn damaged(&mut self, what: &str, text: impl Display) {
+    fn corrupt(&mut self, what: &str, text: impl Display) {
         self.unusable(what, false, text);
     }
 
     fn unusable(&mut self, what: &str, is_newer: bool, text: impl Display) {
         let mark = if is_newer { "" } else { "DAMAGED: " };
         self.line(what, format_args!("{mark}{text}"));
-        self.damage.get_or_insert_with(|| text.to_string());
+        self.corruption.get_or_insert_with(|| text.to_string());
     }
 
     fn in_use<D: Disk>(&mut self, disk: &D, dir: &Path, names: &[String]) {
@@ -140,7 +140,7 @@ impl Report {
 
     fn identity<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<Option<LogIdentity>> {
         let path = dir.join(identity::FILE_NAME);
-        match content(disk, &path)?.map(|bytes| identity::decode(&bytes)) {
+        match read_if_exists(disk, &path)?.map(|bytes| identity::decode(&bytes)) {
             None => self.line("identity", "none: the first start of this node was interrupted"),
             Some(Ok(identity)) => {
                 self.line("identity", format_args!("node {}", identity.node_id));
@@ -156,9 +156,9 @@ impl Report {
 
     fn bootstrap<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<()> {
         let (mut path, former) = (dir.join(bootstrap::FILE_NAME), dir.join(bootstrap::FORMER_FILE_NAME));
-        let mut found = content(disk, &path)?;
+        let mut found = read_if_exists(disk, &path)?;
         if found.is_none() {
-            found = content(disk, &former)?;
+            found = read_if_exists(disk, &former)?;
             path = former;
         }
         match found.map(|bytes| BootstrapRecord::from_file(&bytes)) {
@@ -169,7 +169,7 @@ impl Report {
                     self.line("", format_args!("forced: its initial member survived cluster {from}"));
                 }
                 if let Some(claim) = record.doubt.as_ref().and_then(|doubt| doubt.claim.as_ref()) {
-                    self.line("", format_args!("refuses all requests: {}", looks_for_it(claim)));
+                    self.line("", format_args!("refuses all requests: {}", describe_claim(claim)));
                 }
                 for (id, member) in record.membership().members {
                     self.line(
@@ -178,43 +178,43 @@ impl Report {
                     );
                 }
             }
-            Some(Err(error)) => self.record("bootstrap", &path, &error),
+            Some(Err(error)) => self.bad_record("bootstrap", &path, &error),
         }
         Ok(())
     }
 
-    fn record(&mut self, what: &str, path: &Path, error: &RecordDamage) {
+    fn bad_record(&mut self, what: &str, path: &Path, error: &RecordFileError) {
         self.unusable(what, error.is_newer(), format_args!("{}: {error}", path.display()));
     }
 
     fn promise<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<()> {
         let path = dir.join(PROMISE_FILE_NAME);
-        match content(disk, &path)?.map(|bytes| Promise::from_file(&bytes)) {
+        match read_if_exists(disk, &path)?.map(|bytes| Promise::from_file(&bytes)) {
             None => {}
             Some(Ok(promise)) => match (promise.record(), &promise.claim) {
                 (Some(record), _) => {
                     self.line("promise", format_args!("accepted the bootstrap of {}", record.cluster_id()));
                 }
                 (None, Some(claim)) => {
-                    self.line("promise", format_args!("bootstraps no cluster: {}", looks_for_it(claim)));
+                    self.line("promise", format_args!("bootstraps no cluster: {}", describe_claim(claim)));
                 }
                 (None, None) => {
                     self.line("promise", "made while bootstrapping a cluster; no bootstrap is accepted yet")
                 }
             },
-            Some(Err(error)) => self.record("promise", &path, &error),
+            Some(Err(error)) => self.bad_record("promise", &path, &error),
         }
         Ok(())
     }
 
     fn admission<D: Disk>(&mut self, disk: &D, dir: &Path) -> io::Result<()> {
         let path = dir.join(admission::FILE_NAME);
-        match content(disk, &path)?.map(|bytes| Admission::from_file(&bytes)) {
+        match read_if_exists(disk, &path)?.map(|bytes| Admission::from_file(&bytes)) {
             None => {}
             Some(Ok(Admission { cluster, node, at })) => {
                 self.line("admission", format_args!("node {node} to cluster {cluster}, by membership {at}"));
             }
-            Some(Err(error)) => self.record("admission", &path, &error),
+            Some(Err(error)) => self.bad_record("admission", &path, &error),
         }
         Ok(())
     }
@@ -252,7 +252,7 @@ impl Report {
                 Ok(None)
             }
             Err(error) => {
-                self.damaged("store", error);
+                self.corrupt("store", error);
                 self.line(
                     "next start",
                     "checks again, and rebuilds the store: from the log if that is complete, else from a peer",
@@ -277,7 +277,7 @@ impl Report {
         }
         let recovered = match (applied, recover(&facts, identity, applied.flatten())) {
             // The store cannot be read. The entries that the log has purged are in it, or in a peer's.
-            (None, Err(Damage { kind: DamageKind::StoreBehindPurge { purged, .. }, .. })) => {
+            (None, Err(LogCorruption { kind: CorruptionKind::StoreBehindPurge { purged, .. }, .. })) => {
                 recover(&facts, identity, Some(purged))
             }
             (_, recovered) => recovered,
@@ -344,9 +344,9 @@ impl Report {
         }
         for found in &batch.records {
             let text = match found {
-                Found::Entry(id, place, membership) => {
+                Found::Entry(id, location, membership) => {
                     let kind = if *membership { "membership" } else { "entry" };
-                    format!("{kind} {id}, {} bytes at {}", place.len, place.offset)
+                    format!("{kind} {id}, {} bytes at {}", location.len, location.offset)
                 }
                 Found::Other(Record::Vote(vote)) => format!("vote {vote}"),
                 Found::Other(Record::Committed(id)) => format!("committed {id}"),

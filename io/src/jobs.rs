@@ -19,8 +19,8 @@ pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct JobsStopped;
 
 /// What publishes a job's outcome once its I/O has taken place.
-type Completion = Box<dyn FnOnce() + Send>;
-type Job<D> = Box<dyn FnOnce(&D) -> Completion + Send>;
+type JobCompletion = Box<dyn FnOnce() + Send>;
+type DiskJob<D> = Box<dyn FnOnce(&D) -> JobCompletion + Send>;
 
 /// Jobs run in the order of their arrival, except that a `High` one overtakes `Low` ones at the end of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,12 +31,12 @@ pub(crate) enum Priority {
 }
 
 /// This many low-priority jobs stay ahead of each high-priority one, so that they do not starve.
-const NOT_OVERTAKEN: usize = 2;
+const LOW_AHEAD_MAX: usize = 2;
 
 struct JobQueue<D> {
-    jobs: VecDeque<Job<D>>,
+    jobs: VecDeque<DiskJob<D>>,
     /// The low-priority jobs that follow `jobs`.
-    low: VecDeque<Job<D>>,
+    low: VecDeque<DiskJob<D>>,
     /// No handle is left, or no more jobs are taken: the worker stops when the queue is empty.
     closed: bool,
     /// The worker has stopped: a job put here would wait permanently.
@@ -44,27 +44,27 @@ struct JobQueue<D> {
 }
 
 impl<D> JobQueue<D> {
-    fn push(&mut self, job: Job<D>, priority: Priority) {
+    fn push(&mut self, job: DiskJob<D>, priority: Priority) {
         let ahead = match priority {
             Priority::Low => return self.low.push_back(job),
             Priority::Normal => self.low.len(),
-            Priority::High => self.low.len().min(NOT_OVERTAKEN),
+            Priority::High => self.low.len().min(LOW_AHEAD_MAX),
         };
         self.jobs.extend(self.low.drain(..ahead));
         self.jobs.push_back(job);
     }
 
-    fn pop(&mut self) -> Option<Job<D>> {
+    fn pop(&mut self) -> Option<DiskJob<D>> {
         self.jobs.pop_front().or_else(|| self.low.pop_front())
     }
 }
 
-struct Handle<D: Disk> {
+struct QueueHandle<D: Disk> {
     queue: Arc<Mutex<JobQueue<D>>>,
     wake: D::Wake,
 }
 
-impl<D: Disk> Drop for Handle<D> {
+impl<D: Disk> Drop for QueueHandle<D> {
     fn drop(&mut self) {
         lock(&self.queue).closed = true;
         self.wake.wake();
@@ -74,7 +74,7 @@ impl<D: Disk> Drop for Handle<D> {
 /// A queue of closures that do synchronous disk I/O, and the [`Worker`] that runs them in order of arrival and priority, each in one step.
 /// Cheap to clone; the worker finishes the queue and stops when the last clone is dropped.
 pub struct Jobs<D: Disk> {
-    handle: Arc<Handle<D>>,
+    handle: Arc<QueueHandle<D>>,
     priority: Priority,
 }
 
@@ -96,7 +96,7 @@ impl<D: Disk> Jobs<D> {
         let queue = JobQueue { jobs: VecDeque::new(), low: VecDeque::new(), closed: false, stopped: false };
         let queue = Arc::new(Mutex::new(queue));
         let wake = disk.start(name, JobWorker { disk: disk.clone(), queue: queue.clone() });
-        Self { handle: Arc::new(Handle { queue, wake }), priority: Priority::Normal }
+        Self { handle: Arc::new(QueueHandle { queue, wake }), priority: Priority::Normal }
     }
 
     /// A handle to the same queue whose jobs have this priority.
@@ -141,11 +141,11 @@ impl<D: Disk> Jobs<D> {
         let _ = receiver.await;
     }
 
-    fn push(&self, job: Job<D>) {
+    fn push(&self, job: DiskJob<D>) {
         self.push_and(job, |_| {});
     }
 
-    fn push_and(&self, job: Job<D>, then: impl FnOnce(&mut JobQueue<D>)) {
+    fn push_and(&self, job: DiskJob<D>, then: impl FnOnce(&mut JobQueue<D>)) {
         let mut queue = lock(&self.handle.queue);
         if queue.closed || queue.stopped {
             // Released first: what the job owns may want to post a job when it is dropped.
@@ -166,9 +166,9 @@ struct JobWorker<D> {
 }
 
 impl<D: Disk> Worker for JobWorker<D> {
-    type Done = Completion;
+    type Done = JobCompletion;
 
-    fn work(&mut self) -> Step<Completion> {
+    fn work(&mut self) -> Step<JobCompletion> {
         let (job, closed) = {
             let mut queue = lock(&self.queue);
             (queue.pop(), queue.closed)
@@ -180,7 +180,7 @@ impl<D: Disk> Worker for JobWorker<D> {
         }
     }
 
-    fn done(&mut self, completion: Completion) {
+    fn done(&mut self, completion: JobCompletion) {
         completion();
     }
 }

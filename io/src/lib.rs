@@ -100,22 +100,22 @@ compile_error!("quorate runs on Linux only: it reads with preadv2, and reserves 
 mod error;
 mod inspect;
 mod jobs;
+mod local_writes;
 mod net;
 mod node;
-mod own_writes;
 mod platform;
-mod protection;
 mod raft;
 mod reread;
 mod reserve;
+mod security;
 #[cfg(test)]
 mod small_disk;
 mod snapshot;
+mod snapshot_transfer;
 mod store;
 mod sync;
 mod timings;
 mod tokio;
-mod transfer;
 mod transport;
 pub mod typed;
 mod view;
@@ -126,7 +126,7 @@ pub use quorate_core::bootstrap::{BootstrapError, InitialCluster};
 pub use quorate_core::config::{Timing, TimingError};
 pub use quorate_core::log::writer::LogOptions;
 pub use quorate_core::{
-    ClusterId, Context, Layout, LogId, Member, MemberStatus, Metered, NodeId, NodeStatus, StateMachine, StateMut,
+    ClusterId, Context, Layout, LogId, Member, MemberStatus, MeteredState, NodeId, NodeStatus, StateMachine, StateMut,
     StateRef, Value, Work,
 };
 
@@ -137,11 +137,11 @@ pub use node::{
     Metrics, MissingPeer, NewMember, Node, NodeConfig, PeerMetrics, RestoreError, Restored, StartError, StopError,
     Storage, exit_code, restore, restore_with_layout,
 };
-pub use protection::{PeerMode, PeerToken, TlsFiles};
 pub use quorate_core::wire::{Reason, WriteError};
 pub use raft::config::CompactionConfig;
 pub use raft::log_store::{LogConfig, OpenError};
 pub use raft::state_machine::StoreConfig;
+pub use security::{PeerMode, PeerToken, TlsFiles};
 pub use snapshot::SnapshotParts;
 pub use store::StoreError;
 pub use timings::Timings;
@@ -154,7 +154,7 @@ pub use view::View;
 pub mod inside {
     pub use crate::inspect::{has_data, inspect_on};
     pub use crate::jobs::{Jobs, JobsStopped};
-    pub use crate::node::{NoAnswer, read_bootstrap};
+    pub use crate::node::{FanoutError, read_bootstrap};
     pub use crate::node::{SlowForwarded, Stopwatch, WriteTimes};
     pub use crate::platform::{Moment, Platform, RowMeter};
     pub use crate::raft::config::raft_config;

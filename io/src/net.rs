@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 /// What the other end of a stream has proved to hold: a certificate of a trusted CA.
-pub trait Credential: Debug + Send + Sync {
+pub trait PeerCredential: Debug + Send + Sync {
     /// The name of its holder.
     fn common_name(&self) -> Option<&str>;
 
@@ -33,7 +33,7 @@ pub trait ReadHalf: Send + 'static {
     fn read(&mut self, buf: &mut BytesMut) -> impl Future<Output = io::Result<usize>> + Send;
 
     /// That of the other end, if the stream has TLS.
-    fn credential(&self) -> Option<Arc<dyn Credential>> {
+    fn credential(&self) -> Option<Arc<dyn PeerCredential>> {
         None
     }
 }
@@ -83,16 +83,16 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// [`TimedOut`](io::ErrorKind::TimedOut) if no name server gives an answer. Otherwise there is no such host.
-    fn look_up(&self, addr: &str) -> impl Future<Output = io::Result<Vec<String>>> + Send;
+    fn resolve(&self, addr: &str) -> impl Future<Output = io::Result<Vec<String>>> + Send;
 
-    /// Connects to one address that [`Net::look_up`] gave. May take arbitrarily long: the caller sets the deadline.
+    /// Connects to one address that [`Net::resolve`] gave. May take arbitrarily long: the caller sets the deadline.
     ///
     /// # Errors
     /// The peer cannot be reached.
     fn connect(&self, addr: &str) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send;
 
     /// Whether peers are asked to prove who they are.
-    fn is_protected(&self) -> bool {
+    fn is_secure(&self) -> bool {
         false
     }
 
@@ -102,7 +102,7 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
     /// # Errors
     /// [`PermissionDenied`](io::ErrorKind::PermissionDenied), with the reason, if one end does not accept the other. The first read
     /// may fail so, too. Otherwise the stream is broken.
-    fn protect_dialled(
+    fn secure_outbound(
         &self,
         name: &str,
         read: Self::Read,
@@ -115,8 +115,8 @@ pub trait Net: Clone + Debug + Send + Sync + 'static {
     /// The same for a stream of [`Listener::accept`]. It reads a bounded number of bytes.
     ///
     /// # Errors
-    /// As [`Net::protect_dialled`].
-    fn protect_accepted(
+    /// As [`Net::secure_outbound`].
+    fn secure_inbound(
         &self,
         read: Self::Read,
         write: Self::Write,

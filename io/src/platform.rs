@@ -40,7 +40,7 @@ pub trait Platform: Clone + Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// The system has no thread or no file descriptors for it.
-    fn here(self) -> io::Result<Self> {
+    fn with_node_runtime(self) -> io::Result<Self> {
         Ok(self)
     }
 

@@ -22,7 +22,7 @@ pub(crate) fn read_checked<T>(
         done => return done,
     };
     file.drop_cached(offset, buf.len() as u64);
-    read(buf).inspect(|_| tell(format_args!("offset {offset}"), error))
+    read(buf).inspect(|_| log_bad_read(format_args!("offset {offset}"), error))
 }
 
 /// Reads a small file and decodes it.
@@ -39,7 +39,7 @@ pub(crate) fn read_decoded<D: Disk, T, E: Display>(
         Err(error) => error,
     };
     drop_cached(disk, path)?;
-    Ok(decode(&read_file(disk, path)?).inspect(|_| tell(path.display(), error)))
+    Ok(decode(&read_file(disk, path)?).inspect(|_| log_bad_read(path.display(), error)))
 }
 
 /// Makes the next reads of a file come from the disk.
@@ -48,6 +48,6 @@ pub(crate) fn drop_cached<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn tell(place: impl Display, error: impl Display) {
+fn log_bad_read(place: impl Display, error: impl Display) {
     tracing::warn!(%place, %error, "a read returned wrong data, and right data when repeated: check disk, controller and memory");
 }

@@ -13,7 +13,7 @@
 //! space may be reported only by a sync, which is final. On such a volume the file is sparse, and its length says how much has to
 //! be free. Every write that finds less counts as one that found no space. So everything else works as on the other volumes.
 
-mod patient;
+mod deferrable;
 
 use std::fmt;
 use std::io;
@@ -24,12 +24,12 @@ use std::sync::{Arc, Mutex};
 use quorate_core::disk::{Disk, File, OpenMode};
 
 use crate::jobs::lock;
-pub(crate) use patient::PatientFile;
+pub(crate) use deferrable::DeferrableFile;
 
 /// Name of the reserve's file in the data directory.
 pub(crate) const FILE_NAME: &str = "reserve";
 /// It is given back in at most this many pieces: other programs take free space too.
-const PIECES: u64 = 16;
+const CHUNKS: u64 = 16;
 
 /// Whether an operation failed because there is no space.
 pub(crate) fn is_full(error: &io::Error) -> bool {
@@ -37,7 +37,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// Runs an operation that must not fail for lack of space, with space from the reserve if need be.
-fn spend<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn with_reserve<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     match reserve {
         Some(reserve) => reserve.spend(op),
         None => op(),
@@ -46,14 +46,14 @@ fn spend<D: Disk, T>(reserve: Option<&Reserve<D>>, mut op: impl FnMut() -> io::R
 
 /// As `replace_file` of the disk seam, with space from the reserve. A sync that failed is not tried again, whatever it
 /// says.
-pub(crate) fn replace_spending<D: Disk>(
+pub(crate) fn replace_file_reserved<D: Disk>(
     disk: &D,
     reserve: Option<&Reserve<D>>,
     path: &Path,
     content: &[u8],
 ) -> io::Result<()> {
     let new = path.with_extension("new");
-    let file = spend(reserve, || {
+    let file = with_reserve(reserve, || {
         let file = disk.open(&new, OpenMode::Create)?;
         file.set_len(0)?;
         file.write_at(0, content)?;
@@ -61,11 +61,11 @@ pub(crate) fn replace_spending<D: Disk>(
     })?;
     file.sync()?;
     drop(file);
-    spend(reserve, || disk.rename(&new, path))?;
+    with_reserve(reserve, || disk.rename(&new, path))?;
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }
 
-struct Inner<D: Disk> {
+struct ReserveState<D: Disk> {
     disk: D,
     path: PathBuf,
     bytes: u64,
@@ -73,28 +73,28 @@ struct Inner<D: Disk> {
     margin: u64,
     file: Mutex<D::File>,
     /// Length of the reserve's file.
-    left: AtomicU64,
+    remaining: AtomicU64,
     full: AtomicBool,
     /// The file takes no space: as much has to be free as is left of it.
     sparse: AtomicBool,
-    /// For a sparse one: how much was written by [`PatientFile`]s since the last look at the free space.
+    /// For a sparse one: how much was written by [`DeferrableFile`]s since the last look at the free space.
     written: AtomicU64,
-    /// The number of [`Claim`]s.
-    claims: AtomicU64,
+    /// The number of [`SpendGuard`]s.
+    spenders: AtomicU64,
 }
 
-/// While it lives, a [`PatientFile`] finds no space. Otherwise a commit of the store could take each piece of the reserve as it is given back,
+/// While it lives, a [`DeferrableFile`] finds no space. Otherwise a commit of the store could take each piece of the reserve as it is given back,
 /// before there is enough for a segment of the log.
-struct Claim<'a>(&'a AtomicU64);
+struct SpendGuard<'a>(&'a AtomicU64);
 
-impl<'a> Claim<'a> {
-    fn new(claims: &'a AtomicU64) -> Self {
-        claims.fetch_add(1, Ordering::AcqRel);
-        Self(claims)
+impl<'a> SpendGuard<'a> {
+    fn new(spenders: &'a AtomicU64) -> Self {
+        spenders.fetch_add(1, Ordering::AcqRel);
+        Self(spenders)
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for SpendGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -103,7 +103,7 @@ impl Drop for Claim<'_> {
 /// The reserve of one data directory. Cheap to clone; all clones are one reserve. Everything but
 /// [`is_full`](Self::is_full) and [`mark_full`](Self::mark_full) does I/O, and belongs inside a worker's step.
 pub struct Reserve<D: Disk> {
-    inner: Arc<Inner<D>>,
+    inner: Arc<ReserveState<D>>,
 }
 
 impl<D: Disk> Clone for Reserve<D> {
@@ -127,17 +127,17 @@ impl<D: Disk> Reserve<D> {
     pub fn open(disk: &D, dir: &Path, bytes: u64, margin: u64) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
         let file = disk.open(&path, OpenMode::Create)?;
-        let inner = Inner {
+        let inner = ReserveState {
             disk: disk.clone(),
             path,
             bytes,
             margin,
-            left: AtomicU64::new(file.len()?),
+            remaining: AtomicU64::new(file.len()?),
             file: Mutex::new(file),
             full: AtomicBool::new(false),
             sparse: AtomicBool::new(false),
             written: AtomicU64::new(0),
-            claims: AtomicU64::new(0),
+            spenders: AtomicU64::new(0),
         };
         let reserve = Self { inner: Arc::new(inner) };
         reserve.refill()?;
@@ -156,14 +156,14 @@ impl<D: Disk> Reserve<D> {
     }
 
     /// Marks the disk as full if other programs have taken what should stay free.
-    pub fn look(&self) {
-        if !self.is_free(self.left()) {
+    pub fn check_free_space(&self) {
+        if !self.is_free(self.remaining()) {
             self.mark_full();
         }
     }
 
-    fn left(&self) -> u64 {
-        self.inner.left.load(Ordering::Acquire)
+    fn remaining(&self) -> u64 {
+        self.inner.remaining.load(Ordering::Acquire)
     }
 
     /// Whether so many bytes are free on a volume that reserves nothing. On others the file itself holds them.
@@ -172,24 +172,24 @@ impl<D: Disk> Reserve<D> {
     }
 
     /// Whether a write that can wait leaves what has to be free. While the disk is not full, one look is good for a piece.
-    fn has_room(&self, bytes: u64) -> bool {
-        if self.inner.claims.load(Ordering::Acquire) > 0 {
+    fn has_space_for(&self, bytes: u64) -> bool {
+        if self.inner.spenders.load(Ordering::Acquire) > 0 {
             return false;
         }
         if !self.is_sparse() {
             return true;
         }
         let written = self.inner.written.fetch_add(bytes, Ordering::AcqRel).saturating_add(bytes);
-        if written < self.piece() && !self.is_full() {
+        if written < self.chunk_bytes() && !self.is_full() {
             return true;
         }
         self.inner.written.store(0, Ordering::Release);
-        self.is_free(self.left().saturating_add(bytes))
+        self.is_free(self.remaining().saturating_add(bytes))
     }
 
     /// Whether at least a quarter of it is left.
-    pub fn has_quarter(&self) -> bool {
-        self.left() >= self.inner.bytes / 4
+    pub fn has_quarter_left(&self) -> bool {
+        self.remaining() >= self.inner.bytes / 4
     }
 
     /// An operation that can wait has found the disk full.
@@ -211,8 +211,8 @@ impl<D: Disk> Reserve<D> {
     }
 
     /// How much of that is not allocated now.
-    pub(crate) fn bytes_lacking(&self) -> u64 {
-        self.bytes_needed().saturating_sub(if self.is_sparse() { 0 } else { self.left() })
+    pub(crate) fn missing_bytes(&self) -> u64 {
+        self.bytes_needed().saturating_sub(if self.is_sparse() { 0 } else { self.remaining() })
     }
 
     /// Runs an operation that must succeed: when there is no space, gives back a piece of the reserve and tries again. `op` may
@@ -221,23 +221,23 @@ impl<D: Disk> Reserve<D> {
     /// # Errors
     /// Those of `op`; a lack of space once the reserve is used up.
     pub fn spend<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        let mut claim = None;
-        self.retry(op, || _ = claim.get_or_insert_with(|| Claim::new(&self.inner.claims)))
+        let mut guard = None;
+        self.retry(op, || _ = guard.get_or_insert_with(|| SpendGuard::new(&self.inner.spenders)))
     }
 
-    /// As [`spend`](Self::spend), for an operation on a [`PatientFile`], which its own [`Claim`] would exclude.
-    pub(crate) fn spend_unclaimed<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    /// As [`spend`](Self::spend), for an operation on a [`DeferrableFile`], which its own [`SpendGuard`] would exclude.
+    pub(crate) fn spend_unguarded<T>(&self, op: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         self.retry(op, || {})
     }
 
     fn retry<T>(&self, mut op: impl FnMut() -> io::Result<T>, mut on_full: impl FnMut()) -> io::Result<T> {
         loop {
-            let done = if self.is_free(self.left()) { op() } else { Err(io::ErrorKind::StorageFull.into()) };
+            let done = if self.is_free(self.remaining()) { op() } else { Err(io::ErrorKind::StorageFull.into()) };
             match done {
                 Err(error) if is_full(&error) => {
                     self.mark_full();
                     on_full();
-                    if !self.give_back()? {
+                    if !self.release_chunk()? {
                         let text = format!(
                             "{error}; the reserve is used up: free {} bytes, or, if they are free, inodes (df -i)",
                             self.bytes_needed()
@@ -255,28 +255,28 @@ impl<D: Disk> Reserve<D> {
     /// # Errors
     /// The disk fails.
     pub fn lend(&self) -> io::Result<bool> {
-        if self.left() < self.inner.bytes / 2 + self.piece() {
+        if self.remaining() < self.inner.bytes / 2 + self.chunk_bytes() {
             return Ok(false);
         }
-        self.give_back()
+        self.release_chunk()
     }
 
-    fn piece(&self) -> u64 {
-        self.inner.bytes.div_ceil(PIECES).max(1)
+    fn chunk_bytes(&self) -> u64 {
+        self.inner.bytes.div_ceil(CHUNKS).max(1)
     }
 
     /// Shrinks the reserve by a piece; false if nothing is left of it.
-    fn give_back(&self) -> io::Result<bool> {
+    fn release_chunk(&self) -> io::Result<bool> {
         let file = lock(&self.inner.file);
         let len = file.len()?;
         if len == 0 {
             return Ok(false);
         }
         // The last piece, or what is left of it.
-        let left = (len - 1) / self.piece() * self.piece();
+        let left = (len - 1) / self.chunk_bytes() * self.chunk_bytes();
         file.set_len(left)?;
         file.sync()?;
-        self.inner.left.store(left, Ordering::Release);
+        self.inner.remaining.store(left, Ordering::Release);
         // A refill may have ended meanwhile.
         self.inner.full.store(true, Ordering::Release);
         Ok(true)
@@ -289,7 +289,7 @@ impl<D: Disk> Reserve<D> {
     pub fn refill(&self) -> io::Result<()> {
         let file = lock(&self.inner.file);
         let before = file.len()?;
-        let ends = (1..PIECES).map(|n| n * self.piece()).filter(|end| *end < self.inner.bytes);
+        let ends = (1..CHUNKS).map(|n| n * self.chunk_bytes()).filter(|end| *end < self.inner.bytes);
         let mut ends = ends.chain([self.inner.bytes, self.bytes_needed()]);
         let reserved = ends.try_for_each(|end| file.reserve(end));
         self.inner.sparse.store(!file.is_reserved()?, Ordering::Release);
@@ -297,7 +297,7 @@ impl<D: Disk> Reserve<D> {
             Ok(()) if self.is_free(self.bytes_needed()) => {
                 file.set_len(self.inner.bytes)?;
                 file.sync()?;
-                self.inner.left.store(self.inner.bytes, Ordering::Release);
+                self.inner.remaining.store(self.inner.bytes, Ordering::Release);
                 if self.inner.full.swap(false, Ordering::AcqRel) {
                     tracing::info!(
                         bytes = self.inner.bytes,

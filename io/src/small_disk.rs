@@ -12,7 +12,7 @@ use crate::platform::Platform;
 use crate::tokio::{RealDisk, RealFile, TcpNet, TokioRuntime};
 
 #[derive(Debug)]
-struct Space {
+struct SmallDiskState {
     capacity: u64,
     /// What each file takes, whether written or reserved.
     files: BTreeMap<PathBuf, u64>,
@@ -28,7 +28,7 @@ struct Space {
 
 /// Counts the files directly in a data directory, but not those of the store: the store has tests of its own for this.
 #[derive(Clone, Debug)]
-pub struct SmallDisk(Arc<Mutex<Space>>, Arc<Condvar>);
+pub struct SmallDisk(Arc<Mutex<SmallDiskState>>, Arc<Condvar>);
 
 #[derive(Debug)]
 pub struct SmallFile {
@@ -40,7 +40,8 @@ pub struct SmallFile {
 impl SmallDisk {
     pub fn new(capacity: u64) -> Self {
         let (files, written) = (BTreeMap::new(), None);
-        let space = Space { capacity, files, written, reserves_nothing: false, sync_fails: false, hangs: false };
+        let space =
+            SmallDiskState { capacity, files, written, reserves_nothing: false, sync_fails: false, hangs: false };
         Self(Arc::new(Mutex::new(space)), Arc::default())
     }
 
@@ -65,11 +66,11 @@ impl SmallDisk {
 
     fn copy(&self, path: &Path, offset: u64, len: u64) -> io::Result<()> {
         let mut space = lock(&self.0);
-        let room = space.capacity.saturating_sub(space.files.values().sum());
+        let free = space.capacity.saturating_sub(space.files.values().sum());
         let Some(written) = space.written.as_mut().map(|files| files.entry(path.to_owned()).or_default()) else {
             return Ok(());
         };
-        if offset < *written && len > room {
+        if offset < *written && len > free {
             return Err(io::ErrorKind::StorageFull.into());
         }
         *written = offset.saturating_add(len).max(*written);
@@ -78,17 +79,17 @@ impl SmallDisk {
 
     /// Leaves no space at all.
     pub fn fill(&self) {
-        self.leave(0);
+        self.leave_free(0);
     }
 
     /// Other programs take all space but this.
-    pub fn leave(&self, bytes: u64) {
+    pub fn leave_free(&self, bytes: u64) {
         let mut space = lock(&self.0);
         space.capacity = space.files.values().sum::<u64>() + bytes;
     }
 
     /// How much space is left.
-    pub fn room(&self) -> u64 {
+    pub fn available_bytes(&self) -> u64 {
         let space = lock(&self.0);
         space.capacity.saturating_sub(space.files.values().sum())
     }
@@ -104,7 +105,7 @@ impl SmallDisk {
     }
 
     /// How many files and workers there are, and other handles to this disk besides this one.
-    pub fn users(&self) -> usize {
+    pub fn handle_count(&self) -> usize {
         Arc::strong_count(&self.0) - 1
     }
 
@@ -113,7 +114,7 @@ impl SmallDisk {
         space.files.iter().filter(|(path, _)| path.ends_with(name)).map(|(_, len)| len).sum()
     }
 
-    fn taken(&self, path: &Path) -> u64 {
+    fn used_bytes(&self, path: &Path) -> u64 {
         lock(&self.0).files.get(path).copied().unwrap_or(0)
     }
 
@@ -134,7 +135,7 @@ impl SmallDisk {
 
 impl SmallFile {
     fn grow(&self, len: u64) -> io::Result<()> {
-        let now = if self.disk.reserves() { self.file.len()? } else { self.disk.taken(&self.path) };
+        let now = if self.disk.reserves() { self.file.len()? } else { self.disk.used_bytes(&self.path) };
         if len > now { self.disk.resize(&self.path, len) } else { Ok(()) }
     }
 }
@@ -152,7 +153,7 @@ impl File for SmallFile {
         self.file.len()
     }
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let taken = if self.disk.reserves() { len } else { len.min(self.disk.taken(&self.path)) };
+        let taken = if self.disk.reserves() { len } else { len.min(self.disk.used_bytes(&self.path)) };
         self.disk.resize(&self.path, taken)?;
         self.file.set_len(len)
     }
@@ -163,9 +164,9 @@ impl File for SmallFile {
         }
         if let Err(error) = self.grow(len) {
             // As ext4 does it: what there was is taken, and the caller's to give back.
-            let room = self.disk.room();
-            self.disk.resize(&self.path, now + room)?;
-            self.file.set_len(now + room)?;
+            let free = self.disk.available_bytes();
+            self.disk.resize(&self.path, now + free)?;
+            self.file.set_len(now + free)?;
             return Err(error);
         }
         self.file.set_len(now.max(len))
@@ -214,7 +215,7 @@ impl Disk for SmallDisk {
         RealDisk.lock(dir)
     }
     fn free_bytes(&self, _: &Path) -> Option<u64> {
-        Some(self.room())
+        Some(self.available_bytes())
     }
     fn start<W: Worker>(&self, name: &str, worker: W) -> Self::Wake {
         RealDisk.start(name, worker)

@@ -7,30 +7,33 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use quorate_core::disk::Disk;
 use quorate_core::snapshot::{ChunkVerifier, ChunkWriter, Manifest, ResumePoint, Trailer};
-use quorate_core::state_keys::is_machines;
+use quorate_core::state_keys::is_machine_key;
 use quorate_core::{Digest, Layout};
 
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform};
-use crate::store::{BaseView, Building, Built, Fault, MemoryBase, Scan, StoreDirectory, StoreError, layout_for};
+use crate::store::{
+    BaseScan, BaseView, BuiltGeneration, GenerationBuilder, MemoryBase, StoreDirectory, StoreError, StoreFault,
+    layout_for,
+};
 
 /// openraft's snapshot data: a view at the snapshot's entry, to be sent; or what a peer sent, to be installed.
-pub struct SnapshotData(pub(crate) Source);
+pub struct SnapshotData(pub(crate) SnapshotSource);
 
-pub(crate) enum Source {
-    View(BaseView, Fault, Digest),
-    Received(Received),
+pub(crate) enum SnapshotSource {
+    View(BaseView, StoreFault, Digest),
+    Received(ReceivedSnapshot),
 }
 
 /// A complete snapshot, in a form in which it can replace the store's base at once.
-pub(crate) enum Received {
+pub(crate) enum ReceivedSnapshot {
     /// For a store in memory, with its manifest.
     Memory(MemoryBase, Manifest),
     /// A store file that does not count yet. Removed when dropped.
-    File(Box<Built>),
+    File(Box<BuiltGeneration>),
 }
 
-impl Received {
+impl ReceivedSnapshot {
     pub(crate) fn manifest(&self) -> &Manifest {
         match self {
             Self::Memory(_, manifest) => manifest,
@@ -42,8 +45,8 @@ impl Received {
 impl fmt::Debug for SnapshotData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match &self.0 {
-            Source::View(..) => "snapshot to send",
-            Source::Received(_) => "snapshot received",
+            SnapshotSource::View(..) => "snapshot to send",
+            SnapshotSource::Received(_) => "snapshot received",
         })
     }
 }
@@ -52,8 +55,8 @@ impl SnapshotData {
     /// The digest of all changes of the state up to this snapshot.
     pub fn digest(&self) -> Digest {
         match &self.0 {
-            Source::View(_, _, digest) => *digest,
-            Source::Received(received) => received.manifest().digest,
+            SnapshotSource::View(_, _, digest) => *digest,
+            SnapshotSource::Received(received) => received.manifest().digest,
         }
     }
 
@@ -63,8 +66,8 @@ impl SnapshotData {
     /// `Unsupported`: this is a received snapshot, which is not sent on.
     pub fn chunks(&self) -> io::Result<ChunkReader> {
         match &self.0 {
-            Source::View(base, fault, _) => Ok(ChunkReader::new(base.clone(), fault.clone())),
-            Source::Received(_) => {
+            SnapshotSource::View(base, fault, _) => Ok(ChunkReader::new(base.clone(), fault.clone())),
+            SnapshotSource::Received(_) => {
                 Err(io::Error::new(io::ErrorKind::Unsupported, "a received snapshot is not sent on"))
             }
         }
@@ -74,15 +77,15 @@ impl SnapshotData {
 /// Cuts a view into encoded chunks, reading as it goes. Holds the view, so its pairs stay as they were.
 #[derive(Debug)]
 pub struct ChunkReader {
-    pairs: Scan,
+    pairs: BaseScan,
     /// Of the store that is read: a page that cannot be read for a peer cannot be read for this node either.
-    fault: Fault,
+    fault: StoreFault,
     writer: ChunkWriter,
 }
 
 impl ChunkReader {
-    pub(crate) fn new(base: BaseView, fault: Fault) -> Self {
-        Self { pairs: Scan::new(base, None), fault, writer: ChunkWriter::default() }
+    pub(crate) fn new(base: BaseView, fault: StoreFault) -> Self {
+        Self { pairs: BaseScan::new(base, None), fault, writer: ChunkWriter::default() }
     }
 
     pub(crate) fn base(&self) -> &BaseView {
@@ -90,9 +93,9 @@ impl ChunkReader {
     }
 
     /// Skips what a receiver already has that has got up to this point.
-    pub fn go_on(&mut self, point: ResumePoint) {
+    pub fn resume_from(&mut self, point: ResumePoint) {
         self.writer = ChunkWriter::resume(point.tally);
-        self.pairs = Scan::new(self.base().clone(), Some(point.after));
+        self.pairs = BaseScan::new(self.base().clone(), Some(point.after));
     }
 
     /// The next chunk, encoded; `None` after the last. Reads the disk, synchronously, some 256 KiB at a time, or one
@@ -170,22 +173,22 @@ impl SnapshotParts {
 enum Staging<P: Platform> {
     Memory(MemoryBase),
     Disk {
-        home: StoreDirectory<P::Disk>,
+        store_dir: StoreDirectory<P::Disk>,
         generation: u64,
         layout: Option<Layout>,
         /// Shared with the jobs: it is not lost if a caller stops waiting for one.
-        file: Arc<Mutex<Filling<P::Disk>>>,
+        file: Arc<Mutex<StagedFile<P::Disk>>>,
     },
 }
 
 /// The state of a store file that is being received.
-enum Filling<D: Disk> {
+enum StagedFile<D: Disk> {
     /// The first chunk creates it.
     Absent,
     /// Lost after an error, which perhaps no caller has seen, or handed over: no transfer can go on from it.
     Lost,
-    Begun(Box<Building<D>>),
-    Whole(Box<Built>),
+    Writing(Box<GenerationBuilder<D>>),
+    Complete(Box<BuiltGeneration>),
 }
 
 /// Takes a snapshot from a peer, chunk by chunk. Dropping it abandons the transfer.
@@ -200,7 +203,7 @@ pub struct SnapshotReceiver<P: Platform> {
     verifier: ChunkVerifier,
     manifest: Manifest,
     /// What was received cannot be used any more: there was an error, or it was handed over.
-    is_spent: bool,
+    is_consumed: bool,
 }
 
 impl<P: Platform> fmt::Debug for SnapshotReceiver<P> {
@@ -217,17 +220,20 @@ impl<P: Platform> SnapshotReceiver<P> {
 
     /// Begins to receive a snapshot into a new generation. Without the state machine's layout it gets format 1, which the node converts.
     pub(crate) fn into_file(
-        home: StoreDirectory<P::Disk>,
+        store_dir: StoreDirectory<P::Disk>,
         generation: u64,
         manifest: Manifest,
         layout: Option<Layout>,
     ) -> Self {
         let layout = layout.and_then(|layout| layout_for(&manifest, layout));
-        Self::into(Staging::Disk { home, generation, layout, file: Arc::new(Mutex::new(Filling::Absent)) }, manifest)
+        Self::into(
+            Staging::Disk { store_dir, generation, layout, file: Arc::new(Mutex::new(StagedFile::Absent)) },
+            manifest,
+        )
     }
 
     fn into(staging: Staging<P>, manifest: Manifest) -> Self {
-        Self { staging, verifier: ChunkVerifier::default(), manifest, is_spent: false }
+        Self { staging, verifier: ChunkVerifier::default(), manifest, is_consumed: false }
     }
 
     /// The manifest of the snapshot.
@@ -242,7 +248,7 @@ impl<P: Platform> SnapshotReceiver<P> {
 
     /// The point after which the rest has to be sent, if what was received can be used; the next chunk is the first after it.
     pub fn resume(&mut self) -> Option<ResumePoint> {
-        if self.is_spent { None } else { self.verifier.resume() }
+        if self.is_consumed { None } else { self.verifier.resume() }
     }
 
     /// Checks and stores the next chunk. After an error the transfer has to be given up.
@@ -251,31 +257,31 @@ impl<P: Platform> SnapshotReceiver<P> {
     /// `InvalidData`: the peer sent something that is not the next chunk. `StorageFull`. Anything else: the disk
     /// failed, which harms nothing but this transfer.
     pub async fn chunk(&mut self, bytes: Bytes) -> io::Result<()> {
-        self.take(bytes).await?;
+        self.write_chunk(bytes).await?;
         Ok(())
     }
 
     /// Returns how many pairs of the state machine were in it.
-    pub(crate) async fn take(&mut self, bytes: Bytes) -> Result<u64, StoreError> {
+    pub(crate) async fn write_chunk(&mut self, bytes: Bytes) -> Result<u64, StoreError> {
         // Nothing is awaited before the job is queued: so a chunk that counts as taken is always written.
-        let pairs = self.verifier.chunk(&bytes).inspect_err(|_| self.is_spent = true)?;
-        let count = pairs.iter().filter(|(key, _)| is_machines(key)).count() as u64;
+        let pairs = self.verifier.chunk(&bytes).inspect_err(|_| self.is_consumed = true)?;
+        let count = pairs.iter().filter(|(key, _)| is_machine_key(key)).count() as u64;
         match &mut self.staging {
             Staging::Memory(map) => map.add(pairs),
-            Staging::Disk { home, generation, layout, file } => {
-                let (file, owner, generation, layout) = (file.clone(), home.clone(), *generation, *layout);
-                let added = home.jobs.run(move |disk| {
+            Staging::Disk { store_dir, generation, layout, file } => {
+                let (file, owner, generation, layout) = (file.clone(), store_dir.clone(), *generation, *layout);
+                let added = store_dir.jobs.run(move |disk| {
                     let mut file = lock(&file);
-                    let mut building = match std::mem::replace(&mut *file, Filling::Lost) {
-                        Filling::Begun(building) => building,
-                        Filling::Absent => Box::new(Building::begin(disk, &owner, generation, layout)?),
-                        Filling::Lost | Filling::Whole(_) => return Err(StoreError::Stopped),
+                    let mut building = match std::mem::replace(&mut *file, StagedFile::Lost) {
+                        StagedFile::Writing(building) => building,
+                        StagedFile::Absent => Box::new(GenerationBuilder::start(disk, &owner, generation, layout)?),
+                        StagedFile::Lost | StagedFile::Complete(_) => return Err(StoreError::Stopped),
                     };
-                    building.add(disk, pairs).inspect_err(|error| owner.note_full(error))?;
-                    *file = Filling::Begun(building);
+                    building.add(disk, pairs).inspect_err(|error| owner.mark_if_full(error))?;
+                    *file = StagedFile::Writing(building);
                     Ok(())
                 });
-                added.await.map_err(StoreError::from).flatten().inspect_err(|_| self.is_spent = true)?;
+                added.await.map_err(StoreError::from).flatten().inspect_err(|_| self.is_consumed = true)?;
             }
         }
         Ok(count)
@@ -286,37 +292,39 @@ impl<P: Platform> SnapshotReceiver<P> {
     /// # Errors
     /// As [`SnapshotReceiver::chunk`].
     pub async fn finish(&mut self, trailer: Trailer) -> io::Result<SnapshotData> {
-        Ok(SnapshotData(Source::Received(self.complete(trailer).await?)))
+        Ok(SnapshotData(SnapshotSource::Received(self.complete(trailer).await?)))
     }
 
-    pub(crate) async fn complete(&mut self, trailer: Trailer) -> Result<Received, StoreError> {
-        self.verifier.finish(&trailer).inspect_err(|_| self.is_spent = true)?;
+    pub(crate) async fn complete(&mut self, trailer: Trailer) -> Result<ReceivedSnapshot, StoreError> {
+        self.verifier.finish(&trailer).inspect_err(|_| self.is_consumed = true)?;
         let manifest = self.manifest.clone();
         let received = match &mut self.staging {
-            Staging::Memory(map) => Received::Memory(std::mem::take(map), manifest),
-            Staging::Disk { home, generation, layout, file } => {
-                let (shared, owner, generation, layout) = (file.clone(), home.clone(), *generation, *layout);
-                let built = home.jobs.run(move |disk| {
+            Staging::Memory(map) => ReceivedSnapshot::Memory(std::mem::take(map), manifest),
+            Staging::Disk { store_dir, generation, layout, file } => {
+                let (shared, owner, generation, layout) = (file.clone(), store_dir.clone(), *generation, *layout);
+                let built = store_dir.jobs.run(move |disk| {
                     let mut file = lock(&shared);
-                    let built = match std::mem::replace(&mut *file, Filling::Lost) {
-                        Filling::Whole(built) => built,
-                        Filling::Begun(building) => {
-                            building.finish(&manifest).inspect_err(|e| owner.note_full(e))?.into()
+                    let built = match std::mem::replace(&mut *file, StagedFile::Lost) {
+                        StagedFile::Complete(built) => built,
+                        StagedFile::Writing(building) => {
+                            building.finish(&manifest).inspect_err(|e| owner.mark_if_full(e))?.into()
                         }
-                        Filling::Absent => Building::begin(disk, &owner, generation, layout)?.finish(&manifest)?.into(),
-                        Filling::Lost => return Err(StoreError::Stopped),
+                        StagedFile::Absent => {
+                            GenerationBuilder::start(disk, &owner, generation, layout)?.finish(&manifest)?.into()
+                        }
+                        StagedFile::Lost => return Err(StoreError::Stopped),
                     };
-                    *file = Filling::Whole(built);
+                    *file = StagedFile::Complete(built);
                     Ok(())
                 });
-                built.await.map_err(StoreError::from).flatten().inspect_err(|_| self.is_spent = true)?;
-                match std::mem::replace(&mut *lock(file), Filling::Lost) {
-                    Filling::Whole(built) => Received::File(built),
+                built.await.map_err(StoreError::from).flatten().inspect_err(|_| self.is_consumed = true)?;
+                match std::mem::replace(&mut *lock(file), StagedFile::Lost) {
+                    StagedFile::Complete(built) => ReceivedSnapshot::File(built),
                     _ => return Err(StoreError::Stopped),
                 }
             }
         };
-        self.is_spent = true;
+        self.is_consumed = true;
         Ok(received)
     }
 }

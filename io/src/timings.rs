@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_in_the_first_bucket_that_is_long_enough() {
+    fn duration_falls_into_the_smallest_matching_bucket() {
         let bounds: Vec<_> = Timings::default().buckets().map(|(bound, _)| bound).collect();
         for pair in bounds.windows(2) {
             let bound = pair[0].expect("only the last has none");
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn times_add_up() {
+    fn count_and_sum_accumulate() {
         let histogram = Histogram::default();
         (1..=4).for_each(|ms| histogram.record(Duration::from_millis(ms)));
         assert_eq!((histogram.timings().count(), histogram.timings().sum()), (4, Duration::from_millis(10)));

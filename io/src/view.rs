@@ -159,12 +159,12 @@ impl View {
 
     /// As [`View::query`]; `None` if the query passes over more removed rows than so many, which [`Metered`](crate::Metered) does not see.
     #[doc(hidden)]
-    pub fn query_passing<T>(
+    pub fn query_bounded<T>(
         &self,
         removed_max: u64,
         query: impl FnOnce(&dyn StateRef) -> T,
     ) -> Result<Option<T>, ReadError> {
-        self.checked(self.state.query_passing(removed_max, query))
+        self.checked(self.state.query_bounded(removed_max, query))
     }
 
     fn checked<T>(&self, found: T) -> Result<T, ReadError> {

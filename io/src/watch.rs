@@ -18,13 +18,13 @@ use crate::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 pub struct OrderedWatch;
 
 #[derive(Debug)]
-struct Shared<T> {
+struct ChannelShared<T> {
     value: RwLock<T>,
-    state: Mutex<State>,
+    state: Mutex<ChannelState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct ChannelState {
     /// Of the value, and changed with it: only while the value is locked.
     version: u64,
     senders: usize,
@@ -34,7 +34,7 @@ struct State {
     waiting: Vec<(u64, Waker)>,
 }
 
-impl State {
+impl ChannelState {
     /// Registers a waker, and returns the one that it replaces, if any.
     #[must_use]
     fn wait(&mut self, ticket: u64, waker: &Waker) -> Option<Waker> {
@@ -56,7 +56,7 @@ impl State {
     }
 }
 
-impl<T> Shared<T> {
+impl<T> ChannelShared<T> {
     /// Changes the value; `modify` says whether it did.
     fn update(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
         let mut value = self.value.write().unwrap_or_else(PoisonError::into_inner);
@@ -95,15 +95,15 @@ impl Watch for OrderedWatch {
     type Ref<'a, T: OptionalSend + 'a> = RwLockReadGuard<'a, T>;
 
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
-        let state = State { version: 0, senders: 1, receivers: 1, next_ticket: 0, waiting: Vec::new() };
-        let shared = Arc::new(Shared { value: RwLock::new(init), state: Mutex::new(state) });
+        let state = ChannelState { version: 0, senders: 1, receivers: 1, next_ticket: 0, waiting: Vec::new() };
+        let shared = Arc::new(ChannelShared { value: RwLock::new(init), state: Mutex::new(state) });
         (Sender(shared.clone()), Receiver { shared, seen: 0 })
     }
 }
 
 /// Changes the value. When the last sender is dropped, a receiver that waits for a change gets an error.
 #[derive(Debug)]
-pub struct Sender<T>(Arc<Shared<T>>);
+pub struct Sender<T>(Arc<ChannelShared<T>>);
 
 impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
@@ -160,13 +160,13 @@ impl<T> Drop for Sender<T> {
 /// Sees the value, and waits for changes that it has not seen.
 #[derive(Debug)]
 pub struct Receiver<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<ChannelShared<T>>,
     seen: u64,
 }
 
 /// A waiting receiver's place in the queue, given up when the future is dropped.
 struct QueuedReceiver<'a> {
-    state: &'a Mutex<State>,
+    state: &'a Mutex<ChannelState>,
     ticket: Option<u64>,
 }
 
@@ -182,20 +182,20 @@ impl Drop for QueuedReceiver<'_> {
 impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         let seen = &mut self.seen;
-        let mut place = QueuedReceiver { state: &self.shared.state, ticket: None };
+        let mut queued = QueuedReceiver { state: &self.shared.state, ticket: None };
         poll_fn(|cx| {
-            let mut state = lock(place.state);
+            let mut state = lock(queued.state);
             if state.version != *seen {
                 *seen = state.version;
                 // The sender that changed the value, or the last one that was dropped, has cleared the list.
-                place.ticket = None;
+                queued.ticket = None;
                 return Poll::Ready(Ok(()));
             }
             if state.senders == 0 {
-                place.ticket = None;
+                queued.ticket = None;
                 return Poll::Ready(Err(RecvError(())));
             }
-            let ticket = *place.ticket.get_or_insert_with(|| {
+            let ticket = *queued.ticket.get_or_insert_with(|| {
                 state.next_ticket += 1;
                 state.next_ticket
             });

@@ -26,8 +26,8 @@ mod sync {
 
 #[path = "../src/jobs.rs"]
 mod jobs;
-#[path = "../src/own_writes.rs"]
-mod own_writes;
+#[path = "../src/local_writes.rs"]
+mod local_writes;
 #[path = "../src/transport/queue.rs"]
 #[expect(dead_code, reason = "only what threads do with it is tested here")]
 mod queue;
@@ -42,8 +42,8 @@ mod write_limit;
 
 use error::Written;
 use jobs::{Jobs, JobsStopped, lock};
-use own_writes::OwnWrites;
-use queue::{PushError, Queue, Signal};
+use local_writes::LocalWrites;
+use queue::{BoundedQueue, Latch, PushError};
 use single_flight::SingleFlight;
 use sync::{Arc, Mutex};
 use watch::OrderedWatch;
@@ -51,17 +51,17 @@ use worker::Unpark;
 use write_limit::WriteLimit;
 
 /// So many orders of events are tried in each of two ways.
-const ORDERS: usize = 5_000;
+const SCHEDULES: usize = 5_000;
 /// The second way changes the order at so many places only: that finds what random orders rarely meet.
-const CHANGES_OF_ORDER: usize = 3;
+const PCT_DEPTH: usize = 3;
 
-fn in_many_orders(test: impl Fn() + Clone + Send + Sync + 'static) {
-    shuttle::check_random(test.clone(), ORDERS);
-    shuttle::check_pct(test, ORDERS, CHANGES_OF_ORDER);
+fn explore_schedules(test: impl Fn() + Clone + Send + Sync + 'static) {
+    shuttle::check_random(test.clone(), SCHEDULES);
+    shuttle::check_pct(test, SCHEDULES, PCT_DEPTH);
 }
 
 /// For a test with one thread.
-fn in_order(test: impl Fn() + Send + Sync + 'static) {
+fn single_threaded(test: impl Fn() + Send + Sync + 'static) {
     shuttle::check_random(test, 1);
 }
 
@@ -85,20 +85,20 @@ fn tick(clock: &Mutex<u64>) -> u64 {
 
 /// Also if a task gives the work up: then those that waited for it ask again.
 #[test]
-fn no_caller_gets_a_result_that_is_older_than_its_call() {
-    in_many_orders(|| {
+fn single_flight_result_is_never_older_than_the_call() {
+    explore_schedules(|| {
         let (flight, clock) = (Arc::new(SingleFlight::default()), Arc::new(Mutex::new(0)));
         let shared = flight.clone();
         let callers = threads(3, move |number| {
             let called = tick(&clock);
             let began = loop {
-                let (result, begins) = shared.join();
+                let (result, is_first) = shared.join();
                 if number == 0 {
                     // This task gives up, also if the others wait for its work.
-                    assert!(!begins || shared.work(pending).now_or_never().is_none());
+                    assert!(!is_first || shared.work(pending).now_or_never().is_none());
                     return;
                 }
-                if begins {
+                if is_first {
                     block_on(shared.work(|| async { tick(&clock) }));
                 }
                 if let Ok(began) = block_on(result) {
@@ -113,12 +113,12 @@ fn no_caller_gets_a_result_that_is_older_than_its_call() {
 }
 
 #[test]
-fn callers_share_the_work_and_a_late_one_waits_for_the_next_time() {
-    in_order(|| {
+fn single_flight_shares_a_round_and_late_callers_get_the_next() {
+    single_threaded(|| {
         let (flight, done) = (SingleFlight::default(), Cell::new(0));
-        let (first, begins) = flight.join();
-        let (second, begins_too) = flight.join();
-        assert!(begins && !begins_too);
+        let (first, is_first) = flight.join();
+        let (second, is_first_too) = flight.join();
+        assert!(is_first && !is_first_too);
         let late = Cell::new(None);
         let work = flight.work(|| async {
             if done.get() == 0 {
@@ -128,23 +128,26 @@ fn callers_share_the_work_and_a_late_one_waits_for_the_next_time() {
             done.get()
         });
         work.now_or_never().expect("nothing waits");
-        let told = |receiver: oneshot::Receiver<i32>| receiver.now_or_never().expect("told").ok();
-        assert_eq!((told(first), told(second), told(late.take().expect("joined"))), (Some(1), Some(1), Some(2)));
+        let received = |receiver: oneshot::Receiver<i32>| receiver.now_or_never().expect("told").ok();
+        assert_eq!(
+            (received(first), received(second), received(late.take().expect("joined"))),
+            (Some(1), Some(1), Some(2))
+        );
         assert!(flight.join().1, "no task is at work");
     });
 }
 
 #[test]
-fn work_that_is_given_up_keeps_nobody_waiting() {
-    in_order(|| {
+fn cancelled_single_flight_releases_its_waiters() {
+    single_threaded(|| {
         let flight = SingleFlight::<i32>::default();
         let (first, _) = flight.join();
         let mut work = Box::pin(flight.work(pending));
         assert!(work.as_mut().now_or_never().is_none());
-        let (second, begins) = flight.join();
-        assert!(!begins);
+        let (second, is_first) = flight.join();
+        assert!(!is_first);
         drop(work);
-        assert!([first, second].into_iter().all(|r| r.now_or_never().is_some_and(|told| told.is_err())));
+        assert!([first, second].into_iter().all(|r| r.now_or_never().is_some_and(|received| received.is_err())));
         assert!(flight.join().1);
     });
 }
@@ -221,8 +224,8 @@ impl Disk for Workers {
 }
 
 #[test]
-fn every_job_is_done_or_refused() {
-    in_many_orders(|| {
+fn every_job_is_run_or_rejected() {
+    explore_schedules(|| {
         let (jobs, done) = (Jobs::start(&Workers, "test"), Arc::new(Mutex::new(Vec::new())));
         let (shared, seen) = (jobs.clone(), done.clone());
         let callers = threads(2, move |number| {
@@ -243,7 +246,7 @@ fn every_job_is_done_or_refused() {
 #[test]
 fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
     use jobs::Priority::{High, Low, Normal};
-    in_many_orders(|| {
+    explore_schedules(|| {
         let (jobs, done) = (Jobs::start(&Workers, "test"), Arc::new(Mutex::new(Vec::new())));
         for (number, priority) in [Low, Low, Low, Normal, High, Low, Low, Low].into_iter().enumerate() {
             let done = done.clone();
@@ -256,8 +259,8 @@ fn a_job_of_normal_priority_overtakes_none_and_is_overtaken_by_none() {
 
 /// Otherwise its thread would wait permanently.
 #[test]
-fn a_worker_stops_when_nobody_can_give_it_a_job() {
-    in_many_orders(|| {
+fn worker_stops_when_the_last_handle_is_dropped() {
+    explore_schedules(|| {
         let (jobs, done) = (Jobs::start(&Workers, "test"), Arc::new(Mutex::new(0)));
         let shared = done.clone();
         let callers = threads(2, move |_| {
@@ -269,9 +272,9 @@ fn a_worker_stops_when_nobody_can_give_it_a_job() {
 }
 
 #[test]
-fn no_change_is_missed() {
+fn watch_receiver_misses_no_change() {
     const CHANGES: u64 = 2;
-    in_many_orders(|| {
+    explore_schedules(|| {
         let (sender, receiver) = OrderedWatch::channel(0);
         let waiting = threads(2, move |_| {
             let mut receiver = receiver.clone();
@@ -300,9 +303,9 @@ fn no_change_is_missed() {
 
 /// openraft sends what it has borrowed, and sends it again if it is told of it again.
 #[test]
-fn a_value_that_was_borrowed_is_not_told_of_again() {
+fn borrowed_watch_value_is_not_notified_again() {
     const CHANGES: u64 = 3;
-    in_many_orders(|| {
+    explore_schedules(|| {
         let (sender, mut receiver) = OrderedWatch::channel(0);
         let shared = sender.clone();
         let sending =
@@ -310,8 +313,8 @@ fn a_value_that_was_borrowed_is_not_told_of_again() {
         for _ in 0..=CHANGES {
             // Between the changing of a value and of its version there must be nothing for this to see.
             let last = *receiver.borrow_and_update();
-            let told = receiver.changed().now_or_never();
-            assert!(told.is_none() || *receiver.borrow_watched() > last, "told of {last} again");
+            let received = receiver.changed().now_or_never();
+            assert!(received.is_none() || *receiver.borrow_watched() > last, "told of {last} again");
             thread::yield_now();
         }
         join(sending);
@@ -329,7 +332,7 @@ fn receivers_are_woken_by_a_change_and_in_order() {
         }
     }
 
-    in_order(|| {
+    single_threaded(|| {
         let woken = Arc::new(Mutex::new(Vec::new()));
         let (sender, receiver) = OrderedWatch::channel(0);
         let mut receivers: Vec<_> = (0..4).map(|_| receiver.clone()).collect();
@@ -352,8 +355,8 @@ fn receivers_are_woken_by_a_change_and_in_order() {
 
 #[test]
 fn every_item_of_a_queue_arrives_in_order() {
-    in_many_orders(|| {
-        let queue = Arc::new(Queue::new(3, 100));
+    explore_schedules(|| {
+        let queue = Arc::new(BoundedQueue::new(3, 100));
         let shared = queue.clone();
         let producers = threads(2, move |number| {
             for item in [10 * number, 10 * number + 1] {
@@ -377,8 +380,8 @@ fn every_item_of_a_queue_arrives_in_order() {
 
 #[test]
 fn a_queue_is_bounded_by_count_and_by_weight() {
-    in_order(|| {
-        let queue = Queue::new(2, 10);
+    single_threaded(|| {
+        let queue = BoundedQueue::new(2, 10);
         assert_eq!(queue.push('a', 1), Ok(()));
         assert_eq!(queue.push('b', 9), Ok(()));
         assert_eq!(queue.push('c', 1), Err(PushError::Full));
@@ -394,9 +397,9 @@ fn a_queue_is_bounded_by_count_and_by_weight() {
 }
 
 #[test]
-fn a_signal_reaches_all_that_ask() {
-    in_many_orders(|| {
-        let signal = Arc::new(Signal::new());
+fn signal_wakes_all_subscribers() {
+    explore_schedules(|| {
+        let signal = Arc::new(Latch::new());
         let shared = signal.clone();
         let waiting = threads(2, move |_| {
             let _ = block_on(shared.subscribe());
@@ -408,9 +411,9 @@ fn a_signal_reaches_all_that_ask() {
 }
 
 #[test]
-fn a_signal_reaches_those_that_ask_before_and_after() {
-    in_order(|| {
-        let signal = Signal::new();
+fn signal_wakes_early_and_late_subscribers() {
+    single_threaded(|| {
+        let signal = Latch::new();
         let mut before = signal.subscribe();
         assert_eq!((&mut before).now_or_never(), None);
         signal.set();
@@ -422,12 +425,12 @@ fn a_signal_reaches_those_that_ask_before_and_after() {
 
 /// Also if a write that waits gives up.
 #[test]
-fn every_write_gets_its_permit_and_no_more_have_one_than_may() {
-    in_many_orders(|| {
+fn every_write_gets_a_permit_within_the_limit() {
+    explore_schedules(|| {
         let limit = WriteLimit::new(2, 100);
         let shared = limit.clone();
         let writes = threads(4, move |number| {
-            let mut permit = Box::pin(shared.enter(40));
+            let mut permit = Box::pin(shared.acquire(40));
             if number == 0 {
                 drop(permit.as_mut().now_or_never());
                 return;
@@ -442,15 +445,15 @@ fn every_write_gets_its_permit_and_no_more_have_one_than_may() {
 }
 
 #[test]
-fn permits_are_given_in_turn() {
-    in_order(|| {
+fn permits_are_granted_in_fifo_order() {
+    single_threaded(|| {
         let limit = WriteLimit::new(2, 100);
-        let enter = |bytes| {
+        let acquire = |bytes| {
             let limit = limit.clone();
-            Box::pin(async move { limit.enter(bytes).await })
+            Box::pin(async move { limit.acquire(bytes).await })
         };
-        let first = enter(60).now_or_never().expect("it is empty");
-        let (mut second, mut third, mut fourth) = (enter(60), enter(10), enter(10));
+        let first = acquire(60).now_or_never().expect("it is empty");
+        let (mut second, mut third, mut fourth) = (acquire(60), acquire(10), acquire(10));
         assert!([&mut second, &mut third, &mut fourth].into_iter().all(|waiting| waiting.now_or_never().is_none()));
         drop(second);
         assert!(third.as_mut().now_or_never().is_none(), "that one has given up is not noticed yet");
@@ -459,8 +462,8 @@ fn permits_are_given_in_turn() {
         let fourth = fourth.now_or_never().expect("for two");
         assert_eq!(limit.writes(), 2);
         drop((third, fourth));
-        let large = enter(1_000).now_or_never().expect("alone");
-        assert!(enter(1).now_or_never().is_none());
+        let large = acquire(1_000).now_or_never().expect("alone");
+        assert!(acquire(1).now_or_never().is_none());
         drop(large);
         assert_eq!(limit.writes(), 0);
     });
@@ -471,28 +474,28 @@ fn written(index: u64) -> Written {
 }
 
 #[test]
-fn a_write_gets_its_response_whether_it_waits_already_or_not() {
-    in_many_orders(|| {
-        let writes = OwnWrites::new(NodeId(7), 3, 0);
-        let (first, second) = (writes.begin(), writes.begin());
-        assert_eq!(first.applied().now_or_never(), None, "it may be asked again");
+fn local_write_gets_its_response_before_or_after_waiting() {
+    explore_schedules(|| {
+        let writes = LocalWrites::new(NodeId(7), 3, 0);
+        let (first, second) = (writes.register(), writes.register());
+        assert_eq!(first.wait_applied().now_or_never(), None, "it may be asked again");
         let applier =
-            thread::spawn(move || writes.applied(vec![(0, written(10)), (1, written(11)), (99, written(12))]));
-        assert_eq!((block_on(second.applied()), block_on(first.applied())), (written(11), written(10)));
+            thread::spawn(move || writes.record_applied(vec![(0, written(10)), (1, written(11)), (99, written(12))]));
+        assert_eq!((block_on(second.wait_applied()), block_on(first.wait_applied())), (written(11), written(10)));
         applier.join().expect("nothing panics");
     });
 }
 
 #[test]
-fn a_stamp_says_which_write_is_the_oldest() {
-    in_order(|| {
-        let writes = OwnWrites::new(NodeId(7), 3, 0);
-        let (first, second) = (writes.begin(), writes.begin());
+fn stamp_carries_the_oldest_in_flight_write() {
+    single_threaded(|| {
+        let writes = LocalWrites::new(NodeId(7), 3, 0);
+        let (first, second) = (writes.register(), writes.register());
         assert_eq!(first.stamp(), Stamp { origin: NodeId(7), boot_epoch: 3, number: 0, oldest: 0 });
-        assert!(writes.has(&first.stamp()) && !writes.has(&Stamp { boot_epoch: 2, ..first.stamp() }));
+        assert!(writes.owns(&first.stamp()) && !writes.owns(&Stamp { boot_epoch: 2, ..first.stamp() }));
         drop(second);
-        assert_eq!(writes.begin().stamp().oldest, 0);
+        assert_eq!(writes.register().stamp().oldest, 0);
         drop(first);
-        assert_eq!(writes.begin().stamp().oldest, 3, "only the last is left");
+        assert_eq!(writes.register().stamp().oldest, 3, "only the last is left");
     });
 }

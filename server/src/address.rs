@@ -91,12 +91,12 @@ impl Address {
     /// `None` if there is no such route.
     pub fn of_this_host(port: u16) -> Option<Self> {
         // Connecting a UDP socket sends nothing. These networks are for documentation (RFC 5737, RFC 3849).
-        let seen_from = |from: &str, to: &str| {
+        let source_ip = |from: &str, to: &str| {
             let socket = UdpSocket::bind(from).ok()?;
             socket.connect(to).ok()?;
             socket.local_addr().ok().map(|addr| addr.ip()).filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
         };
-        let ip = seen_from("0.0.0.0:0", "192.0.2.1:9").or_else(|| seen_from("[::]:0", "[2001:db8::1]:9"))?;
+        let ip = source_ip("0.0.0.0:0", "192.0.2.1:9").or_else(|| source_ip("[::]:0", "[2001:db8::1]:9"))?;
         Some(Self::from_socket(SocketAddr::new(ip, port)))
     }
 
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_form_has_one_canonical_form() {
+    fn address_forms_parse_to_one_canonical_form() {
         for (text, canonical) in [
             ("http://127.0.0.1:2380", "127.0.0.1:2380"),
             ("HTTP://n1.example.com:80/", "n1.example.com:80"),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn malformed_addresses_are_rejected() {
         for (text, error) in [
             ("", AddressError::Port),
             ("localhost", AddressError::Port),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_known() {
+    fn loopback_addresses_are_detected() {
         for (text, loopback) in
             [("localhost:1", true), ("127.1.2.3:1", true), ("[::1]:1", true), (":1", false), ("10.0.0.1:1", false)]
         {
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn wildcards_are_known() {
+    fn wildcard_addresses_are_detected() {
         for (text, wildcard) in [(":1", true), ("[::]:1", true), ("127.0.0.1:1", false), ("localhost:1", false)] {
             assert_eq!(text.parse::<Address>().expect(text).is_wildcard(), wildcard, "{text}");
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 /// See the [module](self).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Origin {
+pub(crate) struct ClientOrigin {
     pub(crate) address: Option<IpAddr>,
     /// The common name of the client's certificate, if the listener has verified one.
     pub(crate) certificate_name: Option<Arc<str>>,
@@ -13,7 +13,7 @@ pub(crate) struct Origin {
 
 /// In the extensions of a request that has come to an address with only metrics and probes. It needs no login.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Monitoring;
+pub(crate) struct MetricsListener;
 
 /// What counts as one address for limits: a host may use all addresses of a /64 of IPv6.
 pub(crate) fn network_of(address: IpAddr) -> IpAddr {

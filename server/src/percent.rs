@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_means_the_same_however_often_it_is_encoded() {
+    fn cursor_is_stable_under_percent_encoding() {
         let all: Vec<u8> = (0..=255).collect();
         for key in [&b"a/b-c.d_e~"[..], b"a b", b"~", b"~41", b"%00", b"%2500", b"+", b"\0", "\u{e9}".as_bytes(), &all]
         {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_survives() {
+    fn every_byte_round_trips() {
         let all: Vec<u8> = (0..=255).collect();
         assert_eq!(decode(&encode(&all)), Ok(all));
         for (key, path) in [

@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// One request to end may come as several signals: from the terminal to all of its processes, and from a supervisor that
 /// passes it on. They come within this time.
-const ONE_REQUEST: Duration = Duration::from_millis(250);
+const DEBOUNCE: Duration = Duration::from_millis(250);
 
 /// Whether the process was started with this signal ignored, as `nohup` does it. Ask before any signal is handled.
 pub(crate) fn was_ignored(signal: rustix::process::Signal) -> bool {
@@ -23,7 +23,7 @@ pub(crate) fn was_ignored(signal: rustix::process::Signal) -> bool {
 
 /// The signals that a server is sent.
 #[derive(Debug)]
-pub(crate) struct Signals {
+pub(crate) struct ShutdownSignals {
     interrupt: Signal,
     terminate: Signal,
     hang_up: Signal,
@@ -32,7 +32,7 @@ pub(crate) struct Signals {
     _file_size: Signal,
 }
 
-impl Signals {
+impl ShutdownSignals {
     /// Handles these signals: from now on none of them ends the process by itself.
     pub(crate) fn listen() -> io::Result<Self> {
         Ok(Self {
@@ -45,7 +45,7 @@ impl Signals {
 
     /// Waits for the next signal that asks the process to end. SIGHUP does not: it comes when a terminal is closed from which a
     /// server was started in the background, and from programs that rotate logs. There is no configuration to read again.
-    pub(crate) async fn end(&mut self) -> &'static str {
+    pub(crate) async fn recv(&mut self) -> &'static str {
         loop {
             tokio::select! {
                 biased;
@@ -57,11 +57,11 @@ impl Signals {
     }
 
     /// Waits for a second request to end, from a user who does not want to wait.
-    pub(crate) async fn end_again(&mut self) -> &'static str {
+    pub(crate) async fn recv_second(&mut self) -> &'static str {
         let first = Instant::now();
         loop {
-            let name = self.end().await;
-            if first.elapsed() >= ONE_REQUEST {
+            let name = self.recv().await;
+            if first.elapsed() >= DEBOUNCE {
                 return name;
             }
         }
@@ -74,13 +74,13 @@ impl Signals {
 /// # Errors
 /// The operating system does not let the process handle signals.
 pub async fn interrupted() -> io::Result<&'static str> {
-    let heeds_hang_up = !was_ignored(rustix::process::Signal::HUP);
-    let mut signals = Signals::listen()?;
+    let handles_hup = !was_ignored(rustix::process::Signal::HUP);
+    let mut signals = ShutdownSignals::listen()?;
     Ok(tokio::select! {
         biased;
         _ = signals.interrupt.recv() => "SIGINT",
         _ = signals.terminate.recv() => "SIGTERM",
-        _ = signals.hang_up.recv(), if heeds_hang_up => "SIGHUP",
+        _ = signals.hang_up.recv(), if handles_hup => "SIGHUP",
     })
 }
 
@@ -90,6 +90,6 @@ pub async fn interrupted() -> io::Result<&'static str> {
 /// The operating system does not let the process handle signals.
 pub async fn interrupted_again() -> io::Result<&'static str> {
     // What comes before is the same request.
-    tokio::time::sleep(ONE_REQUEST).await;
+    tokio::time::sleep(DEBOUNCE).await;
     interrupted().await
 }

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_has_a_text() {
+    fn dates_sizes_and_ages_are_formatted() {
         assert_eq!([0, u64::MAX].map(date), ["1970-01-01T00:00:00Z", "9999-12-31T23:59:59Z"]);
         assert_eq!([0, 1023, 1536, 5 << 30].map(bytes), ["0 B", "1023 B", "1.5 KiB", "5.0 GiB"]);
         assert_eq!([0, 119, 120, 100_000, 200_000].map(age), ["0 s", "119 s", "2 min", "27 h", "2 days"]);

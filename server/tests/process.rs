@@ -33,7 +33,7 @@ fn usage_errors_are_one_line_and_exit_with_2() {
 }
 
 #[test]
-fn a_flag_wins_over_its_variable() {
+fn flag_overrides_environment_variable() {
     let run = run(&["--store", "boltdb"], &[("QUORATE_STORE", "memory")]);
     assert!(run.stderr.contains("boltdb"), "{}", run.stderr);
 }
@@ -49,7 +49,7 @@ fn help_and_version_go_to_stdout() {
 }
 
 #[test]
-fn a_taken_port_is_one_line_and_exits_with_1() {
+fn port_in_use_prints_one_line_and_exits_with_1() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("bound").to_string();
     for run in [

@@ -9,8 +9,8 @@
 use std::ops::Range;
 
 use quorate_sim::plan::Plan;
+use sim::allocator::keep_freed_memory;
 use sim::kv::run;
-use sim::memory::keep_freed_memory;
 
 /// The unit of times in `/proc`: `USER_HZ`, which is the same on all common platforms.
 const TICKS_PER_SECOND: f64 = 100.0;

@@ -4,8 +4,8 @@
 use quorate_sim::plan::{Plan, PlanError};
 use quorate_sim::run::Stats;
 
-use crate::variant::Variant;
-use crate::{cost, etcd, kv, retries, rights, services};
+use crate::variant::ServerVariant;
+use crate::{auth, cost, etcd, kv, retries, services};
 
 /// An interface of the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -51,7 +51,7 @@ impl Api {
     /// # Errors
     /// There is no such one.
     pub fn of(plan: &Plan) -> Result<Self, PlanError> {
-        let name = plan.workload.api.split(' ').next().filter(|_| Variant::of(plan).is_some());
+        let name = plan.workload.api.split(' ').next().filter(|_| ServerVariant::of(plan).is_some());
         let named = Self::ALL.into_iter().find(|api| Some(api.name()) == name);
         let unknown = || PlanError::Field {
             field: "workload.api".to_owned(),
@@ -71,11 +71,11 @@ impl Api {
         if self == Self::Cost {
             cost::adapt(&mut plan);
         } else if self != Self::Rest {
-            let variant = Variant::draw(&plan);
+            let variant = ServerVariant::draw(&plan);
             plan.workload.api += &variant.to_string();
         }
         if self == Self::Rights {
-            rights::limit(&mut plan.workload);
+            auth::limit(&mut plan.workload);
         }
         plan
     }
@@ -92,25 +92,25 @@ impl Api {
     }
 
     /// The interface that clients used in runs with these figures: every run counts all situations of its clients, also those that it did not meet.
-    pub(crate) fn that_ran(stats: &Stats) -> Self {
-        let ran = |api: &Self| api.reached().iter().any(|(what, _)| stats.reached.contains_key(what));
+    pub(crate) fn from_stats(stats: &Stats) -> Self {
+        let ran = |api: &Self| api.coverage_min().iter().any(|(what, _)| stats.reached.contains_key(what));
         [Self::Etcd, Self::Services, Self::Retries, Self::Rights, Self::Cost].into_iter().find(ran).unwrap_or_default()
     }
 
     /// How often clients must have met each situation in a thousand seeds.
-    pub fn reached(self) -> &'static [(&'static str, u64)] {
+    pub fn coverage_min(self) -> &'static [(&'static str, u64)] {
         match self {
-            Self::Rest => &kv::REACHED,
-            Self::Etcd => &etcd::REACHED,
-            Self::Services => &services::REACHED,
-            Self::Retries => &retries::REACHED,
-            Self::Rights => &rights::REACHED,
-            Self::Cost => &cost::REACHED,
+            Self::Rest => &kv::COVERAGE_MIN,
+            Self::Etcd => &etcd::COVERAGE_MIN,
+            Self::Services => &services::COVERAGE_MIN,
+            Self::Retries => &retries::COVERAGE_MIN,
+            Self::Rights => &auth::COVERAGE_MIN,
+            Self::Cost => &cost::COVERAGE_MIN,
         }
     }
 
     /// The general minimums are those of REST clients. These are the lower ones of the other clients: about half of what a thousand seeds reach.
-    pub(crate) fn rarer(self) -> &'static [(&'static str, u64)] {
+    pub(crate) fn coverage_overrides(self) -> &'static [(&'static str, u64)] {
         const SLOW_FOLLOWERS: &str = "nodes that knew of a follower that could not keep up";
         match self {
             Self::Rest | Self::Retries => &[],

@@ -8,12 +8,12 @@
 //! ```
 
 mod client;
+mod client_state;
 mod draw;
 mod herd;
 mod limits;
-mod memory;
+mod mvcc;
 mod op;
-mod past;
 mod requests;
 mod rules;
 mod watchers;
@@ -24,40 +24,40 @@ use axum::Router;
 use bytes::Bytes;
 use quorate::{Health, Node, Work};
 use quorate_core::StateMachine;
-use quorate_sim::cost::{Call, Costs};
+use quorate_sim::cost::{ApplyCall, Costs};
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
-use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject, Versions};
+use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject, VersionsByIndex};
 use quorate_sim::{Recorded, SplitMix};
 
+use client_state::ClientState;
 pub(crate) use draw::adapt;
-use memory::Memory;
-use op::{Kind, Op, Operation, Outcome};
-pub use rules::REACHED;
+use op::{Op, OpKind, Operation, Outcome};
+pub use rules::COVERAGE_MIN;
 
 /// These clients, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Cost;
+pub struct CostSubject;
 
 /// A run, and its verdict.
-pub type Report = ReportOf<Cost>;
+pub type Report = ReportOf<CostSubject>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Cost, plan, trace_keep)
+    quorate_sim::run::run(&CostSubject, plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Cost, plan)
+    quorate_sim::run::record(&CostSubject, plan)
 }
 
-impl Subject for Cost {
+impl Subject for CostSubject {
     type Service = (Node<SimPlatform>, Router);
     type Op = Op;
     type Outcome = Outcome;
-    type Memory = Memory;
+    type Memory = ClientState;
 
     const NOT_APPLIED: Outcome = Outcome::Failed;
     const FIRST_VERSION: u32 = quorate_kv::BOUNDED;
@@ -70,24 +70,24 @@ impl Subject for Cost {
         limits::costs()
     }
 
-    fn work_max(&self, call: &Call<'_>) -> Work {
+    fn work_max(&self, call: &ApplyCall<'_>) -> Work {
         limits::work_max(call)
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Self::Service {
-        (node.clone(), quorate_server::etcd_within(node.clone(), limits::budgets()))
+        (node.clone(), quorate_server::etcd_with_budgets(node.clone(), limits::budgets()))
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
         Op::new(draw::draw(workload, rng), serials)
     }
 
-    fn hang(&self, op: Op, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
-        memory.complete(op, workload, rng)
+    fn hang(&self, op: Op, state: &ClientState, workload: &Workload, rng: &mut SplitMix) -> Op {
+        state.fill_in(op, workload, rng)
     }
 
-    fn remember(&self, memory: &mut Memory, op: &Op, outcome: &Outcome) {
-        memory.remember(op, outcome);
+    fn remember(&self, state: &mut ClientState, op: &Op, outcome: &Outcome) {
+        state.update(op, outcome);
     }
 
     fn again(&self, op: Op, _workload: &Workload, serials: &mut Serials) -> Op {
@@ -95,27 +95,30 @@ impl Subject for Cost {
     }
 
     fn probe_write(&self, _rng: &mut SplitMix, serials: &mut Serials) -> Op {
-        Op::new(Kind::Put, serials)
+        Op::new(OpKind::Put, serials)
     }
 
     fn probe_read(&self, _rng: &mut SplitMix, serials: &mut Serials) -> Option<Op> {
-        Some(Op::new(Kind::Get, serials))
+        Some(Op::new(OpKind::Get, serials))
     }
 
     fn is_write(op: &Op) -> bool {
-        !matches!(op.kind, Kind::Get | Kind::List { .. } | Kind::Read { .. } | Kind::Watch(_) | Kind::Defragment)
+        !matches!(
+            op.kind,
+            OpKind::Get | OpKind::List { .. } | OpKind::Read { .. } | OpKind::Watch(_) | OpKind::Defragment
+        )
     }
 
-    fn fate(outcome: &Outcome) -> Fate {
+    fn fate(outcome: &Outcome) -> OpStatus {
         match outcome {
-            Outcome::Failed => Fate::NotApplied,
-            Outcome::Unknown => Fate::Unknown,
-            _ => Fate::Done,
+            Outcome::Failed => OpStatus::NotApplied,
+            Outcome::Unknown => OpStatus::Unknown,
+            _ => OpStatus::Done,
         }
     }
 
-    async fn ask((node, etcd): Self::Service, op: Op) -> Answer<Outcome> {
-        client::ask(&node, &etcd, &op).await
+    async fn ask((node, etcd): Self::Service, op: Op) -> OpResponse<Outcome> {
+        client::execute(&node, &etcd, &op).await
     }
 
     async fn probe((node, _): Self::Service) -> Option<Health> {
@@ -123,14 +126,14 @@ impl Subject for Cost {
     }
 
     fn command_in_words(command: &Bytes) -> String {
-        requests::in_words(command)
+        requests::describe(command)
     }
 
-    fn judge(&self, history: &[Operation], log: &Applied) -> Judgement {
-        self.judge_with_versions(history, log, &Versions::new())
+    fn judge(&self, history: &[Operation], log: &Applied) -> CheckResult {
+        self.check_with_versions(history, log, &VersionsByIndex::new())
     }
 
-    fn judge_with_versions(&self, history: &[Operation], log: &Applied, versions: &Versions) -> Judgement {
-        rules::judge(history, log, versions)
+    fn check_with_versions(&self, history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> CheckResult {
+        rules::check_run(history, log, versions)
     }
 }

@@ -2,17 +2,17 @@
 
 use quorate_core::{Context, StateMachine};
 use quorate_kv::Kv;
-use quorate_sim::subject::{Applied, Committed, Versions};
+use quorate_sim::subject::{Applied, Committed, VersionsByIndex};
 
 /// The commands and ticks in their order, each with what the machine was told. An entry that `versions` lacks gets the newest version.
-pub(crate) fn entries<'a>(log: &'a Applied, versions: &Versions) -> Vec<(Context, Option<&'a Committed>)> {
+pub(crate) fn entries<'a>(log: &'a Applied, versions: &VersionsByIndex) -> Vec<(Context, Option<&'a Committed>)> {
     let commands = log.commands.iter().map(|command| (command.at, command.time, Some(command)));
     let ticks = log.ticks.iter().map(|(at, time)| (*at, *time, None));
     let version = |index| versions.get(&index).map_or(Kv.version(), |version| Kv.version().min(*version));
-    let told = commands
+    let contexts = commands
         .chain(ticks)
         .map(|(at, time, command)| (Context::new(at).at(time).as_version(version(at.index)), command));
-    let mut entries: Vec<_> = told.collect();
+    let mut entries: Vec<_> = contexts.collect();
     entries.sort_by_key(|(context, _)| context.log_id.index);
     entries
 }

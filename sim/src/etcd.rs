@@ -2,9 +2,9 @@
 //! delete with transactions, list in pages, watch from there on, and compact what is old.
 
 mod client;
+mod client_state;
 mod draw;
-mod memory;
-mod renewal;
+mod keep_alive;
 mod rules;
 mod translate;
 mod watch;
@@ -20,49 +20,49 @@ use quorate_kv as kv;
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
-use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
+use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
-use crate::variant::Variant;
-use memory::Memory;
-pub use rules::REACHED;
+use crate::variant::ServerVariant;
+use client_state::ClientState;
+pub use rules::COVERAGE_MIN;
 
 /// The store behind etcd's API, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Etcd(Variant);
+pub struct EtcdSubject(ServerVariant);
 
-impl Etcd {
+impl EtcdSubject {
     /// The subject as a plan sets it up.
     pub fn of(plan: &Plan) -> Self {
-        Self(Variant::of(plan).unwrap_or_default())
+        Self(ServerVariant::of(plan).unwrap_or_default())
     }
 }
 
 /// The services of a node.
 #[derive(Clone)]
-pub struct Services {
+pub struct EtcdServices {
     node: Node<SimPlatform>,
     etcd: Router,
 }
 
 /// A run of the store, and its verdict.
-pub type Report = ReportOf<Etcd>;
+pub type Report = ReportOf<EtcdSubject>;
 
 /// Runs a plan against the store: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Etcd::of(plan), plan, trace_keep)
+    quorate_sim::run::run(&EtcdSubject::of(plan), plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Etcd::of(plan), plan)
+    quorate_sim::run::record(&EtcdSubject::of(plan), plan)
 }
 
-impl Subject for Etcd {
-    type Service = Services;
+impl Subject for EtcdSubject {
+    type Service = EtcdServices;
     type Op = Op;
     type Outcome = Outcome;
-    type Memory = Memory;
+    type Memory = ClientState;
 
     const NOT_APPLIED: Outcome = Outcome::NotApplied;
     /// Before, there were no transactions.
@@ -76,24 +76,24 @@ impl Subject for Etcd {
         Arc::new(kv::Kv)
     }
 
-    fn serve(&self, node: &Node<SimPlatform>) -> Services {
-        Services { node: node.clone(), etcd: quorate_server::etcd_within(node.clone(), self.0.budgets(node)) }
+    fn serve(&self, node: &Node<SimPlatform>) -> EtcdServices {
+        EtcdServices { node: node.clone(), etcd: quorate_server::etcd_with_budgets(node.clone(), self.0.budgets(node)) }
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
         draw::draw(workload, rng, serials)
     }
 
-    fn hang(&self, op: Op, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
-        draw::hang(op, memory, workload, rng)
+    fn hang(&self, op: Op, state: &ClientState, workload: &Workload, rng: &mut SplitMix) -> Op {
+        draw::fill_in(op, state, workload, rng)
     }
 
-    fn remember(&self, memory: &mut Memory, op: &Op, outcome: &Outcome) {
-        memory.remember(op, outcome);
+    fn remember(&self, state: &mut ClientState, op: &Op, outcome: &Outcome) {
+        state.update(op, outcome);
     }
 
     fn again(&self, op: Op, workload: &Workload, serials: &mut Serials) -> Op {
-        draw::again(op, workload, serials)
+        draw::retry(op, workload, serials)
     }
 
     fn probe_write(&self, _rng: &mut SplitMix, serials: &mut Serials) -> Op {
@@ -108,19 +108,19 @@ impl Subject for Etcd {
         op.is_write()
     }
 
-    fn fate(outcome: &Outcome) -> Fate {
+    fn fate(outcome: &Outcome) -> OpStatus {
         match outcome {
-            Outcome::NotApplied => Fate::NotApplied,
-            Outcome::Unknown => Fate::Unknown,
-            _ => Fate::Done,
+            Outcome::NotApplied => OpStatus::NotApplied,
+            Outcome::Unknown => OpStatus::Unknown,
+            _ => OpStatus::Done,
         }
     }
 
-    async fn ask(services: Services, op: Op) -> Answer<Outcome> {
-        client::ask(services, op).await
+    async fn ask(services: EtcdServices, op: Op) -> OpResponse<Outcome> {
+        client::execute(services, op).await
     }
 
-    async fn probe(services: Services) -> Option<Health> {
+    async fn probe(services: EtcdServices) -> Option<Health> {
         Some(services.node.health())
     }
 
@@ -130,18 +130,18 @@ impl Subject for Etcd {
     }
 
     fn response_in_words(response: &Bytes) -> String {
-        let answer = kv::Answer::decode(response).ok().and_then(|answer| translate::answer(&answer));
-        answer.map_or_else(|| format!("an answer of {} B", response.len()), |answer| answer.to_string())
+        let reply = kv::Answer::decode(response).ok().and_then(|reply| translate::write_response(&reply));
+        reply.map_or_else(|| format!("an answer of {} B", response.len()), |reply| reply.to_string())
     }
 
     fn revision(outcome: &Outcome) -> Option<u64> {
         match outcome {
-            Outcome::Written(answer) => Some(answer.revision),
+            Outcome::Written(response) => Some(response.revision),
             _ => None,
         }
     }
 
-    fn judge(&self, history: &[Operation], log: &Applied) -> Judgement {
-        rules::judge(history, log)
+    fn judge(&self, history: &[Operation], log: &Applied) -> CheckResult {
+        rules::check_run(history, log)
     }
 }

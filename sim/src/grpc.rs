@@ -15,31 +15,31 @@ const FRAME_BYTES: usize = 5;
 
 /// How a call ended that did not end well.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Status {
+pub(crate) struct GrpcStatus {
     /// See the list in gRPC's documentation.
-    pub(crate) code: Code,
+    pub(crate) code: GrpcCode,
     /// Without the name of the server that stands before it.
     pub(crate) text: String,
 }
 
 /// The codes that clients of etcd tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Code {
+pub(crate) enum GrpcCode {
     ResourceExhausted,
     Unavailable,
     Other(u32),
 }
 
-impl Status {
+impl GrpcStatus {
     /// Whether a write that has ended so was not carried out, and never will be.
     pub(crate) fn is_not_applied(&self) -> bool {
-        self.code != Code::Unavailable
+        self.code != GrpcCode::Unavailable
             || ["no leader", "leader changed", "server stopped"].contains(&self.text.as_str())
     }
 }
 
 /// The answers to a call, as they come.
-pub(crate) struct Answers {
+pub(crate) struct ResponseFrames {
     body: Body,
     bytes: BytesMut,
     /// The headers, which have the status if there are no answers; then the trailers.
@@ -58,12 +58,12 @@ pub(crate) async fn call<A: Message + Default>(
     services: &Router,
     method: &str,
     request: &impl Message,
-) -> Result<A, Status> {
-    open(services, method, Body::from(frame(request))).await.only().await
+) -> Result<A, GrpcStatus> {
+    open(services, method, Body::from(frame(request))).await.unary().await
 }
 
 /// Calls a method with a stream of requests.
-pub(crate) async fn open(services: &Router, method: &str, requests: Body) -> Answers {
+pub(crate) async fn open(services: &Router, method: &str, requests: Body) -> ResponseFrames {
     open_with(services, method, None, requests).await
 }
 
@@ -73,23 +73,23 @@ pub(crate) async fn open_with(
     method: &str,
     metadata: Option<(&str, String)>,
     requests: Body,
-) -> Answers {
+) -> ResponseFrames {
     let request = Request::post(format!("/etcdserverpb.{method}")).header("content-type", "application/grpc");
     let request = metadata.into_iter().fold(request, |request, (name, value)| request.header(name, value));
     let request = request.header("te", "trailers").body(requests).expect("a well-formed request");
     let (head, body) = services.clone().oneshot(request).await.expect("the router does not fail").into_parts();
-    Answers { body, bytes: BytesMut::new(), headers: head.headers }
+    ResponseFrames { body, bytes: BytesMut::new(), headers: head.headers }
 }
 
-impl Answers {
+impl ResponseFrames {
     /// The answer of a method that has one.
-    pub(crate) async fn only<A: Message + Default>(mut self) -> Result<A, Status> {
-        let answer = self.next().await?;
-        answer.ok_or_else(|| Status { code: Code::Other(0), text: "it ended without an answer".to_owned() })
+    pub(crate) async fn unary<A: Message + Default>(mut self) -> Result<A, GrpcStatus> {
+        let response = self.next().await?;
+        response.ok_or_else(|| GrpcStatus { code: GrpcCode::Other(0), text: "it ended without an answer".to_owned() })
     }
 
     /// The next answer; `None` at the end.
-    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, Status> {
+    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, GrpcStatus> {
         loop {
             if let Some(message) = self.take() {
                 return Ok(Some(A::decode(message).expect("the server sends messages that its clients know")));
@@ -99,7 +99,7 @@ impl Answers {
                     Ok(data) => self.bytes.extend_from_slice(&data),
                     Err(frame) => self.headers = frame.into_trailers().unwrap_or_default(),
                 },
-                Some(Err(error)) => return Err(Status { code: Code::Unavailable, text: error.to_string() }),
+                Some(Err(error)) => return Err(GrpcStatus { code: GrpcCode::Unavailable, text: error.to_string() }),
                 None => return self.status().map_or(Ok(None), Err),
             }
         }
@@ -115,16 +115,16 @@ impl Answers {
     }
 
     /// `None` if everything went well.
-    fn status(&self) -> Option<Status> {
+    fn status(&self) -> Option<GrpcStatus> {
         let text = |name: &str| self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let code = match text("grpc-status").parse().unwrap_or(2) {
             0 => return None,
-            8 => Code::ResourceExhausted,
-            14 => Code::Unavailable,
-            other => Code::Other(other),
+            8 => GrpcCode::ResourceExhausted,
+            14 => GrpcCode::Unavailable,
+            other => GrpcCode::Other(other),
         };
         let message = decoded(text("grpc-message")).unwrap_or_default();
         let text = message.strip_prefix("etcdserver: ").unwrap_or(&message).to_owned();
-        Some(Status { code, text })
+        Some(GrpcStatus { code, text })
     }
 }

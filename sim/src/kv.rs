@@ -9,7 +9,7 @@ use axum::Router;
 use bytes::Bytes;
 use quorate::{Health, Node};
 use quorate_check::history::{Condition, Consistency, Guard, ListVia, Op, Operation, Outcome, Violation};
-use quorate_check::log_order::{self, Entry, NO_PHANTOM, Place, kv_model};
+use quorate_check::log_order::{self, Entry, LogPosition, NO_PHANTOM, kv_model};
 use quorate_check::revision_order::{self, Evidence, LogWrite};
 use quorate_core::StateMachine;
 use quorate_kv::{self as kv, Limits};
@@ -17,29 +17,29 @@ use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
 use quorate_sim::scenario::Step;
-use quorate_sim::subject::{Answer, Applied, Committed, Fate, Judgement, Serials, Subject};
+use quorate_sim::subject::{Applied, CheckResult, Committed, OpResponse, OpStatus, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
 /// The key-value store as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Kv;
+pub struct KvSubject;
 
 /// A run of the store, and its verdict.
-pub type Report = ReportOf<Kv>;
+pub type Report = ReportOf<KvSubject>;
 
 /// Runs a plan against the store: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Kv, plan, trace_keep)
+    quorate_sim::run::run(&KvSubject, plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Kv, plan)
+    quorate_sim::run::record(&KvSubject, plan)
 }
 
 /// Runs the steps of a scenario on a cluster of this many nodes.
 pub fn play(seed: u64, nodes: u32, steps: &[Step]) -> Report {
-    quorate_sim::run::play(&Kv, seed, nodes, steps)
+    quorate_sim::run::play(&KvSubject, seed, nodes, steps)
 }
 
 /// A page of a list has at most about this much. A value has up to 30,000 bytes.
@@ -52,12 +52,12 @@ const ODD_NAMES: [&str; 8] = ["k0", "k0/", "K0", "k0//", "k%30", "k 0", "k+0", "
 const PREFIXES: [&str; 4] = ["k", "k0", "k0/", ""];
 
 /// How often clients must have met each situation in a thousand seeds.
-pub const REACHED: [(&str, u64); 2] = [(CARRIED_OUT, 3_000), (MISSED, 4_000)];
+pub const COVERAGE_MIN: [(&str, u64); 2] = [(APPLIED, 3_000), (MISSED, 4_000)];
 
-const CARRIED_OUT: &str = "conditional writes that were carried out";
+const APPLIED: &str = "conditional writes that were carried out";
 const MISSED: &str = "conditional writes that missed";
 
-impl Subject for Kv {
+impl Subject for KvSubject {
     type Service = Router;
     type Op = Op;
     type Outcome = Outcome;
@@ -100,32 +100,32 @@ impl Subject for Kv {
     }
 
     /// Mostly the condition of counters and locks: the key is as the client last saw it.
-    fn hang(&self, mut op: Op, memory: &Self::Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
+    fn hang(&self, mut op: Op, state: &Self::Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
         if let Op::Put { key, guard, .. } | Op::Delete { key, guard } = &mut op
             && rng.chance(workload.conditional_per_mille)
         {
-            let seen = memory.get(key.as_str()).filter(|_| rng.chance(850));
+            let seen = state.get(key.as_str()).filter(|_| rng.chance(850));
             let (value, mod_revision) = seen.map(|(value, revision)| (value.clone(), *revision)).unzip();
             *guard = Some(Guard { value, condition: Condition { mod_revision, is: rng.chance(850) } });
         }
         op
     }
 
-    fn remember(&self, memory: &mut Self::Memory, op: &Op, outcome: &Outcome) {
+    fn remember(&self, state: &mut Self::Memory, op: &Op, outcome: &Outcome) {
         match (op, outcome) {
             (Op::Put { key, value, .. }, Outcome::Put { revision, .. }) => {
-                memory.insert(key.clone(), (value.clone(), *revision));
+                state.insert(key.clone(), (value.clone(), *revision));
             }
             (Op::Get { key, .. }, Outcome::Get { .. })
             | (Op::Delete { key, .. }, Outcome::Delete { .. })
             | (Op::Put { key, .. } | Op::Delete { key, .. }, Outcome::Missed { mod_revision: None, .. }) => {
-                memory.remove(key);
+                state.remove(key);
             }
-            (Op::List { prefix, .. }, Outcome::List { .. }) => memory.retain(|key, _| !key.starts_with(prefix)),
+            (Op::List { prefix, .. }, Outcome::List { .. }) => state.retain(|key, _| !key.starts_with(prefix)),
             _ => {}
         }
         let seen = outcome.items().iter().map(|item| (item.key.clone(), (item.value.clone(), item.mod_revision)));
-        memory.extend(seen);
+        state.extend(seen);
     }
 
     fn again(&self, op: Op, workload: &Workload, serials: &mut Serials) -> Op {
@@ -147,16 +147,16 @@ impl Subject for Kv {
         op.is_write()
     }
 
-    fn fate(outcome: &Outcome) -> Fate {
+    fn fate(outcome: &Outcome) -> OpStatus {
         match outcome {
-            Outcome::NotApplied => Fate::NotApplied,
-            Outcome::Unknown => Fate::Unknown,
-            _ => Fate::Done,
+            Outcome::NotApplied => OpStatus::NotApplied,
+            Outcome::Unknown => OpStatus::Unknown,
+            _ => OpStatus::Done,
         }
     }
 
-    async fn ask(app: Router, op: Op) -> Answer<Outcome> {
-        client::ask(app, op).await
+    async fn ask(app: Router, op: Op) -> OpResponse<Outcome> {
+        client::execute(app, op).await
     }
 
     async fn probe(app: Router) -> Option<Health> {
@@ -195,32 +195,32 @@ impl Subject for Kv {
         outcome.revision()
     }
 
-    fn judge(&self, history: &[Operation], log: &Applied) -> Judgement {
-        let decoded: Vec<Decoded> = match log.commands.iter().map(decode).collect() {
+    fn judge(&self, history: &[Operation], log: &Applied) -> CheckResult {
+        let decoded: Vec<DecodedEntry> = match log.commands.iter().map(decode).collect() {
             Ok(decoded) => decoded,
-            Err(violation) => return Judgement { violation: Some(violation), ..Judgement::default() },
+            Err(violation) => return CheckResult { violation: Some(violation), ..CheckResult::default() },
         };
         let placed = decoded.iter().filter_map(|entry| Some((entry.0.at.index, effective(entry)?)));
         let (indexes, writes): (Vec<u64>, Vec<LogWrite>) = placed.unzip();
-        let places: BTreeMap<u64, u64> = writes.iter().map(|write| write.revision).zip(indexes).collect();
+        let index_of: BTreeMap<u64, u64> = writes.iter().map(|write| write.revision).zip(indexes).collect();
         let made = |outcome: &Outcome| match outcome {
             Outcome::Put { revision, .. } | Outcome::Delete { revision, deleted: true } => {
-                places.get(revision).copied()
+                index_of.get(revision).copied()
             }
             _ => None,
         };
         let written = history.iter().enumerate().filter_map(|(index, it)| Some((index, made(&it.outcome)?))).collect();
         let evidence = Evidence { log: Some(&writes), base_revision: 0 };
         // Two independent judges: one checks the revisions, the other executes the log.
-        let violation = revision_order::check(history, evidence).err().or_else(|| follows(&decoded).err());
+        let violation = revision_order::check(history, evidence).err().or_else(|| check_responses(&decoded).err());
         let conditional = |missed| {
             let with =
                 |operation: &&Operation| operation.op.guard().is_some() && operation.outcome.revision().is_some();
             let is = |operation: &&Operation| matches!(operation.outcome, Outcome::Missed { .. }) == missed;
             history.iter().filter(with).filter(is).count() as u64
         };
-        let reached = BTreeMap::from([(CARRIED_OUT, conditional(false)), (MISSED, conditional(true))]);
-        Judgement { violation, reached, written }
+        let reached = BTreeMap::from([(APPLIED, conditional(false)), (MISSED, conditional(true))]);
+        CheckResult { violation, reached, written }
     }
 }
 
@@ -241,11 +241,11 @@ fn value(serials: &mut Serials, padding_bytes: usize) -> String {
 }
 
 /// A command of the log, and the value that it writes.
-type Decoded = (Entry<kv_model::Command, kv_model::Response>, Option<String>);
+type DecodedEntry = (Entry<kv_model::Command, kv_model::Response>, Option<String>);
 
 /// # Errors
 /// If no client of the store could have sent the command.
-fn decode(committed: &Committed) -> Result<Decoded, Violation> {
+fn decode(committed: &Committed) -> Result<DecodedEntry, Violation> {
     let (index, term) = (committed.at.index, committed.at.term);
     let phantom = |what: &str| {
         Violation::new(
@@ -263,7 +263,7 @@ fn decode(committed: &Committed) -> Result<Decoded, Violation> {
         kv::Outcome::Invalid { reason } => kv_model::Response::Other(reason),
     };
     let command = kv::Command::decode(&committed.command).map_err(|_| phantom("command"))?;
-    let condition = command.condition().map(|condition| known(condition).ok_or_else(|| phantom("condition")));
+    let condition = command.condition().map(|condition| model_condition(condition).ok_or_else(|| phantom("condition")));
     let condition = condition.transpose()?;
     let (command, value) = match command {
         kv::Command::Put { key, document, .. } => {
@@ -271,12 +271,12 @@ fn decode(committed: &Committed) -> Result<Decoded, Violation> {
         }
         kv::Command::Delete { key, .. } => (kv_model::Command::Delete(text(&key), condition), None),
     };
-    let at = Place { index, term, time: committed.time };
+    let at = LogPosition { index, term, time: committed.time };
     Ok((Entry { at, serial: index, command, response }, value))
 }
 
 /// The condition, if it is one that a simulated client asks for.
-fn known(condition: &kv::Condition) -> Option<Condition> {
+fn model_condition(condition: &kv::Condition) -> Option<Condition> {
     let (mod_revision, is) = match condition {
         kv::Condition::Absent => (None, true),
         kv::Condition::Present => (None, false),
@@ -291,7 +291,7 @@ fn one(revisions: &[u64]) -> Option<u64> {
 }
 
 /// What a command changed in the store, according to its response; `None` if it changed nothing.
-fn effective((entry, value): &Decoded) -> Option<LogWrite> {
+fn effective((entry, value): &DecodedEntry) -> Option<LogWrite> {
     match (&entry.command, &entry.response) {
         (kv_model::Command::Put(key, condition), kv_model::Response::Put { revision, .. })
         | (kv_model::Command::Delete(key, condition), kv_model::Response::Delete { revision, deleted: true }) => {
@@ -302,7 +302,7 @@ fn effective((entry, value): &Decoded) -> Option<LogWrite> {
 }
 
 /// Checks that every response follows from the log before it.
-fn follows(log: &[Decoded]) -> Result<(), Violation> {
+fn check_responses(log: &[DecodedEntry]) -> Result<(), Violation> {
     let log: Vec<_> = log.iter().map(|(entry, _)| entry.clone()).collect();
     log_order::replay(&kv_model::KvModel, &log, &[], &[])
 }

@@ -25,19 +25,19 @@
 //! assert!(report.violation.is_none(), "{}", describe(&report));
 //! ```
 
+pub mod allocator;
 pub mod api;
+pub mod auth;
 pub mod cost;
 pub mod crash_states;
 mod entries;
 pub mod etcd;
 mod grpc;
 pub mod kv;
-pub mod memory;
 mod messages;
 mod percent;
 pub mod replay;
 pub mod retries;
-pub mod rights;
 pub mod run;
 pub mod services;
 pub mod sweep;

@@ -9,9 +9,9 @@ use clap::{Parser, Subcommand};
 use quorate_sim::explain::Effort;
 use quorate_sim::plan::{Plan, PlanError};
 use quorate_sim::{log, shrink};
+use sim::allocator::keep_freed_memory;
 use sim::api::Api;
-use sim::memory::keep_freed_memory;
-use sim::replay::{describe, program};
+use sim::replay::{binary, describe};
 use sim::run::{Report, explain, failure, page, run};
 use sim::{crash_states, sweep};
 
@@ -32,7 +32,7 @@ struct Args {
 
 /// A seed, or a plan in a file.
 #[derive(clap::Args)]
-struct Target {
+struct PlanArg {
     /// A seed, or the path of a plan file
     target: String,
     /// The interface that clients use, for a seed; a plan file names it
@@ -40,7 +40,7 @@ struct Target {
     api: Api,
 }
 
-impl Target {
+impl PlanArg {
     fn plan(&self) -> Result<Plan, PlanError> {
         self.api.load(&self.target)
     }
@@ -52,7 +52,7 @@ impl Target {
 }
 
 /// As it is written on the command line.
-impl std::fmt::Display for Target {
+impl std::fmt::Display for PlanArg {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}{}", self.target, if self.file().is_some() { String::new() } else { self.api.flag() })
     }
@@ -68,7 +68,7 @@ enum Command {
     /// Run a seed or a plan file again, and print the plan, the figures and the verdict.
     Replay {
         #[command(flatten)]
-        target: Target,
+        target: PlanArg,
         /// How many of the last events to print
         #[arg(long, default_value_t = 0)]
         tail: usize,
@@ -84,7 +84,7 @@ enum Command {
     /// Exit code 1: it was explained; 0: it does not violate anything.
     Explain {
         #[command(flatten)]
-        target: Target,
+        target: PlanArg,
         /// Where to write the two files
         #[arg(short, long, default_value = ".")]
         output: PathBuf,
@@ -103,7 +103,7 @@ enum Command {
     /// Exit code 0: it was shrunk; 2: it does not violate anything.
     Shrink {
         #[command(flatten)]
-        target: Target,
+        target: PlanArg,
         /// Write the small plan to this file instead of printing it
         #[arg(short, long)]
         output: Option<PathBuf>,
@@ -117,7 +117,7 @@ enum Command {
     /// Run a seed or a plan file, and write an HTML page that shows what happened. The page needs no network.
     Timeline {
         #[command(flatten)]
-        target: Target,
+        target: PlanArg,
         /// Where to write the page
         #[arg(short, long)]
         output: PathBuf,
@@ -133,7 +133,7 @@ enum Command {
     /// Print the plan of a seed without running it; or check a plan file, and print it with all defaults.
     Plan {
         #[command(flatten)]
-        target: Target,
+        target: PlanArg,
         /// Write the plan to this file instead of printing it
         #[arg(short, long)]
         output: Option<PathBuf>,
@@ -143,25 +143,25 @@ enum Command {
 /// Exit code 2 if the simulator itself panics: that is not a violation.
 fn main() -> ExitCode {
     keep_freed_memory();
-    end_quietly_without_a_reader();
+    exit_on_broken_pipe();
     let command = Args::parse().command;
     std::panic::catch_unwind(|| execute(command)).unwrap_or(ExitCode::from(2))
 }
 
 /// `sim replay 7 | head` closes the output before everything is printed. `println!` panics then, where other programs end.
-fn end_quietly_without_a_reader() {
-    let usual = std::panic::take_hook();
+fn exit_on_broken_pipe() {
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let text = panic.payload().downcast_ref::<String>();
         if text.is_some_and(|text| text.starts_with("failed printing to stdout")) {
             std::process::exit(SIGPIPE_EXIT);
         }
-        usual(panic);
+        default_hook(panic);
     }));
 }
 
 /// Prints an error; wrong usage is not a violation, so the exit code is 2.
-fn told(done: Result<ExitCode, PlanError>) -> ExitCode {
+fn exit_code(done: Result<ExitCode, PlanError>) -> ExitCode {
     done.unwrap_or_else(|error| {
         eprintln!("{error}");
         ExitCode::from(2)
@@ -186,10 +186,10 @@ fn write(plan: &Plan, output: Option<PathBuf>) -> Result<ExitCode, PlanError> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn make_smaller(target: &Target, output: Option<PathBuf>, runs: u64, jobs: u64) -> Result<ExitCode, PlanError> {
+fn shrink_to(target: &PlanArg, output: Option<PathBuf>, runs: u64, jobs: u64) -> Result<ExitCode, PlanError> {
     let plan = target.plan()?;
-    let tell = |runs: u64, plan: &Plan| eprintln!("{runs} runs: {}", plan.size());
-    let Some(shrunk) = shrink::shrink(&plan, runs, jobs as usize, failure, tell) else {
+    let progress = |runs: u64, plan: &Plan| eprintln!("{runs} runs: {}", plan.size());
+    let Some(shrunk) = shrink::shrink(&plan, runs, jobs as usize, failure, progress) else {
         eprintln!("{target} does not violate any property: there is nothing to shrink");
         return Ok(ExitCode::from(2));
     };
@@ -204,20 +204,20 @@ fn make_smaller(target: &Target, output: Option<PathBuf>, runs: u64, jobs: u64) 
         None => print!("{}", shrunk.plan.to_text_under(&comment)),
         Some(file) => {
             shrunk.plan.save(&file, &comment)?;
-            println!("{comment}\nreplay it: {} replay {}", program(), file.display());
+            println!("{comment}\nreplay it: {} replay {}", binary(), file.display());
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn explain_to(target: &Target, folder: &Path, effort: Effort) -> Result<ExitCode, PlanError> {
+fn explain_to(target: &PlanArg, folder: &Path, effort: Effort) -> Result<ExitCode, PlanError> {
     let plan = target.plan()?;
     let name = match target.file() {
         None => format!("seed-{}", target.target),
         Some(file) => format!("{}-small", Path::new(&file).file_stem().unwrap_or_default().to_string_lossy()),
     };
     let (small, page) = (folder.join(format!("{name}.plan")), folder.join(format!("{name}.html")));
-    let again = [("run it again", format!("{} replay {}", program(), small.display()))];
+    let again = [("run it again", format!("{} replay {}", binary(), small.display()))];
     eprintln!("{target}: {}", plan.size());
     let mut unwritable = None;
     let called = target.file().unwrap_or_else(|| format!("seed {target}"));
@@ -237,33 +237,33 @@ fn explain_to(target: &Target, folder: &Path, effort: Effort) -> Result<ExitCode
     Ok(ExitCode::from(1))
 }
 
-fn draw_page(plan: &Plan, file: Option<String>, output: &Path) -> ExitCode {
+fn write_timeline(plan: &Plan, file: Option<String>, output: &Path) -> ExitCode {
     let (report, page) = page(plan, file);
     if let Err(error) = std::fs::write(output, &page) {
         eprintln!("cannot write {}: {error}", output.display());
         return ExitCode::from(2);
     }
     let verdict = &report.violation;
-    let said = verdict.as_ref().map_or_else(|| "clean".to_owned(), |violation| format!("violates: {violation}"));
-    println!("{}, {} KiB: {said}; hash {:016x}", output.display(), page.len() >> 10, report.hash);
+    let summary = verdict.as_ref().map_or_else(|| "clean".to_owned(), |violation| format!("violates: {violation}"));
+    println!("{}, {} KiB: {summary}; hash {:016x}", output.display(), page.len() >> 10, report.hash);
     ExitCode::from(u8::from(verdict.is_some()))
 }
 
 fn execute(command: Command) -> ExitCode {
     match command {
         Command::CrashStates(args) => crash_states::main(&args),
-        Command::Plan { target, output } => told(target.plan().and_then(|plan| write(&plan, output))),
+        Command::Plan { target, output } => exit_code(target.plan().and_then(|plan| write(&plan, output))),
         Command::Replay { target, tail, log } => {
             log::show(log);
-            told(target.plan().map(|plan| replay(&plan, target.file(), tail)))
+            exit_code(target.plan().map(|plan| replay(&plan, target.file(), tail)))
         }
         Command::Timeline { target, output } => {
-            told(target.plan().map(|plan| draw_page(&plan, target.file(), &output)))
+            exit_code(target.plan().map(|plan| write_timeline(&plan, target.file(), &output)))
         }
         Command::Explain { target, output, runs, futures, jobs } => {
-            told(explain_to(&target, &output, Effort { runs, futures, jobs: jobs as usize }))
+            exit_code(explain_to(&target, &output, Effort { runs, futures, jobs: jobs as usize }))
         }
-        Command::Shrink { target, output, runs, jobs } => told(make_smaller(&target, output, runs, jobs)),
+        Command::Shrink { target, output, runs, jobs } => exit_code(shrink_to(&target, output, runs, jobs)),
         Command::Canary { seed } => replay(&Plan { canary: true, ..Plan::draw(seed) }, None, 0),
         Command::Sweep(args) => sweep::main(&args),
         Command::Merge(args) => sweep::merge_main(&args),

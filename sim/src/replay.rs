@@ -11,7 +11,7 @@ use crate::api::Api;
 
 /// The command of this simulator, as it was called. A test names the source instead, with its own profile: only `dev` has openraft's
 /// debug assertions, so it may find violations that the others do not.
-pub fn program() -> String {
+pub fn binary() -> String {
     let called = std::env::args().next().unwrap_or_default();
     profile_flag(Path::new(&called)).map_or(called, |profile| format!("cargo run {profile}-p sim --"))
 }
@@ -23,11 +23,11 @@ pub fn describe<O: Display>(report: &Report<O>) -> String {
 
 /// The commands that run a report's plan again.
 fn reproduce<O>(report: &Report<O>) -> String {
-    let (program, seed) = (program(), report.seed);
+    let (binary, seed) = (binary(), report.seed);
     match target(report) {
-        Some(target) => format!("{program} replay {target}\nexplain:   {program} explain {target}"),
-        None if report.plan == (Plan { canary: true, ..Plan::draw(seed) }) => format!("{program} canary --seed {seed}"),
-        None => format!("save this as failing.plan; {program} explain failing.plan\n{}", report.plan),
+        Some(target) => format!("{binary} replay {target}\nexplain:   {binary} explain {target}"),
+        None if report.plan == (Plan { canary: true, ..Plan::draw(seed) }) => format!("{binary} canary --seed {seed}"),
+        None => format!("save this as failing.plan; {binary} explain failing.plan\n{}", report.plan),
     }
 }
 
@@ -39,7 +39,7 @@ fn target<O>(report: &Report<O>) -> Option<String> {
 
 /// What a reader of the run's page may want to do next, each with its command.
 pub fn commands<O>(report: &Report<O>) -> Vec<(&'static str, String)> {
-    let sim = |rest: String| format!("{} {rest}", program());
+    let sim = |rest: String| format!("{} {rest}", binary());
     let Some(target) = target(report) else {
         let save = "save the plan of this run, below, as failing.plan".to_owned();
         return vec![("first", save), ("run it again", sim("replay failing.plan".to_owned()))];

@@ -9,56 +9,56 @@ use std::sync::Arc;
 use axum::Router;
 use quorate::{Health, Node};
 use quorate_core::StateMachine;
-use quorate_kv::{Limits, Once};
+use quorate_kv::{IdempotentCommand, Limits};
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
-use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject};
+use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject};
 use quorate_sim::{Recorded, SplitMix};
 
-use crate::variant::Variant;
-use op::{Kind, Op, Operation, Outcome, Write};
-pub use rules::REACHED;
+use crate::variant::ServerVariant;
+use op::{KeyedWrite, Op, Operation, Outcome, WriteKind};
+pub use rules::COVERAGE_MIN;
 
 /// These clients, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Retries(Variant);
+pub struct RetrySubject(ServerVariant);
 
-impl Retries {
+impl RetrySubject {
     /// The subject as a plan sets it up.
     pub fn of(plan: &Plan) -> Self {
-        Self(Variant::of(plan).unwrap_or_default())
+        Self(ServerVariant::of(plan).unwrap_or_default())
     }
 }
 
 /// A run, and its verdict.
-pub type Report = ReportOf<Retries>;
+pub type Report = ReportOf<RetrySubject>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Retries::of(plan), plan, trace_keep)
+    quorate_sim::run::run(&RetrySubject::of(plan), plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Retries::of(plan), plan)
+    quorate_sim::run::record(&RetrySubject::of(plan), plan)
 }
 
 /// The writes that a client may send again.
 #[derive(Debug, Default)]
-pub struct Memory {
-    unknown: Vec<Write>,
-    answered: Vec<Write>,
+pub struct ClientState {
+    unknown: Vec<KeyedWrite>,
+    completed: Vec<KeyedWrite>,
 }
 
-impl Subject for Retries {
+impl Subject for RetrySubject {
     type Service = Router;
     type Op = Op;
     type Outcome = Outcome;
-    type Memory = Memory;
+    type Memory = ClientState;
 
     const NOT_APPLIED: Outcome = Outcome::Failed;
-    const FIRST_VERSION: u32 = Once::VERSION;
+    const FIRST_VERSION: u32 = IdempotentCommand::VERSION;
 
     fn first_version(&self) -> u32 {
         self.0.first_version(Self::FIRST_VERSION)
@@ -69,32 +69,32 @@ impl Subject for Retries {
     }
 
     fn serve(&self, node: &Node<SimPlatform>) -> Router {
-        quorate_server::app_within(node.clone(), Limits::default(), self.0.budgets(node))
+        quorate_server::app_with_budgets(node.clone(), Limits::default(), self.0.budgets(node))
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
         if rng.chance(50) {
             return Op::List;
         }
-        let kind = Kind::ALL[rng.below(Kind::ALL.len() as u64) as usize];
-        Op::Write(Write::new(kind, serials, workload.padding_bytes))
+        let kind = WriteKind::ALL[rng.below(WriteKind::ALL.len() as u64) as usize];
+        Op::Write(KeyedWrite::new(kind, serials, workload.padding_bytes))
     }
 
-    fn hang(&self, op: Op, memory: &Memory, _workload: &Workload, rng: &mut SplitMix) -> Op {
-        let mut one_of = |writes: &[Write], per_mille| {
+    fn hang(&self, op: Op, state: &ClientState, _workload: &Workload, rng: &mut SplitMix) -> Op {
+        let mut one_of = |writes: &[KeyedWrite], per_mille| {
             (!writes.is_empty() && rng.chance(per_mille)).then(|| writes[rng.below(writes.len() as u64) as usize])
         };
-        let repeat = one_of(&memory.unknown, 600).or_else(|| one_of(&memory.answered, 150)).map(Op::Write);
-        repeat.or_else(|| one_of(&memory.answered, 30).map(Op::Reuse)).unwrap_or(op)
+        let retry = one_of(&state.unknown, 600).or_else(|| one_of(&state.completed, 150)).map(Op::Write);
+        retry.or_else(|| one_of(&state.completed, 30).map(Op::Reuse)).unwrap_or(op)
     }
 
-    fn remember(&self, memory: &mut Memory, op: &Op, outcome: &Outcome) {
+    fn remember(&self, state: &mut ClientState, op: &Op, outcome: &Outcome) {
         let Op::Write(write) = op else { return };
         match outcome {
-            Outcome::Unknown if !memory.unknown.contains(write) => memory.unknown.push(*write),
-            Outcome::Answered { .. } => {
-                memory.unknown.retain(|other| other != write);
-                memory.answered.push(*write);
+            Outcome::Unknown if !state.unknown.contains(write) => state.unknown.push(*write),
+            Outcome::Responded { .. } => {
+                state.unknown.retain(|other| other != write);
+                state.completed.push(*write);
             }
             _ => {}
         }
@@ -105,7 +105,7 @@ impl Subject for Retries {
     }
 
     fn probe_write(&self, _rng: &mut SplitMix, serials: &mut Serials) -> Op {
-        Op::Write(Write::new(Kind::Put, serials, 0))
+        Op::Write(KeyedWrite::new(WriteKind::Put, serials, 0))
     }
 
     fn probe_read(&self, _rng: &mut SplitMix, _serials: &mut Serials) -> Option<Op> {
@@ -116,23 +116,23 @@ impl Subject for Retries {
         !matches!(op, Op::List)
     }
 
-    fn fate(outcome: &Outcome) -> Fate {
+    fn fate(outcome: &Outcome) -> OpStatus {
         match outcome {
-            Outcome::Failed => Fate::NotApplied,
-            Outcome::Unknown => Fate::Unknown,
-            _ => Fate::Done,
+            Outcome::Failed => OpStatus::NotApplied,
+            Outcome::Unknown => OpStatus::Unknown,
+            _ => OpStatus::Done,
         }
     }
 
-    async fn ask(app: Router, op: Op) -> Answer<Outcome> {
-        client::ask(app, op).await
+    async fn ask(app: Router, op: Op) -> OpResponse<Outcome> {
+        client::execute(app, op).await
     }
 
     async fn probe(app: Router) -> Option<Health> {
-        crate::kv::Kv::probe(app).await
+        crate::kv::KvSubject::probe(app).await
     }
 
-    fn judge(&self, history: &[Operation], _log: &Applied) -> Judgement {
-        rules::judge(history)
+    fn judge(&self, history: &[Operation], _log: &Applied) -> CheckResult {
+        rules::check_run(history)
     }
 }

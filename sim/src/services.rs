@@ -12,8 +12,8 @@ mod draw;
 mod gateway;
 pub mod joining;
 mod members;
+mod mvcc;
 mod op;
-mod past;
 mod queues;
 mod rules;
 
@@ -24,47 +24,47 @@ use quorate_core::StateMachine;
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
-use quorate_sim::subject::{Answer, Applied, Fate, Judgement, Serials, Subject, Versions};
+use quorate_sim::subject::{Applied, CheckResult, OpResponse, OpStatus, Serials, Subject, VersionsByIndex};
 use quorate_sim::{Recorded, SplitMix};
 
-use crate::variant::Variant;
-use draw::Memory;
-use gateway::Gateway;
+use crate::variant::ServerVariant;
+use draw::ClientState;
+use gateway::GatewayClient;
 use op::{Op, Operation, Outcome};
-pub use rules::REACHED;
+pub use rules::COVERAGE_MIN;
 
 /// These services, as a [`Subject`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Services(Variant);
+pub struct ServicesSubject(ServerVariant);
 
-impl Services {
+impl ServicesSubject {
     /// The subject as a plan sets it up.
     pub fn of(plan: &Plan) -> Self {
-        Self(Variant::of(plan).unwrap_or_default())
+        Self(ServerVariant::of(plan).unwrap_or_default())
     }
 }
 
 /// A run, and its verdict.
-pub type Report = ReportOf<Services>;
+pub type Report = ReportOf<ServicesSubject>;
 
 /// Runs a plan: [`quorate_sim::run::run`], compiled only once for all callers.
 pub fn run(plan: &Plan, trace_keep: usize) -> Report {
-    quorate_sim::run::run(&Services::of(plan), plan, trace_keep)
+    quorate_sim::run::run(&ServicesSubject::of(plan), plan, trace_keep)
 }
 
 /// Runs a plan and also returns everything that happened: [`quorate_sim::run::record`].
 pub fn record(plan: &Plan) -> (Report, Vec<Recorded>) {
-    quorate_sim::run::record(&Services::of(plan), plan)
+    quorate_sim::run::record(&ServicesSubject::of(plan), plan)
 }
 
-impl Subject for Services {
-    type Service = Gateway;
+impl Subject for ServicesSubject {
+    type Service = GatewayClient;
     type Op = Op;
     type Outcome = Outcome;
-    type Memory = Memory;
+    type Memory = ClientState;
 
     const NOT_APPLIED: Outcome = Outcome::Failed;
-    const FIRST_VERSION: u32 = past::VERSION;
+    const FIRST_VERSION: u32 = mvcc::VERSION;
 
     fn first_version(&self) -> u32 {
         self.0.first_version(Self::FIRST_VERSION)
@@ -74,20 +74,20 @@ impl Subject for Services {
         Arc::new(quorate_kv::Kv)
     }
 
-    fn serve(&self, node: &Node<SimPlatform>) -> Gateway {
-        Gateway::new(node.clone(), self.0.budgets(node))
+    fn serve(&self, node: &Node<SimPlatform>) -> GatewayClient {
+        GatewayClient::new(node.clone(), self.0.budgets(node))
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
         draw::draw(workload, rng, serials)
     }
 
-    fn hang(&self, op: Op, memory: &Memory, _workload: &Workload, rng: &mut SplitMix) -> Op {
-        memory.hang(op, rng)
+    fn hang(&self, op: Op, state: &ClientState, _workload: &Workload, rng: &mut SplitMix) -> Op {
+        state.fill_in(op, rng)
     }
 
-    fn remember(&self, memory: &mut Memory, op: &Op, outcome: &Outcome) {
-        memory.remember(op, outcome);
+    fn remember(&self, state: &mut ClientState, op: &Op, outcome: &Outcome) {
+        state.update(op, outcome);
     }
 
     fn again(&self, op: Op, _workload: &Workload, _serials: &mut Serials) -> Op {
@@ -107,27 +107,27 @@ impl Subject for Services {
         op.is_write()
     }
 
-    fn fate(outcome: &Outcome) -> Fate {
+    fn fate(outcome: &Outcome) -> OpStatus {
         match outcome {
-            Outcome::Failed => Fate::NotApplied,
-            Outcome::Unknown => Fate::Unknown,
-            _ => Fate::Done,
+            Outcome::Failed => OpStatus::NotApplied,
+            Outcome::Unknown => OpStatus::Unknown,
+            _ => OpStatus::Done,
         }
     }
 
-    async fn ask(gateway: Gateway, op: Op) -> Answer<Outcome> {
-        client::ask(gateway, op).await
+    async fn ask(gateway: GatewayClient, op: Op) -> OpResponse<Outcome> {
+        client::execute(gateway, op).await
     }
 
-    async fn probe(gateway: Gateway) -> Option<Health> {
+    async fn probe(gateway: GatewayClient) -> Option<Health> {
         Some(gateway.node.health())
     }
 
-    fn judge(&self, history: &[Operation], log: &Applied) -> Judgement {
-        self.judge_with_versions(history, log, &Versions::new())
+    fn judge(&self, history: &[Operation], log: &Applied) -> CheckResult {
+        self.check_with_versions(history, log, &VersionsByIndex::new())
     }
 
-    fn judge_with_versions(&self, history: &[Operation], log: &Applied, versions: &Versions) -> Judgement {
-        rules::judge(history, log, versions)
+    fn check_with_versions(&self, history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> CheckResult {
+        rules::check_run(history, log, versions)
     }
 }

@@ -9,8 +9,8 @@
 mod command;
 mod progress;
 mod record;
-mod share;
-mod tally;
+mod shard;
+mod summary;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,22 +21,22 @@ use std::time::{Duration, Instant};
 use quorate_sim::run::Stats;
 
 pub use command::{MergeArgs, SweepArgs, main, merge_main};
-pub use record::{Failure, Merged, RecordError, SweepRecord, merge};
-pub use share::{Share, Stretch};
-pub use tally::{Class, by_class, table};
+pub use record::{MergedSweep, SeedFailure, SweepError, SweepRecord, merge};
+pub use shard::{SeedRange, Shard};
+pub use summary::{FailureClass, by_class, table};
 
 use crate::api::Api;
 use crate::run::{Report, run};
 
 /// The order for a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order {
+pub struct SweepConfig {
     /// The interface that clients use.
     pub api: Api,
     /// The seeds.
     pub seeds: Range<u64>,
     /// The share of the seeds that this sweep runs.
-    pub share: Share,
+    pub shard: Shard,
     /// The number of threads.
     pub jobs: u64,
     /// No seed is started later than this after the beginning of the sweep.
@@ -45,16 +45,16 @@ pub struct Order {
     pub fail_fast: bool,
 }
 
-impl Order {
+impl SweepConfig {
     /// All of these seeds.
     pub fn all(seeds: Range<u64>, jobs: u64) -> Self {
-        Self { api: Api::Rest, seeds, share: Share::WHOLE, jobs, time_max: None, fail_fast: false }
+        Self { api: Api::Rest, seeds, shard: Shard::ALL, jobs, time_max: None, fail_fast: false }
     }
 }
 
 /// The result of a sweep.
 #[derive(Debug, Default)]
-pub struct Summary {
+pub struct SweepSummary {
     /// The interface that clients used.
     pub api: Api,
     /// How many seeds ran.
@@ -74,34 +74,35 @@ pub struct Summary {
 }
 
 /// Runs all seeds of a range on `jobs` threads. Does not stop at a failure. `each` is called with every run when it ends.
-pub fn sweep(seeds: Range<u64>, jobs: u64, each: impl FnMut(&Report, u64)) -> Summary {
-    perform(&Order::all(seeds, jobs), each)
+pub fn sweep(seeds: Range<u64>, jobs: u64, each: impl FnMut(&Report, u64)) -> SweepSummary {
+    run_sweep(&SweepConfig::all(seeds, jobs), each)
 }
 
 /// Runs an order. `each` is called with every run when it ends, and with the number of runs that have ended.
 #[expect(clippy::disallowed_methods, reason = "a sweep is outside of every run: it may look at the clock")]
-pub fn perform(order: &Order, mut each: impl FnMut(&Report, u64)) -> Summary {
+pub fn run_sweep(config: &SweepConfig, mut each: impl FnMut(&Report, u64)) -> SweepSummary {
     let started = Instant::now();
-    let (first, step) = (order.share.first(order.seeds.start), order.share.of);
+    let (first, step) = (config.shard.first(config.seeds.start), config.shard.of);
     let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let take = || {
-        let late = order.time_max.is_some_and(|most| started.elapsed() >= most);
+        let late = config.time_max.is_some_and(|most| started.elapsed() >= most);
         if late || stop.load(Ordering::Acquire) {
             return None;
         }
         // Seeds are handed out in order, so the started ones are a prefix of the share.
         let seed = next.fetch_add(1, Ordering::AcqRel).checked_mul(step).and_then(|offset| first.checked_add(offset));
-        seed.filter(|seed| *seed < order.seeds.end)
+        seed.filter(|seed| *seed < config.seeds.end)
     };
-    let mut summary = Summary { api: order.api, jobs: order.jobs, end: order.seeds.start, ..Summary::default() };
+    let mut summary =
+        SweepSummary { api: config.api, jobs: config.jobs, end: config.seeds.start, ..SweepSummary::default() };
     std::thread::scope(|scope| {
         let (sender, reports) = mpsc::channel();
-        for _ in 0..order.jobs.max(1) {
+        for _ in 0..config.jobs.max(1) {
             let (sender, take, stop) = (sender.clone(), &take, &stop);
             scope.spawn(move || {
                 while let Some(seed) = take() {
-                    let report = run(&order.api.draw(seed), 0);
-                    stop.fetch_or(order.fail_fast && report.violation.is_some(), Ordering::AcqRel);
+                    let report = run(&config.api.draw(seed), 0);
+                    stop.fetch_or(config.fail_fast && report.violation.is_some(), Ordering::AcqRel);
                     if sender.send(report).is_err() {
                         return;
                     }
@@ -110,23 +111,23 @@ pub fn perform(order: &Order, mut each: impl FnMut(&Report, u64)) -> Summary {
         }
         drop(sender);
         for report in reports {
-            summary.take(report, &mut each);
+            summary.record(report, &mut each);
         }
     });
     let last = summary.hashes.last_key_value().map(|(seed, _)| *seed);
     summary.end = match last {
         // The rest of the range does not belong to the share.
-        Some(last) if last.checked_add(step).is_none_or(|next| next >= order.seeds.end) => order.seeds.end,
+        Some(last) if last.checked_add(step).is_none_or(|next| next >= config.seeds.end) => config.seeds.end,
         Some(last) => last + 1,
-        None if first >= order.seeds.end => order.seeds.end,
-        None => order.seeds.start,
+        None if first >= config.seeds.end => config.seeds.end,
+        None => config.seeds.start,
     };
     summary.elapsed = started.elapsed();
     summary
 }
 
-impl Summary {
-    fn take(&mut self, report: Report, each: &mut impl FnMut(&Report, u64)) {
+impl SweepSummary {
+    fn record(&mut self, report: Report, each: &mut impl FnMut(&Report, u64)) {
         self.seeds += 1;
         self.hashes.insert(report.seed, report.hash);
         add(&mut self.stats, &report.stats);
@@ -137,8 +138,8 @@ impl Summary {
     }
 
     /// The figures as text.
-    pub fn figures(&self) -> String {
-        tally::figures(self.seeds, &self.stats, self.elapsed.as_secs_f64() * self.jobs as f64, self.jobs)
+    pub fn stats_text(&self) -> String {
+        summary::stats_text(self.seeds, &self.stats, self.elapsed.as_secs_f64() * self.jobs as f64, self.jobs)
     }
 }
 

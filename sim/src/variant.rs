@@ -16,14 +16,14 @@ const UPGRADED_PER_MILLE: u32 = 700;
 
 /// See the module. By default a run begins at the oldest version that has its interface, with production's budgets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Variant {
+pub struct ServerVariant {
     /// The version of the machine in the first processes, if it is a later one.
     version: Option<u32>,
     /// About half of the nodes read only a few rows at a time.
     has_small_steps: bool,
 }
 
-impl Variant {
+impl ServerVariant {
     pub(crate) fn draw(plan: &Plan) -> Self {
         let mut rng = SplitMix::labelled(plan.seed, "machine version");
         let is_oldest = rng.chance(OLDEST_PER_MILLE);
@@ -54,7 +54,7 @@ impl Variant {
 }
 
 /// What follows the name of the interface.
-impl fmt::Display for Variant {
+impl fmt::Display for ServerVariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(version) = self.version {
             write!(f, " version={version}")?;
@@ -68,12 +68,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_begin_at_every_version_and_their_plans_say_which() {
+    fn seeds_start_at_every_version_and_plans_record_it() {
         let mut versions = Vec::new();
         for mut plan in (0..40).map(Plan::draw) {
-            let variant = Variant::draw(&plan);
+            let variant = ServerVariant::draw(&plan);
             plan.workload.api = format!("etcd{variant}");
-            assert_eq!(Variant::of(&plan), Some(variant));
+            assert_eq!(ServerVariant::of(&plan), Some(variant));
             versions.push(variant.first_version(1));
         }
         assert!([1, BOUNDED - 1, BOUNDED].iter().all(|version| versions.contains(version)), "{versions:?}");

@@ -19,7 +19,7 @@ use quorate_sim::platform::{Machine, SimPlatform, SimRuntime, World, WorldConfig
 static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
 
 /// One test at a time: the other's memory would be counted.
-static ALONE: Mutex<()> = Mutex::new(());
+static SERIAL: Mutex<()> = Mutex::new(());
 
 const NODES: u32 = 3;
 /// After this time everything has its normal size.
@@ -28,9 +28,9 @@ const QUIET: Duration = Duration::from_secs(300);
 const IDLE: Duration = Duration::from_secs(3600);
 const WRITES: u32 = 100;
 /// An entry takes some hundred bytes on each node, with its bookkeeping; the buffer in which it arrived has 64 KiB.
-const BYTES_A_WRITE_MAX: usize = 4 << 10;
+const BYTES_PER_WRITE_MAX: usize = 4 << 10;
 /// madsim remembers every task that was ever started, 150 bytes each: some 8 KiB a second for three nodes.
-const BYTES_A_SECOND_MAX: usize = 16 << 10;
+const BYTES_PER_SECOND_MAX: usize = 16 << 10;
 
 async fn boot(platform: SimPlatform, config: NodeConfig) -> Node<SimPlatform> {
     let addr = format!("{}:2380", config.name);
@@ -61,7 +61,7 @@ async fn cluster(config: fn(&str) -> NodeConfig) -> (Vec<Machine>, Vec<Node<SimP
 }
 
 /// By how many bytes the memory grows in some minutes with this many writes.
-fn grown(writes: u32) -> usize {
+fn memory_growth(writes: u32) -> usize {
     run(1, move || async move {
         // In memory, so the log counts, too.
         let (machines, nodes) = cluster(|name| NodeConfig::in_memory(name)).await;
@@ -83,18 +83,18 @@ fn grown(writes: u32) -> usize {
 }
 
 #[test]
-fn quiet_minutes_leave_memory_as_it_is() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let (without, with) = (grown(0), grown(WRITES));
-    let a_second = without / QUIET.as_secs() as usize;
-    assert!(a_second < BYTES_A_SECOND_MAX, "a second without a write keeps {a_second} bytes");
-    let a_write = with.saturating_sub(without) / WRITES as usize;
-    assert!(a_write < BYTES_A_WRITE_MAX * NODES as usize, "a small write keeps {a_write} bytes");
+fn memory_does_not_grow_under_light_load() {
+    let _serial = SERIAL.lock().unwrap_or_else(PoisonError::into_inner);
+    let (without, with) = (memory_growth(0), memory_growth(WRITES));
+    let per_second = without / QUIET.as_secs() as usize;
+    assert!(per_second < BYTES_PER_SECOND_MAX, "a second without a write keeps {per_second} bytes");
+    let per_write = with.saturating_sub(without) / WRITES as usize;
+    assert!(per_write < BYTES_PER_WRITE_MAX * NODES as usize, "a small write keeps {per_write} bytes");
 }
 
 #[test]
-fn an_idle_hour_writes_nothing() {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+fn idle_cluster_writes_nothing_to_disk() {
+    let _serial = SERIAL.lock().unwrap_or_else(PoisonError::into_inner);
     run(1, || async {
         let (machines, _nodes) = cluster(|name| NodeConfig::durable(name, "/data")).await;
         let written = || -> Vec<u64> { machines.iter().map(|machine| machine.drive().counters().writes).collect() };

@@ -2,20 +2,20 @@
 
 use std::process::Command;
 
-use crate::{DEADLINE, Node, Nodes, eventually, output, quorate};
+use crate::{DEADLINE, Node, NodesResponse, eventually, output, quorate};
 
 /// Runs `quorate` with these words for the cluster of a node. Returns the exit code, stdout and stderr.
-pub fn ask(node: &Node, words: &str) -> (i32, String, String) {
+pub fn run_cli(node: &Node, args: &str) -> (i32, String, String) {
     let mut command = quorate();
-    command.args(words.split_whitespace()).args(["--api", &format!("127.0.0.1:{}", node.api_port)]);
+    command.args(args.split_whitespace()).args(["--api", &format!("127.0.0.1:{}", node.api_port)]);
     let output = output(command);
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
     (output.status.code().expect("it was not killed"), text(output.stdout), text(output.stderr))
 }
 
-/// Like [`ask`], but repeats until it succeeds, since another change may still be under way. Returns what it printed.
-pub fn done(node: &Node, words: &str) -> String {
-    eventually(words, DEADLINE, || match ask(node, words) {
+/// Like [`run_cli`], but repeats until it succeeds, since another change may still be under way. Returns what it printed.
+pub fn cli_ok(node: &Node, args: &str) -> String {
+    eventually(args, DEADLINE, || match run_cli(node, args) {
         (0, stdout, stderr) => {
             assert_eq!(stderr, "");
             Ok(stdout)
@@ -28,7 +28,7 @@ pub fn done(node: &Node, words: &str) -> String {
 }
 
 /// Starts a node without `--initial-cluster`, with these flags in addition to those of every node.
-pub fn start_alone(node: &mut Node, flags: &[&str]) {
+pub fn start_node(node: &mut Node, flags: &[&str]) {
     let mut command: Command = quorate();
     command.args(["--name", &node.name, "--api-addr", &format!("127.0.0.1:{}", node.api_port)]);
     command.args(["--peer-url", &format!("127.0.0.1:{}", node.peer_port), "--data-dir"]).arg(&node.data_dir);
@@ -39,7 +39,7 @@ pub fn start_alone(node: &mut Node, flags: &[&str]) {
 }
 
 /// Waits until a node reports that these are the voters, and that there are no other members.
-pub fn voters(node: &Node, names: &[&str]) -> Nodes {
+pub fn wait_voters(node: &Node, names: &[&str]) -> NodesResponse {
     eventually(&format!("{} says that {names:?} vote", node.name), DEADLINE, || {
         let nodes = node.nodes()?;
         let mut seen: Vec<_> = nodes.nodes.iter().map(|node| (node.name.as_str(), node.voter)).collect();

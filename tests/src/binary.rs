@@ -52,8 +52,8 @@ fn build() {
         cargo.env_remove(name);
     }
     let output = cargo.output().expect("cargo runs");
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "the binary under test cannot be built: {}\n{complaint}", output.status);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "the binary under test cannot be built: {}\n{stderr}", output.status);
 }
 
 /// `…/target/debug`. This test is in its folder `deps`.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::skip::skip;
 
 /// Anything that takes longer has failed.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A browser with one window. It ends when it is dropped.
 #[derive(Debug)]
@@ -33,8 +33,8 @@ impl Browser {
         }
         let mut command = Command::new("chromedriver");
         let mut driver = command.arg("--port=0").stdout(Stdio::piped()).spawn().expect("chromedriver starts");
-        let said = BufReader::new(driver.stdout.take().expect("it is piped"));
-        let port = said
+        let stdout = BufReader::new(driver.stdout.take().expect("it is piped"));
+        let port = stdout
             .lines()
             .map_while(Result::ok)
             .find_map(|line| line.split_once("started successfully on port ")?.1.trim_end_matches('.').parse().ok());
@@ -42,8 +42,8 @@ impl Browser {
         let args =
             ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--window-size=1500,1300"];
         let wanted = json!({ "goog:chromeOptions": { "args": args }, "goog:loggingPrefs": { "browser": "ALL" } });
-        let made = browser.ask("POST", "/session", &json!({ "capabilities": { "alwaysMatch": wanted } }));
-        browser.session = made["sessionId"].as_str().expect("a session has an id").to_owned();
+        let created = browser.request("POST", "/session", &json!({ "capabilities": { "alwaysMatch": wanted } }));
+        browser.session = created["sessionId"].as_str().expect("a session has an id").to_owned();
         browser.post("timeouts", &json!({ "script": 60_000, "pageLoad": 60_000 }));
         Some(browser)
     }
@@ -121,25 +121,25 @@ impl Browser {
     }
 
     fn post(&self, what: &str, body: &Value) -> Value {
-        self.ask("POST", &format!("/session/{}/{what}", self.session), body)
+        self.request("POST", &format!("/session/{}/{what}", self.session), body)
     }
 
-    fn ask(&self, method: &str, path: &str, body: &Value) -> Value {
-        let answer = self.exchange(method, path, &body.to_string()).expect("chromedriver answers");
-        let answer: Value = serde_json::from_str(&answer).expect("it answers in JSON");
-        let value = answer["value"].clone();
+    fn request(&self, method: &str, path: &str, body: &Value) -> Value {
+        let response = self.exchange(method, path, &body.to_string()).expect("chromedriver answers");
+        let response: Value = serde_json::from_str(&response).expect("it answers in JSON");
+        let value = response["value"].clone();
         assert!(value.get("error").is_none(), "{method} {path} {body}: {value}");
         value
     }
 
     fn exchange(&self, method: &str, path: &str, body: &str) -> std::io::Result<String> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let length = body.len();
         write!(stream, "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}")?;
-        let mut answer = BufReader::new(stream);
+        let mut response = BufReader::new(stream);
         let (mut line, mut bytes) = (String::new(), 0);
-        while answer.read_line(&mut line)? > 2 {
+        while response.read_line(&mut line)? > 2 {
             if let Some((name, value)) =
                 line.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("content-length"))
             {
@@ -148,7 +148,7 @@ impl Browser {
             line.clear();
         }
         let mut content = vec![0; bytes];
-        answer.read_exact(&mut content)?;
+        response.read_exact(&mut content)?;
         Ok(String::from_utf8_lossy(&content).into_owned())
     }
 }

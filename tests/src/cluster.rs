@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::binary::quorate;
-use crate::directory::Directory;
+use crate::directory::TestDir;
 use crate::eventually::{DEADLINE, eventually};
 use crate::process::{Process, Signal};
 use crate::{http, kv, ports};
@@ -26,7 +26,7 @@ pub struct Member {
 /// The answer of `/cluster/nodes`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the API's names")]
-pub struct Nodes {
+pub struct NodesResponse {
     pub cluster_id: String,
     pub node_id: String,
     pub term: u64,
@@ -34,7 +34,7 @@ pub struct Nodes {
     pub nodes: Vec<Member>,
 }
 
-impl Nodes {
+impl NodesResponse {
     /// The names of the members with this status.
     pub fn with_status(&self, status: &str) -> BTreeSet<&str> {
         self.nodes.iter().filter(|node| node.status == status).map(|node| node.name.as_str()).collect()
@@ -76,7 +76,7 @@ pub struct Node {
 
 impl Node {
     /// A node that has not been started, with ports and a directory of its own.
-    pub fn new(name: &str, directory: &Directory) -> Self {
+    pub fn new(name: &str, directory: &TestDir) -> Self {
         Self {
             name: name.to_owned(),
             api_port: ports::free_port(),
@@ -124,7 +124,7 @@ impl Node {
     }
 
     /// Waits until it has ended by itself, and returns its exit status.
-    pub fn ended(&mut self) -> ExitStatus {
+    pub fn wait_exit(&mut self) -> ExitStatus {
         let status = self.process().wait();
         self.process = None;
         status
@@ -139,19 +139,19 @@ impl Node {
     ///
     /// # Errors
     /// Why there is no answer.
-    pub fn nodes(&self) -> Result<Nodes, String> {
+    pub fn nodes(&self) -> Result<NodesResponse, String> {
         let response = http::get(self.api_port, "/cluster/nodes")?;
         if response.status != 200 {
             return Err(format!("{} {}", response.status, response.text()));
         }
-        Ok(Nodes::parse(&response.json()))
+        Ok(NodesResponse::parse(&response.json()))
     }
 
     /// Waits until `/readyz` is ok.
     pub fn wait_ready(&mut self) {
         let what = format!("{} is ready", self.name);
         eventually(&what, DEADLINE, || {
-            if let Some(status) = self.process().ended() {
+            if let Some(status) = self.process().exit_status() {
                 panic!("{} has ended: {status}", self.name);
             }
             let response = http::get(self.api_port, "/readyz")?;
@@ -167,13 +167,13 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Flags that every node gets.
     pub flags: Vec<String>,
-    directory: Directory,
+    directory: TestDir,
 }
 
 impl Cluster {
     /// A cluster of `size` nodes for a test.
     pub fn new(test: &str, size: usize) -> Self {
-        let directory = Directory::new(test);
+        let directory = TestDir::new(test);
         let nodes = (1..=size).map(|number| Node::new(&format!("n{number}"), &directory)).collect();
         Self { nodes, flags: Vec::new(), directory }
     }
@@ -187,7 +187,7 @@ impl Cluster {
     }
 
     /// Where files of the test may be put.
-    pub fn directory(&self) -> &Directory {
+    pub fn directory(&self) -> &TestDir {
         &self.directory
     }
 
@@ -215,7 +215,7 @@ impl Cluster {
     }
 
     /// Starts a node that may open at most `files` files.
-    pub fn start_with_files(&mut self, index: usize, files: u32) {
+    pub fn start_with_fd_limit(&mut self, index: usize, files: u32) {
         let quorate = self.command(index);
         let mut limited = Command::new("sh");
         limited.args(["-c", &format!("ulimit -n {files} && exec \"$0\" \"$@\"")]);
@@ -247,11 +247,11 @@ impl Cluster {
             let leader = running.iter().copied().find(|other| leaders.contains(self.nodes[*other].name.as_str()));
             let followers = nodes.with_status("follower");
             let follows = |other: &usize| followers.contains(self.nodes[*other].name.as_str());
-            let is_right = leaders.len() == 1
+            let is_agreed = leaders.len() == 1
                 && running.iter().filter(|other| Some(**other) != leader).all(follows)
                 && nodes.nodes.len() == self.nodes.len()
                 && *agreed.get_or_insert((leader, nodes.leader.clone())) == (leader, nodes.leader.clone());
-            if leader.is_none() || !is_right {
+            if leader.is_none() || !is_agreed {
                 return Err(format!("{} says {nodes:?}; agreed until then: {agreed:?}", self.nodes[index].name));
             }
         }
@@ -259,16 +259,16 @@ impl Cluster {
     }
 
     /// Writes through a node until it succeeds. The value may be written more than once.
-    pub fn put(&self, through: usize, key: &str, value: &str) -> kv::Put {
-        let mut client = self.nodes[through].client();
-        let what = format!("a write through {}", self.nodes[through].name);
+    pub fn put(&self, via: usize, key: &str, value: &str) -> kv::Put {
+        let mut client = self.nodes[via].client();
+        let what = format!("a write through {}", self.nodes[via].name);
         eventually(&what, DEADLINE, || client.put(key, value).done())
     }
 
     /// Reads everything through a node, until it succeeds.
-    pub fn list(&self, through: usize) -> kv::Read<Vec<kv::Item>> {
-        let mut client = self.nodes[through].client();
-        let what = format!("a list through {}", self.nodes[through].name);
+    pub fn list(&self, via: usize) -> kv::ReadResult<Vec<kv::KvItem>> {
+        let mut client = self.nodes[via].client();
+        let what = format!("a list through {}", self.nodes[via].name);
         eventually(&what, DEADLINE, || client.list("", false).done())
     }
 }

@@ -9,9 +9,9 @@ use crate::binary::target_dir;
 
 /// A new directory under the target directory. Dropping it removes it, unless the test is failing.
 #[derive(Debug)]
-pub struct Directory(PathBuf);
+pub struct TestDir(PathBuf);
 
-impl Directory {
+impl TestDir {
     /// A new, empty one.
     pub fn new(test: &str) -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
@@ -27,7 +27,7 @@ impl Directory {
     }
 }
 
-impl Drop for Directory {
+impl Drop for TestDir {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("left for inspection: {}", self.0.display());

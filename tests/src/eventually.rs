@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Time between two checks.
-pub const STEP: Duration = Duration::from_millis(50);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Long enough for anything that should happen soon, even on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(30);
@@ -13,13 +13,13 @@ pub const DEADLINE: Duration = Duration::from_secs(30);
 ///
 /// # Panics
 /// If that does not happen by the deadline. The message has the last error of `look`.
-pub fn eventually<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Result<T, String>) -> T {
+pub fn eventually<T>(what: &str, deadline: Duration, mut poll: impl FnMut() -> Result<T, String>) -> T {
     let start = Instant::now();
     loop {
-        match look() {
+        match poll() {
             Ok(found) => return found,
             Err(reason) if start.elapsed() >= deadline => panic!("{what}: not within {deadline:?}: {reason}"),
-            Err(_) => pause(STEP),
+            Err(_) => pause(POLL_INTERVAL),
         }
     }
 }

@@ -9,7 +9,7 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 const HEADERS_MAX: usize = 100;
 
 /// The address to which the clients of all tests connect.
-pub fn at(port: u16) -> SocketAddr {
+pub fn localhost(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
@@ -53,24 +53,24 @@ impl Response {
     pub fn read(stream: &mut impl BufRead) -> io::Result<Self> {
         let status_line = line(stream)?;
         let status = status_line.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
-        let status = status.ok_or_else(|| bad(format!("not a status line: {status_line:?}")))?;
+        let status = status.ok_or_else(|| invalid_data(format!("not a status line: {status_line:?}")))?;
         let mut headers = Vec::new();
         loop {
             let line = line(stream)?;
             if line.is_empty() {
                 break;
             }
-            let (name, value) = line.split_once(':').ok_or_else(|| bad(format!("not a header: {line:?}")))?;
+            let (name, value) = line.split_once(':').ok_or_else(|| invalid_data(format!("not a header: {line:?}")))?;
             headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
             if headers.len() > HEADERS_MAX {
-                return Err(bad("too many headers".to_owned()));
+                return Err(invalid_data("too many headers".to_owned()));
             }
         }
         let mut response = Self { status, headers, body: Vec::new() };
         // Every answer that tests read here has a length: none of them is a stream.
         let length = response.header("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
         if length > BODY_BYTES_MAX {
-            return Err(bad(format!("a body of {length} bytes")));
+            return Err(invalid_data(format!("a body of {length} bytes")));
         }
         response.body.resize(length, 0);
         stream.read_exact(&mut response.body)?;
@@ -83,17 +83,17 @@ fn line(stream: &mut impl BufRead) -> io::Result<String> {
     if stream.take(64 << 10).read_line(&mut line)? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    let text = line.strip_suffix("\r\n").ok_or_else(|| bad(format!("a line without an end: {line:?}")))?;
+    let text = line.strip_suffix("\r\n").ok_or_else(|| invalid_data(format!("a line without an end: {line:?}")))?;
     Ok(text.to_owned())
 }
 
-fn bad(why: String) -> io::Error {
+fn invalid_data(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 /// Why there is no answer.
 #[derive(Debug)]
-pub enum Failure {
+pub enum SendError {
     /// There was no connection: no byte of the request was sent.
     NotSent(io::Error),
     /// The connection was lost, or the time was up, after something was sent: the request may have had its effect.
@@ -111,36 +111,36 @@ pub struct Client {
 impl Client {
     /// A client of the server at `port` that waits `timeout` for each answer.
     pub fn new(port: u16, timeout: Duration) -> Self {
-        Self { address: at(port), timeout, connection: None }
+        Self { address: localhost(port), timeout, connection: None }
     }
 
     /// Sends a request and waits for the answer.
     ///
     /// # Errors
-    /// See [`Failure`]. The next request opens a new connection.
-    pub fn send(&mut self, method: &str, target: &str, body: Option<&[u8]>) -> Result<Response, Failure> {
+    /// See [`SendError`]. The next request opens a new connection.
+    pub fn send(&mut self, method: &str, target: &str, body: Option<&[u8]>) -> Result<Response, SendError> {
         self.exchange(&request(method, target, body))
     }
 
     /// `PUT`, with one more header.
     ///
     /// # Errors
-    /// See [`Failure`].
-    pub fn put_with(&mut self, target: &str, header: (&str, &str), body: &[u8]) -> Result<Response, Failure> {
+    /// See [`SendError`].
+    pub fn put_with(&mut self, target: &str, header: (&str, &str), body: &[u8]) -> Result<Response, SendError> {
         self.exchange(&with_header(&request("PUT", target, Some(body)), header))
     }
 
     /// Sends the bytes of a request, and waits for the answer.
     ///
     /// # Errors
-    /// See [`Failure`].
-    pub fn exchange(&mut self, request: &[u8]) -> Result<Response, Failure> {
+    /// See [`SendError`].
+    pub fn exchange(&mut self, request: &[u8]) -> Result<Response, SendError> {
         let deadline = Instant::now() + self.timeout;
         let mut connection = match self.connection.take().filter(is_open) {
             Some(connection) => connection,
-            None => BufReader::new(connect(self.address, self.timeout).map_err(Failure::NotSent)?),
+            None => BufReader::new(connect(self.address, self.timeout).map_err(SendError::NotSent)?),
         };
-        let response = exchange(&mut connection, request, deadline).map_err(Failure::Lost)?;
+        let response = exchange(&mut connection, request, deadline).map_err(SendError::Lost)?;
         if response.header("connection") != Some("close") {
             self.connection = Some(connection);
         }
@@ -150,8 +150,8 @@ impl Client {
     /// `GET`.
     ///
     /// # Errors
-    /// See [`Failure`].
-    pub fn get(&mut self, target: &str) -> Result<Response, Failure> {
+    /// See [`SendError`].
+    pub fn get(&mut self, target: &str) -> Result<Response, SendError> {
         self.send("GET", target, None)
     }
 }

@@ -20,13 +20,13 @@ const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const FRAME_BYTES_MAX: usize = 16 << 10;
 /// A window that no test uses up.
-pub const WIDE: u32 = 2_000_000_000;
+pub const LARGE_WINDOW: u32 = 2_000_000_000;
 
 /// What the server has sent on a stream.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Answer {
+pub struct StreamState {
     /// Whether its head has come.
-    pub has_begun: bool,
+    pub has_headers: bool,
     /// The length of its body so far.
     pub bytes: usize,
     /// Whether it is complete, or was reset. Without a body, that is an error.
@@ -35,19 +35,19 @@ pub struct Answer {
 
 /// What the server has sent on a connection.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct ConnectionState {
     /// By the id of the stream.
-    pub answers: BTreeMap<u32, Answer>,
+    pub streams: BTreeMap<u32, StreamState>,
     /// Whether the connection has ended.
     pub is_closed: bool,
     window: usize,
 }
 
-/// A connection. A thread reads all that comes. Errors of writing are ignored: see [`Heard::is_closed`].
+/// A connection. A thread reads all that comes. Errors of writing are ignored: see [`ConnectionState::is_closed`].
 #[derive(Debug)]
 pub struct Client {
     socket: Arc<Mutex<TcpStream>>,
-    heard: Arc<Mutex<Heard>>,
+    state: Arc<Mutex<ConnectionState>>,
     next_id: u32,
 }
 
@@ -55,18 +55,18 @@ impl Client {
     /// Connects to a node of the test. The client takes `window` bytes of each answer, and never more.
     #[allow(clippy::disallowed_methods, reason = "there is no executor in these tests")]
     pub fn connect(port: u16, window: u32) -> Self {
-        let mut socket = http::connect(http::at(port), DEADLINE).expect("it listens");
+        let mut socket = http::connect(http::localhost(port), DEADLINE).expect("it listens");
         socket.set_read_timeout(None).expect("it is a socket");
         socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").expect("it is connected");
         let reader = BufReader::new(socket.try_clone().expect("it is a socket"));
         let socket = Arc::new(Mutex::new(socket));
         write(&socket, SETTINGS, 0, 0, &[&[0, 4][..], &window.to_be_bytes()].concat());
-        write(&socket, WINDOW_UPDATE, 0, 0, &WIDE.to_be_bytes());
-        let heard = Arc::new(Mutex::new(Heard { window: 65_535, ..Heard::default() }));
-        let client = Self { socket: socket.clone(), heard: heard.clone(), next_id: 1 };
+        write(&socket, WINDOW_UPDATE, 0, 0, &LARGE_WINDOW.to_be_bytes());
+        let state = Arc::new(Mutex::new(ConnectionState { window: 65_535, ..ConnectionState::default() }));
+        let client = Self { socket: socket.clone(), state: state.clone(), next_id: 1 };
         std::thread::spawn(move || {
-            let _ = listen(reader, &socket, &heard);
-            lock(&heard).is_closed = true;
+            let _ = read_frames(reader, &socket, &state);
+            lock(&state).is_closed = true;
         });
         client
     }
@@ -91,13 +91,13 @@ impl Client {
     /// Sends a part of a request, unless the stream has ended. It heeds the window of the connection, but not that of the stream.
     pub fn send(&self, id: u32, bytes: &[u8]) {
         for part in bytes.chunks(FRAME_BYTES_MAX) {
-            self.wait("the window opens", |heard| heard.window >= part.len() || heard.is_closed);
-            let mut heard = lock(&self.heard);
-            if heard.is_closed || heard.answers.get(&id).is_some_and(|answer| answer.has_ended) {
+            self.wait("the window opens", |state| state.window >= part.len() || state.is_closed);
+            let mut state = lock(&self.state);
+            if state.is_closed || state.streams.get(&id).is_some_and(|response| response.has_ended) {
                 return;
             }
-            heard.window -= part.len();
-            drop(heard);
+            state.window -= part.len();
+            drop(state);
             write(&self.socket, DATA, 0, id, part);
         }
     }
@@ -113,7 +113,7 @@ impl Client {
     }
 
     /// Begins a call with its first message, and returns the id of its stream.
-    pub fn ask(&mut self, method: &str, fields: &[u8]) -> u32 {
+    pub fn start_call(&mut self, method: &str, fields: &[u8]) -> u32 {
         let id = self.open(method, 0);
         self.send(id, &message(fields));
         id
@@ -121,32 +121,32 @@ impl Client {
 
     /// Makes a whole call, and returns the length of the answer: 0 for an error.
     pub fn call(&mut self, method: &str, fields: &[u8]) -> usize {
-        let id = self.ask(method, fields);
+        let id = self.start_call(method, fields);
         self.finish(id);
-        self.wait(method, |heard| heard.is_closed || heard.answers.get(&id).is_some_and(|answer| answer.has_ended));
-        lock(&self.heard).answers.remove(&id).unwrap_or_default().bytes
+        self.wait(method, |state| state.is_closed || state.streams.get(&id).is_some_and(|response| response.has_ended));
+        lock(&self.state).streams.remove(&id).unwrap_or_default().bytes
     }
 
     /// How many answers are like this.
-    pub fn count(&self, is: impl Fn(&Answer) -> bool) -> usize {
-        lock(&self.heard).answers.values().filter(|answer| is(answer)).count()
+    pub fn count(&self, is: impl Fn(&StreamState) -> bool) -> usize {
+        lock(&self.state).streams.values().filter(|response| is(response)).count()
     }
 
     /// Waits until at least so many answers are like this.
-    pub fn wait_for(&self, answers: usize, is: impl Fn(&Answer) -> bool) {
+    pub fn wait_for(&self, responses: usize, is: impl Fn(&StreamState) -> bool) {
         let mut before = 0;
         // The deadline is for progress: a busy machine needs long for thousands.
-        while before < answers {
+        while before < responses {
             before = eventually("more answers come", DEADLINE, || match self.count(&is) {
                 count if count > before => Ok(count),
-                count => Err(format!("{count} of {answers}; closed: {}", lock(&self.heard).is_closed)),
+                count => Err(format!("{count} of {responses}; closed: {}", lock(&self.state).is_closed)),
             });
         }
     }
 
     /// Waits until something holds.
-    pub fn wait(&self, what: &str, holds: impl Fn(&Heard) -> bool) {
-        eventually(what, DEADLINE, || holds(&lock(&self.heard)).then_some(()).ok_or_else(|| "not yet".to_owned()));
+    pub fn wait(&self, what: &str, holds: impl Fn(&ConnectionState) -> bool) {
+        eventually(what, DEADLINE, || holds(&lock(&self.state)).then_some(()).ok_or_else(|| "not yet".to_owned()));
     }
 }
 
@@ -167,7 +167,7 @@ pub fn message(fields: &[u8]) -> Vec<u8> {
     [&[0][..], &(fields.len() as u32).to_be_bytes(), fields].concat()
 }
 
-fn listen(mut reader: impl Read, socket: &Mutex<TcpStream>, heard: &Mutex<Heard>) -> io::Result<()> {
+fn read_frames(mut reader: impl Read, socket: &Mutex<TcpStream>, state: &Mutex<ConnectionState>) -> io::Result<()> {
     let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | usize::from(*byte));
     loop {
         let mut head = [0; 9];
@@ -177,13 +177,13 @@ fn listen(mut reader: impl Read, socket: &Mutex<TcpStream>, heard: &Mutex<Heard>
         match kind {
             SETTINGS if flags != ACK => write(socket, SETTINGS, ACK, 0, &[]),
             PING => write(socket, PING, ACK, 0, &payload),
-            WINDOW_UPDATE if id == 0 => lock(heard).window += number(&payload),
+            WINDOW_UPDATE if id == 0 => lock(state).window += number(&payload),
             DATA | HEADERS | RESET => {
-                let mut heard = lock(heard);
-                let answer = heard.answers.entry(id as u32).or_default();
-                answer.has_begun |= kind == HEADERS;
-                answer.bytes += if kind == DATA { payload.len() } else { 0 };
-                answer.has_ended |= kind == RESET || flags & END_STREAM != 0;
+                let mut state = lock(state);
+                let response = state.streams.entry(id as u32).or_default();
+                response.has_headers |= kind == HEADERS;
+                response.bytes += if kind == DATA { payload.len() } else { 0 };
+                response.has_ended |= kind == RESET || flags & END_STREAM != 0;
             }
             _ => {}
         }

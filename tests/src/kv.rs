@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::http::{self, Failure, Response};
+use crate::http::{self, Response, SendError};
 
 /// How a request ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer<T> {
+pub enum KvOutcome<T> {
     /// It succeeded.
     Done(T),
     /// It had no effect and never will. Reads that fail are always this.
@@ -17,7 +17,7 @@ pub enum Answer<T> {
     Unknown(String),
 }
 
-impl<T> Answer<T> {
+impl<T> KvOutcome<T> {
     /// The result of a request that succeeded.
     ///
     /// # Errors
@@ -43,7 +43,7 @@ pub struct Put {
 
 /// A write whose condition did not hold, and changed nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Missed {
+pub struct FailedCondition {
     /// The store's revision.
     pub revision: u64,
     /// The revision that last changed the key, if it exists.
@@ -62,7 +62,7 @@ pub struct Delete {
 /// A key with its value, a JSON document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the API's names")]
-pub struct Item {
+pub struct KvItem {
     pub key: String,
     pub value: String,
     pub create_revision: u64,
@@ -72,7 +72,7 @@ pub struct Item {
 
 /// What a read saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Read<T> {
+pub struct ReadResult<T> {
     /// The store's revision.
     pub revision: u64,
     /// What the read found.
@@ -90,72 +90,80 @@ impl Client {
     }
 
     /// Writes a value, a JSON document.
-    pub fn put(&mut self, key: &str, value: &str) -> Answer<Put> {
+    pub fn put(&mut self, key: &str, value: &str) -> KvOutcome<Put> {
         let sent = self.0.send("PUT", &format!("/kv/{key}"), Some(value.as_bytes()));
-        write(sent, |body| put(&body))
+        write_outcome(sent, |body| put(&body))
     }
 
     /// Writes a value if a precondition holds: a header and its value.
-    pub fn put_if(&mut self, key: &str, value: &str, precondition: (&str, &str)) -> Answer<Result<Put, Missed>> {
+    pub fn put_if(
+        &mut self,
+        key: &str,
+        value: &str,
+        precondition: (&str, &str),
+    ) -> KvOutcome<Result<Put, FailedCondition>> {
         match self.0.put_with(&format!("/kv/{key}"), precondition, value.as_bytes()) {
             Ok(response) if response.status == 412 => {
                 assert_eq!(response.json()["outcome"], "not-applied", "{response:?}");
                 let revision = |tag: &str| tag.trim_matches('"').split('-').next()?.parse().ok();
                 let tag = response.header("etag").map(|tag| revision(tag).expect("a revision in quotes"));
-                Answer::Done(Err(Missed { revision: number(&response.json()["revision"]), mod_revision: tag }))
+                KvOutcome::Done(Err(FailedCondition {
+                    revision: number(&response.json()["revision"]),
+                    mod_revision: tag,
+                }))
             }
-            sent => write(sent, |body| Ok(put(&body))),
+            sent => write_outcome(sent, |body| Ok(put(&body))),
         }
     }
 
     /// Removes a key.
-    pub fn delete(&mut self, key: &str) -> Answer<Delete> {
+    pub fn delete(&mut self, key: &str) -> KvOutcome<Delete> {
         let sent = self.0.send("DELETE", &format!("/kv/{key}"), None);
         let deleted = |body: &Value| body["deleted"].as_bool().expect("deleted is true or false");
-        write(sent, |body| Delete { revision: number(&body["revision"]), deleted: deleted(&body) })
+        write_outcome(sent, |body| Delete { revision: number(&body["revision"]), deleted: deleted(&body) })
     }
 
     /// Reads a key; `stale` asks for `consistency=stale`.
-    pub fn get(&mut self, key: &str, stale: bool) -> Answer<Read<Option<Item>>> {
+    pub fn get(&mut self, key: &str, stale: bool) -> KvOutcome<ReadResult<Option<KvItem>>> {
         let consistency = if stale { "stale" } else { "linearizable" };
-        let response = match read(self.0.get(&format!("/kv/{key}?consistency={consistency}"))) {
+        let response = match check_read(self.0.get(&format!("/kv/{key}?consistency={consistency}"))) {
             Ok(response) => response,
-            Err(why) => return Answer::NotApplied(why),
+            Err(why) => return KvOutcome::NotApplied(why),
         };
         if response.status == 404 {
             assert_eq!(response.problem().as_deref(), Some("key-not-found"), "{response:?}");
         }
         assert_eq!(response.header("quorate-consistency"), Some(consistency), "{response:?}");
-        let found = (response.status == 200).then(|| Item {
+        let found = (response.status == 200).then(|| KvItem {
             key: key.to_owned(),
             value: response.text().to_owned(),
             create_revision: header(&response, "quorate-create-revision"),
             mod_revision: header(&response, "quorate-mod-revision"),
             version: header(&response, "quorate-version"),
         });
-        Answer::Done(Read { revision: header(&response, "quorate-revision"), found })
+        KvOutcome::Done(ReadResult { revision: header(&response, "quorate-revision"), found })
     }
 
     /// Reads everything under a prefix, which is less than 1000 keys. Values are as serde_json writes them.
-    pub fn list(&mut self, prefix: &str, stale: bool) -> Answer<Read<Vec<Item>>> {
+    pub fn list(&mut self, prefix: &str, stale: bool) -> KvOutcome<ReadResult<Vec<KvItem>>> {
         let consistency = if stale { "stale" } else { "linearizable" };
         let target = format!("/kv?limit=1000&consistency={consistency}&prefix={prefix}");
-        let response = match read(self.0.get(&target)) {
+        let response = match check_read(self.0.get(&target)) {
             Ok(response) => response,
-            Err(why) => return Answer::NotApplied(why),
+            Err(why) => return KvOutcome::NotApplied(why),
         };
         assert_eq!((response.status, response.header("quorate-consistency")), (200, Some(consistency)));
         let body = response.json();
         assert_eq!(body["next"], Value::Null, "more than one page");
         assert_eq!(number(&body["revision"]), header(&response, "quorate-revision"));
-        let items = body["items"].as_array().expect("items is a list").iter().map(|item| Item {
+        let items = body["items"].as_array().expect("items is a list").iter().map(|item| KvItem {
             key: item["key"].as_str().expect("a key is a string").to_owned(),
             value: item["value"].to_string(),
             create_revision: number(&item["create_revision"]),
             mod_revision: number(&item["mod_revision"]),
             version: number(&item["version"]),
         });
-        Answer::Done(Read { revision: number(&body["revision"]), found: items.collect() })
+        KvOutcome::Done(ReadResult { revision: number(&body["revision"]), found: items.collect() })
     }
 }
 
@@ -165,25 +173,25 @@ fn put(body: &Value) -> Put {
 }
 
 /// Every failed write must say whether it was not applied, or whether that is unknown.
-fn write<T>(sent: Result<Response, Failure>, done: impl FnOnce(Value) -> T) -> Answer<T> {
+fn write_outcome<T>(sent: Result<Response, SendError>, done: impl FnOnce(Value) -> T) -> KvOutcome<T> {
     match sent {
-        Ok(response) if response.status == 200 => Answer::Done(done(response.json())),
+        Ok(response) if response.status == 200 => KvOutcome::Done(done(response.json())),
         Ok(response) => {
             let why = format!("{} {}", response.status, response.text());
             assert!(response.problem().is_some(), "not a problem: {why}");
             match response.json()["outcome"].as_str() {
-                Some("not-applied") => Answer::NotApplied(why),
-                Some("unknown") => Answer::Unknown(why),
+                Some("not-applied") => KvOutcome::NotApplied(why),
+                Some("unknown") => KvOutcome::Unknown(why),
                 _ => panic!("a failed write without an outcome: {why}"),
             }
         }
-        Err(Failure::NotSent(error)) => Answer::NotApplied(format!("not connected: {error}")),
-        Err(Failure::Lost(error)) => Answer::Unknown(format!("connection lost: {error}")),
+        Err(SendError::NotSent(error)) => KvOutcome::NotApplied(format!("not connected: {error}")),
+        Err(SendError::Lost(error)) => KvOutcome::Unknown(format!("connection lost: {error}")),
     }
 }
 
 /// Returns answers about the store: those with status 200 or 404.
-fn read(sent: Result<Response, Failure>) -> Result<Response, String> {
+fn check_read(sent: Result<Response, SendError>) -> Result<Response, String> {
     match sent {
         Ok(response) if matches!(response.status, 200 | 404) => Ok(response),
         Ok(response) => {

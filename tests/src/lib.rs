@@ -27,12 +27,12 @@ mod small_disk;
 mod strace;
 mod walkthrough;
 
-pub use admin::{ask, done, start_alone, voters};
+pub use admin::{cli_ok, run_cli, start_node, wait_voters};
 pub use binary::quorate;
 pub use browser::Browser;
-pub use cluster::{Cluster, Member, Node, Nodes};
-pub use directory::Directory;
-pub use eventually::{DEADLINE, STEP, eventually, pause};
+pub use cluster::{Cluster, Member, Node, NodesResponse};
+pub use directory::TestDir;
+pub use eventually::{DEADLINE, POLL_INTERVAL, eventually, pause};
 pub use ports::free_port;
 pub use process::{Process, Signal, output};
 pub use random::Random;

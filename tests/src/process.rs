@@ -40,13 +40,13 @@ impl Process {
     }
 
     /// Its exit status, if it has ended.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("it is our child")
     }
 
     /// Sends a signal, unless it has ended.
     pub fn signal(&mut self, signal: Signal) {
-        if self.ended().is_none() {
+        if self.exit_status().is_none() {
             // Only this code waits for our child, so its id cannot have been given to another process.
             kill_process(self.pid(), signal).expect("it is our child");
         }
@@ -56,7 +56,7 @@ impl Process {
     pub fn wait(&mut self) -> ExitStatus {
         let log = self.log.clone();
         eventually(&format!("the end of the process that logs to {}", log.display()), DEADLINE, || {
-            self.ended().ok_or_else(|| "it is still running".to_owned())
+            self.exit_status().ok_or_else(|| "it is still running".to_owned())
         })
     }
 

@@ -14,7 +14,7 @@ const THROTTLE: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_bps_device";
 pub struct SlowDisk {
     device: String,
     /// The major and minor number of the device.
-    numbers: String,
+    major_minor: String,
     path: PathBuf,
 }
 
@@ -31,7 +31,7 @@ impl SlowDisk {
     /// Creates a disk of `mib` MiB at `path` that writes `mib_per_s` MiB a second. If this user may not do so, calls [`skip`]
     /// and returns `None`.
     pub fn mount(path: &Path, mib: u64, mib_per_s: u64) -> Option<Self> {
-        match Self::make(path, mib, mib_per_s) {
+        match Self::try_mount(path, mib, mib_per_s) {
             Ok(disk) => Some(disk),
             Err(why) => {
                 skip(format_args!("there is no slow disk here: {why}"));
@@ -40,19 +40,19 @@ impl SlowDisk {
         }
     }
 
-    fn make(path: &Path, mib: u64, mib_per_s: u64) -> Result<Self, String> {
+    fn try_mount(path: &Path, mib: u64, mib_per_s: u64) -> Result<Self, String> {
         fs::create_dir_all(path).expect("the test's directory is writable");
         let (image, at) = (path.with_extension("img"), path.display().to_string());
         let sized = fs::File::create(&image).and_then(|file| file.set_len(mib << 20));
         sized.expect("the test's directory is writable");
         let device = run(&["losetup", "--find", "--show", &image.display().to_string()])?;
         // From here on, dropping `disk` removes the device, whatever fails.
-        let mut disk = Self { numbers: String::new(), device, path: path.to_owned() };
+        let mut disk = Self { major_minor: String::new(), device, path: path.to_owned() };
         // The device keeps the file open.
         let _ = fs::remove_file(&image);
         let name = disk.device.trim_start_matches("/dev/").to_owned();
         let numbers = fs::read_to_string(format!("/sys/block/{name}/dev")).map_err(|error| error.to_string())?;
-        disk.numbers = numbers.trim().to_owned();
+        disk.major_minor = numbers.trim().to_owned();
         run(&["mkfs.ext4", "-q", &disk.device])?;
         run(&["mount", &disk.device, &at])?;
         disk.throttle(mib_per_s << 20).map_err(|error| format!("{THROTTLE}: {error}"))?;
@@ -61,7 +61,7 @@ impl SlowDisk {
 
     /// 0 removes the limit.
     fn throttle(&self, bytes_per_s: u64) -> std::io::Result<()> {
-        fs::write(THROTTLE, format!("{} {bytes_per_s}", self.numbers))
+        fs::write(THROTTLE, format!("{} {bytes_per_s}", self.major_minor))
     }
 }
 

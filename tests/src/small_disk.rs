@@ -123,19 +123,19 @@ impl SmallDisk {
 
     /// Fills the disk to the last byte with a useless file.
     pub fn fill(&self) {
-        self.take(u64::MAX);
+        self.occupy(u64::MAX);
     }
 
     /// Fills the disk with that file until only `mib` MiB are free.
-    pub fn leave(&self, mib: u64) {
+    pub fn fill_leaving(&self, mib: u64) {
         // What the file had is free once it is empty.
         drop(fs::File::create(self.path().join("ballast")).expect("a name fits"));
         let free = statvfs(self.path()).expect("it is mounted");
-        self.take(((free.f_bavail * free.f_frsize) >> 20).saturating_sub(mib));
+        self.occupy(((free.f_bavail * free.f_frsize) >> 20).saturating_sub(mib));
     }
 
     /// Creates that file with at most `mib` MiB.
-    pub fn take(&self, mib: u64) {
+    pub fn occupy(&self, mib: u64) {
         let mut file = fs::File::create(self.path().join("ballast")).expect("a name fits");
         // Nothing that a file system could compress.
         let mut random = Random::new(1);

@@ -8,16 +8,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::binary::quorate;
-use crate::directory::Directory;
+use crate::directory::TestDir;
 use crate::eventually::{DEADLINE, eventually};
-use crate::http::{Client, Failure, Response};
+use crate::http::{Client, Response, SendError};
 use crate::ports::free_port;
 use crate::process::Process;
 
 /// A document's commands, in a directory of their own.
 #[derive(Debug)]
 pub struct Walkthrough {
-    directory: Directory,
+    directory: TestDir,
     /// Flags that come before those of the document.
     flags: Vec<String>,
     ports: BTreeMap<u16, u16>,
@@ -27,14 +27,14 @@ impl Walkthrough {
     /// A document that names these ports.
     pub fn new(test: &str, flags: &[&str], ports: &[u16]) -> Self {
         Self {
-            directory: Directory::new(test),
+            directory: TestDir::new(test),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             ports: ports.iter().map(|port| (*port, free_port())).collect(),
         }
     }
 
     /// The directory that everything runs in.
-    pub fn directory(&self) -> &Directory {
+    pub fn directory(&self) -> &TestDir {
         &self.directory
     }
 
@@ -44,26 +44,26 @@ impl Walkthrough {
     }
 
     /// The document's text with our ports.
-    pub fn ours(&self, text: &str) -> String {
-        let mut ours = String::new();
+    pub fn map_ports(&self, text: &str) -> String {
+        let mut mapped = String::new();
         let mut rest = text;
         while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
             let digits = rest[start..].find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len() - start);
             let (number, after) = rest[start..].split_at(digits);
-            ours += &rest[..start];
+            mapped += &rest[..start];
             match number.parse().ok().and_then(|port: u16| self.ports.get(&port)) {
-                Some(port) => ours += &port.to_string(),
-                None => ours += number,
+                Some(port) => mapped += &port.to_string(),
+                None => mapped += number,
             }
             rest = after;
         }
-        ours + rest
+        mapped + rest
     }
 
     /// Starts a line of the document: variables, a program, flags.
     pub fn start(&self, name: &str, line: &str) -> Process {
         let mut command = quorate();
-        self.line(&mut command, line);
+        self.apply_line(&mut command, line);
         self.run(name, command)
     }
 
@@ -74,8 +74,8 @@ impl Walkthrough {
     }
 
     /// Puts the variables and flags of a line into a command.
-    pub fn line(&self, command: &mut Command, line: &str) {
-        let words = words(&self.ours(line));
+    pub fn apply_line(&self, command: &mut Command, line: &str) {
+        let words = words(&self.map_ports(line));
         let is_variable = |word: &&String| word.split_once('=').is_some_and(|(name, _)| !name.starts_with('-'));
         let variables = words.iter().take_while(is_variable).count();
         for (name, value) in words[..variables].iter().filter_map(|word| word.split_once('=')) {
@@ -87,13 +87,13 @@ impl Walkthrough {
 
     /// Runs a `curl` of the document as soon as a server listens at its address.
     pub fn curl(&self, line: &str) -> Response {
-        let request = Curl::parse(&self.ours(line));
+        let request = Curl::parse(&self.map_ports(line));
         eventually(line, DEADLINE, || match request.send() {
             Ok(response) => Ok(response),
-            Err(Failure::NotSent(error)) => Err(error.to_string()),
+            Err(SendError::NotSent(error)) => Err(error.to_string()),
             // A `GET` changes nothing, so it can be repeated.
-            Err(Failure::Lost(error)) if request.method == "GET" => Err(error.to_string()),
-            Err(Failure::Lost(error)) => panic!("{line}: {error}"),
+            Err(SendError::Lost(error)) if request.method == "GET" => Err(error.to_string()),
+            Err(SendError::Lost(error)) => panic!("{line}: {error}"),
         })
     }
 
@@ -157,7 +157,7 @@ impl Curl {
         Self { method: method.unwrap_or_else(|| default.to_owned()), port, target: format!("/{target}"), body }
     }
 
-    fn send(&self) -> Result<Response, Failure> {
+    fn send(&self) -> Result<Response, SendError> {
         let mut client = Client::new(self.port, Duration::from_secs(10));
         client.send(&self.method, &self.target, self.body.as_deref().map(str::as_bytes))
     }

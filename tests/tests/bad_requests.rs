@@ -11,47 +11,47 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest document, see `Limits`.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-fn single(test: &str) -> (Cluster, u16) {
+fn single_node(test: &str) -> (Cluster, u16) {
     let cluster = Cluster::started(test, 1);
     let port = cluster.nodes[0].api_port;
     (cluster, port)
 }
 
 fn connect(port: u16) -> TcpStream {
-    http::connect(http::at(port), TIMEOUT).expect("it listens")
+    http::connect(http::localhost(port), TIMEOUT).expect("it listens")
 }
 
 /// Sends bytes on a connection of their own and reads one answer.
-fn raw(port: u16, bytes: &[u8]) -> std::io::Result<Response> {
+fn send_raw(port: u16, bytes: &[u8]) -> std::io::Result<Response> {
     let mut stream = connect(port);
     // The node may answer and close the connection before everything is sent.
     let _ = stream.write_all(bytes);
     Response::read(&mut BufReader::new(stream))
 }
 
-fn serves_on(cluster: &Cluster) {
+fn assert_serves(cluster: &Cluster) {
     let response = http::get(cluster.nodes[0].api_port, "/readyz").expect("it serves");
     assert_eq!((response.status, response.text()), (200, "ok"));
     cluster.put(0, "still", "true");
 }
 
 #[test]
-fn a_transaction_whose_answer_is_too_large_is_applied_and_says_so() {
-    let (cluster, port) = single("bad-large-answer");
+fn txn_with_oversized_response_is_reported_as_applied() {
+    let (cluster, port) = single_node("bad-large-answer");
     cluster.put(0, "a", &format!("\"{}\"", "x".repeat(1_000_000)));
     let gets = r#"{"get": {"key": "a"}}, "#.repeat(40);
     let txn = format!(r#"{{"then": [{gets} {{"put": {{"key": "b", "value": 1}}}}]}}"#);
     let request = format!("POST /txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{txn}", txn.len());
-    let answer = raw(port, request.as_bytes()).expect("an answer");
-    assert_eq!((answer.status, answer.problem().as_deref()), (409, Some("answer-not-kept")));
-    let problem = answer.json();
+    let response = send_raw(port, request.as_bytes()).expect("an answer");
+    assert_eq!((response.status, response.problem().as_deref()), (409, Some("answer-not-kept")));
+    let problem = response.json();
     assert!(problem["outcome"] == "applied" && problem["succeeded"] == true, "{problem}");
     assert_eq!(http::get(port, "/kv/b").expect("an answer").text(), "1");
 
     // The gateway shows the code and the text of gRPC. The keys are `a` and `c`.
     let ranges = r#"{"request_range": {"key": "YQ=="}}, "#.repeat(40);
     let txn = format!(r#"{{"success": [{ranges} {{"request_put": {{"key": "Yw==", "value": "Mg=="}}}}]}}"#);
-    let status = raw(port, &http::request("POST", "/v3/kv/txn", Some(txn.as_bytes()))).expect("an answer").json();
+    let status = send_raw(port, &http::request("POST", "/v3/kv/txn", Some(txn.as_bytes()))).expect("an answer").json();
     let revision = problem["revision"].as_u64().expect("a revision") + 1;
     assert_eq!(status["code"], 9, "FAILED_PRECONDITION is not retried: {status}");
     assert!(status.to_string().contains(&format!("the write was applied at revision {revision},")), "{status}");
@@ -59,18 +59,18 @@ fn a_transaction_whose_answer_is_too_large_is_applied_and_says_so() {
 }
 
 #[test]
-fn the_gateway_refuses_a_body_by_the_length_that_it_announces() {
-    let (_cluster, port) = single("bad-gateway-length");
+fn gateway_rejects_an_oversized_content_length() {
+    let (_cluster, port) = single_node("bad-gateway-length");
     for (path, bytes) in [("auth/status", 60 << 20), ("kv/put", 1 << 30), ("election/observe", 60 << 20)] {
         let head = format!("POST /v3/{path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {bytes}\r\n\r\n");
-        let answer = raw(port, head.as_bytes()).expect("it does not wait for the body");
-        assert!(answer.status == 429 && answer.text().contains("at most"), "{path}: {}", answer.text());
+        let response = send_raw(port, head.as_bytes()).expect("it does not wait for the body");
+        assert!(response.status == 429 && response.text().contains("at most"), "{path}: {}", response.text());
     }
 }
 
 #[test]
 fn problems_have_a_type_and_failed_writes_an_outcome() {
-    let (cluster, port) = single("bad-requests");
+    let (cluster, port) = single_node("bad-requests");
     let mut client = http::Client::new(port, TIMEOUT);
     let long = format!("/kv/{}", "k".repeat(4097));
     for (method, target, body, status, problem) in [
@@ -103,12 +103,12 @@ fn problems_have_a_type_and_failed_writes_an_outcome() {
         assert_eq!(outcome.as_deref(), writes.then_some("not-applied"), "{method} {target}");
     }
     assert_eq!(cluster.list(0).revision, 0, "nothing was written");
-    serves_on(&cluster);
+    assert_serves(&cluster);
 }
 
 #[test]
-fn oversized_bodies_are_refused_and_the_connection_is_not_confused() {
-    let (cluster, port) = single("bad-bodies");
+fn oversized_bodies_are_rejected_without_breaking_framing() {
+    let (cluster, port) = single_node("bad-bodies");
     let document = |bytes: usize| format!("\"{}\"", "x".repeat(bytes - 2)).into_bytes();
     let mut client = http::Client::new(port, TIMEOUT);
     let largest = client.send("PUT", "/kv/largest", Some(&document(VALUE_BYTES_MAX))).expect("an answer");
@@ -117,16 +117,16 @@ fn oversized_bodies_are_refused_and_the_connection_is_not_confused() {
 
     for bytes in [VALUE_BYTES_MAX + 1, 4 << 20, 40 << 20] {
         let mut stream = connect(port);
-        let mut answers = BufReader::new(stream.try_clone().expect("a socket"));
+        let mut responses = BufReader::new(stream.try_clone().expect("a socket"));
         let sent = stream.write_all(&http::request("PUT", "/kv/oversized", Some(&document(bytes))));
-        let response = Response::read(&mut answers);
+        let response = Response::read(&mut responses);
         let response = response.unwrap_or_else(|error| panic!("{bytes} bytes: no answer: {error}; sent: {sent:?}"));
         assert_eq!((response.status, response.problem().as_deref()), (413, Some("too-large")), "{bytes} bytes");
         assert_eq!(response.json()["outcome"], "not-applied");
         assert_eq!(response.json()["bytes_max"], VALUE_BYTES_MAX);
         // Either the connection is closed, or the node does not mistake the rest of the body for a request.
         let next = stream.write_all(&http::request("GET", "/healthz", None));
-        match next.and_then(|()| Response::read(&mut answers)) {
+        match next.and_then(|()| Response::read(&mut responses)) {
             Ok(next) => assert_eq!((next.status, next.text()), (200, "ok"), "after {bytes} bytes"),
             Err(error) => println!("after {bytes} bytes the connection was closed: {error}"),
         }
@@ -134,20 +134,20 @@ fn oversized_bodies_are_refused_and_the_connection_is_not_confused() {
 
     // A wrong length, and chunks without an end.
     let claimed = "PUT /kv/oversized HTTP/1.1\r\nHost: a\r\nContent-Length: 999999999999\r\n\r\n";
-    let response = raw(port, &[claimed.as_bytes(), &document(2 * VALUE_BYTES_MAX)].concat()).expect("an answer");
+    let response = send_raw(port, &[claimed.as_bytes(), &document(2 * VALUE_BYTES_MAX)].concat()).expect("an answer");
     assert_eq!(response.status, 413);
     let chunk = [b"10000\r\n".as_slice(), &vec![b'1'; 0x10000], b"\r\n"].concat();
     let head = b"PUT /kv/oversized HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n".as_slice();
-    let response = raw(port, &[head, &chunk.repeat(40)].concat()).expect("an answer");
+    let response = send_raw(port, &[head, &chunk.repeat(40)].concat()).expect("an answer");
     assert_eq!(response.status, 413);
     let keys: Vec<String> = cluster.list(0).found.into_iter().map(|item| item.key).collect();
     assert_eq!(keys, ["largest"]);
-    serves_on(&cluster);
+    assert_serves(&cluster);
 }
 
 #[test]
-fn what_is_no_http_gets_400_or_is_cut_off() {
-    let (cluster, port) = single("bad-http");
+fn malformed_http_gets_4xx_or_is_disconnected() {
+    let (cluster, port) = single_node("bad-http");
     let huge_header = format!("GET /healthz HTTP/1.1\r\nHost: a\r\nX: {}\r\n\r\n", "x".repeat(2 << 20));
     let many = (0..2000).map(|index| format!("X-{index}: 1\r\n")).collect::<String>();
     let many_headers = format!("GET /healthz HTTP/1.1\r\nHost: a\r\n{many}\r\n");
@@ -164,7 +164,7 @@ fn what_is_no_http_gets_400_or_is_cut_off() {
         ("many headers", many_headers.as_bytes()),
         ("a long request line", long_line.as_bytes()),
     ] {
-        match raw(port, bytes) {
+        match send_raw(port, bytes) {
             Ok(response) => {
                 println!("{what}: {}", response.status);
                 assert!((400..500).contains(&response.status), "{what}: {response:?}");
@@ -173,66 +173,66 @@ fn what_is_no_http_gets_400_or_is_cut_off() {
         }
     }
     assert_eq!(cluster.list(0).revision, 0, "nothing was written");
-    serves_on(&cluster);
+    assert_serves(&cluster);
 }
 
 #[test]
-fn clients_that_leave_in_the_middle_change_nothing() {
-    let (cluster, port) = single("bad-clients");
+fn truncated_requests_are_not_applied() {
+    let (cluster, port) = single_node("bad-clients");
     let request = http::request("PUT", "/kv/half", Some(b"[1,2,3,4,5,6,7,8,9]"));
     for bytes in 1..request.len() {
         let mut stream = connect(port);
         stream.write_all(&request[..bytes]).expect("it is connected");
         if bytes % 2 == 0 {
             stream.shutdown(Shutdown::Write).expect("it is connected");
-            let mut answer = Vec::new();
+            let mut response = Vec::new();
             // The answer must not say that the write was done.
-            let _ = stream.take(64 << 10).read_to_end(&mut answer);
-            assert!(!answer.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&answer));
+            let _ = stream.take(64 << 10).read_to_end(&mut response);
+            assert!(!response.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
         }
     }
     assert_eq!(cluster.list(0).revision, 0, "half a request was applied");
-    serves_on(&cluster);
+    assert_serves(&cluster);
 }
 
 /// A node that can open no more files for its log has to stop. The same clients may do this to all nodes.
 #[test]
-fn clients_that_take_all_connections_leave_files_to_the_node() {
+fn connection_flood_leaves_file_descriptors_for_the_log() {
     let mut cluster = Cluster::new("bad-crowd", 1);
-    cluster.start_with_files(0, 700);
+    cluster.start_with_fd_limit(0, 700);
     cluster.nodes[0].wait_ready();
     let port = cluster.nodes[0].api_port;
     let mut client = http::Client::new(port, TIMEOUT);
     client.get("/healthz").expect("it has a connection");
     // The operating system connects them, even if the node has not accepted them.
-    let crowd: Vec<TcpStream> = (0..800).map_while(|_| http::connect(http::at(port), TIMEOUT).ok()).collect();
-    assert!(crowd.len() > 250, "{} connections", crowd.len());
+    let idle: Vec<TcpStream> = (0..800).map_while(|_| http::connect(http::localhost(port), TIMEOUT).ok()).collect();
+    assert!(idle.len() > 250, "{} connections", idle.len());
     // More than two segments of the log.
     let document = format!("\"{}\"", "x".repeat(VALUE_BYTES_MAX - 2)).into_bytes();
     for key in 0..40 {
         let response = client.send("PUT", &format!("/kv/{key}"), Some(&document)).expect("an answer");
         assert_eq!(response.status, 200, "{}", response.text());
     }
-    drop(crowd);
-    serves_on(&cluster);
+    drop(idle);
+    assert_serves(&cluster);
 }
 
 #[test]
-fn clients_that_never_finish_do_not_stop_the_others_nor_the_end() {
-    let (mut cluster, port) = single("bad-slow");
+fn stalled_clients_block_neither_others_nor_shutdown() {
+    let (mut cluster, port) = single_node("bad-slow");
     let mut slow: Vec<TcpStream> = (0..200).map(|_| connect(port)).collect();
     for (index, stream) in slow.iter_mut().enumerate() {
         let head = b"PUT /kv/slow HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n12";
         stream.write_all(&head[..index % head.len()]).expect("it is connected");
     }
-    serves_on(&cluster);
+    assert_serves(&cluster);
     let what = "the node stops although clients stay connected";
-    let asked = std::time::Instant::now();
+    let started = std::time::Instant::now();
     let status = cluster.nodes[0].stop(e2e::Signal::TERM);
-    println!("{what}: {status} after {:?}", asked.elapsed());
+    println!("{what}: {status} after {:?}", started.elapsed());
     assert_eq!(status.code(), Some(0));
     drop(slow);
     cluster.start(0);
     eventually("it is back", DEADLINE, || cluster.leader());
-    serves_on(&cluster);
+    assert_serves(&cluster);
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use e2e::kv::Answer;
+use e2e::kv::KvOutcome;
 use e2e::{Cluster, DEADLINE, eventually};
 
 const CLIENTS: u64 = 32;
@@ -30,18 +30,18 @@ impl Load {
 
     /// Writes numbers from `next` on, through the first two nodes, until `enough` says so. Every write must be
     /// acknowledged.
-    fn write(&self, cluster: &Cluster, next: &AtomicU64, enough: &(dyn Fn(u64) -> bool + Sync)) {
+    fn write(&self, cluster: &Cluster, next: &AtomicU64, is_done: &(dyn Fn(u64) -> bool + Sync)) {
         thread::scope(|scope| {
             for client in 0..CLIENTS {
                 scope.spawn(move || {
-                    let mut through = cluster.nodes[client as usize % 2].client();
+                    let mut kv = cluster.nodes[client as usize % 2].client();
                     loop {
                         let number = next.fetch_add(1, Ordering::Relaxed);
-                        if enough(number) {
+                        if is_done(number) {
                             return;
                         }
-                        match through.put(&self.key(number), &self.value(number)) {
-                            Answer::Done(_) => {}
+                        match kv.put(&self.key(number), &self.value(number)) {
+                            KvOutcome::Done(_) => {}
                             failed => panic!("write {number}: {failed:?}"),
                         }
                     }
@@ -62,9 +62,9 @@ fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
     cluster.nodes[2].kill();
     cluster.wait_leader();
     let next = AtomicU64::new(0);
-    let begun = Instant::now();
+    let started = Instant::now();
     load.write(&cluster, &next, &|number| number >= load.writes);
-    println!("{} writes in {:.1?}", load.writes, begun.elapsed());
+    println!("{} writes in {:.1?}", load.writes, started.elapsed());
 
     next.store(load.writes, Ordering::Relaxed);
     let caught_up = AtomicBool::new(false);
@@ -103,7 +103,7 @@ fn miss_and_catch_up(test: &str, flags: &[&str], load: &Load) -> u64 {
 }
 
 #[test]
-fn a_member_that_missed_a_hundred_thousand_writes_catches_up_through_a_snapshot_under_load() {
+fn lagging_member_catches_up_from_a_snapshot_under_load() {
     miss_and_catch_up("catch-up", &[], &Load { writes: 100_000, keys: 20_000, value_bytes: 100 });
 }
 

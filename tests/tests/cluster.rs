@@ -1,14 +1,14 @@
 //! Three nodes from one static list: they bootstrap one cluster, agree on a leader, and continue when the leader dies.
 
-use e2e::{Cluster, DEADLINE, Nodes, Random, Signal, eventually, voters};
+use e2e::{Cluster, DEADLINE, NodesResponse, Random, Signal, eventually, wait_voters};
 
-fn ask(cluster: &Cluster, index: usize) -> Nodes {
+fn nodes_of(cluster: &Cluster, index: usize) -> NodesResponse {
     cluster.nodes[index].nodes().unwrap_or_else(|error| panic!("{}: {error}", cluster.nodes[index].name))
 }
 
 /// Every running node is in the same cluster. Returns its id.
 fn same_cluster(cluster: &Cluster) -> String {
-    let mut ids: Vec<String> = cluster.running().iter().map(|index| ask(cluster, *index).cluster_id).collect();
+    let mut ids: Vec<String> = cluster.running().iter().map(|index| nodes_of(cluster, *index).cluster_id).collect();
     ids.dedup();
     assert_eq!(ids.len(), 1, "the nodes belong to different clusters: {ids:?}");
     ids.swap_remove(0)
@@ -31,7 +31,7 @@ fn any_start_order_bootstraps_one_cluster() {
         println!("order {order:?}: the leader is {}", cluster.nodes[leader].name);
         same_cluster(&cluster);
         for index in 0..3 {
-            let nodes = ask(&cluster, index);
+            let nodes = nodes_of(&cluster, index);
             assert_eq!((nodes.with_status("leader").len(), nodes.with_status("follower").len()), (1, 2), "{nodes:?}");
             assert!(nodes.nodes.iter().all(|node| node.voter), "{nodes:?}");
         }
@@ -41,7 +41,7 @@ fn any_start_order_bootstraps_one_cluster() {
 
 /// The last node to start may bootstrap the cluster with one of the others before the third one knows of it.
 #[test]
-fn bootstrap_leaves_nobody_behind() {
+fn staggered_bootstrap_includes_every_node() {
     let seed = Random::any_seed();
     println!("delays from seed {seed}");
     let mut random = Random::new(seed);
@@ -53,7 +53,7 @@ fn bootstrap_leaves_nobody_behind() {
         }
         eventually(&format!("cluster {round} is bootstrapped"), DEADLINE, || {
             for node in &mut cluster.nodes {
-                if let Some(status) = node.process().ended() {
+                if let Some(status) = node.process().exit_status() {
                     panic!("{} has stopped while cluster {round} was bootstrapped: {status}", node.name);
                 }
             }
@@ -63,31 +63,31 @@ fn bootstrap_leaves_nobody_behind() {
 }
 
 #[test]
-fn one_of_three_bootstraps_nothing_two_do_and_the_third_joins_and_a_majority_serves() {
+fn bootstrap_and_writes_need_a_majority() {
     let mut cluster = Cluster::new("cluster-lone", 3);
-    let refuses = |cluster: &Cluster| {
+    let rejects = |cluster: &Cluster| {
         let mut client = cluster.nodes[0].client();
         let until = std::time::Instant::now() + std::time::Duration::from_secs(3);
         while std::time::Instant::now() < until {
             assert!(client.put("a", "1").done().is_err(), "a write was acknowledged");
-            e2e::pause(e2e::STEP);
+            e2e::pause(e2e::POLL_INTERVAL);
         }
     };
     cluster.start(0);
-    refuses(&cluster);
+    rejects(&cluster);
     // The two nodes wait for the third one, and then bootstrap the cluster without it.
     cluster.start(1);
     (0..2).for_each(|index| cluster.nodes[index].wait_ready());
-    voters(&cluster.nodes[0], &["n1", "n2"]);
+    wait_voters(&cluster.nodes[0], &["n1", "n2"]);
     cluster.put(1, "a", "1");
     cluster.start(2);
-    voters(&cluster.nodes[2], &["n1", "n2", "n3"]);
+    wait_voters(&cluster.nodes[2], &["n1", "n2", "n3"]);
     cluster.nodes[2].wait_ready();
     let leader = cluster.wait_leader();
     cluster.put(leader, "a", "2");
     (0..3).for_each(|index| cluster.nodes[index].kill());
     cluster.start(0);
-    refuses(&cluster);
+    rejects(&cluster);
     cluster.start(1);
     cluster.put(0, "a", "3");
     assert_eq!(cluster.list(1).found.len(), 1);
@@ -99,18 +99,18 @@ fn the_nodes_converge_and_fail_over() {
     let id = same_cluster(&cluster);
     let old = cluster.wait_leader();
     let before = cluster.put(old, "before", "1");
-    let identity = ask(&cluster, old).node_id;
+    let identity = nodes_of(&cluster, old).node_id;
     cluster.nodes[old].kill();
     let new = cluster.wait_leader();
     assert_ne!(new, old);
     let after = cluster.put(new, "after", "2");
     assert!(after.revision > before.revision);
     for index in cluster.running() {
-        let nodes = ask(&cluster, index);
+        let nodes = nodes_of(&cluster, index);
         let gone = nodes.nodes.iter().find(|node| node.id == identity).expect("it is still a member");
         assert!(matches!(gone.status.as_str(), "unreachable" | "follower"), "{gone:?}");
     }
-    let unreachable = |nodes: Nodes| match nodes.with_status("unreachable").len() {
+    let unreachable = |nodes: NodesResponse| match nodes.with_status("unreachable").len() {
         1 => Ok(()),
         _ => Err(format!("{nodes:?}")),
     };
@@ -119,7 +119,7 @@ fn the_nodes_converge_and_fail_over() {
     cluster.start(old);
     let leader = cluster.wait_leader();
     assert_ne!(leader, old, "a node that was stopped must not lead");
-    assert_eq!(ask(&cluster, old).node_id, identity);
+    assert_eq!(nodes_of(&cluster, old).node_id, identity);
     assert_eq!(same_cluster(&cluster), id);
     let keys: Vec<String> = cluster.list(old).found.into_iter().map(|item| item.key).collect();
     assert_eq!(keys, ["after", "before"]);
@@ -131,9 +131,9 @@ fn writes_and_reads_through_any_node() {
     let leader = cluster.wait_leader();
     let mut last = 0;
     for round in 0..20 {
-        for through in 0..3 {
-            let value = format!("\"{round} through {through}\"");
-            let put = cluster.put(through, "k", &value);
+        for via in 0..3 {
+            let value = format!("\"{round} through {via}\"");
+            let put = cluster.put(via, "k", &value);
             assert!(put.revision > last, "{put:?} after {last}");
             last = put.revision;
             for reader in 0..3 {
@@ -154,10 +154,10 @@ fn writes_and_reads_through_any_node() {
 }
 
 #[test]
-fn everything_stopped_and_started_again_is_the_same() {
+fn full_restart_preserves_ids_and_data() {
     let mut cluster = Cluster::started("cluster-restart", 3);
     let id = same_cluster(&cluster);
-    let ids: Vec<String> = (0..3).map(|index| ask(&cluster, index).node_id).collect();
+    let ids: Vec<String> = (0..3).map(|index| nodes_of(&cluster, index).node_id).collect();
     for index in 0..60 {
         cluster.put(index % 3, &format!("k{index:02}"), &format!("{index}"));
     }
@@ -174,7 +174,7 @@ fn everything_stopped_and_started_again_is_the_same() {
         cluster.wait_leader();
         assert_eq!(same_cluster(&cluster), id);
         for (index, id) in ids.iter().enumerate() {
-            assert_eq!(&ask(&cluster, index).node_id, id);
+            assert_eq!(&nodes_of(&cluster, index).node_id, id);
             assert_eq!(cluster.list(index), before);
         }
     }
@@ -189,7 +189,7 @@ fn cpu_secs(pid: u32) -> f64 {
 }
 
 #[test]
-fn a_dead_follower_is_tried_again_with_patience() {
+fn leader_backs_off_from_a_dead_follower() {
     const SECS: u64 = 5;
     let mut cluster = Cluster::started("cluster-patience", 3);
     let leader = cluster.wait_leader();
@@ -206,7 +206,7 @@ fn a_dead_follower_is_tried_again_with_patience() {
 }
 
 #[test]
-fn a_leader_that_is_asked_to_stop_hands_over() {
+fn leader_transfers_leadership_on_sigterm() {
     let mut cluster = Cluster::started("cluster-handover", 3);
     let old = cluster.wait_leader();
     cluster.put(old, "a", "1");

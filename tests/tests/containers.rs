@@ -18,7 +18,7 @@ fn run(command: &mut Command) -> Result<String, String> {
     }
 }
 
-fn must(command: &mut Command) -> String {
+fn run_ok(command: &mut Command) -> String {
     run(command).unwrap_or_else(|error| panic!("{error}"))
 }
 
@@ -56,7 +56,7 @@ impl Project {
         }
         let name = format!("quorate-e2e-{}", std::process::id());
         let project = Self { compose, name, ports: [free_port(), free_port(), free_port()] };
-        must(project.in_root(Command::new("make").args([
+        run_ok(project.in_root(Command::new("make").args([
             "image",
             "PROFILE=release",
             &format!("IMAGE={}", project.name),
@@ -78,7 +78,7 @@ impl Project {
     fn compose(&self, args: &[&str]) -> String {
         let mut command = Command::new(self.compose[0]);
         command.args(&self.compose[1..]).args(["--project-name", &self.name]).args(args);
-        must(self.in_root(&mut command))
+        run_ok(self.in_root(&mut command))
     }
 
     fn container(&self, index: usize) -> String {
@@ -89,8 +89,8 @@ impl Project {
     fn leader(&self, of: &[usize]) -> Result<usize, String> {
         let mut agreed = None;
         for &index in of {
-            let answer = http::get(self.ports[index], "/cluster/nodes")?;
-            let body: Value = serde_json::from_slice(&answer.body).map_err(|error| error.to_string())?;
+            let response = http::get(self.ports[index], "/cluster/nodes")?;
+            let body: Value = serde_json::from_slice(&response.body).map_err(|error| error.to_string())?;
             let nodes = body["nodes"].as_array().into_iter().flatten();
             let leaders: Vec<_> = nodes.filter(|node| node["status"] == "leader").collect();
             let name = |index: usize| format!("n{}", index + 1);
@@ -109,14 +109,14 @@ impl Project {
         eventually(&format!("{of:?} agree on a leader among them"), DEADLINE, || self.leader(of))
     }
 
-    fn put(&self, through: usize, key: &str, value: &str) {
-        let mut client = kv::Client::new(self.ports[through], Duration::from_secs(10));
-        eventually(&format!("a write through n{}", through + 1), DEADLINE, || client.put(key, value).done());
+    fn put(&self, via: usize, key: &str, value: &str) {
+        let mut client = kv::Client::new(self.ports[via], Duration::from_secs(10));
+        eventually(&format!("a write through n{}", via + 1), DEADLINE, || client.put(key, value).done());
     }
 
-    fn sees(&self, through: usize, key: &str, value: &str) {
-        let mut client = kv::Client::new(self.ports[through], Duration::from_secs(10));
-        eventually(&format!("n{} has {key}", through + 1), DEADLINE, || {
+    fn wait_value(&self, via: usize, key: &str, value: &str) {
+        let mut client = kv::Client::new(self.ports[via], Duration::from_secs(10));
+        eventually(&format!("n{} has {key}", via + 1), DEADLINE, || {
             match client.get(key, false).done()?.found.map(|item| item.value) {
                 Some(found) if found == value => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -131,14 +131,14 @@ impl Drop for Project {
             eprintln!("{}", self.compose(&["logs", "--tail", "40"]));
         }
         self.compose(&["down", "--volumes", "--timeout", "20"]);
-        must(&mut docker(&["image", "rm", "--force", &self.name]));
+        run_ok(&mut docker(&["image", "rm", "--force", &self.name]));
     }
 }
 
 /// A container without a network. Dropping it removes it.
-struct Alone(String);
+struct IsolatedContainer(String);
 
-impl Drop for Alone {
+impl Drop for IsolatedContainer {
     fn drop(&mut self) {
         // A panic here would hide that of the test.
         let _ = run(&mut docker(&["rm", "--force", "--volumes", &self.0]));
@@ -153,14 +153,14 @@ fn every_dialect_starts(image: &str) {
         (format!("{image} --dialect hraftd node0"), ":8080"),
         (format!("--env RAFT_ADVERTISE_ADDR=127.0.0.1 {image} --dialect raftstarter"), ":8080"),
     ] {
-        let node = Alone(must(docker(&["run", "--detach", "--network", "none"]).args(line.split(' '))));
+        let node = IsolatedContainer(run_ok(docker(&["run", "--detach", "--network", "none"]).args(line.split(' '))));
         eventually(&line, DEADLINE, || run(&mut docker(&["exec", &node.0, "/quorate", "ready", "--api", api])));
     }
 }
 
 #[test]
 #[ignore = "builds the image, which takes minutes"]
-fn three_containers() {
+fn compose_cluster_survives_failover_and_partition() {
     let Some(project) = Project::start() else { return };
     every_dialect_starts(&project.name);
 
@@ -173,7 +173,7 @@ fn three_containers() {
     // Failover: the leader's container is stopped, and the other nodes elect a new leader.
     let name = format!("n{}", first + 1);
     project.compose(&["stop", &name]);
-    let exit = must(&mut docker(&["inspect", "--format", "{{.State.ExitCode}}", &project.container(first)]));
+    let exit = run_ok(&mut docker(&["inspect", "--format", "{{.State.ExitCode}}", &project.container(first)]));
     assert_eq!(exit, "0", "as process 1 of its container the node must also stop in an orderly way");
     let survivors = others(first);
     let second = project.wait_leader(&survivors);
@@ -182,13 +182,13 @@ fn three_containers() {
     // The stopped node starts again with its data, and catches up.
     project.compose(&["start", &name]);
     project.wait_leader(&all);
-    project.sees(first, "a", "1");
-    project.sees(first, "b", "2");
+    project.wait_value(first, "a", "1");
+    project.wait_value(first, "b", "2");
 
     // Partition: the leader is disconnected from the network. It can then only be asked from inside its container.
     let cut = project.leader(&all).unwrap_or(second);
     let (network, container) = (format!("{}_default", project.name), project.container(cut));
-    must(&mut docker(&["network", "disconnect", &network, &container]));
+    run_ok(&mut docker(&["network", "disconnect", &network, &container]));
     let majority = others(cut);
     let third = project.wait_leader(&majority);
     assert_ne!(third, cut);
@@ -199,7 +199,7 @@ fn three_containers() {
         if listed.matches(" unreachable ").count() == 2 { Ok(()) } else { Err(listed) }
     });
 
-    must(&mut docker(&["network", "connect", "--alias", &format!("n{}", cut + 1), &network, &container]));
+    run_ok(&mut docker(&["network", "connect", "--alias", &format!("n{}", cut + 1), &network, &container]));
     eventually("the node follows the new leader", DEADLINE, || {
         let listed = listed()?;
         match listed.lines().filter(|line| line.contains(" follower ")).count() == 2 && !listed.contains("unreachable")
@@ -209,5 +209,5 @@ fn three_containers() {
         }
     });
     project.wait_leader(&majority);
-    project.sees(majority[1], "c", "3");
+    project.wait_value(majority[1], "c", "3");
 }

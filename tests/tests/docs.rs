@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use e2e::{Directory, output, quorate};
+use e2e::{TestDir, output, quorate};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().expect("the workspace is there")
@@ -51,7 +51,7 @@ fn quoted(page: &str) -> Vec<&str> {
 }
 
 #[test]
-fn the_tests_that_are_named_exist() {
+fn referenced_tests_exist() {
     let page = read("docs/src/design/faults.md");
     let folders = ["core", "io", "server", "sim", "tests"].map(|dir| files(&root().join(dir), "rs"));
     let source: String = folders.concat().iter().map(|path| fs::read_to_string(path).expect("it is UTF-8")).collect();
@@ -67,33 +67,33 @@ fn the_tests_that_are_named_exist() {
 }
 
 #[test]
-fn the_example_of_the_readme_is_the_tested_one() {
+fn readme_example_matches_the_doctest() {
     let block = |text: &str, start: &str| {
         let (_, rest) = text.split_once(start).unwrap_or_else(|| panic!("no {start:?}"));
         rest.split_once("```").expect("a block ends").0.trim_end().to_owned()
     };
-    let essay: Vec<String> = read("io/src/lib.rs")
+    let crate_doc: Vec<String> = read("io/src/lib.rs")
         .lines()
         .map_while(|line| line.strip_prefix("//!"))
         .map(|line| line.strip_prefix(' ').unwrap_or(line).to_owned())
         .collect();
-    let tested = block(&essay.join("\n"), "\n\n```\n");
+    let tested = block(&crate_doc.join("\n"), "\n\n```\n");
     let quoted = block(&read("README.md"), "```rust\n");
     assert!(tested == quoted, "io/src/lib.rs says\n{tested}\n\nREADME.md says\n{quoted}");
 }
 
 #[test]
-fn the_flags_that_are_listed_are_those_there_are() {
+fn flag_reference_matches_the_help() {
     let help = quorate().arg("--help").output().expect("the binary runs");
     let help = String::from_utf8(help.stdout).expect("UTF-8");
     let flag = |line: &str| line.split_whitespace().find(|word| word.starts_with("--")).map(str::to_owned);
-    let mut there: Vec<String> =
+    let mut actual: Vec<String> =
         help.lines().filter(|line| line.trim_start().starts_with('-')).filter_map(flag).collect();
-    there.retain(|flag| flag != "--help" && flag != "--version");
+    actual.retain(|flag| flag != "--help" && flag != "--version");
     let listed =
         |line: &str| line.strip_prefix("| `--").map(|rest| format!("--{}", rest.split('`').next().unwrap_or(rest)));
     let listed: Vec<String> = read("docs/src/reference/flags.md").lines().filter_map(listed).collect();
-    assert_eq!(listed, there);
+    assert_eq!(listed, actual);
 }
 
 /// The anchors of a page, as mdBook and GitHub make them from its headings.
@@ -108,7 +108,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn links_lead_somewhere_and_the_book_has_every_page() {
+fn links_resolve_and_the_summary_lists_every_page() {
     let pages = pages();
     for (path, page) in &pages {
         for link in page.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
@@ -120,8 +120,8 @@ fn links_lead_somewhere_and_the_book_has_every_page() {
             let target = if file.is_empty() { root().join(path) } else { dir.join(file) };
             assert!(target.exists(), "{path} links to {link}, which is not there");
             if let Some(anchor) = anchor {
-                let there = anchors(&fs::read_to_string(&target).expect("a page"));
-                assert!(there.contains(anchor), "{path} links to {link}; that page has {there:?}");
+                let actual = anchors(&fs::read_to_string(&target).expect("a page"));
+                assert!(actual.contains(anchor), "{path} links to {link}; that page has {actual:?}");
             }
             let is_book = path.starts_with("docs/");
             assert!(
@@ -137,7 +137,7 @@ fn links_lead_somewhere_and_the_book_has_every_page() {
 }
 
 #[test]
-fn the_source_files_that_are_named_exist() {
+fn referenced_source_files_exist() {
     for (path, page) in pages() {
         let is_source = |name: &&str| {
             let top = name.split('/').next().expect("one at least");
@@ -197,23 +197,23 @@ cargo() {
 
 /// Runs the commands of pages one after another, in a directory and a network of their own, where every port is free.
 fn run(test: &str, pages: &[&str]) {
-    let directory = Directory::new(test);
-    let program = quorate();
+    let directory = TestDir::new(test);
+    let binary = quorate();
     for link in ["bin/quorate", "target/release/quorate"] {
         let link = directory.path().join(link);
         fs::create_dir_all(link.parent().expect("it has one")).expect("the test's directory is writable");
-        symlink(program.get_program(), link).expect("the test's directory is writable");
+        symlink(binary.get_program(), link).expect("the test's directory is writable");
     }
     // When the first process of the namespace ends, all its other processes end, too.
-    let apart = ["--net", "--pid", "--mount-proc", "--fork", "--kill-child"];
-    if !Command::new("unshare").args(apart).arg("true").status().is_ok_and(|status| status.success()) {
+    let namespaces = ["--net", "--pid", "--mount-proc", "--fork", "--kill-child"];
+    if !Command::new("unshare").args(namespaces).arg("true").status().is_ok_and(|status| status.success()) {
         return e2e::skip("cannot create a network namespace, which needs root and `unshare`");
     }
     let (commands, expected) = script(pages);
     let script = [PRELUDE, &commands].concat();
     let path = format!("{}:{}", directory.path().join("bin").display(), std::env::var("PATH").unwrap_or_default());
     let mut bash = Command::new("unshare");
-    bash.args(apart).args(["bash", "-c", &script]).env("PATH", path);
+    bash.args(namespaces).args(["bash", "-c", &script]).env("PATH", path);
     bash.current_dir(directory.path());
     let Output { status, stdout, stderr } = output(bash);
     let (stdout, stderr) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
@@ -226,23 +226,23 @@ fn run(test: &str, pages: &[&str]) {
 }
 
 #[test]
-fn the_commands_of_the_readme_do_what_it_says() {
+fn readme_commands_work_as_documented() {
     let readme = read("README.md");
     run("docs-readme", &[&readme]);
 }
 
 #[test]
-fn the_commands_of_the_guide_do_what_it_says() {
+fn guide_commands_work_as_documented() {
     run("docs-guide", &[&read("docs/src/guide/server.md")]);
 }
 
 #[test]
-fn the_examples_of_the_command_line_do_what_the_book_says() {
+fn cli_examples_work_as_documented() {
     run("docs-cli", &["```sh\ncargo run --release\n```", &read("docs/src/reference/cli.md")]);
 }
 
 #[test]
-fn the_commands_for_operators_do_what_the_book_says() {
+fn operations_commands_work_as_documented() {
     let guide = read("docs/src/guide/server.md");
     let (_, three) = guide.split_once("## Three nodes on one host").expect("the section is there");
     // Leave out the part that kills a node.
@@ -253,7 +253,7 @@ fn the_commands_for_operators_do_what_the_book_says() {
 }
 
 #[test]
-fn the_three_nodes_of_the_readme_get_tls_with_two_more_lines() {
+fn readme_cluster_gets_tls_with_two_more_lines() {
     let readme = read("README.md");
     let between = |start: &str, end: &str| {
         readme.split_once(start).and_then(|(_, rest)| rest.split_once(end)).unwrap_or_else(|| panic!("no {start:?}")).0
@@ -267,6 +267,6 @@ fn the_three_nodes_of_the_readme_get_tls_with_two_more_lines() {
 }
 
 #[test]
-fn the_commands_for_certificates_do_what_the_book_says() {
+fn tls_commands_work_as_documented() {
     run("docs-tls", &[&read("docs/src/operations/tls.md")]);
 }

@@ -19,15 +19,15 @@ type Time = f64;
 
 /// One system call that has returned.
 #[derive(Clone, Debug, PartialEq)]
-struct Call {
-    begin: Time,
+struct Syscall {
+    start: Time,
     end: Time,
     name: String,
     /// The text after the opening parenthesis, with strings and the result.
     rest: String,
 }
 
-impl Call {
+impl Syscall {
     /// The file or socket of its first argument: strace writes `7</path>` or `9<TCP:[…]>`.
     fn file(&self) -> &str {
         let inside = self.rest.split_once('<').map_or("", |(_, rest)| rest);
@@ -49,7 +49,7 @@ impl Call {
 
 /// Parses what `strace -f -ttt -T -y` has written: `pid time call(…) = result <duration>`, a call that was
 /// interrupted by others is split into `… <unfinished ...>` and `<... call resumed>…`.
-fn parse(trace: &str) -> Vec<Call> {
+fn parse(trace: &str) -> Vec<Syscall> {
     let mut unfinished: BTreeMap<&str, (Time, String, String)> = BTreeMap::new();
     let mut calls = Vec::new();
     for line in trace.lines() {
@@ -58,17 +58,17 @@ fn parse(trace: &str) -> Vec<Call> {
         let Some((time, text)) = rest.trim_start().split_once(' ') else { continue };
         let Ok(time) = time.parse::<Time>() else { continue };
         if let Some(resumed) = text.strip_prefix("<... ") {
-            let Some((begin, name, first)) = unfinished.remove(thread) else { continue };
+            let Some((start, name, first)) = unfinished.remove(thread) else { continue };
             let rest = resumed.split_once("resumed>").map_or("", |(_, rest)| rest);
             // The line is written when the call has returned.
-            calls.push(Call { begin, end: time, name, rest: first + rest });
+            calls.push(Syscall { start, end: time, name, rest: first + rest });
         } else if let Some((name, rest)) = text.split_once('(') {
             let (name, rest) = (name.to_owned(), rest.to_owned());
             if let Some(first) = rest.strip_suffix("<unfinished ...>") {
                 unfinished.insert(thread, (time, name, first.to_owned()));
             } else {
                 let duration = rest.rsplit_once('<').and_then(|(_, last)| last.strip_suffix('>')?.parse::<Time>().ok());
-                calls.push(Call { begin: time, end: time + duration.unwrap_or(0.0), name, rest });
+                calls.push(Syscall { start: time, end: time + duration.unwrap_or(0.0), name, rest });
             }
         }
     }
@@ -76,7 +76,7 @@ fn parse(trace: &str) -> Vec<Call> {
 }
 
 #[test]
-fn traces_are_understood() {
+fn strace_output_is_parsed() {
     let trace = "10 100.5 pwrite64(7</d/log/1>, \"ab<>\"..., 4096, 0) = 4096 <0.000100>\n\
                  11 100.6 fdatasync(7</d/log/1> <unfinished ...>\n\
                  10 100.7 sendto(9<TCP:[1:2->3:4]>, \"HTTP/1.1 200\", 12, 0, NULL, 0) = 12 <0.1>\n\
@@ -87,7 +87,7 @@ fn traces_are_understood() {
     assert_eq!(calls.len(), 4, "{calls:#?}");
     assert!(calls[0].is_file_write() && calls[0].file() == "/d/log/1" && calls[0].result() == Some(4096));
     assert!(!calls[1].is_file_write() && calls[1].file().starts_with("TCP"));
-    assert!(calls[2].is_sync() && (calls[2].begin, calls[2].end) == (100.6, 100.8) && calls[2].file() == "/d/log/1");
+    assert!(calls[2].is_sync() && (calls[2].start, calls[2].end) == (100.6, 100.8) && calls[2].file() == "/d/log/1");
     assert!(!calls[3].is_sync());
 }
 
@@ -107,7 +107,7 @@ fn start_traced(cluster: &mut Cluster, index: usize) {
 }
 
 /// Waits until a node has ended and its tracer has written the last call. Returns the calls.
-fn traced(file: &Path) -> Vec<Call> {
+fn read_trace(file: &Path) -> Vec<Syscall> {
     let trace = eventually("the tracer writes the end of the trace", DEADLINE, || {
         let trace = String::from_utf8_lossy(&fs::read(file).map_err(|error| error.to_string())?).into_owned();
         let ended = trace.lines().next_back().is_some_and(|line| line.contains("+++ exited with"));
@@ -117,28 +117,28 @@ fn traced(file: &Path) -> Vec<Call> {
 }
 
 /// When the asked node began to write its answer to the request that brought `value`.
-fn answered(calls: &[Call], value: &str) -> Time {
-    let brings =
-        |call: &Call| (call.name.starts_with("recv") || call.name.starts_with("read")) && call.rest.contains(value);
-    let asked = calls.iter().position(brings).expect("the request was received");
-    let socket = calls[asked].file().to_owned();
-    let answer = calls[asked..].iter().find(|call| {
+fn responded_at(calls: &[Syscall], value: &str) -> Time {
+    let receives =
+        |call: &Syscall| (call.name.starts_with("recv") || call.name.starts_with("read")) && call.rest.contains(value);
+    let target = calls.iter().position(receives).expect("the request was received");
+    let socket = calls[target].file().to_owned();
+    let response = calls[target..].iter().find(|call| {
         let sends = matches!(call.name.as_str(), "write" | "writev" | "sendto" | "sendmsg");
         sends && call.file() == socket && call.rest.contains("\"HTTP/1.1 200")
     });
-    answer.expect("the answer was sent").begin
+    response.expect("the answer was sent").start
 }
 
 /// When the log of the node first had `value` and had synced it.
-fn durable(calls: &[Call], value: &str) -> Option<Time> {
-    let writes: Vec<&Call> = calls.iter().filter(|call| call.is_file_write() && call.rest.contains(value)).collect();
+fn durable_at(calls: &[Syscall], value: &str) -> Option<Time> {
+    let writes: Vec<&Syscall> = calls.iter().filter(|call| call.is_file_write() && call.rest.contains(value)).collect();
     let syncs = calls.iter().filter(|call| call.is_sync());
-    let covers = |sync: &&Call| writes.iter().any(|write| write.file() == sync.file() && write.end <= sync.begin);
+    let covers = |sync: &&Syscall| writes.iter().any(|write| write.file() == sync.file() && write.end <= sync.start);
     syncs.filter(covers).map(|sync| sync.end).min_by(Time::total_cmp)
 }
 
 /// Writes through node `asked`, then stops all and counts witnesses.
-fn every_acknowledged_write_has_witnesses(test: &str, size: usize, ask_leader: bool, witnesses_min: usize) {
+fn assert_durable_before_ack(test: &str, size: usize, via_leader: bool, copies_min: usize) {
     if !can_trace() {
         return;
     }
@@ -148,8 +148,8 @@ fn every_acknowledged_write_has_witnesses(test: &str, size: usize, ask_leader: b
     cluster.flags = timing.map(str::to_owned).to_vec();
     (0..size).for_each(|index| start_traced(&mut cluster, index));
     let leader = cluster.wait_leader();
-    let asked = if ask_leader { leader } else { (leader + 1) % size };
-    let mut client = cluster.nodes[asked].client();
+    let target = if via_leader { leader } else { (leader + 1) % size };
+    let mut client = cluster.nodes[target].client();
     let written: Vec<(String, String)> = (0..WRITES)
         .map(|index| (format!("traced-{index:03}"), format!("distinctive-value-{index:03}-of-{test}")))
         .filter(|(key, value)| client.put(key, &format!("\"{value}\"")).done().is_ok())
@@ -158,21 +158,21 @@ fn every_acknowledged_write_has_witnesses(test: &str, size: usize, ask_leader: b
     // Stop all at once: the last of three could transfer the leadership to no other node.
     (0..size).for_each(|index| cluster.nodes[index].process().signal(Signal::TERM));
     (0..size).for_each(|index| assert!(cluster.nodes[index].process().wait().success()));
-    let traces: Vec<Vec<Call>> = (0..size).map(|index| traced(&trace_file(&cluster, index))).collect();
+    let traces: Vec<Vec<Syscall>> = (0..size).map(|index| read_trace(&trace_file(&cluster, index))).collect();
 
     let mut slack = Vec::new();
     for (key, value) in &written {
-        let at = answered(&traces[asked], value);
-        let mut durable: Vec<Time> = traces.iter().filter_map(|calls| durable(calls, value)).collect();
+        let at = responded_at(&traces[target], value);
+        let mut durable: Vec<Time> = traces.iter().filter_map(|calls| durable_at(calls, value)).collect();
         durable.sort_by(Time::total_cmp);
-        let witnesses = durable.iter().filter(|durable| **durable <= at).count();
+        let copies = durable.iter().filter(|durable| **durable <= at).count();
         let early: Vec<String> = durable.iter().map(|durable| format!("{:+.6} s", durable - at)).collect();
-        assert!(witnesses >= witnesses_min, "{key}: 200 with {witnesses} of {size} durable; relative to it: {early:?}");
-        slack.push(at - durable[witnesses_min - 1]);
+        assert!(copies >= copies_min, "{key}: 200 with {copies} of {size} durable; relative to it: {early:?}");
+        slack.push(at - durable[copies_min - 1]);
     }
     slack.sort_by(Time::total_cmp);
     println!(
-        "{test}: {} writes, each durable on at least {witnesses_min} of {size} before its 200; that came after the \
+        "{test}: {} writes, each durable on at least {copies_min} of {size} before its 200; that came after the \
          deciding fdatasync by {:.0} µs at least, {:.0} µs in the median",
         written.len(),
         slack[0] * 1e6,
@@ -181,16 +181,16 @@ fn every_acknowledged_write_has_witnesses(test: &str, size: usize, ask_leader: b
 }
 
 #[test]
-fn a_single_node_syncs_before_it_answers() {
-    every_acknowledged_write_has_witnesses("durability-single", 1, true, 1);
+fn a_single_node_syncs_before_it_responds() {
+    assert_durable_before_ack("durability-single", 1, true, 1);
 }
 
 #[test]
-fn two_of_three_sync_before_the_leader_answers() {
-    every_acknowledged_write_has_witnesses("durability-leader", 3, true, 2);
+fn two_of_three_sync_before_the_leader_responds() {
+    assert_durable_before_ack("durability-leader", 3, true, 2);
 }
 
 #[test]
-fn two_of_three_sync_before_a_follower_answers() {
-    every_acknowledged_write_has_witnesses("durability-follower", 3, false, 2);
+fn two_of_three_sync_before_a_follower_responds() {
+    assert_durable_before_ack("durability-follower", 3, false, 2);
 }

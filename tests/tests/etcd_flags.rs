@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{DEADLINE, Directory, Process, Signal, eventually, free_port, http, kv, output, pause, quorate};
+use e2e::{DEADLINE, Process, Signal, TestDir, eventually, free_port, http, kv, output, pause, quorate};
 use serde_json::Value;
 
 const READY: &str = "ready to serve client requests";
@@ -16,20 +16,20 @@ fn urls(ports: &[u16]) -> String {
     ports.iter().map(|port| format!("http://127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
 }
 
-fn etcd(directory: &Directory, name: &str, clients: &[u16], peers: &[u16]) -> Command {
+fn etcd(directory: &TestDir, name: &str, clients: &[u16], peers: &[u16]) -> Command {
     let mut command = quorate();
     command.arg0("/usr/bin/etcd").current_dir(directory.path()).env("ETCD_NAME", name);
     command.args(["--listen-client-urls", &urls(clients), "--listen-peer-urls", &urls(peers)]);
     command
 }
 
-fn logs(node: &Process, words: &str) {
+fn wait_log(node: &Process, words: &str) {
     eventually(words, DEADLINE, || if node.log().contains(words) { Ok(()) } else { Err(node.log()) });
 }
 
 #[test]
-fn systemd_and_the_log_learn_that_it_is_ready() {
-    let (directory, client) = (Directory::new("etcd-unit"), free_port());
+fn readiness_is_reported_to_systemd_and_the_log() {
+    let (directory, client) = (TestDir::new("etcd-unit"), free_port());
     // The path of a socket must be short.
     let socket = std::env::temp_dir().join(format!("quorate-notify-{}", std::process::id()));
     let systemd = UnixDatagram::bind(&socket).expect("the path is free");
@@ -57,15 +57,15 @@ fn systemd_and_the_log_learn_that_it_is_ready() {
 }
 
 #[test]
-fn every_url_serves_its_part() {
-    let directory = Directory::new("etcd-urls");
+fn each_listen_url_serves_only_its_routes() {
+    let directory = TestDir::new("etcd-urls");
     let [first, second, plain, metrics, peer, other_peer, of_image] = std::array::from_fn(|_| free_port());
     let mut command = etcd(&directory, "a", &[first, second], &[peer, other_peer]);
     command.args(["--listen-client-http-urls", &urls(&[plain]), "--listen-metrics-urls", &urls(&[metrics])]);
     command.env("QUORATE_API_ADDR", urls(&[of_image]));
     command.args(["--enable-grpc-gateway=false", "--max-request-bytes=33554432"]);
     let node = Process::start(command, &directory.path().join("a.log"));
-    logs(&node, READY);
+    wait_log(&node, READY);
     kv::Client::new(first, DEADLINE).put("k", "1").done().expect("it is ready");
     for (port, path, status) in [
         (second, "/kv/k", 200),
@@ -80,24 +80,26 @@ fn every_url_serves_its_part() {
     assert!(http::get(first, "/v3/kv/range").expect("it serves").text().contains("--enable-grpc-gateway"));
     let grpc = http::Client::new(plain, DEADLINE).put_with("/", ("Content-Type", "application/grpc"), b"");
     assert!(grpc.expect("it serves").text().contains("no gRPC"));
-    assert!(TcpStream::connect(http::at(of_image)).is_err() && node.log().contains("QUORATE_API_ADDR has no effect"));
-    assert!([peer, other_peer].iter().all(|port| TcpStream::connect(http::at(*port)).is_ok()));
+    assert!(
+        TcpStream::connect(http::localhost(of_image)).is_err() && node.log().contains("QUORATE_API_ADDR has no effect")
+    );
+    assert!([peer, other_peer].iter().all(|port| TcpStream::connect(http::localhost(*port)).is_ok()));
 }
 
 #[test]
-fn a_new_member_waits_to_be_added_and_ends_well_when_it_is_removed() {
-    let directory = Directory::new("etcd-member");
+fn new_member_waits_to_be_added_and_exits_with_0_on_removal() {
+    let directory = TestDir::new("etcd-member");
     let [client_a, peer_a, client_b, unlisted, peer_b] = std::array::from_fn(|_| free_port());
     let mut command = etcd(&directory, "a", &[client_a], &[peer_a]);
     command.arg("--initial-cluster-token=ours");
     let a = Process::start(command, &directory.path().join("a.log"));
-    logs(&a, READY);
+    wait_log(&a, READY);
     let waiting = |log: &str| {
         let mut command = etcd(&directory, "b", &[client_b], &[unlisted, peer_b]);
         command.arg(format!("--initial-cluster=a={},b={}", urls(&[peer_a]), urls(&[peer_b])));
         command.args(["--initial-cluster-state=existing", "--initial-cluster-token=etcd-cluster"]);
         let b = Process::start(command, &directory.path().join(log));
-        logs(&b, "serving the API");
+        wait_log(&b, "serving the API");
         // A node that asks does so at once.
         pause(Duration::from_secs(1));
         let members = http::get(client_a, "/cluster/nodes").expect("it serves").json();
@@ -115,16 +117,16 @@ fn a_new_member_waits_to_be_added_and_ends_well_when_it_is_removed() {
         });
     };
     member(&["add", "b", &urls(&[peer_b])]);
-    logs(&b, READY);
+    wait_log(&b, READY);
     member(&["remove", "b"]);
     assert_eq!(b.wait().code(), Some(0));
-    logs(&b, "the member has been permanently removed from the cluster");
+    wait_log(&b, "the member has been permanently removed from the cluster");
 }
 
 #[test]
 fn no_dialect_starts_on_the_data_of_another_system() {
     for (file, named) in [("member/snap/db", "etcd (member/)"), ("raft.db", "raft.db"), ("0-0.wal", "*.wal")] {
-        let directory = Directory::new("foreign-data");
+        let directory = TestDir::new("foreign-data");
         let data = directory.path().join("raftexample-1");
         fs::create_dir_all(data.join(file).parent().expect("it has one")).expect("the directory is writable");
         fs::write(data.join(file), "theirs").expect("the directory is writable");

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use e2e::kv::Answer;
+use e2e::kv::KvOutcome;
 use e2e::{Cluster, DEADLINE, Signal, can_trace, eventually, http, quorate};
 use rustix::process::{Pid, kill_process};
 
@@ -30,13 +30,13 @@ fn start_injecting(cluster: &mut Cluster, index: usize, call: &str, fault: &str)
 }
 
 /// Writes through node 0 until a write is not acknowledged; returns what was acknowledged, and the last answer.
-fn write_until_it_fails(cluster: &Cluster) -> (BTreeMap<String, String>, Answer<e2e::kv::Put>) {
+fn write_until_it_fails(cluster: &Cluster) -> (BTreeMap<String, String>, KvOutcome<e2e::kv::Put>) {
     let mut client = cluster.nodes[0].client();
     let mut acknowledged = BTreeMap::new();
     for number in 0..WRITES_MAX {
         let (key, value) = (format!("k{:03}", number % 400), format!("\"{number}\""));
         match client.put(&key, &value) {
-            Answer::Done(_) => _ = acknowledged.insert(key, value),
+            KvOutcome::Done(_) => _ = acknowledged.insert(key, value),
             failed => return (acknowledged, failed),
         }
     }
@@ -54,10 +54,10 @@ fn a_failing_call_stops_the_node(test: &str, call: &str, error: &str) {
     println!("{test}: {} keys acknowledged, then {last:?}", acknowledged.len());
     assert!(!acknowledged.is_empty(), "the node failed before it served");
     assert!(
-        matches!(last, Answer::Unknown(_)),
+        matches!(last, KvOutcome::Unknown(_)),
         "the last write was handed to the log, so its outcome is unknown: {last:?}"
     );
-    let status = cluster.nodes[0].ended();
+    let status = cluster.nodes[0].wait_exit();
     let log = std::fs::read_to_string(&cluster.nodes[0].log).expect("it has logged");
     assert_eq!(status.code(), Some(4), "{log}");
     assert!(log.contains("storage failed") && !log.contains("panicked"), "{log}");
@@ -69,8 +69,8 @@ fn a_failing_call_stops_the_node(test: &str, call: &str, error: &str) {
     let number = |value: &String| value.trim_matches('"').parse::<usize>().expect("a number");
     let unknown = acknowledged.values().map(number).max().map_or(0, |last| last + 1);
     for (key, value) in &acknowledged {
-        let kept = number(found.get(key).unwrap_or_else(|| panic!("{key} is lost")));
-        assert!(kept == number(value) || kept == unknown, "{key}: {kept}, acknowledged {value}");
+        let stored = number(found.get(key).unwrap_or_else(|| panic!("{key} is lost")));
+        assert!(stored == number(value) || stored == unknown, "{key}: {stored}, acknowledged {value}");
     }
 }
 
@@ -83,7 +83,7 @@ fn a_node_whose_disk_hangs_stops_before_its_supervisor_would_kill_it() {
     start_injecting(&mut cluster, 0, "fdatasync", "delay_enter=60s");
     cluster.nodes[0].wait_ready();
     let (acknowledged, last) = write_until_it_fails(&cluster);
-    assert!(!acknowledged.is_empty() && matches!(last, Answer::Unknown(_)), "{last:?}");
+    assert!(!acknowledged.is_empty() && matches!(last, KvOutcome::Unknown(_)), "{last:?}");
     let process = cluster.nodes[0].process();
     let tracer = process.status_field("TracerPid").parse().ok().and_then(Pid::from_raw).expect("it is traced");
     process.signal(Signal::TERM);
@@ -94,7 +94,7 @@ fn a_node_whose_disk_hangs_stops_before_its_supervisor_would_kill_it() {
     });
     assert!(process.log().contains("storage failed: the disk does not answer"), "{}", process.log());
     kill_process(tracer, Signal::KILL).expect("this test has started it");
-    assert_eq!(cluster.nodes[0].ended().code(), Some(4));
+    assert_eq!(cluster.nodes[0].wait_exit().code(), Some(4));
 
     cluster.start(0);
     cluster.wait_leader();
@@ -110,7 +110,7 @@ fn a_failed_sync_stops_the_node_with_exit_code_4_and_loses_nothing() {
 /// A sync that fails because the disk is full may have lost data, like any other failed sync (ext4 does this with delayed
 /// allocation).
 #[test]
-fn a_sync_that_fails_for_want_of_space_is_not_tried_again_either() {
+fn sync_that_fails_with_enospc_is_not_retried() {
     a_failing_call_stops_the_node("enospc-sync", "fdatasync", "ENOSPC");
 }
 
@@ -121,7 +121,7 @@ fn a_failed_write_stops_the_node_with_exit_code_4_and_loses_nothing() {
 
 /// The others continue without the node, and it catches up when its disk works again.
 #[test]
-fn a_cluster_goes_on_without_a_node_whose_disk_failed() {
+fn cluster_survives_the_disk_failure_of_one_node() {
     if !can_trace() {
         return;
     }
@@ -135,10 +135,10 @@ fn a_cluster_goes_on_without_a_node_whose_disk_failed() {
         cluster.put(0, &format!("k{number}"), &number.to_string());
         number
     };
-    while cluster.nodes[2].process().ended().is_none() {
+    while cluster.nodes[2].process().exit_status().is_none() {
         assert!(write(&cluster) < WRITES_MAX, "the node still runs although its disk fails");
     }
-    assert_eq!(cluster.nodes[2].ended().code(), Some(4));
+    assert_eq!(cluster.nodes[2].wait_exit().code(), Some(4));
     let written = (0..20).map(|_| write(&cluster)).max().expect("twenty");
     cluster.start(2);
     cluster.wait_leader();
@@ -148,7 +148,7 @@ fn a_cluster_goes_on_without_a_node_whose_disk_failed() {
 /// On Linux 5.9 and 5.10 a read with `RWF_NOWAIT` may return 0 before the end of the file (readv(2), BUGS). Other reads, too, may
 /// return fewer bytes than asked for, or none.
 #[test]
-fn a_read_that_brings_nothing_is_no_damage() {
+fn zero_byte_read_is_not_corruption() {
     const KEYS: usize = 200;
     if !can_trace() {
         return;

@@ -11,10 +11,10 @@ const ROUNDS: usize = 6;
 const CLIENTS: usize = 4;
 
 /// Writes one key again and again. Returns how often.
-fn write(port: u16, key: &str, over: &AtomicBool) -> u64 {
+fn write(port: u16, key: &str, stop: &AtomicBool) -> u64 {
     let mut client = kv::Client::new(port, Duration::from_secs(10));
     let mut writes = 0;
-    while !over.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         writes += 1;
         let put = client.put(key, &writes.to_string()).done();
         let put = put.unwrap_or_else(|why| panic!("write {writes} of {key} through a node that is well: {why}"));
@@ -27,15 +27,15 @@ fn write(port: u16, key: &str, over: &AtomicBool) -> u64 {
 fn every_write_through_another_node_succeeds_once_when_the_leader_dies_or_hangs() {
     let mut cluster = Cluster::started("failover-writes", 3);
     for round in 0..ROUNDS {
-        let (leader, over) = (cluster.wait_leader(), AtomicBool::new(false));
+        let (leader, stop) = (cluster.wait_leader(), AtomicBool::new(false));
         let hangs = round % 2 == 0;
         let others = cluster.nodes.iter().enumerate().filter(|(index, _)| *index != leader);
         let ports: Vec<u16> = others.map(|(_, node)| node.api_port).collect();
         let writes: u64 = thread::scope(|scope| {
             let clients = ports.iter().flat_map(|port| (0..CLIENTS).map(move |client| (*port, client)));
             let clients = clients.map(|(port, client)| {
-                let (key, over) = (format!("{round}-{port}-{client}"), &over);
-                scope.spawn(move || write(port, &key, over))
+                let (key, stop) = (format!("{round}-{port}-{client}"), &stop);
+                scope.spawn(move || write(port, &key, stop))
             });
             let clients: Vec<_> = clients.collect();
             e2e::pause(Duration::from_millis(200));
@@ -45,7 +45,7 @@ fn every_write_through_another_node_succeeds_once_when_the_leader_dies_or_hangs(
             }
             // Longer than an election takes.
             e2e::pause(Duration::from_millis(1500));
-            over.store(true, Ordering::Relaxed);
+            stop.store(true, Ordering::Relaxed);
             clients.into_iter().map(|client| client.join().expect("all its writes succeed")).sum()
         });
         println!("{writes} writes while {} {}", cluster.nodes[leader].name, if hangs { "hung" } else { "died" });

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::kv::Answer;
-use e2e::{Cluster, DEADLINE, FileSystem, SmallDisk, ask, eventually, http};
+use e2e::kv::KvOutcome;
+use e2e::{Cluster, DEADLINE, FileSystem, SmallDisk, eventually, http, run_cli};
 
 /// The size of the smallest disk, and the part that the node reserves.
 const DISK_MIB: u64 = 128;
@@ -23,28 +23,28 @@ fn command(cluster: &Cluster, index: usize, disk: &SmallDisk) -> Command {
 }
 
 /// Writes until a write is refused because the disk is full. Records the acknowledged writes.
-fn fill_by_writing(cluster: &Cluster, through: usize, acknowledged: &mut BTreeMap<String, String>) {
-    let mut client = cluster.nodes[through].client();
+fn fill_by_writing(cluster: &Cluster, via: usize, acknowledged: &mut BTreeMap<String, String>) {
+    let mut client = cluster.nodes[via].client();
     let value = format!("\"{}\"", "x".repeat(BIG));
     // A leader can accept one write before it learns that its followers' disks are full.
     let mut may_be_unknown = cluster.nodes.len() > 1;
     for number in 0..2 * XFS_MIB {
         let key = format!("big{number}");
         match client.put(&key, &value) {
-            Answer::Done(_) => _ = acknowledged.insert(key, value.clone()),
-            Answer::NotApplied(why) => {
+            KvOutcome::Done(_) => _ = acknowledged.insert(key, value.clone()),
+            KvOutcome::NotApplied(why) => {
                 assert!(why.starts_with("507 ") && why.contains("urn:quorate:problem:disk-full"), "{why}");
                 return;
             }
-            Answer::Unknown(why) if may_be_unknown && why.contains("the disk is full at") => may_be_unknown = false,
-            Answer::Unknown(why) => panic!("on a full disk the outcome of a write must be known: {why}"),
+            KvOutcome::Unknown(why) if may_be_unknown && why.contains("the disk is full at") => may_be_unknown = false,
+            KvOutcome::Unknown(why) => panic!("on a full disk the outcome of a write must be known: {why}"),
         }
     }
     panic!("{} MB went to a disk of {XFS_MIB} MiB at most", 2 * XFS_MIB);
 }
 
-fn all_there(cluster: &Cluster, through: usize, acknowledged: &BTreeMap<String, String>) {
-    let mut client = cluster.nodes[through].client();
+fn assert_stored(cluster: &Cluster, via: usize, acknowledged: &BTreeMap<String, String>) {
+    let mut client = cluster.nodes[via].client();
     for (key, value) in acknowledged {
         let read = eventually("a read", DEADLINE, || client.get(key, false).done());
         assert_eq!(read.found.map(|item| item.value).as_ref(), Some(value), "{key}");
@@ -52,38 +52,38 @@ fn all_there(cluster: &Cluster, through: usize, acknowledged: &BTreeMap<String, 
 }
 
 #[test]
-fn a_lone_node_on_a_full_disk_refuses_writes_reads_restarts_and_recovers() {
-    lone_node("full-lone", FileSystem::Tmpfs, DISK_MIB, 0);
+fn single_node_survives_a_full_tmpfs() {
+    check_single_node("full-lone", FileSystem::Tmpfs, DISK_MIB, 0);
 }
 
 #[test]
-fn the_same_on_ext4() {
-    lone_node("full-ext4", FileSystem::Ext4, DISK_MIB, 0);
+fn single_node_survives_a_full_ext4() {
+    check_single_node("full-ext4", FileSystem::Ext4, DISK_MIB, 0);
 }
 
 #[test]
-fn the_same_on_xfs() {
-    lone_node("full-xfs", FileSystem::Xfs, XFS_MIB, 0);
+fn single_node_survives_a_full_xfs() {
+    check_single_node("full-xfs", FileSystem::Xfs, XFS_MIB, 0);
 }
 
 #[test]
-fn the_same_on_btrfs() {
-    lone_node("full-btrfs", FileSystem::Btrfs, 2 * DISK_MIB, 0);
+fn single_node_survives_a_full_btrfs() {
+    check_single_node("full-btrfs", FileSystem::Btrfs, 2 * DISK_MIB, 0);
 }
 
 #[test]
-fn the_same_on_btrfs_that_compresses() {
-    lone_node("full-compressed", FileSystem::BtrfsCompressed, 2 * DISK_MIB, 0);
+fn single_node_survives_a_full_compressed_btrfs() {
+    check_single_node("full-compressed", FileSystem::BtrfsCompressed, 2 * DISK_MIB, 0);
 }
 
 /// Nothing keeps the last bytes for the node there. So it is full while some are free.
 #[test]
-fn the_same_on_ext3_which_cannot_reserve_space() {
-    lone_node("full-ext3", FileSystem::Ext3, 2 * DISK_MIB, RESERVE_MIB / 2);
+fn single_node_survives_a_full_ext3_without_reserve() {
+    check_single_node("full-ext3", FileSystem::Ext3, 2 * DISK_MIB, RESERVE_MIB / 2);
 }
 
 /// Other programs fill the disk, except for `left` MiB.
-fn lone_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
+fn check_single_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
     let mut cluster = Cluster::new(test, 1);
     cluster.flags = ["--reserve-mib".to_owned(), RESERVE_MIB.to_string()].to_vec();
     let Some(disk) = SmallDisk::mount(&cluster.nodes[0].data_dir, kind, mib) else { return };
@@ -96,24 +96,27 @@ fn lone_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
         cluster.put(0, &key, &value);
         acknowledged.insert(key, value);
     }
-    let fill = || if left > 0 { disk.leave(left) } else { disk.fill() };
+    let fill = || if left > 0 { disk.fill_leaving(left) } else { disk.fill() };
     fill();
     fill_by_writing(&cluster, 0, &mut acknowledged);
     println!("{} writes acknowledged", acknowledged.len());
-    all_there(&cluster, 0, &acknowledged);
+    assert_stored(&cluster, 0, &acknowledged);
     let ready = http::get(cluster.nodes[0].api_port, "/readyz").expect("it answers");
     assert_eq!(ready.status, 200, "it serves reads: {}", ready.text());
 
-    for life in 0..5 {
+    for round in 0..5 {
         // Fill the space that the restart has freed. `fill` first empties its file, and a running node would take that space.
         cluster.nodes[0].kill();
         fill();
         let start = command(&cluster, 0, &disk);
         cluster.nodes[0].start(start);
         cluster.nodes[0].wait_ready();
-        all_there(&cluster, 0, &acknowledged);
-        let refused = cluster.nodes[0].client().put("more", "1");
-        assert!(matches!(&refused, Answer::NotApplied(why) if why.starts_with("507 ")), "life {life}: {refused:?}");
+        assert_stored(&cluster, 0, &acknowledged);
+        let rejected = cluster.nodes[0].client().put("more", "1");
+        assert!(
+            matches!(&rejected, KvOutcome::NotApplied(why) if why.starts_with("507 ")),
+            "life {round}: {rejected:?}"
+        );
     }
 
     disk.free();
@@ -123,13 +126,13 @@ fn lone_node(test: &str, kind: FileSystem, mib: u64, left: u64) {
     let start = command(&cluster, 0, &disk);
     cluster.nodes[0].start(start);
     cluster.nodes[0].wait_ready();
-    all_there(&cluster, 0, &acknowledged);
+    assert_stored(&cluster, 0, &acknowledged);
     let log = cluster.nodes[0].process().log();
     assert!(!log.contains("panicked"), "{log}");
 }
 
 #[test]
-fn a_leader_on_a_full_disk_hands_over_and_catches_up_when_there_is_space() {
+fn leader_on_a_full_disk_transfers_leadership_and_catches_up_later() {
     let mut cluster = Cluster::new("full-leader", 3);
     cluster.flags = ["--reserve-mib".to_owned(), RESERVE_MIB.to_string()].to_vec();
     let mut disks = Vec::new();
@@ -153,7 +156,7 @@ fn a_leader_on_a_full_disk_hands_over_and_catches_up_when_there_is_space() {
         acknowledged.insert(key, value.clone());
     }
     assert_ne!(cluster.wait_leader(), full, "the node on the full disk leads no more");
-    assert_eq!(cluster.nodes[full].process().ended(), None, "it runs");
+    assert_eq!(cluster.nodes[full].process().exit_status(), None, "it runs");
     let name = cluster.nodes[full].name.clone();
     let port = cluster.nodes[other].api_port;
     eventually("the others know that its disk is full", DEADLINE, || {
@@ -167,7 +170,7 @@ fn a_leader_on_a_full_disk_hands_over_and_catches_up_when_there_is_space() {
     // Either would leave nobody who could commit a write.
     let third = cluster.nodes[(full + 2) % 3].name.clone();
     for change in [format!("member remove {third}"), format!("leader transfer {name}")] {
-        let (code, _, why) = ask(&cluster.nodes[other], &change);
+        let (code, _, why) = run_cli(&cluster.nodes[other], &change);
         assert!(code == 1 && why.contains("409"), "{change}: {why}");
     }
     cluster.put(other, "last", "1");
@@ -180,7 +183,7 @@ fn a_leader_on_a_full_disk_hands_over_and_catches_up_when_there_is_space() {
         let found = stale.get(&last, true).done()?.found;
         found.map(drop).ok_or_else(|| "it has not the last write".to_owned())
     });
-    all_there(&cluster, full, &acknowledged);
+    assert_stored(&cluster, full, &acknowledged);
 }
 
 /// The nodes fill their disks themselves: the log and the store both run out of space while they write.
@@ -188,17 +191,17 @@ fn a_leader_on_a_full_disk_hands_over_and_catches_up_when_there_is_space() {
 #[ignore = "writes until nine disks are full: minutes"]
 fn a_cluster_that_fills_its_disks_loses_nothing_on_any_file_system() {
     for kind in [FileSystem::Ext4, FileSystem::Xfs, FileSystem::Btrfs] {
-        fill_restart_and_go_on(kind);
+        fill_restart_and_recover(kind);
     }
 }
 
-fn fill_restart_and_go_on(kind: FileSystem) {
+fn fill_restart_and_recover(kind: FileSystem) {
     let mut cluster = Cluster::new(&format!("fill-{kind:?}"), 3);
     cluster.flags = ["--reserve-mib".to_owned(), RESERVE_MIB.to_string()].to_vec();
     let mut disks = Vec::new();
     for index in 0..3 {
         let Some(disk) = SmallDisk::mount(&cluster.nodes[index].data_dir, kind, XFS_MIB) else { return };
-        disk.take(XFS_MIB / 4);
+        disk.occupy(XFS_MIB / 4);
         let start = command(&cluster, index, &disk);
         cluster.nodes[index].start(start);
         disks.push(disk);
@@ -208,7 +211,7 @@ fn fill_restart_and_go_on(kind: FileSystem) {
     fill_by_writing(&cluster, leader, &mut acknowledged);
     println!("{kind:?}: {} writes acknowledged", acknowledged.len());
     for index in 0..3 {
-        assert_eq!(cluster.nodes[index].process().ended(), None, "{kind:?}: n{} runs", index + 1);
+        assert_eq!(cluster.nodes[index].process().exit_status(), None, "{kind:?}: n{} runs", index + 1);
         cluster.nodes[index].kill();
     }
     for (index, disk) in disks.iter().enumerate() {
@@ -216,12 +219,12 @@ fn fill_restart_and_go_on(kind: FileSystem) {
         cluster.nodes[index].start(start);
     }
     let leader = cluster.wait_leader();
-    all_there(&cluster, leader, &acknowledged);
+    assert_stored(&cluster, leader, &acknowledged);
     disks.iter().for_each(SmallDisk::free);
     for number in 0..20 {
         let (key, value) = (format!("more{number}"), number.to_string());
         cluster.put(leader, &key, &value);
         acknowledged.insert(key, value);
     }
-    all_there(&cluster, (leader + 1) % 3, &acknowledged);
+    assert_stored(&cluster, (leader + 1) % 3, &acknowledged);
 }

@@ -12,7 +12,7 @@ mod targets;
 use std::path::Path;
 
 #[test]
-fn the_corpus_breaks_no_promise() {
+fn fuzz_targets_pass_on_the_corpus() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
     for (name, target) in targets::TARGETS {
         let dir = corpus.join(name);

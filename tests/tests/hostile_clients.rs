@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use e2e::http::{self, Client, Response};
-use e2e::{Cluster, DEADLINE, Directory, Node, ask, eventually, free_port, pause, start_alone};
+use e2e::{Cluster, DEADLINE, Node, TestDir, eventually, free_port, pause, run_cli, start_node};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a probe in our Kubernetes manifests.
@@ -14,7 +14,7 @@ const PROBE: Duration = Duration::from_secs(3);
 const MIB: usize = 1 << 20;
 
 fn connect(port: u16) -> TcpStream {
-    http::connect(http::at(port), TIMEOUT).expect("it listens")
+    http::connect(http::localhost(port), TIMEOUT).expect("it listens")
 }
 
 fn document(bytes: usize) -> Vec<u8> {
@@ -22,14 +22,14 @@ fn document(bytes: usize) -> Vec<u8> {
 }
 
 #[track_caller]
-fn lives(port: u16) {
+fn assert_live(port: u16) {
     let response = Client::new(port, PROBE).get("/livez").expect("a probe is answered in time");
     assert_eq!((response.status, response.text()), (200, "ok"));
 }
 
 /// Many clients send these bytes to a node with some large values, and then do nothing. Returns how many MiB the node uses for
 /// them.
-fn cost(test: &str, clients: usize, bytes: &[u8]) -> u64 {
+fn memory_cost_mib(test: &str, clients: usize, bytes: &[u8]) -> u64 {
     let mut cluster = Cluster::started(test, 1);
     let port = cluster.nodes[0].api_port;
     let mut good = Client::new(port, TIMEOUT);
@@ -37,20 +37,20 @@ fn cost(test: &str, clients: usize, bytes: &[u8]) -> u64 {
         assert_eq!(good.send("PUT", &format!("/kv/big/{key}"), Some(&document(MIB))).expect("an answer").status, 200);
     }
     let before = cluster.nodes[0].process().peak_mib();
-    let mut crowd = Vec::new();
+    let mut sockets = Vec::new();
     for number in 0..clients {
         let mut client = connect(port);
         // The node may have refused it, and closed the connection.
         let _ = client.write_all(bytes);
-        crowd.push(client);
+        sockets.push(client);
         if number % 10 == 0 {
-            lives(port);
+            assert_live(port);
         }
     }
     let mut peak = before;
     // Wait until the node has read what they sent.
     for _ in 0..30 {
-        lives(port);
+        assert_live(port);
         cluster.put(0, "small", "1");
         assert_eq!(good.get("/kv/small").expect("an answer").status, 200);
         pause(Duration::from_secs(1));
@@ -65,41 +65,41 @@ fn cost(test: &str, clients: usize, bytes: &[u8]) -> u64 {
 }
 
 #[test]
-fn uploads_in_tiny_chunks_cost_what_they_bring() {
+fn tiny_chunks_do_not_amplify_memory_use() {
     let head = b"PUT /kv/x HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n".as_slice();
-    let cost = cost("hostile-chunks", 20, &[head, &b"1\r\n1\r\n".repeat(400_000)].concat());
+    let cost = memory_cost_mib("hostile-chunks", 20, &[head, &b"1\r\n1\r\n".repeat(400_000)].concat());
     assert!(cost < 50, "{cost} MiB");
 }
 
 #[test]
-fn uploads_that_never_end_share_a_budget() {
+fn stalled_uploads_share_a_memory_budget() {
     let head = format!("PUT /kv/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: {MIB}\r\n\r\n").into_bytes();
-    let cost = cost("hostile-uploads", 250, &[head, vec![b'1'; MIB - 1]].concat());
+    let cost = memory_cost_mib("hostile-uploads", 250, &[head, vec![b'1'; MIB - 1]].concat());
     assert!(cost < 130, "{cost} MiB");
 }
 
 #[test]
-fn listings_that_nobody_reads_share_a_budget() {
-    let cost = cost("hostile-listings", 200, b"GET /kv?prefix=big/ HTTP/1.1\r\nHost: localhost\r\n\r\n");
+fn unread_listings_share_a_memory_budget() {
+    let cost = memory_cost_mib("hostile-listings", 200, b"GET /kv?prefix=big/ HTTP/1.1\r\nHost: localhost\r\n\r\n");
     assert!(cost < 130, "{cost} MiB");
 }
 
 #[test]
-fn a_probe_is_answered_though_idle_connections_take_all_places() {
+fn probe_succeeds_when_idle_connections_reach_the_limit() {
     let mut cluster = Cluster::new("hostile-idle", 1);
-    cluster.start_with_files(0, 1024);
+    cluster.start_with_fd_limit(0, 1024);
     cluster.nodes[0].wait_ready();
     let port = cluster.nodes[0].api_port;
-    let crowd: Vec<TcpStream> = (0..700).map_while(|_| http::connect(http::at(port), TIMEOUT).ok()).collect();
-    assert!(crowd.len() > 530, "{} connections", crowd.len());
+    let sockets: Vec<TcpStream> = (0..700).map_while(|_| http::connect(http::localhost(port), TIMEOUT).ok()).collect();
+    assert!(sockets.len() > 530, "{} connections", sockets.len());
     for _ in 0..20 {
-        lives(port);
+        assert_live(port);
     }
     cluster.put(0, "a", "1");
 }
 
 #[test]
-fn who_sends_too_much_reads_why() {
+fn sender_of_an_oversized_body_receives_413() {
     let cluster = Cluster::started("hostile-large", 1);
     let port = cluster.nodes[0].api_port;
     for bytes in [2 * MIB, 20 * MIB, 20 * MIB, 50 * MIB] {
@@ -120,14 +120,14 @@ fn who_sends_too_much_reads_why() {
 
 /// While a snapshot is read, the store keeps its old state in addition to all new writes.
 #[test]
-fn a_backup_that_nobody_reads_is_cut_off() {
+fn unread_backup_stream_is_disconnected() {
     let cluster = Cluster::started("hostile-backup", 1);
     let port = cluster.nodes[0].api_port;
     let mut good = Client::new(port, TIMEOUT);
     for key in 0..32 {
         assert_eq!(good.send("PUT", &format!("/kv/{key}"), Some(&document(MIB))).expect("an answer").status, 200);
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut stream = connect(port);
     stream.write_all(&http::request("GET", "/cluster/snapshot", None)).expect("it is connected");
     stream.read_exact(&mut [0; 15]).expect("it begins");
@@ -136,15 +136,15 @@ fn a_backup_that_nobody_reads_is_cut_off() {
     });
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     assert!(
-        begun.elapsed() > Duration::from_secs(20),
+        started.elapsed() > Duration::from_secs(20),
         "a slow client was disconnected too early: {:?}",
-        begun.elapsed()
+        started.elapsed()
     );
-    lives(port);
+    assert_live(port);
 }
 
 #[test]
-fn pages_of_others_change_nothing_through_a_browser() {
+fn cross_origin_browser_requests_are_rejected() {
     let mut cluster = Cluster::new("hostile-pages", 1);
     cluster.flags = vec!["--allowed-hosts".to_owned(), "kv.example.com,admin.example.com".to_owned()];
     cluster.start(0);
@@ -163,10 +163,10 @@ fn pages_of_others_change_nothing_through_a_browser() {
         ("PUT", "/kv/a", "Host: evil.example\r\nOrigin: http://evil.example"),
         ("PUT", "/kv/a", "Host: localhost\r\nSec-Fetch-Site: cross-site"),
     ] {
-        let refused = send(method, target, headers);
-        assert_eq!((refused.status, refused.problem().as_deref()), (403, Some("forbidden")), "{method} {headers}");
-        assert_eq!(refused.json()["outcome"], "not-applied");
-        assert!(refused.text().contains("--allowed-hosts"), "{}", refused.text());
+        let rejected = send(method, target, headers);
+        assert_eq!((rejected.status, rejected.problem().as_deref()), (403, Some("forbidden")), "{method} {headers}");
+        assert_eq!(rejected.json()["outcome"], "not-applied");
+        assert!(rejected.text().contains("--allowed-hosts"), "{}", rejected.text());
     }
     let rebound = send("GET", "/kv", &format!("Host: evil.example\r\n{agent}"));
     assert_eq!((rebound.status, rebound.header("cache-control")), (403, Some("no-store")));
@@ -189,7 +189,7 @@ fn status_at(port: u16, host: &str, target: &str) -> u16 {
 }
 
 #[test]
-fn loopback_refuses_a_foreign_host_while_authentication_is_off() {
+fn loopback_rejects_a_foreign_host_while_authentication_is_off() {
     let (mut cluster, metrics_port) = (Cluster::new("hostile-hosts", 1), free_port());
     let password = cluster.directory().path().join("password");
     std::fs::write(&password, "a long secret\n").expect("the directory is writable");
@@ -206,7 +206,7 @@ fn loopback_refuses_a_foreign_host_while_authentication_is_off() {
     assert_eq!([status_at(port, "n1.invalid", "/kv"), status_at(port, "rebound.example", "/livez")], [200, 200]);
 
     let auth = |words: &str| {
-        let (code, _, stderr) = ask(&cluster.nodes[0], &format!("auth {words} {}", password.display()));
+        let (code, _, stderr) = run_cli(&cluster.nodes[0], &format!("auth {words} {}", password.display()));
         assert_eq!(code, 0, "{stderr}");
     };
     auth("enable --password-file");
@@ -217,13 +217,13 @@ fn loopback_refuses_a_foreign_host_while_authentication_is_off() {
 }
 
 #[test]
-fn a_node_in_no_cluster_gives_no_backup() {
-    let directory = Directory::new("hostile-nobody");
+fn uninitialized_node_serves_no_backup() {
+    let directory = TestDir::new("hostile-nobody");
     let mut node = Node::new("n1", &directory);
-    start_alone(&mut node, &["--initial-cluster-state", "existing"]);
+    start_node(&mut node, &["--initial-cluster-state", "existing"]);
     eventually("it listens", DEADLINE, || http::get(node.api_port, "/livez"));
     let file = directory.path().join("of-nothing.backup");
-    let (code, stdout, stderr) = ask(&node, &format!("backup --stale {}", file.display()));
+    let (code, stdout, stderr) = run_cli(&node, &format!("backup --stale {}", file.display()));
     assert_eq!((code, stdout.as_str()), (1, ""), "{stderr}");
     assert!(!file.exists(), "{stderr}");
 }

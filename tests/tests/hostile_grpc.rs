@@ -2,10 +2,10 @@
 //! are served. Clients that are only demanding get all that they want.
 
 use e2e::Cluster;
-use e2e::http2::{Client, WIDE, field, message};
+use e2e::http2::{Client, LARGE_WINDOW, field, message};
 
 /// A node with four large values, and a client that behaves.
-struct Scene {
+struct Fixture {
     cluster: Cluster,
     good: Client,
     before_mib: u64,
@@ -13,10 +13,10 @@ struct Scene {
 
 const VALUE_BYTES: usize = 256 << 10;
 
-impl Scene {
+impl Fixture {
     fn new(test: &str) -> Self {
         let mut cluster = Cluster::started(test, 1);
-        let mut good = Client::connect(cluster.nodes[0].api_port, WIDE);
+        let mut good = Client::connect(cluster.nodes[0].api_port, LARGE_WINDOW);
         for key in [b"b1", b"b2", b"b3", b"b4"] {
             assert!(good.call("KV/Put", &put(key, VALUE_BYTES)) > 0);
         }
@@ -28,7 +28,7 @@ impl Scene {
     }
 
     #[track_caller]
-    fn serves_within(&mut self, mib: u64) {
+    fn assert_serves_within(&mut self, mib: u64) {
         assert!(self.good.call("KV/Put", &put(b"good", VALUE_BYTES)) > 0, "a write is refused");
         assert!(self.good.call("KV/Range", &large_values()) > 4 * VALUE_BYTES, "a listing is refused");
         let cost = self.cluster.nodes[0].process().peak_mib() - self.before_mib;
@@ -51,140 +51,141 @@ fn watch() -> Vec<u8> {
 
 #[test]
 fn ten_thousand_watches_on_a_connection_are_served_and_twice_as_many_are_not() {
-    let mut scene = Scene::new("grpc-streams");
-    let mut client = scene.connect(WIDE);
+    let mut fixture = Fixture::new("grpc-streams");
+    let mut client = fixture.connect(LARGE_WINDOW);
     for _ in 0..10_000 {
-        client.ask("Watch/Watch", &watch());
+        client.start_call("Watch/Watch", &watch());
     }
-    client.wait_for(10_000, |answer| answer.bytes > 0);
-    scene.good.call("KV/Put", &put(b"watched", 100));
-    client.wait_for(10_000, |answer| answer.bytes > 100 && !answer.has_ended);
-    scene.serves_within(300);
+    client.wait_for(10_000, |response| response.bytes > 0);
+    fixture.good.call("KV/Put", &put(b"watched", 100));
+    client.wait_for(10_000, |response| response.bytes > 100 && !response.has_ended);
+    fixture.assert_serves_within(300);
     for _ in 0..10_000 {
-        client.ask("Watch/Watch", &watch());
+        client.start_call("Watch/Watch", &watch());
     }
-    client.wait_for(20_000, |answer| answer.has_begun);
-    assert!((3_000..5_000).contains(&client.count(|answer| answer.has_ended)));
-    scene.serves_within(450);
+    client.wait_for(20_000, |response| response.has_headers);
+    assert!((3_000..5_000).contains(&client.count(|response| response.has_ended)));
+    fixture.assert_serves_within(450);
 }
 
 #[test]
 fn streams_that_are_half_closed_too_early_get_errors() {
-    let mut scene = Scene::new("grpc-half-closed");
-    let mut client = scene.connect(WIDE);
+    let mut fixture = Fixture::new("grpc-half-closed");
+    let mut client = fixture.connect(LARGE_WINDOW);
     let whole = message(&put(b"half", 10));
     for number in 0..10_000 {
         let id = client.open("KV/Put", 0);
         client.send(id, &whole[..number % whole.len()]);
         client.finish(id);
     }
-    client.wait_for(10_000, |answer| answer.has_ended && answer.bytes == 0);
-    scene.serves_within(100);
+    client.wait_for(10_000, |response| response.has_ended && response.bytes == 0);
+    fixture.assert_serves_within(100);
 }
 
 #[test]
-fn half_closed_streams_count_until_their_answers_are_taken() {
-    let mut scene = Scene::new("grpc-small-answers");
-    let mut client = scene.connect(0);
+fn half_closed_streams_count_until_their_responses_are_read() {
+    let mut fixture = Fixture::new("grpc-small-answers");
+    let mut client = fixture.connect(0);
     for _ in 0..19_000 {
-        let id = client.ask("KV/Range", &field(1, b"nothing"));
+        let id = client.start_call("KV/Range", &field(1, b"nothing"));
         client.finish(id);
     }
-    client.wait_for(19_000, |answer| answer.has_begun);
-    assert!(client.count(|answer| answer.has_ended) > 2_000);
-    scene.serves_within(450);
+    client.wait_for(19_000, |response| response.has_headers);
+    assert!(client.count(|response| response.has_ended) > 2_000);
+    fixture.assert_serves_within(450);
 }
 
 #[test]
-fn a_flood_of_resets_leaves_nothing_behind_and_ends_no_other_stream() {
-    let mut scene = Scene::new("grpc-resets");
-    let mut client = scene.connect(1_000);
-    let kept = client.ask("Watch/Watch", &watch());
+fn reset_flood_leaks_nothing_and_spares_other_streams() {
+    let mut fixture = Fixture::new("grpc-resets");
+    let mut client = fixture.connect(1_000);
+    let live = client.start_call("Watch/Watch", &watch());
     for _ in 0..15_000 {
-        let (watch, range) = (client.ask("Watch/Watch", &watch()), client.ask("KV/Range", &large_values()));
+        let (watch, range) =
+            (client.start_call("Watch/Watch", &watch()), client.start_call("KV/Range", &large_values()));
         client.finish(range);
         client.cancel(watch);
         client.cancel(range);
     }
     assert!(client.call("KV/Put", &put(b"watched", 100)) > 0);
-    client.wait("the event comes", |heard| heard.answers.get(&kept).is_some_and(|answer| answer.bytes > 100));
-    scene.serves_within(100);
+    client.wait("the event comes", |state| state.streams.get(&live).is_some_and(|response| response.bytes > 100));
+    fixture.assert_serves_within(100);
 }
 
 #[test]
-fn metadata_is_limited_for_each_stream_and_for_all_together() {
-    let mut scene = Scene::new("grpc-metadata");
-    let mut endless = scene.connect(WIDE);
+fn metadata_is_limited_per_stream_and_in_total() {
+    let mut fixture = Fixture::new("grpc-metadata");
+    let mut endless = fixture.connect(LARGE_WINDOW);
     endless.open("KV/Range", 8 << 20);
-    endless.wait("it is turned away", |heard| heard.is_closed);
-    let mut client = scene.connect(WIDE);
+    endless.wait("it is turned away", |state| state.is_closed);
+    let mut client = fixture.connect(LARGE_WINDOW);
     client.open("KV/Range", 65 << 10);
-    client.wait_for(1, |answer| answer.has_ended);
-    scene.serves_within(40);
+    client.wait_for(1, |response| response.has_ended);
+    fixture.assert_serves_within(40);
     for _ in 0..4_000 {
         client.open("Watch/Watch", 60 << 10);
     }
-    client.wait_for(500, |answer| answer.has_ended);
-    scene.serves_within(450);
+    client.wait_for(500, |response| response.has_ended);
+    fixture.assert_serves_within(450);
 }
 
 #[test]
-fn large_messages_that_never_end_share_a_budget() {
-    let mut scene = Scene::new("grpc-unfinished");
-    let mut client = scene.connect(WIDE);
+fn incomplete_large_messages_share_a_memory_budget() {
+    let mut fixture = Fixture::new("grpc-unfinished");
+    let mut client = fixture.connect(LARGE_WINDOW);
     let whole = message(&put(b"never", 1 << 20));
     let ids = Vec::from_iter((0..1_000).map(|_| client.open("KV/Put", 0)));
     ids.iter().for_each(|id| client.send(*id, &whole[..100]));
-    client.wait_for(900, |answer| answer.has_ended);
+    client.wait_for(900, |response| response.has_ended);
     ids.iter().for_each(|id| client.send(*id, &whole[100..500_000]));
-    scene.serves_within(150);
+    fixture.assert_serves_within(150);
 }
 
 #[test]
-fn listings_that_nobody_reads_share_a_budget() {
-    let mut scene = Scene::new("grpc-unread");
-    let mut client = scene.connect(0);
+fn unread_ranges_share_a_memory_budget() {
+    let mut fixture = Fixture::new("grpc-unread");
+    let mut client = fixture.connect(0);
     for _ in 0..1_000 {
-        let id = client.ask("KV/Range", &large_values());
+        let id = client.start_call("KV/Range", &large_values());
         client.finish(id);
     }
-    client.wait_for(800, |answer| answer.has_ended);
-    scene.serves_within(350);
+    client.wait_for(800, |response| response.has_ended);
+    fixture.assert_serves_within(350);
 }
 
 #[test]
-fn watches_of_the_past_that_nobody_reads_share_a_budget() {
-    let mut scene = Scene::new("grpc-unread-watches");
-    let mut client = scene.connect(100);
+fn unread_historical_watches_share_a_memory_budget() {
+    let mut fixture = Fixture::new("grpc-unread-watches");
+    let mut client = fixture.connect(100);
     let from_the_first_revision = [3 << 3, 1];
     for _ in 0..1_000 {
-        client.ask("Watch/Watch", &field(1, &[&large_values()[..], &from_the_first_revision].concat()));
+        client.start_call("Watch/Watch", &field(1, &[&large_values()[..], &from_the_first_revision].concat()));
     }
-    client.wait_for(1, |answer| answer.has_ended);
-    scene.serves_within(350);
+    client.wait_for(1, |response| response.has_ended);
+    fixture.assert_serves_within(350);
 }
 
 #[test]
 fn a_large_event_reaches_a_thousand_streams_and_does_not_stay_in_memory() {
-    let mut scene = Scene::new("grpc-large-event");
-    let mut client = scene.connect(WIDE);
+    let mut fixture = Fixture::new("grpc-large-event");
+    let mut client = fixture.connect(LARGE_WINDOW);
     for _ in 0..1_000 {
-        client.ask("Watch/Watch", &watch());
+        client.start_call("Watch/Watch", &watch());
     }
-    client.wait_for(1_000, |answer| answer.bytes > 0);
-    scene.good.call("KV/Put", &put(b"watched", 500_000));
-    client.wait_for(1_000, |answer| answer.bytes > 500_000 && !answer.has_ended);
-    scene.serves_within(350);
+    client.wait_for(1_000, |response| response.bytes > 0);
+    fixture.good.call("KV/Put", &put(b"watched", 500_000));
+    client.wait_for(1_000, |response| response.bytes > 500_000 && !response.has_ended);
+    fixture.assert_serves_within(350);
 }
 
 #[test]
-fn a_burst_of_renewals_is_answered() {
-    let mut scene = Scene::new("grpc-renewals");
-    let mut client = scene.connect(WIDE);
+fn every_keep_alive_of_a_burst_gets_a_response() {
+    let mut fixture = Fixture::new("grpc-renewals");
+    let mut client = fixture.connect(LARGE_WINDOW);
     let lease = [1 << 3, 7];
     let each = client.call("Lease/LeaseKeepAlive", &lease);
     let id = client.open("Lease/LeaseKeepAlive", 0);
     (0..30_000).for_each(|_| client.send(id, &message(&lease)));
-    client.wait_for(1, |answer| each > 0 && answer.bytes == 30_000 * each);
-    scene.serves_within(100);
+    client.wait_for(1, |response| each > 0 && response.bytes == 30_000 * each);
+    fixture.assert_serves_within(100);
 }

@@ -30,7 +30,7 @@ const WITH_TLS: &str = "deploy/kubernetes-tls/kustomization.yaml";
 const VERSIONS: [&str; 2] = ["1.30.0", "1.37.0"];
 
 #[test]
-fn the_schemas_have_every_field() {
+fn manifests_match_the_schemas() {
     for version in VERSIONS {
         let mut validate = Command::new("kubernetes-validate");
         match validate.args(["--strict", "--kubernetes-version", version]).args([NODES, BACKUP].map(path)).output() {
@@ -50,7 +50,7 @@ fn the_schemas_have_every_field() {
 }
 
 #[test]
-fn its_variables_are_flags_of_ours() {
+fn manifest_variables_are_known_flags() {
     let manifest = read(NODES) + &read(WITH_TLS);
     let mut command = quorate();
     command.arg("--help");
@@ -65,7 +65,7 @@ fn its_variables_are_flags_of_ours() {
 }
 
 #[test]
-fn the_nodes_on_its_list_are_the_pods_that_there_are() {
+fn initial_cluster_matches_the_pods() {
     let manifest = read(NODES);
     let (_, rest) = manifest.split_once("value: \"quorate-0=").expect("the list");
     let list = format!("quorate-0={}", rest.split_once('"').expect("its end").0);
@@ -115,8 +115,8 @@ fn the_job_keeps_the_newest_backups_and_removes_none_if_it_fails() {
         names.sort();
         names
     };
-    let (code, said) = job();
-    assert!(code == Some(1) && said.contains("must be a directory"), "{said}");
+    let (code, text) = job();
+    assert!(code == Some(1) && text.contains("must be a directory"), "{text}");
 
     fs::create_dir(&dir).expect("the test's directory is writable");
     let create = |name: &str| File::create(dir.join(name)).expect("the test's directory is writable");
@@ -124,10 +124,10 @@ fn the_job_keeps_the_newest_backups_and_removes_none_if_it_fails() {
     let others = ["monday.backup".to_owned(), "quorate-2000-01-02T031700Z.backup.2.part".to_owned()];
     others.iter().chain(&old).for_each(|name| drop(create(name)));
     create("quorate-2000-01-01T031700Z.backup.1.part").set_modified(SystemTime::UNIX_EPOCH).expect("it is ours");
-    let (code, said) = job();
-    assert!(code == Some(0) && said.contains("1 key") && said.matches("removed ").count() == 2, "{said}");
+    let (code, text) = job();
+    assert!(code == Some(0) && text.contains("1 key") && text.matches("removed ").count() == 2, "{text}");
     let mut kept = names();
-    assert!(kept.pop().is_some_and(|new| said.contains(&new)), "{said}");
+    assert!(kept.pop().is_some_and(|new| text.contains(&new)), "{text}");
     assert_eq!(kept, [&others[..], &old[2..]].concat());
 
     create(&old[0]);

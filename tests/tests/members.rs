@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use e2e::{Cluster, DEADLINE, Directory, Node, Random, Signal, ask, done, eventually, http, kv, start_alone, voters};
+use e2e::{
+    Cluster, DEADLINE, Node, Random, Signal, TestDir, cli_ok, eventually, http, kv, run_cli, start_node, wait_voters,
+};
 use serde_json::json;
 
 fn peer(node: &Node) -> String {
@@ -12,32 +14,32 @@ fn peer(node: &Node) -> String {
 }
 
 #[test]
-fn from_one_to_three_and_back_by_the_command_line() {
-    let directory = Directory::new("members-cli");
+fn cli_adds_promotes_and_removes_members() {
+    let directory = TestDir::new("members-cli");
     let mut nodes: Vec<_> = (1..=4).map(|number| Node::new(&format!("n{number}"), &directory)).collect();
-    start_alone(&mut nodes[0], &[]);
+    start_node(&mut nodes[0], &[]);
     nodes[0].wait_ready();
     nodes[0].client().put("a", "1").done().expect("nothing is wrong");
 
     // One joins by itself, one waits to be added.
     let first = peer(&nodes[0]);
-    start_alone(&mut nodes[1], &["--join", &first]);
-    voters(&nodes[0], &["n1", "n2"]);
-    start_alone(&mut nodes[2], &["--initial-cluster-state", "existing"]);
-    let printed = done(&nodes[1], &format!("member add n3 {}", peer(&nodes[2])));
+    start_node(&mut nodes[1], &["--join", &first]);
+    wait_voters(&nodes[0], &["n1", "n2"]);
+    start_node(&mut nodes[2], &["--initial-cluster-state", "existing"]);
+    let printed = cli_ok(&nodes[1], &format!("member add n3 {}", peer(&nodes[2])));
     assert!(printed.starts_with("added n3 ("), "{printed}");
-    voters(&nodes[0], &["n1", "n2", "n3"]);
+    wait_voters(&nodes[0], &["n1", "n2", "n3"]);
     for node in &mut nodes[..3] {
         node.wait_ready();
         let found = node.client().get("a", false).done().expect("nothing is wrong").found;
         assert_eq!(found.expect("it was written").value, "1");
     }
-    let (_, list, _) = ask(&nodes[2], "member list");
+    let (_, list, _) = run_cli(&nodes[2], "member list");
     assert_eq!(list.lines().count(), 4, "{list}");
     assert!(list.starts_with("ID") && list.contains(&peer(&nodes[1])), "{list}");
 
     // The leadership is transferred to the node that was named.
-    let printed = done(&nodes[0], "leader transfer n3");
+    let printed = cli_ok(&nodes[0], "leader transfer n3");
     assert!(printed.starts_with("the leader is now n3 ("), "{printed}");
     eventually("n3 leads", DEADLINE, || match nodes[0].nodes()?.with_status("leader").contains("n3") {
         true => Ok(()),
@@ -45,26 +47,26 @@ fn from_one_to_three_and_back_by_the_command_line() {
     });
 
     // A node that was added with --learner is promoted only on request.
-    start_alone(&mut nodes[3], &["--initial-cluster-state", "existing"]);
-    done(&nodes[0], &format!("member add n4 {} --learner", peer(&nodes[3])));
+    start_node(&mut nodes[3], &["--initial-cluster-state", "existing"]);
+    cli_ok(&nodes[0], &format!("member add n4 {} --learner", peer(&nodes[3])));
     eventually("n4 learns", DEADLINE, || match nodes[0].nodes()?.with_status("learner").contains("n4") {
         true => Ok(()),
         false => Err("it does not yet".to_owned()),
     });
-    done(&nodes[0], "member promote n4");
-    voters(&nodes[0], &["n1", "n2", "n3", "n4"]);
+    cli_ok(&nodes[0], "member promote n4");
+    wait_voters(&nodes[0], &["n1", "n2", "n3", "n4"]);
 
     // The leader is removed, and then another node. Both stop by themselves and say why, also when they are started again.
     for gone in [2, 3] {
         let name = nodes[gone].name.clone();
-        done(&nodes[0], &format!("member remove {name}"));
-        assert_eq!(nodes[gone].ended().code(), Some(5), "{name} was removed");
-        start_alone(&mut nodes[gone], &["--initial-cluster-state", "existing"]);
-        assert_eq!(nodes[gone].ended().code(), Some(5), "{name} must exit with 5: it was removed");
+        cli_ok(&nodes[0], &format!("member remove {name}"));
+        assert_eq!(nodes[gone].wait_exit().code(), Some(5), "{name} was removed");
+        start_node(&mut nodes[gone], &["--initial-cluster-state", "existing"]);
+        assert_eq!(nodes[gone].wait_exit().code(), Some(5), "{name} must exit with 5: it was removed");
         let log = std::fs::read_to_string(&nodes[gone].log).expect("it logged");
         assert!(log.contains("removed"), "{log}");
     }
-    voters(&nodes[0], &["n1", "n2"]);
+    wait_voters(&nodes[0], &["n1", "n2"]);
     nodes[1].client().put("b", "2").done().expect("two of two are there");
 }
 
@@ -75,59 +77,59 @@ fn a_leader_that_hangs_is_removed_by_its_name_through_another_node() {
     let leader = cluster.wait_leader();
     let (name, others) = (cluster.nodes[leader].name.clone(), [(leader + 1) % 3, (leader + 2) % 3]);
     cluster.nodes[leader].process().signal(Signal::STOP);
-    let (code, printed, why) = ask(&cluster.nodes[others[0]], &format!("member remove {name}"));
+    let (code, printed, why) = run_cli(&cluster.nodes[others[0]], &format!("member remove {name}"));
     cluster.nodes[leader].process().signal(Signal::CONT);
     assert_eq!((code, &*why), (0, ""), "at the first attempt");
     assert!(printed.contains(&name), "{printed}");
     let mut left = others.map(|index| cluster.nodes[index].name.clone());
     left.sort();
-    voters(&cluster.nodes[others[0]], &[&left[0], &left[1]]);
-    assert_eq!(cluster.nodes[leader].ended().code(), Some(5), "{name} was removed");
+    wait_voters(&cluster.nodes[others[0]], &[&left[0], &left[1]]);
+    assert_eq!(cluster.nodes[leader].wait_exit().code(), Some(5), "{name} was removed");
 }
 
 #[test]
-fn what_cannot_be_done_says_why() {
+fn invalid_membership_changes_are_rejected_with_a_reason() {
     let cluster = Cluster::started("members-refused", 3);
     let node = &cluster.nodes[0];
     let mut client = http::Client::new(node.api_port, Duration::from_secs(10));
-    let mut refused = |method: &str, path: &str, body: Option<&str>, status: u16, problem: &str| {
+    let mut rejected = |method: &str, path: &str, body: Option<&str>, status: u16, problem: &str| {
         eventually(&format!("{method} {path}"), DEADLINE, || {
-            let answer =
+            let response =
                 client.send(method, path, body.map(str::as_bytes)).map_err(|failure| format!("{failure:?}"))?;
-            let got = (answer.status, answer.problem());
+            let got = (response.status, response.problem());
             match got == (status, Some(problem.to_owned())) {
                 true => {
-                    assert_eq!(answer.json()["outcome"], "not-applied", "{}", answer.text());
-                    assert!(answer.json()["detail"].as_str().is_some_and(|detail| detail.len() > 10));
+                    assert_eq!(response.json()["outcome"], "not-applied", "{}", response.text());
+                    assert!(response.json()["detail"].as_str().is_some_and(|detail| detail.len() > 10));
                     Ok(())
                 }
-                false => Err(format!("{got:?} {}", answer.text())),
+                false => Err(format!("{got:?} {}", response.text())),
             }
         });
     };
-    refused("DELETE", "/cluster/nodes/n9", None, 404, "member-not-found");
-    refused("POST", "/cluster/nodes/n9/promote", None, 404, "member-not-found");
-    refused("POST", "/cluster/leader", Some(r#"{"to": "n9"}"#), 404, "member-not-found");
-    refused("POST", "/cluster/nodes/n2/promote", None, 409, "conflict");
+    rejected("DELETE", "/cluster/nodes/n9", None, 404, "member-not-found");
+    rejected("POST", "/cluster/nodes/n9/promote", None, 404, "member-not-found");
+    rejected("POST", "/cluster/leader", Some(r#"{"to": "n9"}"#), 404, "member-not-found");
+    rejected("POST", "/cluster/nodes/n2/promote", None, 409, "conflict");
     let nobody = format!(r#"{{"name": "n4", "peer_addrs": ["127.0.0.1:{}"]}}"#, e2e::free_port());
-    refused("POST", "/cluster/nodes", Some(&nobody), 503, "unreachable");
+    rejected("POST", "/cluster/nodes", Some(&nobody), 503, "unreachable");
     for member in &cluster.nodes {
         let taken = format!(r#"{{"name": "{}", "peer_addrs": ["{}"]}}"#, member.name, peer(member));
-        refused("POST", "/cluster/nodes", Some(&taken), 409, "conflict");
+        rejected("POST", "/cluster/nodes", Some(&taken), 409, "conflict");
     }
 
-    let (code, stdout, stderr) = ask(node, "member remove n9");
+    let (code, stdout, stderr) = run_cli(node, "member remove n9");
     assert_eq!((code, stdout.as_str(), stderr.lines().count()), (1, "", 1), "{stderr}");
     assert!(stderr.contains("n9") && stderr.contains("404"), "{stderr}");
     let (code, _, stderr) = {
         let nowhere = Node::new("nowhere", cluster.directory());
-        ask(&nowhere, "member list")
+        run_cli(&nowhere, "member list")
     };
     assert!(code == 1 && stderr.contains("cannot connect") && stderr.contains("--api"), "{code} {stderr}");
 }
 
 #[test]
-fn a_removal_that_would_lose_the_quorum_is_refused() {
+fn a_removal_that_would_lose_the_quorum_is_rejected() {
     let mut cluster = Cluster::started("members-quorum", 3);
     let leader = cluster.wait_leader();
     let (dead, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -135,32 +137,37 @@ fn a_removal_that_would_lose_the_quorum_is_refused() {
     let remove = format!("/cluster/nodes/{}", cluster.nodes[other].name);
     let mut client = http::Client::new(cluster.nodes[leader].api_port, Duration::from_secs(10));
     // Ask at once: the leader has to notice first that the other node is dead.
-    let answer = client.send("DELETE", &remove, None).expect("the leader answers");
-    assert_eq!((answer.status, answer.problem().as_deref()), (409, Some("would-lose-quorum")), "{}", answer.text());
+    let response = client.send("DELETE", &remove, None).expect("the leader answers");
+    assert_eq!(
+        (response.status, response.problem().as_deref()),
+        (409, Some("would-lose-quorum")),
+        "{}",
+        response.text()
+    );
     // The dead node can be removed: both remaining voters work.
     let gone = cluster.nodes[dead].name.clone();
-    done(&cluster.nodes[leader], &format!("member remove {gone}"));
+    cli_ok(&cluster.nodes[leader], &format!("member remove {gone}"));
     let names = [cluster.nodes[leader].name.clone(), cluster.nodes[other].name.clone()];
     let mut names: Vec<_> = names.iter().map(String::as_str).collect();
     names.sort_unstable();
-    voters(&cluster.nodes[leader], &names);
+    wait_voters(&cluster.nodes[leader], &names);
 }
 
 /// Writes until the test ends. A write that fails is sent once more. Returns those that failed both times.
-fn write_on(ports: &[u16], number: u64, stop: &AtomicBool, written: &AtomicU64) -> Vec<String> {
+fn write_until_stopped(ports: &[u16], number: u64, stop: &AtomicBool, written: &AtomicU64) -> Vec<String> {
     let mut clients: Vec<_> = ports.iter().map(|port| kv::Client::new(*port, Duration::from_secs(10))).collect();
     let mut failures = Vec::new();
     let mut count = 0;
     while !stop.load(Ordering::Relaxed) {
         let key = format!("{number}-{count}");
-        let through = Random::new(number << 32 | count).below(clients.len());
-        let next = (through + 1) % clients.len();
-        let first = clients[through].put(&key, "1").done();
+        let via = Random::new(number << 32 | count).below(clients.len());
+        let next = (via + 1) % clients.len();
+        let first = clients[via].put(&key, "1").done();
         let result = first.or_else(|first| clients[next].put(&key, "1").done().map_err(|second| (first, second)));
         match result {
             Ok(_) => written.fetch_add(1, Ordering::Relaxed),
             Err((first, second)) => {
-                failures.push(format!("{key}: {first} at {through}, then {second} at {next}"));
+                failures.push(format!("{key}: {first} at {via}, then {second} at {next}"));
                 0
             }
         };
@@ -179,7 +186,7 @@ fn a_rolling_restart_fails_no_write_of_a_client_that_retries_once() {
             .map(|number| {
                 scope.spawn({
                     let (ports, stop, written) = (&ports, &stop, &written);
-                    move || write_on(ports, number, stop, written)
+                    move || write_until_stopped(ports, number, stop, written)
                 })
             })
             .collect();
@@ -207,11 +214,11 @@ fn a_rolling_restart_fails_no_write_of_a_client_that_retries_once() {
 }
 
 #[test]
-fn an_id_that_etcds_api_reserved_outlives_its_leader_and_goes_to_the_node_that_comes() {
+fn id_reserved_by_member_add_survives_failover_and_goes_to_the_joiner() {
     let post = |node: &Node, path: &str, body: serde_json::Value| {
         let mut client = http::Client::new(node.api_port, DEADLINE);
-        let answer = client.send("POST", &format!("/v3/{path}"), Some(body.to_string().as_bytes()));
-        answer.expect("the node runs").json()
+        let response = client.send("POST", &format!("/v3/{path}"), Some(body.to_string().as_bytes()));
+        response.expect("the node runs").json()
     };
     let mut cluster = Cluster::started("members-reserved", 3);
     let (leader, mut new) = (cluster.wait_leader(), Node::new("n4", cluster.directory()));
@@ -219,7 +226,7 @@ fn an_id_that_etcds_api_reserved_outlives_its_leader_and_goes_to_the_node_that_c
     let id = json!({ "ID": post(&cluster.nodes[leader], "cluster/member/add", add)["member"]["ID"] });
     cluster.nodes[leader].kill();
 
-    start_alone(&mut new, &["--initial-cluster-state", "existing"]);
+    start_node(&mut new, &["--initial-cluster-state", "existing"]);
     let status = eventually("it is a member", DEADLINE, || {
         let status = http::Client::new(new.api_port, DEADLINE).send("POST", "/v3/maintenance/status", Some(b"{}"));
         let status = status.map_err(|error| format!("{error:?}"))?.json();
@@ -229,11 +236,11 @@ fn an_id_that_etcds_api_reserved_outlives_its_leader_and_goes_to_the_node_that_c
     let put = || post(&new, "kv/put", json!({ "key": "YQ==" }));
     assert_eq!(put()["message"], "etcdserver: rpc not supported for learner");
     let other = &cluster.nodes[(leader + 1) % 3];
-    let succeeded = |answer: serde_json::Value| answer.get("error").map_or(Ok(()), |error| Err(error.to_string()));
+    let succeeded = |response: serde_json::Value| response.get("error").map_or(Ok(()), |error| Err(error.to_string()));
     eventually("it is promoted", DEADLINE, || succeeded(post(other, "cluster/member/promote", id.clone())));
     eventually("it takes writes", DEADLINE, || succeeded(put()));
     new.wait_ready();
     assert_eq!(post(other, "cluster/member/remove", id.clone())["members"].as_array().map(Vec::len), Some(3));
-    assert_eq!(new.ended().code(), Some(5));
+    assert_eq!(new.wait_exit().code(), Some(5));
     assert_eq!(post(other, "cluster/member/remove", id)["message"], "etcdserver: member not found");
 }

@@ -6,18 +6,18 @@ use std::io::{Read, Write};
 use e2e::{Cluster, DEADLINE, eventually, free_port, http};
 
 /// Asks by HTTP/1.0, as the tests of some clients do.
-fn page(port: u16) -> Result<String, String> {
-    let ask = || {
-        let (mut stream, mut answer) = (http::connect(http::at(port), DEADLINE)?, String::new());
+fn scrape(port: u16) -> Result<String, String> {
+    let fetch = || {
+        let (mut stream, mut response) = (http::connect(http::localhost(port), DEADLINE)?, String::new());
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        stream.read_to_string(&mut answer).map(|_| answer)
+        stream.read_to_string(&mut response).map(|_| response)
     };
-    ask().map_err(|error| error.to_string())
+    fetch().map_err(|error| error.to_string())
 }
 
 /// The sum of the series that begin with this name and these labels.
 fn value(port: u16, series: &str) -> Result<f64, String> {
-    let page = page(port)?;
+    let page = scrape(port)?;
     let rests = page.lines().filter_map(|line| line.strip_prefix(series));
     let values = rests.filter(|rest| !rest.starts_with('_')).filter_map(|rest| rest.rsplit(' ').next()?.parse().ok());
     values.reduce(|a: f64, b| a + b).ok_or_else(|| "there is no such series".to_owned())
@@ -28,7 +28,7 @@ fn wait(port: u16, series: &str, holds: impl Fn(f64) -> bool) -> f64 {
 }
 
 /// Three nodes that elect no other leader on a busy machine, and their indexes with the leader first.
-fn three(test: &str) -> (Cluster, [usize; 3]) {
+fn three_nodes(test: &str) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::new(test, 3);
     cluster.flags = ["--election-timeout-min-ms=1500", "--election-timeout-max-ms=3000"].map(String::from).into();
     (0..3).for_each(|index| cluster.start(index));
@@ -37,8 +37,8 @@ fn three(test: &str) -> (Cluster, [usize; 3]) {
 }
 
 #[test]
-fn the_numbers_follow_writes_and_the_loss_of_leader_and_quorum() {
-    let (mut cluster, order) = three("metrics-follow");
+fn metrics_track_writes_and_the_loss_of_leader_and_quorum() {
+    let (mut cluster, order) = three_nodes("metrics-follow");
     let ports @ [leader, second, third] = order.map(|index| cluster.nodes[index].api_port);
     for key in 0..10 {
         cluster.put(order[1], &format!("k{key}"), &format!("\"{}\"", "x".repeat(100_000)));
@@ -70,7 +70,7 @@ fn the_numbers_follow_writes_and_the_loss_of_leader_and_quorum() {
     wait(third, &of_leader("quorate_member_unreachable"), |mark| mark == 1.0);
 
     cluster.nodes[order[1]].kill();
-    let mut writes = http::connect(http::at(third), DEADLINE).expect("it listens");
+    let mut writes = http::connect(http::localhost(third), DEADLINE).expect("it listens");
     writes.write_all(&http::request("PUT", "/kv/late", Some(b"1"))).expect("it is sent");
     wait(third, "etcd_server_proposals_pending", |writes| writes == 1.0);
     wait(third, "etcd_server_proposals_failed_total", |writes| writes == 1.0);
@@ -81,7 +81,7 @@ fn the_numbers_follow_writes_and_the_loss_of_leader_and_quorum() {
 }
 
 #[test]
-fn the_size_is_that_of_the_files() {
+fn store_size_metric_matches_the_files() {
     let cluster = Cluster::started("metrics-size", 1);
     let (port, store) = (cluster.nodes[0].api_port, cluster.nodes[0].data_dir.join("store"));
     for key in 0..20 {
@@ -98,7 +98,7 @@ fn the_size_is_that_of_the_files() {
 }
 
 #[test]
-fn all_addresses_of_a_node_show_the_same_also_before_it_is_in_a_cluster() {
+fn all_listeners_share_metrics_even_before_bootstrap() {
     let (mut cluster, other) = (Cluster::new("metrics-addresses", 3), free_port());
     cluster.flags = vec![format!("--client-url=http://127.0.0.1:{other}")];
     cluster.start(0);
@@ -109,10 +109,10 @@ fn all_addresses_of_a_node_show_the_same_also_before_it_is_in_a_cluster() {
 }
 
 #[test]
-fn the_manual_has_every_name() {
-    let (cluster, [leader, ..]) = three("metrics-manual");
+fn every_metric_is_documented() {
+    let (cluster, [leader, ..]) = three_nodes("metrics-manual");
     let manual = include_str!("../../docs/src/operations/monitoring.md");
-    let page = page(cluster.nodes[leader].api_port).expect("a page");
+    let page = scrape(cluster.nodes[leader].api_port).expect("a page");
     let names: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
     let missing: Vec<_> = names.iter().filter(|name| !manual.contains(&format!("`{name}`"))).collect();
     assert!(names.len() > 50 && missing.is_empty(), "{missing:?} of {names:?}");

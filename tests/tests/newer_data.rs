@@ -9,23 +9,23 @@ use e2e::{Cluster, output, quorate};
 use quorate_core::log::format::parse_segment_name;
 use quorate_core::log::recovery::scan_segment;
 
-const SAYS: &str = "written by a newer program: format 2, this one knows 1; start the newer program";
+const MESSAGE: &str = "written by a newer program: format 2, this one knows 1; start the newer program";
 
 /// A file of the data directory, and how a program with the next format would write it.
-type Kind = (&'static str, fn(&mut Vec<u8>));
+type FileCase = (&'static str, fn(&mut Vec<u8>));
 
-const KINDS: [Kind; 8] = [
-    ("log-", |file| version_at(file, 0, 8, 48)),
+const CASES: [FileCase; 8] = [
+    ("log-", |file| bump_version(file, 0, 8, 48)),
     ("log-", |file| {
         let facts = scan_segment(newest_segment(file), &Bytes::copy_from_slice(file), None);
         let last = facts.batches.last().expect("a batch").header.offset as usize;
-        version_at(file, last, 4, 60);
+        bump_version(file, last, 4, 60);
     }),
-    ("identity", |file| version_at(file, 0, 8, 36)),
-    ("bootstrap", record),
-    ("admission", record),
-    ("promise", record),
-    ("store/CURRENT", |file| version_at(file, 0, 4, 16)),
+    ("identity", |file| bump_version(file, 0, 8, 36)),
+    ("bootstrap", newer_record),
+    ("admission", newer_record),
+    ("promise", newer_record),
+    ("store/CURRENT", |file| bump_version(file, 0, 4, 16)),
     ("store/store-", |file| {
         for copy in [0, 8192] {
             file[copy + 4] = 2;
@@ -36,7 +36,7 @@ const KINDS: [Kind; 8] = [
 ];
 
 /// Sets the version of a header, and the checksum after it.
-fn version_at(file: &mut [u8], header: usize, version: usize, crc: usize) {
+fn bump_version(file: &mut [u8], header: usize, version: usize, crc: usize) {
     file[header + version] = 2;
     let sum = crc32c::crc32c(&file[header..header + crc]);
     file[header + crc..header + crc + 4].copy_from_slice(&sum.to_le_bytes());
@@ -48,7 +48,7 @@ fn newest_segment(file: &[u8]) -> u64 {
 }
 
 /// A checksum, and a protocol buffer of which this program knows only that its first field is the version.
-fn record(file: &mut Vec<u8>) {
+fn newer_record(file: &mut Vec<u8>) {
     let content = [8, 2, 0x7a, 1, b'?'];
     *file = [&crc32c::crc32c(&content).to_le_bytes()[..], &content].concat();
 }
@@ -68,7 +68,7 @@ fn path(dir: &Path, name: &str) -> PathBuf {
     }
 }
 
-fn said(mut command: Command, code: i32) -> String {
+fn run_output(mut command: Command, code: i32) -> String {
     command.env("QUORATE_LOG_LEVEL", "error");
     let output = output(command);
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
@@ -77,37 +77,37 @@ fn said(mut command: Command, code: i32) -> String {
 }
 
 #[test]
-fn is_named_as_such_in_every_kind_of_file() {
+fn newer_format_is_reported_for_every_file_type() {
     let mut cluster = Cluster::started("newer-data", 1);
     cluster.put(0, "a", "1");
     let backup = cluster.directory().path().join("backup");
-    assert_eq!(e2e::ask(&cluster.nodes[0], &format!("backup {}", backup.display())).0, 0);
+    assert_eq!(e2e::run_cli(&cluster.nodes[0], &format!("backup {}", backup.display())).0, 0);
     cluster.nodes[0].kill();
     let dir = cluster.nodes[0].data_dir.clone();
-    for (number, (name, next_format)) in KINDS.into_iter().enumerate() {
+    for (number, (name, next_format)) in CASES.into_iter().enumerate() {
         let path = path(&dir, name);
-        let whole = fs::read(&path).ok();
+        let original = fs::read(&path).ok();
         // Only a node without a cluster reads its promise.
         let cluster_record = (name == "promise").then(|| fs::read(dir.join("bootstrap")).expect("it has one"));
         if cluster_record.is_some() {
             fs::remove_file(dir.join("bootstrap")).expect("writable");
         }
-        let mut newer = whole.clone().unwrap_or_default();
+        let mut newer = original.clone().unwrap_or_default();
         next_format(&mut newer);
         fs::write(&path, &newer).expect("writable");
 
         let mut inspect = quorate();
         inspect.arg("inspect").arg(&dir);
-        for text in [said(inspect, 3), said(cluster.command(0), 3)] {
+        for text in [run_output(inspect, 3), run_output(cluster.command(0), 3)] {
             let file = path.file_name().and_then(|name| name.to_str()).expect("UTF-8");
-            let is_said = text.lines().any(|line| line.contains(file) && line.contains(SAYS));
-            assert!(is_said, "{number} {name}: {text}");
+            let is_reported = text.lines().any(|line| line.contains(file) && line.contains(MESSAGE));
+            assert!(is_reported, "{number} {name}: {text}");
             assert!(!text.to_lowercase().contains("damage") && !text.contains("rebuild"), "{number} {name}: {text}");
         }
         assert!(fs::read(&path).expect("it is there") == newer, "{number} {name} was changed");
 
-        match whole {
-            Some(whole) => fs::write(&path, whole).expect("writable"),
+        match original {
+            Some(original) => fs::write(&path, original).expect("writable"),
             None => fs::remove_file(&path).expect("writable"),
         }
         if let Some(record) = cluster_record {
@@ -119,8 +119,8 @@ fn is_named_as_such_in_every_kind_of_file() {
     fs::write(&backup, newer).expect("writable");
     let mut restore = quorate();
     restore.arg("restore").arg(&backup).arg("--data-dir").arg(cluster.directory().path().join("restored"));
-    let text = said(restore, 3);
-    assert!(text.contains(SAYS) && !text.contains("damage"), "{text}");
+    let text = run_output(restore, 3);
+    assert!(text.contains(MESSAGE) && !text.contains("damage"), "{text}");
 
     cluster.start(0);
     cluster.wait_leader();

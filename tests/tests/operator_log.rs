@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use e2e::{
-    Cluster, DEADLINE, Directory, Node, Signal, ask, can_trace, eventually, http, output, pause, quorate, start_alone,
+    Cluster, DEADLINE, Node, Signal, TestDir, can_trace, eventually, http, output, pause, quorate, run_cli, start_node,
 };
 use rustix::io::ioctl_fionbio;
 
@@ -26,7 +26,7 @@ fn full_pipe() -> (PipeReader, PipeWriter) {
 }
 
 #[test]
-fn a_log_that_nobody_reads_holds_nobody_up() {
+fn full_log_pipe_does_not_block_the_node() {
     let mut cluster = Cluster::new("log-full-pipe", 1);
     let (reader, writer) = full_pipe();
     let mut command = cluster.command(0);
@@ -41,15 +41,15 @@ fn a_log_that_nobody_reads_holds_nobody_up() {
 }
 
 /// Runs `quorate` with these words in a shell, with its stderr redirected by `redirect`. Returns the exit code.
-fn code(words: &[&str], redirect: &str, stderr: Stdio) -> Option<i32> {
+fn exit_code(words: &[&str], redirect: &str, stderr: Stdio) -> Option<i32> {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("exec \"$0\" \"$@\" {redirect}")]).arg(quorate().get_program()).args(words);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).status().expect("a shell").code()
 }
 
 #[test]
-fn exit_codes_are_the_same_where_nobody_can_be_told() {
-    let directory = Directory::new("log-codes");
+fn exit_codes_are_unchanged_when_stderr_is_closed() {
+    let directory = TestDir::new("log-codes");
     let file = directory.path().join("file");
     std::fs::write(&file, "").expect("the test's directory is writable");
     // A wrong flag, and a data directory that cannot be created.
@@ -57,20 +57,20 @@ fn exit_codes_are_the_same_where_nobody_can_be_told() {
     let peer_url = format!("127.0.0.1:{}", e2e::free_port());
     let serve = ["--api-addr", "127.0.0.1:0", "--peer-url", &peer_url, "--data-dir", &data_dir];
     for (words, expected) in [(&["--no-such-flag"][..], 2), (&serve, 4)] {
-        assert_eq!(code(words, "2>&-", Stdio::null()), Some(expected), "stderr is closed: {words:?}");
+        assert_eq!(exit_code(words, "2>&-", Stdio::null()), Some(expected), "stderr is closed: {words:?}");
         let (reader, writer) = pipe().expect("a pipe");
         drop(reader);
-        assert_eq!(code(words, "", writer.into()), Some(expected), "stderr is not read: {words:?}");
-        let mut told = quorate();
-        told.args(words);
-        let told = output(told);
-        let last = String::from_utf8(told.stderr).expect("UTF-8").lines().last().unwrap_or_default().to_owned();
-        assert!(told.status.code() == Some(expected) && last.starts_with("quorate: "), "{last}");
+        assert_eq!(exit_code(words, "", writer.into()), Some(expected), "stderr is not read: {words:?}");
+        let mut run = quorate();
+        run.args(words);
+        let run = output(run);
+        let last = String::from_utf8(run.stderr).expect("UTF-8").lines().last().unwrap_or_default().to_owned();
+        assert!(run.status.code() == Some(expected) && last.starts_with("quorate: "), "{last}");
     }
 }
 
 /// Waits for a line of a node's log, and returns it.
-fn told(node: &mut Node, words: &[&str]) -> String {
+fn wait_log(node: &mut Node, words: &[&str]) -> String {
     let name = node.name.clone();
     eventually(&format!("{name} logs {words:?}"), DEADLINE, || {
         let log = node.process().log();
@@ -80,17 +80,17 @@ fn told(node: &mut Node, words: &[&str]) -> String {
 }
 
 #[test]
-fn the_log_says_who_leads_and_why_and_when_there_is_no_quorum() {
+fn leader_changes_and_quorum_loss_are_logged_with_reasons() {
     let mut cluster = Cluster::started("log-story", 3);
     let name = |index: usize| format!("n{}", index + 1);
     let first = cluster.wait_leader();
-    told(&mut cluster.nodes[first], &[&format!("{} (", name(first)), "leads: the first leader"]);
+    wait_log(&mut cluster.nodes[first], &[&format!("{} (", name(first)), "leads: the first leader"]);
 
     cluster.nodes[first].kill();
     let second = cluster.wait_leader();
     let third = 3 - first - second;
-    told(&mut cluster.nodes[third], &[&format!("{} (", name(second)), "leads: the process of", &name(first)]);
-    let line = told(&mut cluster.nodes[third], &["is missing", &name(first), "refused"]);
+    wait_log(&mut cluster.nodes[third], &[&format!("{} (", name(second)), "leads: the process of", &name(first)]);
+    let line = wait_log(&mut cluster.nodes[third], &["is missing", &name(first), "refused"]);
     assert!(line.contains("\"level\":\"INFO\""), "{line}");
 
     cluster.start(first);
@@ -98,13 +98,13 @@ fn the_log_says_who_leads_and_why_and_when_there_is_no_quorum() {
     cluster.nodes[second].stop(Signal::TERM);
     let leader = cluster.wait_leader();
     let follower = 3 - second - leader;
-    told(&mut cluster.nodes[follower], &[&format!("{} (", name(leader)), &name(second), "handed leadership over"]);
+    wait_log(&mut cluster.nodes[follower], &[&format!("{} (", name(leader)), &name(second), "handed leadership over"]);
 
     cluster.nodes[follower].kill();
-    told(&mut cluster.nodes[leader], &["\"level\":\"WARN\"", "no quorum", &name(follower)]);
+    wait_log(&mut cluster.nodes[leader], &["\"level\":\"WARN\"", "no quorum", &name(follower)]);
     cluster.start(follower);
-    told(&mut cluster.nodes[leader], &["there is a quorum again"]);
-    let (_, list, _) = ask(&cluster.nodes[leader], "member list");
+    wait_log(&mut cluster.nodes[leader], &["there is a quorum again"]);
+    let (_, list, _) = run_cli(&cluster.nodes[leader], "member list");
     assert!(
         list.lines().any(|line| line.starts_with(&format!("{}: ", name(second))) && line.contains("refused")),
         "{list}"
@@ -118,13 +118,13 @@ fn the_log_says_who_leads_and_why_and_when_there_is_no_quorum() {
 }
 
 #[test]
-fn why_nobody_admits_a_node_is_told_once_for_each_reason_and_peer() {
-    let directory = Directory::new("log-reasons");
+fn join_failures_are_logged_once_per_reason_and_peer() {
+    let directory = TestDir::new("log-reasons");
     let mut nodes = [Node::new("n1", &directory), Node::new("n2", &directory)];
     // One peer does not run, and the other one waits, too.
     let join = format!("127.0.0.1:{},127.0.0.1:{}", e2e::free_port(), nodes[1].peer_port);
-    start_alone(&mut nodes[1], &["--initial-cluster-state", "existing"]);
-    start_alone(&mut nodes[0], &["--join", &join]);
+    start_node(&mut nodes[1], &["--initial-cluster-state", "existing"]);
+    start_node(&mut nodes[0], &["--join", &join]);
     let count = |node: &mut Node| node.process().log().lines().filter(|line| line.contains("is missing")).count();
     eventually("both reasons", DEADLINE, || match count(&mut nodes[0]) {
         2 => Ok(()),
@@ -140,7 +140,7 @@ fn why_nobody_admits_a_node_is_told_once_for_each_reason_and_peer() {
 }
 
 #[test]
-fn a_disk_whose_syncs_take_long_is_told_of() {
+fn slow_syncs_are_logged_once() {
     if !can_trace() {
         return;
     }
@@ -154,7 +154,7 @@ fn a_disk_whose_syncs_take_long_is_told_of() {
     for number in 0..4 {
         cluster.put(0, "a", &number.to_string());
     }
-    told(&mut cluster.nodes[0], &["\"level\":\"WARN\"", "the disk is slow", " ms"]);
+    wait_log(&mut cluster.nodes[0], &["\"level\":\"WARN\"", "the disk is slow", " ms"]);
     let log = cluster.nodes[0].process().log();
     assert_eq!(log.matches("the disk is slow").count(), 1);
 }

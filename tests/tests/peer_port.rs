@@ -9,7 +9,7 @@ use e2e::{Cluster, DEADLINE, Random, eventually, http};
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn connect(port: u16) -> TcpStream {
-    http::connect(http::at(port), TIMEOUT).expect("it listens")
+    http::connect(http::localhost(port), TIMEOUT).expect("it listens")
 }
 
 /// Sends bytes, then reads until the node closes the connection. Returns its answer.
@@ -18,12 +18,12 @@ fn send(port: u16, bytes: &[u8]) -> Vec<u8> {
     // The node may close the connection before everything is sent.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(std::net::Shutdown::Write);
-    let mut answer = Vec::new();
-    match stream.take(1 << 20).read_to_end(&mut answer) {
+    let mut response = Vec::new();
+    match stream.take(1 << 20).read_to_end(&mut response) {
         Err(error) if matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut) => {
             panic!("after {TIMEOUT:?} the node still listens to {} bytes of garbage", bytes.len());
         }
-        _ => answer,
+        _ => response,
     }
 }
 
@@ -43,18 +43,18 @@ fn frame(kind: u8, what: u8, id: u64, payload: &[u8]) -> Vec<u8> {
     [length.to_le_bytes().as_slice(), &crc32c(&checked).to_le_bytes(), &checked].concat()
 }
 
-fn serves_on(cluster: &Cluster) {
+fn assert_serves(cluster: &Cluster) {
     for index in cluster.running() {
         cluster.put(index, "still", &format!("{index}"));
     }
 }
 
 /// Checks that all nodes still run, and reports if the term has changed.
-fn unharmed(cluster: &mut Cluster, term: u64) {
-    serves_on(cluster);
+fn assert_healthy(cluster: &mut Cluster, term: u64) {
+    assert_serves(cluster);
     cluster.wait_leader();
     for node in &mut cluster.nodes {
-        assert_eq!(node.process().ended(), None);
+        assert_eq!(node.process().exit_status(), None);
         let log = node.process().log();
         assert!(!log.contains("panicked"), "a task of {} panicked", node.name);
         let now = node.nodes().expect("it answers").term;
@@ -71,7 +71,7 @@ fn started(test: &str) -> (Cluster, u64) {
 }
 
 #[test]
-fn garbage_of_many_sizes() {
+fn cluster_survives_garbage_of_many_sizes() {
     let (mut cluster, term) = started("peer-garbage");
     let seed = Random::any_seed();
     println!("garbage from seed {seed}");
@@ -84,23 +84,23 @@ fn garbage_of_many_sizes() {
         send(port, &vec![0; size]);
         send(port, &vec![0xff; size]);
     }
-    unharmed(&mut cluster, term);
+    assert_healthy(&mut cluster, term);
 }
 
 #[test]
-fn http_at_the_peer_port() {
+fn http_at_the_peer_port_is_rejected() {
     let (mut cluster, term) = started("peer-http");
     for node in &cluster.nodes {
-        let answer = send(node.peer_port, &http::request("GET", "/cluster/nodes", None));
-        assert!(!answer.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&answer));
+        let response = send(node.peer_port, &http::request("GET", "/cluster/nodes", None));
+        assert!(!response.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
         send(node.peer_port, &http::request("PUT", "/kv/a", Some(b"1")));
     }
-    unharmed(&mut cluster, term);
+    assert_healthy(&mut cluster, term);
     assert!(cluster.list(0).found.iter().all(|item| item.key == "still"));
 }
 
 #[test]
-fn frames_that_are_whole_and_make_no_sense() {
+fn cluster_survives_valid_frames_with_random_payloads() {
     let (mut cluster, term) = started("peer-frames");
     let seed = Random::any_seed();
     println!("frames from seed {seed}");
@@ -108,35 +108,35 @@ fn frames_that_are_whole_and_make_no_sense() {
     for kind in 0..=12 {
         for size in [0, 1, 7, 64, 1000, 4096, 100_000] {
             let payload: Vec<u8> = (0..size).map(|_| random.number().to_le_bytes()[0]).collect();
-            let whole = frame(kind, random.number().to_le_bytes()[0], random.number(), &payload);
+            let intact = frame(kind, random.number().to_le_bytes()[0], random.number(), &payload);
             let port = cluster.nodes[random.below(3)].peer_port;
-            send(port, &whole);
-            send(port, &whole.repeat(3));
-            send(port, &whole[..random.below(whole.len())]);
-            let mut rotten = whole;
-            let at = random.below(rotten.len());
-            rotten[at] ^= 1 << random.below(8);
-            send(port, &rotten);
+            send(port, &intact);
+            send(port, &intact.repeat(3));
+            send(port, &intact[..random.below(intact.len())]);
+            let mut corrupt = intact;
+            let at = random.below(corrupt.len());
+            corrupt[at] ^= 1 << random.below(8);
+            send(port, &corrupt);
         }
     }
-    unharmed(&mut cluster, term);
+    assert_healthy(&mut cluster, term);
 }
 
 #[test]
-fn a_crowd_that_never_finishes_does_not_keep_peers_out() {
+fn stalled_handshakes_do_not_block_peers() {
     let (mut cluster, _) = started("peer-slow");
     let leader = cluster.wait_leader();
-    let mut crowd = Vec::new();
+    let mut stalled = Vec::new();
     for node in &cluster.nodes {
         for index in 0..150 {
             let mut stream = connect(node.peer_port);
             let hello = frame(1, 0, 0, &[0; 40]);
             // Nothing, or some bytes of what could become a handshake.
             let _ = stream.write_all(&hello[..index % hello.len()]);
-            crowd.push(stream);
+            stalled.push(stream);
         }
     }
-    serves_on(&cluster);
+    assert_serves(&cluster);
     // A node that restarts has to do its handshake while these connections are open.
     let follower = (leader + 1) % 3;
     cluster.nodes[follower].kill();
@@ -144,23 +144,23 @@ fn a_crowd_that_never_finishes_does_not_keep_peers_out() {
     let port = cluster.nodes[leader].peer_port;
     for index in 0..150 {
         // Each connection that the node closes is replaced.
-        if let Ok(stream) = http::connect(http::at(port), TIMEOUT) {
-            let place = index % crowd.len();
-            crowd[place] = stream;
+        if let Ok(stream) = http::connect(http::localhost(port), TIMEOUT) {
+            let slot = index % stalled.len();
+            stalled[slot] = stream;
         }
     }
     let came_back = std::time::Instant::now();
     cluster.wait_leader();
     println!("the restarted node was connected again after {:?}", came_back.elapsed());
-    serves_on(&cluster);
+    assert_serves(&cluster);
     let closed = |stream: &TcpStream| {
         stream.set_nonblocking(true).is_ok()
             && !matches!(stream.peek(&mut [0]), Err(error) if error.kind() == std::io::ErrorKind::WouldBlock)
     };
     eventually("the node closes all unknown connections in the end", DEADLINE, || {
-        match crowd.iter().filter(|s| !closed(s)).count() {
+        match stalled.iter().filter(|s| !closed(s)).count() {
             0 => Ok(()),
-            open => Err(format!("{open} of {} are still connected", crowd.len())),
+            open => Err(format!("{open} of {} are still connected", stalled.len())),
         }
     });
 }

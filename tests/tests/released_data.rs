@@ -4,14 +4,14 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{DEADLINE, Directory, Node, Signal, can_trace, eventually, http, output, quorate, start_alone, voters};
+use e2e::{DEADLINE, Node, Signal, TestDir, can_trace, eventually, http, output, quorate, start_node, wait_voters};
 use serde_json::Value;
 
 const RELEASES: [&str; 3] = ["f27805c", "0701011", "0780322"];
 
 /// A copy of what a release has written.
-fn unpacked(release: &str) -> Directory {
-    let directory = Directory::new(release);
+fn unpacked(release: &str) -> TestDir {
+    let directory = TestDir::new(release);
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("data").join(format!("{release}.tar.gz"));
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(&archive).arg("-C").arg(directory.path());
@@ -21,14 +21,14 @@ fn unpacked(release: &str) -> Directory {
 }
 
 /// A node with new addresses, and data that a release has written to the directory `data`.
-fn node(name: &str, data: &str, directory: &Directory) -> Node {
+fn node(name: &str, data: &str, directory: &TestDir) -> Node {
     let mut node = Node::new(name, directory);
     node.data_dir = directory.path().join(data);
     node
 }
 
 /// The documents that the release had returned, with their revisions.
-fn written(directory: &Directory, listing: &str) -> Value {
+fn expected_items(directory: &TestDir, listing: &str) -> Value {
     let listing = fs::read(directory.path().join(listing)).expect("it is in the archive");
     items(&serde_json::from_slice(&listing).expect("JSON"))
 }
@@ -39,10 +39,10 @@ fn items(listing: &Value) -> Value {
 }
 
 /// The node has exactly these documents.
-fn has(node: &mut Node, documents: &Value, what: &str) {
+fn assert_items(node: &mut Node, documents: &Value, what: &str) {
     node.wait_ready();
-    let answer = http::get(node.api_port, "/kv?limit=1000").expect("it is ready");
-    assert_eq!((&items(&answer.json()), answer.status), (documents, 200), "{what}");
+    let response = http::get(node.api_port, "/kv?limit=1000").expect("it is ready");
+    assert_eq!((&items(&response.json()), response.status), (documents, 200), "{what}");
 }
 
 fn inspect(dir: &Path) -> String {
@@ -55,20 +55,20 @@ fn inspect(dir: &Path) -> String {
 }
 
 #[test]
-fn a_directory_opens_with_all_that_its_node_had_acknowledged() {
+fn released_data_directory_opens_with_all_acknowledged_writes() {
     for release in RELEASES {
         let directory = unpacked(release);
-        let (mut node, documents) = (node("n1", "alone", &directory), written(&directory, "alone.json"));
+        let (mut node, documents) = (node("n1", "alone", &directory), expected_items(&directory, "alone.json"));
         let cluster = |text: &str| text.lines().find(|line| line.starts_with("bootstrap  cluster ")).map(str::to_owned);
         let before = cluster(&inspect(&node.data_dir));
         assert!(before.is_some(), "{release}");
         for _ in 0..2 {
-            start_alone(&mut node, &[]);
-            has(&mut node, &documents, release);
+            start_node(&mut node, &[]);
+            assert_items(&mut node, &documents, release);
             assert!(node.stop(Signal::TERM).success(), "{release}");
         }
         assert_eq!(cluster(&inspect(&node.data_dir)), before, "{release}");
-        start_alone(&mut node, &[]);
+        start_node(&mut node, &[]);
         node.wait_ready();
         node.client().put("new", "1").done().expect("it takes writes");
     }
@@ -84,17 +84,17 @@ fn start_and_kill(node: &mut Node, number: usize) -> bool {
     command.args(["--name", &node.name, "--api-addr", &format!("127.0.0.1:{}", node.api_port)]);
     command.args(["--peer-url", &format!("127.0.0.1:{}", node.peer_port), "--data-dir"]).arg(&node.data_dir);
     node.start(command);
-    let is_ready = eventually("it is killed, or ready", DEADLINE, || match node.process().ended() {
+    let is_ready = eventually("it is killed, or ready", DEADLINE, || match node.process().exit_status() {
         Some(_) => Ok(false),
         None => http::get(node.api_port, "/readyz")
-            .and_then(|answer| if answer.status == 200 { Ok(true) } else { Err(answer.text().to_owned()) }),
+            .and_then(|response| if response.status == 200 { Ok(true) } else { Err(response.text().to_owned()) }),
     });
     node.kill();
     is_ready
 }
 
 #[test]
-fn a_crash_during_the_first_start_does_no_harm() {
+fn crash_during_the_first_start_loses_no_data() {
     if !can_trace() {
         return;
     }
@@ -102,8 +102,8 @@ fn a_crash_during_the_first_start_does_no_harm() {
         let directory = unpacked(RELEASES[0]);
         let mut node = node("n1", "alone", &directory);
         let is_ready = start_and_kill(&mut node, number);
-        start_alone(&mut node, &[]);
-        has(&mut node, &written(&directory, "alone.json"), &format!("killed at call {number}"));
+        start_node(&mut node, &[]);
+        assert_items(&mut node, &expected_items(&directory, "alone.json"), &format!("killed at call {number}"));
         if is_ready {
             assert!(number > 3, "it was never killed");
             return;
@@ -112,19 +112,19 @@ fn a_crash_during_the_first_start_does_no_harm() {
 }
 
 #[test]
-fn a_cluster_goes_on_with_a_node_that_had_joined() {
+fn released_cluster_with_a_joined_member_restarts() {
     for release in RELEASES {
         let directory = unpacked(release);
-        let documents = written(&directory, "cluster.json");
+        let documents = expected_items(&directory, "cluster.json");
         let mut nodes = ["n1", "n2"].map(|name| node(name, name, &directory));
         // The nodes have new addresses, and find each other by these lists.
         let peers = nodes.each_ref().map(|node| format!("{}=127.0.0.1:{}", node.name, node.peer_port)).join(",");
         for node in &mut nodes {
-            start_alone(node, &["--initial-cluster", &peers]);
+            start_node(node, &["--initial-cluster", &peers]);
         }
         for node in &mut nodes {
-            has(node, &documents, release);
-            voters(node, &["n1", "n2"]);
+            assert_items(node, &documents, release);
+            wait_voters(node, &["n1", "n2"]);
         }
     }
 }
@@ -132,12 +132,12 @@ fn a_cluster_goes_on_with_a_node_that_had_joined() {
 #[test]
 fn a_new_cluster_is_forced_from_the_data_of_the_first_release() {
     let directory = unpacked(RELEASES[0]);
-    let documents = written(&directory, "cluster.json");
+    let documents = expected_items(&directory, "cluster.json");
     for name in ["n1", "n2"] {
         let mut node = node(name, name, &directory);
-        start_alone(&mut node, &["--force-new-cluster"]);
-        has(&mut node, &documents, name);
-        voters(&node, &[name]);
+        start_node(&mut node, &["--force-new-cluster"]);
+        assert_items(&mut node, &documents, name);
+        wait_voters(&node, &[name]);
     }
 }
 
@@ -151,11 +151,11 @@ fn a_backup_is_restored() {
             command.arg("restore").arg(directory.path().join("backup")).arg("--data-dir").arg(dir);
             output(command)
         };
-        let refused = restore(&directory.path().join("alone"));
-        assert!(String::from_utf8_lossy(&refused.stderr).contains("is not empty"), "{release}: {refused:?}");
+        let rejected = restore(&directory.path().join("alone"));
+        assert!(String::from_utf8_lossy(&rejected.stderr).contains("is not empty"), "{release}: {rejected:?}");
         assert!(restore(&node.data_dir).status.success(), "{release}");
-        start_alone(&mut node, &[]);
-        has(&mut node, &written(&directory, "backup.json"), release);
+        start_node(&mut node, &[]);
+        assert_items(&mut node, &expected_items(&directory, "backup.json"), release);
         // What it writes is a backup, too.
         let copy = directory.path().join("again");
         eventually("a backup", DEADLINE, || {
@@ -174,7 +174,7 @@ fn as_ann(node: &Node, method: &str, target: &str) -> http::Response {
 }
 
 /// The node has the lease, the users and the permissions of `full/`. Ends the lease.
-fn has_the_lease_and_the_users(node: &Node) {
+fn assert_lease_and_users(node: &Node) {
     assert_eq!(http::get(node.api_port, "/kv/app/2").expect("a response").status, 401);
     assert_eq!(as_ann(node, "GET", "/kv/secret").status, 403);
     let leases = as_ann(node, "GET", "/leases").json();
@@ -192,7 +192,7 @@ fn history_leases_and_users_survive_the_conversion_and_a_restore() {
     assert_eq!(responses.len(), 6);
     let mut opened = node("n1", "full", &directory);
     for is_converted in [false, true] {
-        start_alone(&mut opened, &[]);
+        start_node(&mut opened, &[]);
         opened.wait_ready();
         for (path, response) in &responses {
             assert_eq!(&as_ann(&opened, "GET", path).json(), response, "{path}, converted: {is_converted}");
@@ -205,7 +205,7 @@ fn history_leases_and_users_survive_the_conversion_and_a_restore() {
             files.iter().any(|name| name.to_string_lossy().contains("values")).then_some(()).ok_or(format!("{files:?}"))
         });
         if is_converted {
-            has_the_lease_and_the_users(&opened);
+            assert_lease_and_users(&opened);
         }
         assert!(opened.stop(Signal::TERM).success());
     }
@@ -213,8 +213,8 @@ fn history_leases_and_users_survive_the_conversion_and_a_restore() {
     let (mut restored, mut restore) = (node("n1", "restored", &directory), quorate());
     restore.arg("restore").arg(directory.path().join("full-backup")).arg("--data-dir").arg(&restored.data_dir);
     assert!(output(restore).status.success());
-    start_alone(&mut restored, &[]);
+    start_node(&mut restored, &[]);
     restored.wait_ready();
     assert_eq!(as_ann(&restored, "GET", "/kv?prefix=app/").json()["items"], responses["/kv?prefix=app/"]["items"]);
-    has_the_lease_and_the_users(&restored);
+    assert_lease_and_users(&restored);
 }

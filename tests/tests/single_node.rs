@@ -1,16 +1,16 @@
 //! One node with default settings: it serves, keeps acknowledged writes, and stops in an orderly way.
 
-use e2e::{Directory, Node, Signal, eventually, free_port, http, output, quorate};
+use e2e::{Node, Signal, TestDir, eventually, free_port, http, output, quorate};
 use serde_json::Value;
 
 /// Runs `quorate` in its own directory. The only flags are those for the ports, since the default ports may be in use.
-fn start(directory: &Directory) -> Node {
+fn start(directory: &TestDir) -> Node {
     let mut node = Node::new("default", directory);
     restart(&mut node, directory);
     node
 }
 
-fn restart(node: &mut Node, directory: &Directory) {
+fn restart(node: &mut Node, directory: &TestDir) {
     let mut command = quorate();
     command.current_dir(directory.path());
     command.args(["--api-addr", &format!("127.0.0.1:{}", node.api_port)]);
@@ -20,14 +20,14 @@ fn restart(node: &mut Node, directory: &Directory) {
 }
 
 /// Log lines of level error, and lines that are no log lines at all.
-fn complaints(log: &str) -> Vec<&str> {
+fn error_lines(log: &str) -> Vec<&str> {
     let level = |line: &str| Some(serde_json::from_str::<Value>(line).ok()?["level"].as_str()?.to_owned());
     log.lines().filter(|line| level(line).is_none_or(|level| level == "ERROR")).collect()
 }
 
 #[test]
 fn defaults_serve_put_get_delete_and_list() {
-    let directory = Directory::new("single-defaults");
+    let directory = TestDir::new("single-defaults");
     let node = start(&directory);
     for path in ["/healthz", "/livez", "/readyz"] {
         let response = http::get(node.api_port, path).expect(path);
@@ -62,20 +62,20 @@ fn defaults_serve_put_get_delete_and_list() {
 }
 
 #[test]
-fn what_was_acknowledged_survives_kill_and_restart() {
-    let directory = Directory::new("single-restart");
+fn acknowledged_writes_survive_kill_and_restart() {
+    let directory = TestDir::new("single-restart");
     let mut node = start(&directory);
     let identity = node.nodes().expect("it answers");
     let mut written = Vec::new();
-    for life in 0..4 {
+    for round in 0..4 {
         let mut client = node.client();
         for index in 0..25 {
-            let (key, value) = (format!("{life}-{index:02}"), format!("\"{life}.{index}\""));
+            let (key, value) = (format!("{round}-{index:02}"), format!("\"{round}.{index}\""));
             let put = client.put(&key, &value).done().expect("a single node answers");
             assert_eq!(put.revision, written.len() as u64 + 1, "one revision for each write, over restarts too");
             written.push((key, value, put.revision));
         }
-        if life % 2 == 0 {
+        if round % 2 == 0 {
             node.kill();
         } else {
             assert!(node.stop(Signal::TERM).success());
@@ -90,27 +90,27 @@ fn what_was_acknowledged_survives_kill_and_restart() {
 }
 
 #[test]
-fn signals_end_it_with_0_and_without_a_complaint() {
+fn sigterm_and_sigint_exit_with_0_and_log_no_error() {
     for (name, signal) in [("SIGTERM", Signal::TERM), ("SIGINT", Signal::INT)] {
-        let directory = Directory::new("single-signal");
+        let directory = TestDir::new("single-signal");
         let mut node = start(&directory);
         node.client().put("a", "1").done().expect("a single node answers");
         // An idle connection must not delay the stop.
-        let _idle = http::connect(http::at(node.api_port), e2e::DEADLINE).expect("it listens");
-        let asked = std::time::Instant::now();
+        let _idle = http::connect(http::localhost(node.api_port), e2e::DEADLINE).expect("it listens");
+        let started = std::time::Instant::now();
         let status = node.stop(signal);
-        let took = asked.elapsed();
+        let took = started.elapsed();
         let log = std::fs::read_to_string(&node.log).expect("it has logged");
         assert_eq!(status.code(), Some(0), "{name}: {status}");
-        assert_eq!(complaints(&log), Vec::<&str>::new(), "{name}");
+        assert_eq!(error_lines(&log), Vec::<&str>::new(), "{name}");
         assert!(log.contains(name), "the log names the signal");
         println!("{name}: exit 0 after {took:?}");
     }
 }
 
 #[test]
-fn a_second_process_on_the_same_data_is_refused_and_the_first_serves_on() {
-    let directory = Directory::new("single-locked");
+fn second_process_on_the_same_data_directory_is_rejected() {
+    let directory = TestDir::new("single-locked");
     let node = start(&directory);
     node.client().put("a", "1").done().expect("a single node answers");
     let mut second = quorate();
@@ -119,7 +119,7 @@ fn a_second_process_on_the_same_data_is_refused_and_the_first_serves_on() {
     let output = output(second);
     let stderr = String::from_utf8(output.stderr).expect("UTF-8");
     assert!(!output.status.success(), "{stderr}");
-    let lines = complaints(&stderr);
+    let lines = error_lines(&stderr);
     assert_eq!(lines.len(), 1, "{stderr}");
     assert!(lines[0].contains("data") && lines[0].contains("another process"), "{}", lines[0]);
     let found = eventually("the first serves", e2e::DEADLINE, || node.client().get("a", false).done()).found;
@@ -127,8 +127,8 @@ fn a_second_process_on_the_same_data_is_refused_and_the_first_serves_on() {
 }
 
 #[test]
-fn bench_counts_what_it_did() {
-    let directory = Directory::new("single-bench");
+fn bench_reports_its_operations() {
+    let directory = TestDir::new("single-bench");
     let node = start(&directory);
     let bench = |flags: &str| {
         let mut command = quorate();
@@ -165,6 +165,10 @@ fn bench_counts_what_it_did() {
 
     drop(node);
     let nobody = quorate().args(["bench", "--api", &format!("127.0.0.1:{}", free_port())]).output().expect("it runs");
-    let said = String::from_utf8_lossy(&nobody.stderr).into_owned();
-    assert_eq!((nobody.status.code(), said.contains("set --api"), said.lines().count()), (Some(1), true, 1), "{said}");
+    let stderr = String::from_utf8_lossy(&nobody.stderr).into_owned();
+    assert_eq!(
+        (nobody.status.code(), stderr.contains("set --api"), stderr.lines().count()),
+        (Some(1), true, 1),
+        "{stderr}"
+    );
 }

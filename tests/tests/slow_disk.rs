@@ -5,24 +5,24 @@
 
 use std::time::{Duration, Instant};
 
-use e2e::{Directory, Node, SlowDisk, eventually, start_alone, voters};
+use e2e::{Node, SlowDisk, TestDir, eventually, start_node, wait_voters};
 
 /// Longer than a chunk of a snapshot, so that values are split.
 const VALUE_BYTES: u64 = 300 << 10;
 
-fn number(name: &str, usual: u64) -> u64 {
-    std::env::var(name).map_or(usual, |text| text.parse().expect("a number"))
+fn env_number(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
 #[test]
 #[ignore = "takes minutes; see the file's documentation"]
-fn a_large_state_arrives_on_a_slow_disk() {
-    let (mib, mib_per_s) = (number("E2E_DATA_MIB", 1024), number("E2E_DISK_MIB_PER_S", 20));
-    let directory = Directory::new("slow-disk");
+fn large_snapshot_is_installed_on_a_slow_disk() {
+    let (mib, mib_per_s) = (env_number("E2E_DATA_MIB", 1024), env_number("E2E_DISK_MIB_PER_S", 20));
+    let directory = TestDir::new("slow-disk");
     let mut nodes = [Node::new("n1", &directory), Node::new("n2", &directory)];
     let Some(_disk) = SlowDisk::mount(&nodes[1].data_dir, 2 * mib + 512, mib_per_s) else { return };
     nodes[1].data_dir.push("data");
-    start_alone(&mut nodes[0], &[]);
+    start_node(&mut nodes[0], &[]);
     nodes[0].wait_ready();
     let keys = (mib << 20) / VALUE_BYTES;
     let padding = "v".repeat(VALUE_BYTES as usize - 8);
@@ -33,17 +33,17 @@ fn a_large_state_arrives_on_a_slow_disk() {
         eventually("a write", Duration::from_secs(60), put);
     }
 
-    let begun = Instant::now();
+    let started = Instant::now();
     let first = format!("127.0.0.1:{}", nodes[0].peer_port);
-    start_alone(&mut nodes[1], &["--join", &first]);
+    start_node(&mut nodes[1], &["--join", &first]);
     // The node is promoted when it has the whole state. The disk has to write more than that: some pages twice, and the log.
     let within = Duration::from_secs(60 + 4 * mib / mib_per_s);
     eventually("n2 has the state", within, || match nodes[1].client().get("k000000", true).done()?.found {
         Some(_) => Ok(()),
         None => Err("it has not".to_owned()),
     });
-    voters(&nodes[0], &["n1", "n2"]);
-    println!("{mib} MiB joined over {mib_per_s} MiB/s in {:.0?}", begun.elapsed());
+    wait_voters(&nodes[0], &["n1", "n2"]);
+    println!("{mib} MiB joined over {mib_per_s} MiB/s in {:.0?}", started.elapsed());
     let mut client = nodes[1].client();
     for key in (0..keys).step_by(37).chain([keys - 1]) {
         // The node may be a voter before it has the last entries. A linearizable read waits for them, and a stale read does not.
@@ -53,9 +53,9 @@ fn a_large_state_arrives_on_a_slow_disk() {
     }
     for node in &mut nodes {
         let log = node.process().log();
-        let told: Vec<&str> = log.lines().filter(|line| line.contains("a snapshot")).collect();
-        println!("{}:\n{}", node.name, told.join("\n"));
-        let says = |what: &str| told.iter().filter(|line| line.contains(what)).count();
-        assert!(says("is on its way") > 0 && says("is complete") == 1 && says("given up") == 0, "{}", node.name);
+        let logged: Vec<&str> = log.lines().filter(|line| line.contains("a snapshot")).collect();
+        println!("{}:\n{}", node.name, logged.join("\n"));
+        let count = |what: &str| logged.iter().filter(|line| line.contains(what)).count();
+        assert!(count("is on its way") > 0 && count("is complete") == 1 && count("given up") == 0, "{}", node.name);
     }
 }

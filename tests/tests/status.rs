@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, DEADLINE, Node, Signal, ask, eventually, http};
+use e2e::{Cluster, DEADLINE, Node, Signal, eventually, http, run_cli};
 use serde_json::Value;
 
 /// Waits until `quorate WORDS` ends with this code and prints all of these parts.
-fn says(node: &Node, words: &str, code: i32, parts: &[&str]) -> String {
-    eventually(&format!("{words} at {} says {parts:?}", node.name), DEADLINE, || {
-        let (ended, stdout, stderr) = ask(node, words);
+fn wait_cli(node: &Node, args: &str, code: i32, parts: &[&str]) -> String {
+    eventually(&format!("{args} at {} says {parts:?}", node.name), DEADLINE, || {
+        let (ended, stdout, stderr) = run_cli(node, args);
         let text = stdout + &stderr;
         match ended == code && parts.iter().all(|part| text.contains(part)) {
             true => Ok(text),
@@ -18,7 +18,7 @@ fn says(node: &Node, words: &str, code: i32, parts: &[&str]) -> String {
 }
 
 fn health(node: &Node, code: i32) -> Value {
-    serde_json::from_str(&says(node, "status -o json", code, &["verdict"])).expect("it is JSON")
+    serde_json::from_str(&wait_cli(node, "status -o json", code, &["verdict"])).expect("it is JSON")
 }
 
 fn metric(node: &Node, name: &str) -> u64 {
@@ -34,14 +34,14 @@ fn wait_for_metric(node: &Node, name: &str, value: u64) {
 }
 
 #[test]
-fn three_nodes_hang_and_die_one_after_another() {
+fn status_degrades_as_nodes_hang_and_die() {
     let mut cluster = Cluster::started("status-three", 3);
     cluster.put(0, "a", "1");
     for node in &cluster.nodes {
-        says(node, "status", 0, &["healthy: All 3 members work", "To upgrade    safe", "1 of 3 voters"]);
+        wait_cli(node, "status", 0, &["healthy: All 3 members work", "To upgrade    safe", "1 of 3 voters"]);
         wait_for_metric(node, "quorate_health", 0);
     }
-    says(&cluster.nodes[0], "status n9", 20, &["the members are n1, n2, n3"]);
+    wait_cli(&cluster.nodes[0], "status n9", 20, &["the members are n1, n2, n3"]);
 
     let leader = cluster.wait_leader();
     let (hung, last) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -52,19 +52,19 @@ fn three_nodes_hang_and_die_one_after_another() {
     }
     // The node that hangs is the first on the list.
     let both = format!("status --api 127.0.0.1:{}", cluster.nodes[hung].api_port);
-    says(&cluster.nodes[last], &both, 11, &[&format!("at risk: {name} does not answer"), "To upgrade    not safe"]);
+    wait_cli(&cluster.nodes[last], &both, 11, &[&format!("at risk: {name} does not answer"), "To upgrade    not safe"]);
     eventually("its lag is known", DEADLINE, || {
-        let shown = health(&cluster.nodes[last], 11)["members"][hung].clone();
-        let lags = shown["role"] == "unreachable" && shown["lag_entries"].as_u64().is_some_and(|lag| lag >= 5);
-        if lags { Ok(()) } else { Err(shown.to_string()) }
+        let member = health(&cluster.nodes[last], 11)["members"][hung].clone();
+        let lags = member["role"] == "unreachable" && member["lag_entries"].as_u64().is_some_and(|lag| lag >= 5);
+        if lags { Ok(()) } else { Err(member.to_string()) }
     });
     cluster.nodes[hung].process().signal(Signal::CONT);
 
-    let well = health(&cluster.nodes[last], 0);
-    assert_eq!(well["members"][leader]["if_stopped"]["safe"], true, "{well:#}");
+    let healthy = health(&cluster.nodes[last], 0);
+    assert_eq!(healthy["members"][leader]["if_stopped"]["safe"], true, "{healthy:#}");
     cluster.nodes[leader].kill();
     cluster.put(last, "a", "3");
-    says(
+    wait_cli(
         &cluster.nodes[last],
         &format!("status {name}"),
         11,
@@ -73,23 +73,23 @@ fn three_nodes_hang_and_die_one_after_another() {
     wait_for_metric(&cluster.nodes[last], "quorate_health", 2);
 
     cluster.nodes[hung].kill();
-    says(&cluster.nodes[last], "status", 12, &["down: There is no quorum", "reaches 1 of 3 voters", "Next: Start"]);
+    wait_cli(&cluster.nodes[last], "status", 12, &["down: There is no quorum", "reaches 1 of 3 voters", "Next: Start"]);
     wait_for_metric(&cluster.nodes[last], "quorate_health", 3);
     cluster.nodes[last].kill();
-    says(&cluster.nodes[last], "status", 12, &["start the nodes"]);
+    wait_cli(&cluster.nodes[last], "status", 12, &["start the nodes"]);
 }
 
 #[test]
-fn every_node_knows_the_last_backup_also_after_a_restart() {
+fn every_node_reports_the_last_backup_after_a_restart() {
     let mut cluster = Cluster::started("status-backup", 3);
     cluster.put(0, "a", "1");
     assert_eq!(metric(&cluster.nodes[0], "quorate_last_backup_timestamp_seconds"), 0);
     let file = cluster.directory().path().join("backup");
-    says(&cluster.nodes[1], &format!("backup {}", file.display()), 0, &[]);
+    wait_cli(&cluster.nodes[1], &format!("backup {}", file.display()), 0, &[]);
     (0..3).for_each(|index| cluster.nodes[index].kill());
     (0..3).for_each(|index| cluster.start(index));
     for node in &cluster.nodes {
-        says(node, "status", 0, &[" ago: 2", "at revision 1, from n2"]);
+        wait_cli(node, "status", 0, &[" ago: 2", "at revision 1, from n2"]);
         assert!(metric(node, "quorate_last_backup_timestamp_seconds") > 1_700_000_000);
     }
     let history = http::get(cluster.nodes[0].api_port, "/cluster/history").expect("an answer").json();
@@ -100,8 +100,8 @@ fn every_node_knows_the_last_backup_also_after_a_restart() {
 fn a_single_node_is_healthy_until_its_quota_is_reached() {
     let cluster = Cluster::started("status-single", 1);
     let node = &cluster.nodes[0];
-    says(node, "status", 0, &["healthy: The only node works", "no second copy", "To stop n1    not safe"]);
-    assert_eq!(says(node, "status -o raw", 0, &[]), "healthy\n");
+    wait_cli(node, "status", 0, &["healthy: The only node works", "no second copy", "To stop n1    not safe"]);
+    assert_eq!(wait_cli(node, "status -o raw", 0, &[]), "healthy\n");
     let disk = health(node, 0)["members"][0]["disk"].clone();
     assert_eq!(disk["total_bytes"], metric(node, "quorate_disk_total_bytes"));
     assert!(disk["data_bytes"].as_u64() > Some(0) && metric(node, "quorate_disk_free_bytes") > 0, "{disk}");
@@ -110,18 +110,18 @@ fn a_single_node_is_healthy_until_its_quota_is_reached() {
     let mut send =
         |method, target, body: &str| client.send(method, target, Some(body.as_bytes())).expect("an answer").status;
     assert_eq!(send("POST", "/v3/maintenance/snapshot", "{}"), 200);
-    says(node, "status", 0, &["from n1", "the writes since the last backup are lost"]);
+    wait_cli(node, "status", 0, &["from n1", "the writes since the last backup are lost"]);
     assert_eq!(send("PUT", "/kv/a", "1"), 200);
     assert_eq!(send("PUT", "/cluster/limits", r#"{"quota_bytes": 10}"#), 200);
-    says(node, "status", 12, &["of its quota of 10 B: puts are refused"]);
+    wait_cli(node, "status", 12, &["of its quota of 10 B: puts are refused"]);
     assert_eq!(send("PUT", "/kv/a", "2"), 507);
 }
 
 #[test]
-fn two_lost_disks_are_named_whichever_node_is_asked() {
+fn every_node_reports_the_loss_of_two_disks() {
     let mut cluster = Cluster::started("status-wiped", 3);
     cluster.put(1, "a", "1");
-    says(&cluster.nodes[1], "status", 0, &["All 3 members work"]);
+    wait_cli(&cluster.nodes[1], "status", 0, &["All 3 members work"]);
     let wipe = |cluster: &mut Cluster| {
         for index in [0, 2] {
             cluster.nodes[index].kill();
@@ -131,19 +131,19 @@ fn two_lost_disks_are_named_whichever_node_is_asked() {
     };
     let lost = ["the data of n1 and n3 is lost", "The majority is lost"];
     wipe(&mut cluster);
-    says(&cluster.nodes[1], "status", 12, &lost);
-    says(&cluster.nodes[0], "status", 12, &["n1 is no member"]);
+    wait_cli(&cluster.nodes[1], "status", 12, &lost);
+    wait_cli(&cluster.nodes[0], "status", 12, &["n1 is no member"]);
     let all = format!("status --api 127.0.0.1:{},127.0.0.1:{}", cluster.nodes[0].api_port, cluster.nodes[2].api_port);
-    says(&cluster.nodes[1], &all, 12, &lost);
+    wait_cli(&cluster.nodes[1], &all, 12, &lost);
 
     // Without the survivor they begin an empty cluster.
     cluster.nodes[1].kill();
     wipe(&mut cluster);
-    says(&cluster.nodes[0], "status", 11, &["two voters"]);
+    wait_cli(&cluster.nodes[0], "status", 11, &["two voters"]);
     cluster.start(1);
-    says(&cluster.nodes[1], "status", 12, &lost);
-    let (_, said, _) = eventually("n1 finds the other cluster", DEADLINE, || {
-        Some(ask(&cluster.nodes[0], "status")).filter(|it| it.1.contains("another cluster")).ok_or_else(String::new)
+    wait_cli(&cluster.nodes[1], "status", 12, &lost);
+    let (_, stdout, _) = eventually("n1 finds the other cluster", DEADLINE, || {
+        Some(run_cli(&cluster.nodes[0], "status")).filter(|it| it.1.contains("another cluster")).ok_or_else(String::new)
     });
-    assert!(said.lines().nth(1).is_some_and(|next| next.contains("Several clusters instead of one")), "{said}");
+    assert!(stdout.lines().nth(1).is_some_and(|next| next.contains("Several clusters instead of one")), "{stdout}");
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use e2e::kv::{self, Answer};
+use e2e::kv::{self, KvOutcome};
 use e2e::{Cluster, DEADLINE, Random, Signal, eventually, pause};
 use quorate_core::{FEATURE_LEVEL, StateMachine};
 use quorate_kv::Kv;
@@ -18,7 +18,7 @@ const WRITERS: u64 = 4;
 /// The longest time without a successful write that a client may see: a change of the leader, on a busy machine.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// What a program knows: the version of the state machine, and the feature level.
-type Known = (u32, u32);
+type BinaryVersion = (u32, u32);
 
 /// A command that runs the binary of a release.
 fn release(commit: &str) -> Command {
@@ -26,13 +26,13 @@ fn release(commit: &str) -> Command {
     Command::new(Path::new(&releases).join(format!("quorate-{commit}")))
 }
 
-fn new() -> Known {
+fn current() -> BinaryVersion {
     (Kv.version(), FEATURE_LEVEL)
 }
 
 /// What a client knows of its own key, which nobody else writes: it counts up.
 #[derive(Clone, Copy, Debug, Default)]
-struct Counted {
+struct WriterStats {
     /// Writes that were answered with success.
     done: u64,
     /// Writes whose outcome is unknown.
@@ -44,48 +44,48 @@ struct Counted {
 }
 
 /// Counts up through any node, until the test says that it is over.
-fn count_up(ports: &[u16], number: u64, is_over: &AtomicBool) -> Counted {
+fn count_up(ports: &[u16], number: u64, is_over: &AtomicBool) -> WriterStats {
     let mut clients: Vec<_> = ports.iter().map(|port| kv::Client::new(*port, Duration::from_secs(10))).collect();
-    let (mut random, mut counted, mut succeeded) = (Random::new(number), Counted::default(), Instant::now());
+    let (mut random, mut stats, mut succeeded) = (Random::new(number), WriterStats::default(), Instant::now());
     for value in 1.. {
         if is_over.load(Ordering::Relaxed) {
             break;
         }
         let at = random.below(clients.len());
         match clients[at].put(&format!("counter-{number}"), &value.to_string()) {
-            Answer::Done(_) => {
-                (counted.done, counted.last) = (counted.done + 1, value);
-                counted.pause = counted.pause.max(succeeded.elapsed());
+            KvOutcome::Done(_) => {
+                (stats.done, stats.last) = (stats.done + 1, value);
+                stats.pause = stats.pause.max(succeeded.elapsed());
                 succeeded = Instant::now();
             }
-            Answer::NotApplied(_) => pause(Duration::from_millis(5)),
-            Answer::Unknown(_) => counted.unknown += 1,
+            KvOutcome::NotApplied(_) => pause(Duration::from_millis(5)),
+            KvOutcome::Unknown(_) => stats.unknown += 1,
         }
     }
-    counted
+    stats
 }
 
 /// Restarts a node in good order with another program. If that knows more or less, the next node must wait until the cluster has heard of it.
-fn replace(cluster: &mut Cluster, index: usize, mut program: Command, changed: Option<Known>) {
+fn replace(cluster: &mut Cluster, index: usize, mut binary: Command, changed: Option<BinaryVersion>) {
     let status = cluster.nodes[index].stop(Signal::TERM);
     assert!(status.success(), "n{} ended with {status}", index + 1);
-    cluster.add_flags(&mut program, index);
-    cluster.nodes[index].start(program);
+    cluster.add_flags(&mut binary, index);
+    cluster.nodes[index].start(binary);
     cluster.nodes[index].wait_ready();
     let Some((version, level)) = changed else { return };
     let known = format!("version {version} of the state machine, and feature level {level}");
     eventually(&format!("the cluster knows what n{} knows", index + 1), DEADLINE, || {
         let log = std::fs::read_to_string(&cluster.nodes[index].log).expect("it logged");
-        let told = log.lines().rev().find(|line| line.contains("the cluster now knows that this node has version"));
-        let is_right = told.is_some_and(|line| line.contains(&known));
-        if is_right { Ok(()) } else { Err(format!("{told:?}")) }
+        let logged = log.lines().rev().find(|line| line.contains("the cluster now knows that this node has version"));
+        let is_right = logged.is_some_and(|line| line.contains(&known));
+        if is_right { Ok(()) } else { Err(format!("{logged:?}")) }
     });
 }
 
 /// Ends the writers, also if the test fails.
-struct Over<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Over<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -93,79 +93,79 @@ impl Drop for Over<'_> {
 
 #[test]
 #[ignore = "needs the binary of that release: .ci/run upgrade builds it"]
-fn from_0780322_a_cluster_is_upgraded_and_back_while_clients_write() {
+fn from_0780322_rolling_upgrade_and_downgrade_under_load() {
     upgrade_and_downgrade("0780322", (3, 3));
 }
 
 #[test]
 #[ignore = "needs the binary of that release: .ci/run old-upgrade builds it"]
-fn from_0701011_a_cluster_is_upgraded_and_back_while_clients_write() {
+fn from_0701011_rolling_upgrade_and_downgrade_under_load() {
     upgrade_and_downgrade("0701011", (0, 2));
 }
 
-fn upgrade_and_downgrade(commit: &str, old: Known) {
+fn upgrade_and_downgrade(commit: &str, old: BinaryVersion) {
     let earlier = || release(commit);
     let mut cluster = Cluster::new("upgrade", 3);
     for index in 0..3 {
-        let mut program = earlier();
-        cluster.add_flags(&mut program, index);
-        cluster.nodes[index].start(program);
+        let mut binary = earlier();
+        cluster.add_flags(&mut binary, index);
+        cluster.nodes[index].start(binary);
     }
     cluster.wait_leader();
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let is_over = AtomicBool::new(false);
-    let counted: Vec<Counted> = thread::scope(|scope| {
+    let stats: Vec<WriterStats> = thread::scope(|scope| {
         let (ports, is_over) = (&ports, &is_over);
         let writers: Vec<_> =
             (0..WRITERS).map(|number| scope.spawn(move || count_up(ports, number, is_over))).collect();
-        let over = Over(is_over);
+        let stop_guard = StopOnDrop(is_over);
         let mut replace = |indexes: &[usize], is_new: bool| {
             for index in indexes {
-                let (program, known) = if is_new { (e2e::quorate(), new()) } else { (earlier(), old) };
-                replace(&mut cluster, *index, program, (old != new()).then_some(known));
+                let (binary, known) = if is_new { (e2e::quorate(), current()) } else { (earlier(), old) };
+                replace(&mut cluster, *index, binary, (old != current()).then_some(known));
             }
         };
         // Two of three, and back: as long as one node has the earlier program, the cluster writes nothing that it does not know.
         replace(&[0, 1], true);
         replace(&[1, 0], false);
         replace(&[2, 0, 1], true);
-        if old == new() {
+        if old == current() {
             // The newer program adds nothing to what is written, so that all nodes can go back.
             replace(&[2, 0, 1], false);
             replace(&[0, 1, 2], true);
         }
         pause(Duration::from_secs(1));
-        drop(over);
+        drop(stop_guard);
         writers.into_iter().map(|writer| writer.join().expect("a writer does not panic")).collect()
     });
-    println!("{counted:?}");
-    for through in 0..3 {
-        let found = cluster.list(through).found;
-        for (number, counted) in counted.iter().enumerate() {
+    println!("{stats:?}");
+    for via in 0..3 {
+        let found = cluster.list(via).found;
+        for (number, stats) in stats.iter().enumerate() {
             let item = found.iter().find(|item| item.key == format!("counter-{number}")).expect("it was written");
             let value: u64 = item.value.parse().expect("a number");
-            assert!(counted.done > 100 && counted.pause < PAUSE_MAX, "{counted:?}");
-            assert!(value >= counted.last, "{item:?} is older than what was acknowledged: {counted:?}");
-            let applied = counted.done..=counted.done + counted.unknown;
-            assert!(applied.contains(&item.version), "{item:?} was written as often as {counted:?}");
+            assert!(stats.done > 100 && stats.pause < PAUSE_MAX, "{stats:?}");
+            assert!(value >= stats.last, "{item:?} is older than what was acknowledged: {stats:?}");
+            let applied = stats.done..=stats.done + stats.unknown;
+            assert!(applied.contains(&item.version), "{item:?} was written as often as {stats:?}");
         }
     }
-    if old == new() {
+    if old == current() {
         return;
     }
     // All members know the new program by now, and say so once they have told each other.
     eventually("the earlier program does not start", DEADLINE, || {
         cluster.nodes[0].stop(Signal::TERM);
-        let mut program = earlier();
-        cluster.add_flags(&mut program, 0);
-        cluster.nodes[0].start(program);
+        let mut binary = earlier();
+        cluster.add_flags(&mut binary, 0);
+        cluster.nodes[0].start(binary);
         for _ in 0..50 {
-            if cluster.nodes[0].process().ended().is_some() {
+            if cluster.nodes[0].process().exit_status().is_some() {
                 let log = cluster.nodes[0].process().log();
                 let end = log.lines().last().unwrap_or_default();
                 // Which one depends on whether the node has converted its store yet.
                 let causes = ["newer program", "format version 2, which this program does not know; upgrade this node"];
-                assert!(!cluster.nodes[0].ended().success() && causes.iter().any(|it| end.contains(it)), "{end}");
+                assert!(!cluster.nodes[0].wait_exit().success() && causes.iter().any(|it| end.contains(it)), "{end}");
                 return Ok(());
             }
             pause(Duration::from_millis(100));
@@ -179,7 +179,7 @@ fn upgrade_and_downgrade(commit: &str, old: Known) {
 
 #[test]
 #[ignore = "needs the binary of that release: .ci/run old-upgrade builds it"]
-fn from_0701011_a_node_takes_no_harm_from_being_asked_for_its_status() {
+fn from_0701011_old_node_tolerates_status_queries() {
     let mut earlier = release("0701011");
     let mut cluster = Cluster::new("upgrade-status", 3);
     earlier.args(["--log-level", "debug"]);
@@ -187,7 +187,7 @@ fn from_0701011_a_node_takes_no_harm_from_being_asked_for_its_status() {
     cluster.nodes[2].start(earlier);
     (0..2).for_each(|index| cluster.start(index));
     cluster.wait_leader();
-    let is_shown = || match e2e::ask(&cluster.nodes[0], "status") {
+    let is_shown = || match e2e::run_cli(&cluster.nodes[0], "status") {
         (0, screen, _) if screen.contains("older program runs on n3") && screen.contains("Go on with n3") => Ok(()),
         other => Err(format!("{other:?}")),
     };
@@ -198,6 +198,6 @@ fn from_0701011_a_node_takes_no_harm_from_being_asked_for_its_status() {
     let since = log().split_off(before);
     assert!(!since.contains("invalid") && !since.contains("connection closed"), "{since}");
     // The backup is not noted, since the earlier program would not know the note.
-    e2e::done(&cluster.nodes[0], &format!("backup {}", cluster.directory().path().join("backup").display()));
+    e2e::cli_ok(&cluster.nodes[0], &format!("backup {}", cluster.directory().path().join("backup").display()));
     eventually("a backup changes nothing", DEADLINE, is_shown);
 }

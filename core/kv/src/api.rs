@@ -4,7 +4,7 @@
 //! What a request may say is checked by [`TxnRequest::check`] and its likes, before it is proposed and again when it is applied.
 
 mod check;
-mod normal;
+mod normalize;
 mod size;
 
 use bytes::Bytes;

@@ -5,17 +5,17 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_core::{Metered, StateRef, Work};
+use quorate_core::{MeteredState, StateRef, Work};
 
 use crate::api::{RangeRequest, Request, TxnRequest};
-use crate::beginning::Beginning;
 use crate::events::each_key;
-use crate::history::{back_to, stored_record};
+use crate::history::{record_as_of, stored_record};
+use crate::plan::{SCAN, TxnPlan, TxnStep, plan};
 use crate::range::check_revision;
-use crate::rows::Counter;
+use crate::rows::RevisionCounter;
+use crate::state::HistoryState;
 use crate::visible::Visible;
-use crate::way::{SCAN, Step, Way, way};
-use crate::{Refusal, Span};
+use crate::{KeyRange, KvError};
 
 /// A transaction with no more conditions and operations than this, each on a single key, has no budget.
 const SMALL_PARTS: u64 = 8;
@@ -36,12 +36,12 @@ pub(crate) const READ_ONLY_TIMES: u64 = 100;
 /// The keys that it deletes do not count. A [small](TxnRequest::is_small) transaction counts as nothing.
 ///
 /// # Errors
-/// [`Refusal::TooMuchWork`], or the transaction is not valid.
-pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Work, Refusal> {
-    let guard = Beginning::read(state).map(|beginning| beginning.guard).unwrap_or_default();
-    check_size(txn, guard.work_max())?;
-    txn.check_within(guard.txn_ops_max())?;
-    way_within(state, Counter::read(state).unwrap_or_default(), txn, guard.work_max()).map(|(_, work)| work)
+/// [`KvError::TooMuchWork`], or the transaction is not valid.
+pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Work, KvError> {
+    let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
+    check_size(txn, quota.work_max())?;
+    txn.check_within(quota.txn_ops_max())?;
+    plan_within(state, RevisionCounter::read(state).unwrap_or_default(), txn, quota.work_max()).map(|(_, work)| work)
 }
 
 impl TxnRequest {
@@ -72,63 +72,68 @@ impl TxnRequest {
 }
 
 /// Refuses a transaction that would exceed the budget merely by being checked.
-pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> Result<(), Refusal> {
-    if txn.is_small() || !txn.size().exceeds(work_max) { Ok(()) } else { Err(Refusal::TooMuchWork) }
+pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> Result<(), KvError> {
+    if txn.is_small() || !txn.size().exceeds(work_max) { Ok(()) } else { Err(KvError::TooMuchWork) }
 }
 
 /// The way that a transaction takes, and its work.
-pub(crate) fn way_within<'a>(
+pub(crate) fn plan_within<'a>(
     state: &(impl StateRef + ?Sized),
-    current: Counter,
+    current: RevisionCounter,
     txn: &'a TxnRequest,
     work_max: Work,
-) -> Result<(Way<'a>, Work), Refusal> {
+) -> Result<(TxnPlan<'a>, Work), KvError> {
     if txn.is_small() {
-        return Ok((way(state, &Metered::new(state, Work::UNLIMITED), current, txn), Work::default()));
+        return Ok((plan(state, &MeteredState::new(state, Work::UNLIMITED), current, txn), Work::default()));
     }
-    let metered = Metered::new(state, work_max);
+    let metered = MeteredState::new(state, work_max);
     metered.charge(txn.size());
-    let way = way(state, &metered, current, txn);
-    charge(state, &metered, &way, &mut BTreeSet::new());
-    if metered.is_exhausted() { Err(Refusal::TooMuchWork) } else { Ok((way, metered.used())) }
+    let plan = plan(state, &metered, current, txn);
+    charge(state, &metered, &plan, &mut BTreeSet::new());
+    if metered.is_exhausted() { Err(KvError::TooMuchWork) } else { Ok((plan, metered.used())) }
 }
 
 /// Reads what the operations of a way will read. `put` collects the keys that they put.
-fn charge<'a, S: StateRef + ?Sized>(state: &S, metered: &Metered<'_, S>, way: &Way<'a>, put: &mut BTreeSet<&'a Bytes>) {
-    for step in way.steps.iter().take_while(|_| !metered.is_exhausted()) {
+fn charge<'a, S: StateRef + ?Sized>(
+    state: &S,
+    metered: &MeteredState<'_, S>,
+    plan: &TxnPlan<'a>,
+    put: &mut BTreeSet<&'a Bytes>,
+) {
+    for step in plan.steps.iter().take_while(|_| !metered.is_exhausted()) {
         match step {
-            Step::Inner(inner) => charge(state, metered, inner, put),
-            Step::Do(Request::Range(range)) => charge_range(state, metered, range, put),
-            Step::Do(Request::Put(request)) => {
+            TxnStep::Nested(inner) => charge(state, metered, inner, put),
+            TxnStep::Op(Request::Range(range)) => charge_range(state, metered, range, put),
+            TxnStep::Op(Request::Put(request)) => {
                 let kept = stored_record(metered, &request.key).filter(|_| request.ignore_value);
                 metered.charge(Work { bytes: kept.map_or(0, |kept| kept.value.len() as u64), ..PUT });
                 put.insert(&request.key);
             }
-            Step::Do(Request::DeleteRange(_) | Request::Txn(_)) => {}
+            TxnStep::Op(Request::DeleteRange(_) | Request::Txn(_)) => {}
         }
     }
 }
 
 fn charge_range<S: StateRef + ?Sized>(
     state: &S,
-    metered: &Metered<'_, S>,
+    metered: &MeteredState<'_, S>,
     range: &RangeRequest,
     put: &BTreeSet<&Bytes>,
 ) {
-    let (span, current) = (range.span(), Counter::read(state).unwrap_or_default());
-    if !matches!(span, Span::Key(_)) {
+    let (keys, current) = (range.key_range(), RevisionCounter::read(state).unwrap_or_default());
+    if !matches!(keys, KeyRange::Key(_)) {
         metered.charge(SCAN);
         // It also visits what the transaction has put before it.
-        let mut own = put.range::<&Bytes, _>(span.first()..).take_while(|key| span.contains(key));
+        let mut own = put.range::<&Bytes, _>(keys.first()..).take_while(|key| keys.contains(key));
         own.all(|key| metered.charge(Work::row(key.len())));
     }
     match u64::try_from(range.revision) {
         Ok(at @ 1..) if check_revision(state, current.revision, range.revision).is_ok() => {
-            each_key(metered, &span, &mut |now| {
-                back_to(metered, at, now);
+            each_key(metered, &keys, &mut |now| {
+                record_as_of(metered, at, now);
                 true
             });
         }
-        _ => Visible::with(state, current).metered(metered).each_key(&span, &mut |_, _| true),
+        _ => Visible::with(state, current).metered(metered).each_key(&keys, &mut |_, _| true),
     }
 }

@@ -13,10 +13,10 @@ use std::ops::Bound;
 use bytes::{Buf, Bytes};
 use quorate_core::{StateMut, StateRef, Work};
 
-use crate::beginning::Beginning;
-use crate::history::{Change, TOMBSTONE, change_row, place_of, tombstone};
-use crate::record::Place;
-use crate::rows::{Counter, row};
+use crate::history::{HistoryEntry, TOMBSTONE, change_row, revision_of, tombstone};
+use crate::record::Revision;
+use crate::rows::{RevisionCounter, row};
+use crate::state::HistoryState;
 use crate::{BOUNDED, sweep};
 
 const CURSOR: &[u8] = b"mremoving";
@@ -27,112 +27,112 @@ const TICK_STEP: Work = Work { rows: 1_000, bytes: 16 << 20 };
 
 /// When a step is made.
 #[derive(Clone, Copy)]
-pub(crate) enum Step {
+pub(crate) enum Trigger {
     Write,
     Tick,
 }
 
-/// Makes one step. Only what [is behind](Beginning::is_behind) needs one.
-pub(crate) fn step(state: &mut dyn StateMut, version: u32, beginning: &mut Beginning, step: Step) {
-    let limit = match step {
-        Step::Write => WRITE_STEP,
-        Step::Tick if version < BOUNDED => TICK_STEP,
-        Step::Tick => Work { rows: TICK_STEP.rows.min(beginning.guard.work_max().rows / 8), ..TICK_STEP },
+/// Makes one step. Only what [is behind](HistoryState::is_compacting) needs one.
+pub(crate) fn step(state: &mut dyn StateMut, version: u32, history: &mut HistoryState, trigger: Trigger) {
+    let limit = match trigger {
+        Trigger::Write => WRITE_STEP,
+        Trigger::Tick if version < BOUNDED => TICK_STEP,
+        Trigger::Tick => Work { rows: TICK_STEP.rows.min(history.quota.work_max().rows / 8), ..TICK_STEP },
     };
-    if version < BOUNDED { restart(state, beginning, limit.rows) } else { resume(state, beginning, step, limit) }
+    if version < BOUNDED { restart(state, history, limit.rows) } else { resume(state, history, trigger, limit) }
 }
 
 /// After a write that has added several rows to the history, sweeps or removes twice as many: old rows go faster than new ones come, and a write
 /// pays only for its own size. `before` is the counter before that write.
-pub(crate) fn keep_pace(state: &mut dyn StateMut, before: Counter) {
-    let after = Counter::read(state).unwrap_or_default();
-    let [first, last] = [0, u32::MAX].map(|sub| change_row(Place { revision: before.revision + 1, sub }));
+pub(crate) fn keep_pace(state: &mut dyn StateMut, before: RevisionCounter) {
+    let after = RevisionCounter::read(state).unwrap_or_default();
+    let [first, last] = [0, u32::MAX].map(|sub| change_row(Revision { main: before.revision + 1, sub }));
     let mut added = 0;
     state.range_back(Bound::Included(&first), Bound::Included(&last), &mut |row, _| {
-        added = place_of(row).map_or(0, |at| u64::from(at.sub) + 1);
+        added = revision_of(row).map_or(0, |at| u64::from(at.sub) + 1);
         false
     });
-    let Some(mut beginning) = Beginning::read(state).filter(|_| 2 * added > WRITE_STEP.rows) else { return };
+    let Some(mut history) = HistoryState::read(state).filter(|_| 2 * added > WRITE_STEP.rows) else { return };
     let bytes = (2 * after.written.saturating_sub(before.written)).max(WRITE_STEP.bytes);
     // A large delete is long enough by itself.
-    let most = beginning.guard.work_max();
-    let limit = Work { rows: (2 * added).min(most.rows / 4), bytes: bytes.min(most.bytes) };
+    let work_max = history.quota.work_max();
+    let limit = Work { rows: (2 * added).min(work_max.rows / 4), bytes: bytes.min(work_max.bytes) };
     if before.is_sweeping {
         sweep::step(state, limit);
-    } else if beginning.is_behind() {
-        resume(state, &mut beginning, Step::Write, limit);
-        beginning.write(state);
+    } else if history.is_compacting() {
+        resume(state, &mut history, Trigger::Write, limit);
+        history.write(state);
     }
 }
 
 /// Goes on where the last step has ended.
-fn resume(state: &mut dyn StateMut, beginning: &mut Beginning, step: Step, mut limit: Work) {
-    let stored = Cursor::read(state);
+fn resume(state: &mut dyn StateMut, history: &mut HistoryState, trigger: Trigger, mut limit: Work) {
+    let stored = CompactionCursor::read(state);
     let mut cursor = match stored {
         // The revision that was being summed is compacted now, too.
-        Some(cursor) if cursor.excused.is_some() && cursor.next.revision < beginning.compacted => {
-            Cursor::at(cursor.next.revision)
+        Some(cursor) if cursor.exempt.is_some() && cursor.next.main < history.compacted => {
+            CompactionCursor::at(cursor.next.main)
         }
         Some(cursor) => cursor,
-        None => Cursor::at(beginning.removed),
+        None => CompactionCursor::at(history.removed),
     };
-    match step {
-        Step::Write => cursor.writes = cursor.writes.saturating_add(1),
-        Step::Tick => limit.rows /= 1 + u64::from(std::mem::take(&mut cursor.writes)) / WRITE_STEP.rows,
+    match trigger {
+        Trigger::Write => cursor.writes = cursor.writes.saturating_add(1),
+        Trigger::Tick => limit.rows /= 1 + u64::from(std::mem::take(&mut cursor.writes)) / WRITE_STEP.rows,
     }
-    let sums = beginning.guard.settings.is_some();
-    let end = Place { revision: beginning.compacted + u64::from(sums), sub: 0 };
+    let sums = history.quota.settings.is_some();
+    let end = Revision { main: history.compacted + u64::from(sums), sub: 0 };
     let (changes, is_all) = changes(state, cursor.next, end, limit);
     for old in &changes {
-        if old.at.revision < beginning.compacted {
-            old.remove(state, beginning);
+        if old.at.main < history.compacted {
+            old.remove(state, history);
         } else {
-            *cursor.excused.get_or_insert(0) += old.weight;
+            *cursor.exempt.get_or_insert(0) += old.weight;
         }
         cursor.next = old.at.next();
     }
     if !is_all {
         return cursor.write(state);
     }
-    (beginning.removed, beginning.guard.excused) = (beginning.compacted, cursor.excused.unwrap_or(0));
+    (history.removed, history.quota.exempt) = (history.compacted, cursor.exempt.unwrap_or(0));
     if stored.is_some() {
         state.delete(CURSOR);
     }
 }
 
 /// What versions before [`BOUNDED`] do: each step starts at the first row of a revision, and the last one sums all of the compacted revision.
-fn restart(state: &mut dyn StateMut, beginning: &mut Beginning, rows: u64) {
-    let [first, end] = [beginning.removed, beginning.compacted].map(|revision| Place { revision, sub: 0 });
+fn restart(state: &mut dyn StateMut, history: &mut HistoryState, rows: u64) {
+    let [first, end] = [history.removed, history.compacted].map(|revision| Revision { main: revision, sub: 0 });
     let (changes, is_all) = changes(state, first, end, Work { rows, ..Work::UNLIMITED });
-    changes.iter().for_each(|old| old.remove(state, beginning));
-    beginning.removed = changes.last().filter(|_| !is_all).map_or(beginning.compacted, |last| last.at.revision);
-    excuse(state, beginning);
+    changes.iter().for_each(|old| old.remove(state, history));
+    history.removed = changes.last().filter(|_| !is_all).map_or(history.compacted, |last| last.at.main);
+    exempt_compacted(state, history);
 }
 
 /// Once all older rows are removed, those of the compacted revision count against no quota.
-pub(crate) fn excuse(state: &(impl StateRef + ?Sized), beginning: &mut Beginning) {
-    if beginning.is_behind() || beginning.guard.settings.is_none() {
+pub(crate) fn exempt_compacted(state: &(impl StateRef + ?Sized), history: &mut HistoryState) {
+    if history.is_compacting() || history.quota.settings.is_none() {
         return;
     }
-    let [first, last] = [0, u32::MAX].map(|sub| change_row(Place { revision: beginning.compacted, sub }));
-    beginning.guard.excused = 0;
+    let [first, last] = [0, u32::MAX].map(|sub| change_row(Revision { main: history.compacted, sub }));
+    history.quota.exempt = 0;
     state.range_values(Bound::Included(&first), Bound::Included(&last), &mut |_, change| {
-        beginning.guard.excused += Change::decode(change).as_ref().map_or(0, Change::weight);
+        history.quota.exempt += HistoryEntry::decode(change).as_ref().map_or(0, HistoryEntry::weight);
         true
     });
 }
 
 /// The first changes from `from` to before `end`, until they reach the limit, and whether they stayed below it.
-fn changes(state: &dyn StateMut, from: Place, end: Place, limit: Work) -> (Vec<OldChange>, bool) {
+fn changes(state: &dyn StateMut, from: Revision, end: Revision, limit: Work) -> (Vec<OldChange>, bool) {
     let (mut changes, mut used, mut is_below) = (Vec::new(), Work::default(), true);
     if from < end {
         state.range_values(Bound::Included(&change_row(from)), Bound::Excluded(&change_row(end)), &mut |row, value| {
             used += Work::row(value.len());
-            let change = Change::decode(value);
-            let weight = change.as_ref().map_or(0, Change::weight);
+            let change = HistoryEntry::decode(value);
+            let weight = change.as_ref().map_or(0, HistoryEntry::weight);
             // A copy, so that the value is not kept.
             let deleted = change.filter(|change| change.deletes).map(|change| change.key.to_vec());
-            changes.extend(place_of(row).map(|at| OldChange { at, weight, deleted }));
+            changes.extend(revision_of(row).map(|at| OldChange { at, weight, deleted }));
             is_below = used.rows < limit.rows && used.bytes < limit.bytes;
             is_below
         });
@@ -142,15 +142,15 @@ fn changes(state: &dyn StateMut, from: Place, end: Place, limit: Work) -> (Vec<O
 
 /// What is needed of a change to remove it.
 struct OldChange {
-    at: Place,
+    at: Revision,
     weight: u64,
     /// Its key, if it deleted that.
     deleted: Option<Vec<u8>>,
 }
 
 impl OldChange {
-    fn remove(&self, state: &mut dyn StateMut, beginning: &mut Beginning) {
-        beginning.guard.free(self.weight);
+    fn remove(&self, state: &mut dyn StateMut, history: &mut HistoryState) {
+        history.quota.free(self.weight);
         if let Some(key) = &self.deleted
             && tombstone(state, key).is_some_and(|tombstone| tombstone.at == self.at)
         {
@@ -162,27 +162,27 @@ impl OldChange {
 
 /// See the module.
 #[derive(Clone, Copy)]
-struct Cursor {
-    next: Place,
+struct CompactionCursor {
+    next: Revision,
     writes: u32,
-    excused: Option<u64>,
+    exempt: Option<u64>,
 }
 
-impl Cursor {
+impl CompactionCursor {
     fn at(revision: u64) -> Self {
-        Self { next: Place { revision, sub: 0 }, writes: 0, excused: None }
+        Self { next: Revision { main: revision, sub: 0 }, writes: 0, exempt: None }
     }
 
     fn read(state: &dyn StateMut) -> Option<Self> {
         let mut bytes = state.get(CURSOR)?;
-        let next = Place { revision: bytes.try_get_u64_le().ok()?, sub: bytes.try_get_u32_le().ok()? };
-        Some(Self { next, writes: bytes.try_get_u32_le().ok()?, excused: bytes.try_get_u64_le().ok() })
+        let next = Revision { main: bytes.try_get_u64_le().ok()?, sub: bytes.try_get_u32_le().ok()? };
+        Some(Self { next, writes: bytes.try_get_u32_le().ok()?, exempt: bytes.try_get_u64_le().ok() })
     }
 
     fn write(self, state: &mut dyn StateMut) {
-        let Place { revision, sub } = self.next;
+        let Revision { main: revision, sub } = self.next;
         let mut bytes = [&revision.to_le_bytes()[..], &sub.to_le_bytes(), &self.writes.to_le_bytes()].concat();
-        bytes.extend(self.excused.iter().flat_map(|excused| excused.to_le_bytes()));
+        bytes.extend(self.exempt.iter().flat_map(|excused| excused.to_le_bytes()));
         state.put(Bytes::from_static(CURSOR), bytes.into());
     }
 }

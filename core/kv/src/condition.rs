@@ -46,7 +46,7 @@ mod tests {
     use super::Condition::{Absent, ChangedAt, NotChangedAt, Present};
 
     #[test]
-    fn every_condition_of_every_key() {
+    fn conditions_hold_for_the_expected_revisions() {
         for (condition, of_none, of_4, of_5) in [
             (Present, false, true, true),
             (Absent, true, false, false),

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::history::CHANGE;
 use crate::lease::LEASE;
 use crate::range_tombstone::{RANGE_TOMBSTONE, RangeTombstone};
-use crate::rows::{Counter, RECORD, REVISION};
+use crate::rows::{RECORD, REVISION, RevisionCounter};
 
 /// The sums of the rows that were [added](Self::add).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Contents {
             }
             Some(&LEASE) => self.leases += 1,
             Some(&CHANGE) => self.changes += 1,
-            _ if row == REVISION => self.revision = Counter::decode(value.clone()).unwrap_or_default().revision,
+            _ if row == REVISION => self.revision = RevisionCounter::decode(value.clone()).unwrap_or_default().revision,
             _ => {}
         }
     }

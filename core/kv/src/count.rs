@@ -10,46 +10,48 @@ use quorate_core::StateRef;
 
 use crate::api::{RangeRequest, RangeResponse, SortOrder, SortTarget};
 use crate::cursor::KeyCursor;
-use crate::history::{Before, Change, back_to, change_row};
-use crate::record::Place;
+use crate::history::{HistoryEntry, Previous, change_row, record_as_of};
+use crate::record::Revision;
 use crate::rows::{RECORD, revision};
 use crate::visible::Visible;
-use crate::{KEY_BYTES_MAX, Span};
+use crate::{KEY_BYTES_MAX, KeyRange};
 
 /// The count of a request for more than a single key. `at` is its revision, if that is an earlier one.
 pub(crate) fn count_for(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
     at: Option<u64>,
-    earlier: Option<&Remaining>,
+    earlier: Option<&RemainingCount>,
 ) -> u64 {
-    match earlier.filter(|earlier| earlier.serves(request)) {
-        Some(earlier) => {
-            earlier.count.saturating_sub(count(state, &Span::Between(earlier.from.clone(), request.key.clone()), at))
-        }
-        None => count(state, &request.span(), at),
+    match earlier.filter(|earlier| earlier.applies_to(request)) {
+        Some(earlier) => earlier.count.saturating_sub(count(
+            state,
+            &KeyRange::Between(earlier.from.clone(), request.key.clone()),
+            at,
+        )),
+        None => count(state, &request.key_range(), at),
     }
 }
 
-fn count(state: &(impl StateRef + ?Sized), span: &Span, at: Option<u64>) -> u64 {
+fn count(state: &(impl StateRef + ?Sized), range: &KeyRange, at: Option<u64>) -> u64 {
     // The keys of a later range tombstone are counted: the history does not have their deletions yet.
-    let rows = span.rows(RECORD);
+    let rows = range.rows(RECORD);
     let now = Visible::at(state, at).count(&rows.start[..]..&rows.end);
     match at {
         None => now,
-        Some(at) => corrected(state, span, at, now).unwrap_or_else(|| visited(state, span, at)),
+        Some(at) => corrected(state, range, at, now).unwrap_or_else(|| visited(state, range, at)),
     }
 }
 
 /// Undoes the changes after a revision; `None` if they are more than the keys that the range has `now`.
-fn corrected(state: &(impl StateRef + ?Sized), span: &Span, at: u64, now: u64) -> Option<u64> {
+fn corrected(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64, now: u64) -> Option<u64> {
     // Every revision has a change.
     now.checked_sub(revision(state).saturating_sub(at))?;
     let (mut changes, mut created, mut deleted) = (0, 0, 0);
-    let first = change_row(Place { revision: at + 1, sub: 0 });
+    let first = change_row(Revision { main: at + 1, sub: 0 });
     state.range_values(Bound::Included(&first), Bound::Unbounded, &mut |_, row| {
-        if let Some(change) = Change::decode(row).filter(|change| span.contains(&change.key)) {
-            created += u64::from(!matches!(change.before, Before::Record(_)));
+        if let Some(change) = HistoryEntry::decode(row).filter(|change| range.contains(&change.key)) {
+            created += u64::from(!matches!(change.before, Previous::Record(_)));
             deleted += u64::from(change.deletes);
         }
         changes += 1;
@@ -58,11 +60,11 @@ fn corrected(state: &(impl StateRef + ?Sized), span: &Span, at: u64, now: u64) -
     (changes <= now).then(|| now + deleted - created)
 }
 
-fn visited(state: &(impl StateRef + ?Sized), span: &Span, at: u64) -> u64 {
-    let (mut keys, mut count) = (KeyCursor::of(span, at, usize::MAX), 0);
+fn visited(state: &(impl StateRef + ?Sized), range: &KeyRange, at: u64) -> u64 {
+    let (mut keys, mut count) = (KeyCursor::of(range, at, usize::MAX), 0);
     while let Some((_, now)) = keys.next(state) {
-        let is_as_old = matches!(&now, Before::Record(now) if now.create_revision <= at);
-        count += u64::from(is_as_old || back_to(state, at, now).is_some());
+        let is_as_old = matches!(&now, Previous::Record(now) if now.create_revision <= at);
+        count += u64::from(is_as_old || record_as_of(state, at, now).is_some());
     }
     count
 }
@@ -87,7 +89,7 @@ impl RangeRequest {
 
 /// How many keys a list has after one of its pages. It is true of every later state that can be read at the list's revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remaining {
+pub struct RemainingCount {
     revision: i64,
     /// The first key after the page.
     from: Bytes,
@@ -95,7 +97,7 @@ pub struct Remaining {
     count: u64,
 }
 
-impl Remaining {
+impl RemainingCount {
     /// `None` after the last page, and if the request sorts or filters.
     pub fn after(request: &RangeRequest, response: &RangeResponse) -> Option<Self> {
         let last = response.kvs.last().filter(|_| response.more && request.is_in_key_order())?;
@@ -114,9 +116,9 @@ impl Remaining {
     }
 
     /// Whether a request is for a later page of the same list. Pages in between may have been read from other nodes.
-    pub fn serves(&self, request: &RangeRequest) -> bool {
+    pub fn applies_to(&self, request: &RangeRequest) -> bool {
         (self.revision, &self.range_end) == (request.revision, &request.range_end)
-            && Span::new(&self.from, &self.range_end).contains(&request.key)
+            && KeyRange::new(&self.from, &self.range_end).contains(&request.key)
     }
 
     /// The key at which the next page begins.

@@ -5,53 +5,53 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use quorate_core::{StateRef, Value};
 
-use crate::Span;
-use crate::history::{Before, TOMBSTONE};
+use crate::KeyRange;
+use crate::history::{Previous, TOMBSTONE};
 use crate::record::{Record, Tombstone};
 use crate::rows::{RECORD, after_prefix, row};
 use crate::visible::Visible;
 
 /// See the module.
 pub(crate) struct KeyCursor {
-    records: Rows,
+    records: RowReader,
     /// A key that is there now has no tombstone.
-    deleted: Rows,
+    deleted: RowReader,
 }
 
 impl KeyCursor {
     /// Over the keys from `from` to before `end`, or to the last one. For a reader `at` an earlier revision these include deleted keys. `expected`
     /// says how many will be taken, as far as that is known.
     pub(crate) fn new(from: &[u8], end: Option<&[u8]>, at: Option<u64>, expected: usize) -> Self {
-        let rows = |kind, is_read| Rows {
+        let rows = |kind, is_read| RowReader {
             kind,
             at,
             ahead: VecDeque::new(),
             from: row(kind, from),
             end: end.map_or_else(|| vec![kind + 1], |end| row(kind, end)),
             is_read,
-            batch: expected.clamp(1, Rows::BATCH_MAX),
+            batch: expected.clamp(1, RowReader::BATCH_MAX),
         };
         Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, at.is_none()) }
     }
 
     /// Over the keys of a range that is not a single key, for a reader at an earlier revision.
-    pub(crate) fn of(span: &Span, at: u64, expected: usize) -> Self {
-        let end = if let Span::Between(_, end) = span { Some(&end[..]) } else { None };
-        Self::new(span.first(), end, Some(at), expected)
+    pub(crate) fn of(range: &KeyRange, at: u64, expected: usize) -> Self {
+        let end = if let KeyRange::Between(_, end) = range { Some(&end[..]) } else { None };
+        Self::new(range.first(), end, Some(at), expected)
     }
 
     /// The next key, and what its last change has left.
-    pub(crate) fn next(&mut self, state: &(impl StateRef + ?Sized)) -> Option<(Bytes, Before)> {
+    pub(crate) fn next(&mut self, state: &(impl StateRef + ?Sized)) -> Option<(Bytes, Previous)> {
         let is_deleted = match (self.records.peek(state), self.deleted.peek(state)) {
             (Some(record), Some(deleted)) => deleted < record,
             (record, _) => record.is_none(),
         };
         let (row, value) = if is_deleted { &mut self.deleted } else { &mut self.records }.ahead.pop_front()?;
         let now = match is_deleted {
-            true => Tombstone::decode(value).map(Before::Deleted),
-            false => Record::decode(value).map(Before::Record),
+            true => Tombstone::decode(value).map(Previous::Deleted),
+            false => Record::decode(value).map(Previous::Record),
         };
-        Some((row.slice(1..), now.unwrap_or(Before::Nothing)))
+        Some((row.slice(1..), now.unwrap_or(Previous::Nothing)))
     }
 
     /// Passes all keys with this prefix, and those before them.
@@ -62,7 +62,7 @@ impl KeyCursor {
 }
 
 /// The rows of one kind that are not passed yet. They are read some at a time, since a state has no iterators.
-struct Rows {
+struct RowReader {
     kind: u8,
     at: Option<u64>,
     ahead: VecDeque<(Bytes, Value)>,
@@ -74,7 +74,7 @@ struct Rows {
     batch: usize,
 }
 
-impl Rows {
+impl RowReader {
     const BATCH_MAX: usize = 1_024;
     const BATCH_BYTES_MAX: usize = 256 << 10;
 

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_to_the_byte_but_for_the_whitespace_around() {
+    fn documents_are_stored_verbatim_without_surrounding_whitespace() {
         for text in [
             "9007199254740993",
             "1e400",
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_with_a_position() {
+    fn invalid_json_is_rejected_with_a_position() {
         for text in [
             &b""[..],
             b"  ",
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_named() {
+    fn the_error_names_a_byte_order_mark() {
         for (text, encoding) in [(&b"\xef\xbb\xbf1"[..], "UTF-8"), (b"\xff\xfe1\0", "UTF-16")] {
             let reason = parse(text).expect_err("it has one").reason;
             assert!(reason.contains("byte order mark") && reason.ends_with(encoding), "{reason}");
@@ -211,7 +211,7 @@ mod tests {
     proptest::proptest! {
         /// `serde_json` is such a parser, when it makes values.
         #[test]
-        fn portable_is_what_a_strict_parser_takes(
+        fn portable_accepts_exactly_what_a_strict_parser_accepts(
             string in r#"(\\ud83d|\\uDE00|\\u0041|\\\\|\\"|ud800|1e400|é){0,4}"#,
             number in r"-?(0|17|1[0]{306,310})(\.5)?([eE][+-]?(0|2|400))?",
         ) {

@@ -4,14 +4,14 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_core::{Metered, StateRef, Value, Work};
+use quorate_core::{MeteredState, StateRef, Value, Work};
 
 use crate::api::{Event, EventType, KeyValue};
-use crate::history::{self, Before, Change, TOMBSTONE, change_row, place_of};
+use crate::history::{self, HistoryEntry, Previous, TOMBSTONE, change_row, revision_of};
 use crate::range_tombstone::pending_deletes;
-use crate::record::{Place, Record, Tombstone};
+use crate::record::{Record, Revision, Tombstone};
 use crate::rows::{RECORD, revision};
-use crate::{Refusal, Span, beginning};
+use crate::{KeyRange, KvError, state};
 
 /// The events of some revisions, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,14 +27,14 @@ pub struct Events {
 /// the state.
 ///
 /// # Errors
-/// [`Refusal::Compacted`]: the history does not go back to that revision.
-pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> Result<Events, Refusal> {
+/// [`KvError::Compacted`]: the history does not go back to that revision.
+pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> Result<Events, KvError> {
     let complete = pending_deletes(state, from).first().map_or(revision(state), |pending| pending.revision - 1);
     let (mut found, mut bytes, mut last) = (Events { events: Vec::new(), upto: complete }, 0, 0);
-    each_change(state, Place { revision: from, sub: 0 }, &mut |at, _, _| {
-        let begins_revision = std::mem::replace(&mut last, at.revision) < at.revision;
-        if at.revision > complete || (bytes > bytes_max && begins_revision) {
-            found.upto = complete.min(at.revision - 1);
+    each_change(state, Revision { main: from, sub: 0 }, &mut |at, _, _| {
+        let begins_revision = std::mem::replace(&mut last, at.main) < at.main;
+        if at.main > complete || (bytes > bytes_max && begins_revision) {
+            found.upto = complete.min(at.main - 1);
             return false;
         }
         found.events.extend(event_at(state, at).inspect(|event| bytes += event.encoded_len()));
@@ -50,12 +50,12 @@ pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> 
 /// As [`events`].
 pub fn events_in(
     state: &(impl StateRef + ?Sized),
-    span: &Span,
+    range: &KeyRange,
     from: u64,
     bytes_max: usize,
-) -> Result<Events, Refusal> {
-    let metered = Metered::new(state, Work { bytes: bytes_max as u64, ..Work::UNLIMITED });
-    let changes = changes_of(&metered, span, from);
+) -> Result<Events, KvError> {
+    let metered = MeteredState::new(state, Work { bytes: bytes_max as u64, ..Work::UNLIMITED });
+    let changes = changes_of(&metered, range, from);
     if from < compacted(state) || metered.is_exhausted() || !pending_deletes(state, from).is_empty() {
         return events(state, from, bytes_max);
     }
@@ -65,40 +65,41 @@ pub fn events_in(
 
 /// The oldest revision at which the store can be read.
 pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
-    beginning::compacted(state, revision(state))
+    state::compacted(state, revision(state))
 }
 
 /// The first revision from which no event is missing. A compaction keeps the events of its revision, but the revision at which a store began to
 /// keep its history has none. Only a store that was empty then has lost nothing: to find that out may take a pass over all keys.
 pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
-    let begins = compacted(state);
-    let is_pending = || pending_deletes(state, begins).first().is_some_and(|pending| pending.revision == begins);
-    if Change::first_of(state, begins).is_some() || is_pending() {
-        return begins;
+    let compacted_at = compacted(state);
+    let is_pending =
+        || pending_deletes(state, compacted_at).first().is_some_and(|pending| pending.revision == compacted_at);
+    if HistoryEntry::first_of(state, compacted_at).is_some() || is_pending() {
+        return compacted_at;
     }
-    let mut was_empty = begins <= 1;
-    each_key(state, &Span::From(Bytes::new()), &mut |now| {
-        was_empty = was_empty && history::back_to(state, 1, now).is_none();
+    let mut was_empty = compacted_at <= 1;
+    each_key(state, &KeyRange::From(Bytes::new()), &mut |now| {
+        was_empty = was_empty && history::record_as_of(state, 1, now).is_none();
         was_empty
     });
-    if was_empty { begins } else { begins + 1 }
+    if was_empty { compacted_at } else { compacted_at + 1 }
 }
 
 /// Calls `each` for the changes from a place on, with the key and the kind of each, until it returns `false`. Those of a
 /// [pending delete](crate::PendingDelete) may be missing.
 ///
 /// # Errors
-/// [`Refusal::Compacted`]: the history does not go back to that place.
+/// [`KvError::Compacted`]: the history does not go back to that place.
 pub fn each_change(
     state: &(impl StateRef + ?Sized),
-    from: Place,
-    each: &mut dyn FnMut(Place, &Bytes, EventType) -> bool,
-) -> Result<(), Refusal> {
-    if from.revision < compacted(state) {
-        return Err(Refusal::Compacted);
+    from: Revision,
+    each: &mut dyn FnMut(Revision, &Bytes, EventType) -> bool,
+) -> Result<(), KvError> {
+    if from.main < compacted(state) {
+        return Err(KvError::Compacted);
     }
     state.range_values(Bound::Included(&change_row(from)), Bound::Unbounded, &mut |row, value| {
-        let Some((at, change)) = place_of(row).zip(Change::decode(value)) else { return true };
+        let Some((at, change)) = revision_of(row).zip(HistoryEntry::decode(value)) else { return true };
         each(at, &change.key, if change.deletes { EventType::Delete } else { EventType::Put })
     });
     Ok(())
@@ -106,16 +107,16 @@ pub fn each_change(
 
 /// The changes of some keys from a revision on, in their order. It goes back from what each key is now, so the changes of other keys cost
 /// nothing. The store must be readable at that revision. Those of a [pending delete](crate::PendingDelete) may be missing.
-pub fn changes_of(state: &(impl StateRef + ?Sized), span: &Span, from: u64) -> Vec<Place> {
+pub fn changes_of(state: &(impl StateRef + ?Sized), range: &KeyRange, from: u64) -> Vec<Revision> {
     let mut changes = Vec::new();
-    each_key(state, span, &mut |mut known| {
+    each_key(state, range, &mut |mut known| {
         loop {
             let at = match known {
-                Before::Record(Record { at, .. }) | Before::Deleted(Tombstone { at, .. }) if at.revision >= from => at,
+                Previous::Record(Record { at, .. }) | Previous::Deleted(Tombstone { at, .. }) if at.main >= from => at,
                 _ => return true,
             };
             // The revision at which a store began to keep a history has no rows.
-            let Some(change) = state.get_value(&change_row(at)).and_then(Change::decode) else { return true };
+            let Some(change) = state.get_value(&change_row(at)).and_then(HistoryEntry::decode) else { return true };
             changes.push(at);
             known = change.before;
         }
@@ -136,17 +137,17 @@ pub struct UnreadEvent {
 
 impl UnreadEvent {
     /// The event of a change; `None` if the history does not have it. `later` may name the next change of the same key, which makes it cheaper.
-    pub fn at(state: &(impl StateRef + ?Sized), at: Place, later: Option<Place>, prev_kv: bool) -> Option<Self> {
-        let Change { key, deletes, before } = Change::decode(state.get_value(&change_row(at))?)?;
+    pub fn at(state: &(impl StateRef + ?Sized), at: Revision, later: Option<Revision>, prev_kv: bool) -> Option<Self> {
+        let HistoryEntry { key, deletes, before } = HistoryEntry::decode(state.get_value(&change_row(at))?)?;
         // A copy, so that the previous value is kept only for those who want it.
         let key = Bytes::copy_from_slice(&key);
         let previous = match before {
-            Before::Record(record) if prev_kv => Some(record),
+            Previous::Record(record) if prev_kv => Some(record),
             _ => None,
         };
         let known = || later.map_or_else(|| history::latest(state, &key), |later| history::replaced_at(state, later));
-        let record = if deletes { None } else { Some(history::back_to(state, at.revision, known())?) };
-        Some(Self { key, revision: at.revision, record, previous })
+        let record = if deletes { None } else { Some(history::record_as_of(state, at.main, known())?) };
+        Some(Self { key, revision: at.main, record, previous })
     }
 
     /// The length of the keys and values of the event.
@@ -165,29 +166,29 @@ impl UnreadEvent {
 
     fn read(self) -> Event {
         let Self { key, revision, record, previous } = self;
-        let prev_kv = previous.map(|record| record.shown(key.clone()));
+        let prev_kv = previous.map(|record| record.into_kv(key.clone()));
         let (kind, kv) = match record {
-            Some(record) => (EventType::Put, record.shown(key)),
+            Some(record) => (EventType::Put, record.into_kv(key)),
             None => (EventType::Delete, KeyValue { key, mod_revision: revision.cast_signed(), ..KeyValue::default() }),
         };
         Event { r#type: kind.into(), kv: Some(kv), prev_kv }
     }
 }
 
-fn event_at(state: &(impl StateRef + ?Sized), at: Place) -> Option<Event> {
+fn event_at(state: &(impl StateRef + ?Sized), at: Revision) -> Option<Event> {
     UnreadEvent::at(state, at, None, true).map(UnreadEvent::read)
 }
 
 /// Calls `each` with what the last change has left of every key that has a record or a tombstone, until it returns `false`.
-pub(crate) fn each_key(state: &(impl StateRef + ?Sized), span: &Span, each: &mut dyn FnMut(Before) -> bool) {
-    let mut goes_on = true;
-    span.scan(state, RECORD, &mut |_, now| {
-        goes_on = each(Record::decode(now).map_or(Before::Nothing, Before::Record));
-        goes_on
+pub(crate) fn each_key(state: &(impl StateRef + ?Sized), range: &KeyRange, each: &mut dyn FnMut(Previous) -> bool) {
+    let mut is_wanted = true;
+    range.scan(state, RECORD, &mut |_, now| {
+        is_wanted = each(Record::decode(now).map_or(Previous::Nothing, Previous::Record));
+        is_wanted
     });
-    if goes_on {
-        span.scan(state, TOMBSTONE, &mut |_, now| {
-            each(Tombstone::decode(now).map_or(Before::Nothing, Before::Deleted))
+    if is_wanted {
+        range.scan(state, TOMBSTONE, &mut |_, now| {
+            each(Tombstone::decode(now).map_or(Previous::Nothing, Previous::Deleted))
         });
     }
 }

@@ -8,13 +8,13 @@ use bytes::{Buf, Bytes};
 
 use quorate_core::{Context, StateMut, StateRef, Work};
 
-use crate::change::Changing;
 use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_of, deadline_row, id_row, lease, write};
-use crate::rows::{Counter, after_prefix, attached_row, nanos};
-use crate::{BOUNDED, Refusal};
+use crate::rows::{RevisionCounter, after_prefix, attached_row, nanos};
+use crate::write::WriteTxn;
+use crate::{BOUNDED, KvError};
 
 /// The row with the time of the last deadline that was looked at, in ns.
-const LOOKED_AT: &[u8] = b"mlooked";
+const LAST_DEADLINE: &[u8] = b"mlooked";
 /// The row with a time before which there is no deadline, in ns. A state remembers for a while what was removed from it, so to find the first
 /// deadline would mean to pass over those of all leases that were revoked.
 const NEXT: &[u8] = b"mnext";
@@ -25,12 +25,12 @@ const NEVER: Duration = Duration::from_nanos(u64::MAX);
 const DUE_MAX: usize = 1_000;
 
 /// Makes a lease. Returns its time to live.
-pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> Result<i64, Refusal> {
+pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> Result<i64, KvError> {
     if ttl_s > TTL_S_MAX {
-        return Err(Refusal::TtlTooLarge);
+        return Err(KvError::TtlTooLarge);
     }
     if id == 0 || lease(state, id).is_some() {
-        return Err(Refusal::LeaseExists);
+        return Err(KvError::LeaseExists);
     }
     let ttl_s = ttl_s.max(TTL_S_MIN);
     let expires = context.time + Duration::from_secs(ttl_s.unsigned_abs());
@@ -53,8 +53,8 @@ pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<
 }
 
 /// Ends a lease, and deletes its keys in one revision. `step` is the [size of a step](crate::sweep::step_size).
-pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> Result<(), Refusal> {
-    lease(state, id).ok_or(Refusal::LeaseNotFound)?;
+pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> Result<(), KvError> {
+    lease(state, id).ok_or(KvError::LeaseNotFound)?;
     // The deadline row of a lease from an earlier version stays until its time.
     if let Some(deadline) = deadline_of(state, id) {
         state.delete(&deadline_row(deadline, id));
@@ -65,10 +65,10 @@ pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> Result<()
 
 /// Returns the number of its keys, or of the rows that it has visited if those are more.
 fn end(state: &mut dyn StateMut, id: i64, step: Work) -> usize {
-    let (current, first) = (Counter::read(state).unwrap_or_default(), attached_row(id, &[]));
-    let mut changing = Changing::within(state, current, step);
-    let keys = changing.delete_rows(&first[..]..&after_prefix(&first));
-    let visited = step.rows - changing.rows_left();
+    let (current, first) = (RevisionCounter::read(state).unwrap_or_default(), attached_row(id, &[]));
+    let mut writer = WriteTxn::within(state, current, step);
+    let keys = writer.delete_rows(&first[..]..&after_prefix(&first));
+    let visited = step.rows - writer.rows_left();
     state.delete(&id_row(LEASE, id));
     keys.max(visited) as usize
 }
@@ -84,7 +84,7 @@ pub(crate) fn next_deadline(state: &(impl StateRef + ?Sized)) -> Option<Duration
 /// The first deadlines, each with its lease.
 fn deadlines(state: &(impl StateRef + ?Sized), max: usize) -> Vec<(Duration, i64)> {
     let mut found = Vec::new();
-    let first = deadline_row(time_in(state, LOOKED_AT).unwrap_or_default(), i64::MIN);
+    let first = deadline_row(time_in(state, LAST_DEADLINE).unwrap_or_default(), i64::MIN);
     state.range(Bound::Included(&first[..9]), Bound::Excluded(&[DEADLINE + 1]), &mut |row, _| {
         let (time, id) = row.get(1..).and_then(|row| row.split_at_checked(8)).unwrap_or_default();
         if let (Ok(time), Ok(id)) = (time.try_into(), id.try_into()) {
@@ -138,7 +138,7 @@ pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
         }
     }
     if let Some(last) = last {
-        put_time(state, LOOKED_AT, last);
+        put_time(state, LAST_DEADLINE, last);
     }
     if next.is_some() {
         let next = deadlines(state, 1).first().map_or(NEVER, |(time, _)| *time);

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The current record of a key has the place of the change that wrote it. The row of that change has the record before it, and so on. So an old
-//! value is found by going back from the current one; the [trail](crate::record::Trail) of a key that is changed often shortens the way.
+//! value is found by going back from the current one; the [trail](crate::record::SkipLinks) of a key that is changed often shortens the way.
 //! This order costs no random write: new rows are the last ones, but for those of a [sweep](crate::sweep), and compaction removes the first ones. No row of the store comes after
 //! them, because a B-tree fills its pages only if it grows at its very end; elsewhere they would stay half empty.
 
@@ -16,10 +16,10 @@ use bytes::{BufMut, Bytes};
 
 use quorate_core::{StateMut, StateRef, Value};
 
-use crate::guard::weight;
 use crate::lease;
-use crate::record::{Place, Record, Tombstone};
-use crate::rows::{Counter, RECORD, row};
+use crate::quota::weight;
+use crate::record::{Record, Revision, Tombstone};
+use crate::rows::{RECORD, RevisionCounter, row};
 use crate::visible::Visible;
 
 pub(crate) const CHANGE: u8 = 0xff;
@@ -27,7 +27,7 @@ pub(crate) const TOMBSTONE: u8 = b'd';
 
 /// What a change replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Before {
+pub(crate) enum Previous {
     /// The key was not there, as far as the history goes back.
     Nothing,
     /// The key was there.
@@ -38,31 +38,31 @@ pub(crate) enum Before {
 
 /// A row of the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct HistoryEntry {
     pub(crate) key: Bytes,
     /// Whether it deleted the key.
     pub(crate) deletes: bool,
-    pub(crate) before: Before,
+    pub(crate) before: Previous,
 }
 
-impl Change {
+impl HistoryEntry {
     /// That of the value that it replaced.
     pub(crate) fn weight(&self) -> u64 {
-        if let Before::Record(record) = &self.before { weight(&self.key, &record.value) } else { 0 }
+        if let Previous::Record(record) = &self.before { weight(&self.key, &record.value) } else { 0 }
     }
 
     /// Adds it to the history, and writes the counter. The order of all writes is part of the replicas' digest.
-    pub(crate) fn write(&self, state: &mut dyn StateMut, counter: &mut Counter, at: Place) {
+    pub(crate) fn write(&self, state: &mut dyn StateMut, counter: &mut RevisionCounter, at: Revision) {
         let (row, change) = (change_row(at), self.encode());
         counter.written += (row.len() + change.len()) as u64;
-        counter.revision = counter.revision.max(at.revision);
+        counter.revision = counter.revision.max(at.main);
         counter.write(state);
         state.put_value(row.to_vec().into(), change);
     }
 
     /// The first one that the history has of a revision.
     pub(crate) fn first_of(state: &(impl StateRef + ?Sized), revision: u64) -> Option<Self> {
-        let ([first, last], mut found) = ([0, u32::MAX].map(|sub| change_row(Place { revision, sub })), None);
+        let ([first, last], mut found) = ([0, u32::MAX].map(|sub| change_row(Revision { main: revision, sub })), None);
         state.range_values(Included(&first), Included(&last), &mut |_, row| {
             found = Self::decode(row);
             false
@@ -73,18 +73,18 @@ impl Change {
     /// The row shares the value that was replaced.
     fn encode(&self) -> Value {
         let (kind, before_len) = match &self.before {
-            Before::Nothing => (0, 0),
-            Before::Deleted(tombstone) => (1, tombstone.encoded_len()),
-            Before::Record(record) => (if self.deletes { 3 } else { 2 }, record.header_len()),
+            Previous::Nothing => (0, 0),
+            Previous::Deleted(tombstone) => (1, tombstone.encoded_len()),
+            Previous::Record(record) => (if self.deletes { 3 } else { 2 }, record.header_len()),
         };
         let mut bytes = Vec::with_capacity(5 + self.key.len() + before_len);
         bytes.put_u8(kind);
         bytes.put_u32_le(self.key.len() as u32);
         bytes.put_slice(&self.key);
         match &self.before {
-            Before::Nothing => {}
-            Before::Deleted(tombstone) => tombstone.append_to(&mut bytes),
-            Before::Record(record) => {
+            Previous::Nothing => {}
+            Previous::Deleted(tombstone) => tombstone.append_to(&mut bytes),
+            Previous::Record(record) => {
                 record.append_header(&mut bytes);
                 return record.value.prefixed(&bytes);
             }
@@ -97,47 +97,53 @@ impl Change {
         let key_len = u32::from_le_bytes(bytes.take()?) as usize;
         let key = bytes.split_to(key_len)?;
         let before = match kind {
-            0 => Before::Nothing,
-            1 => Before::Deleted(Tombstone::decode(bytes)?),
-            2 | 3 => Before::Record(Record::decode(bytes)?),
+            0 => Previous::Nothing,
+            1 => Previous::Deleted(Tombstone::decode(bytes)?),
+            2 | 3 => Previous::Record(Record::decode(bytes)?),
             _ => return None,
         };
         Some(Self { key, deletes: kind == 3, before })
     }
 }
 
-pub(crate) fn change_row(at: Place) -> [u8; 13] {
+pub(crate) fn change_row(at: Revision) -> [u8; 13] {
     let mut row = [CHANGE; 13];
-    row[1..9].copy_from_slice(&at.revision.to_be_bytes());
+    row[1..9].copy_from_slice(&at.main.to_be_bytes());
     row[9..].copy_from_slice(&at.sub.to_be_bytes());
     row
 }
 
-pub(crate) fn place_of(row: &[u8]) -> Option<Place> {
+pub(crate) fn revision_of(row: &[u8]) -> Option<Revision> {
     let (revision, sub) = row.get(1..)?.split_at_checked(8)?;
-    Some(Place {
-        revision: u64::from_be_bytes(revision.try_into().ok()?),
+    Some(Revision {
+        main: u64::from_be_bytes(revision.try_into().ok()?),
         sub: u32::from_be_bytes(sub.try_into().ok()?),
     })
 }
 
 /// Replaces a record by a tombstone, and adds that change to the history.
-pub(crate) fn write_delete(state: &mut dyn StateMut, counter: &mut Counter, at: Place, key: &Bytes, old: Record) {
+pub(crate) fn write_delete(
+    state: &mut dyn StateMut,
+    counter: &mut RevisionCounter,
+    at: Revision,
+    key: &Bytes,
+    old: Record,
+) {
     state.delete(&row(RECORD, key));
-    state.put(row(TOMBSTONE, key).into(), Tombstone { at, trail: old.trail.next(old.at) }.encode());
-    lease::moves(state, key, old.lease, 0);
-    Change { key: key.clone(), deletes: true, before: Before::Record(old) }.write(state, counter, at);
+    state.put(row(TOMBSTONE, key).into(), Tombstone { at, links: old.links.next(old.at) }.encode());
+    lease::reattach(state, key, old.lease, 0);
+    HistoryEntry { key: key.clone(), deletes: true, before: Previous::Record(old) }.write(state, counter, at);
 }
 
 /// The record of a key, now.
 pub(crate) fn current(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
-    stored_record(state, key).filter(|record| Visible::now(state).shows(key, record))
+    stored_record(state, key).filter(|record| Visible::now(state).is_visible(key, record))
 }
 
 /// The record that a key had at a revision at which the store can be read.
 pub(crate) fn record_at(state: &(impl StateRef + ?Sized), key: &[u8], revision: u64) -> Option<Record> {
-    let record = back_to(state, revision, latest(state, key));
-    record.filter(|record| Visible::at(state, Some(revision)).shows(key, record))
+    let record = record_as_of(state, revision, latest(state, key));
+    record.filter(|record| Visible::at(state, Some(revision)).is_visible(key, record))
 }
 
 /// The record of a key, also if a range tombstone covers it.
@@ -151,30 +157,30 @@ pub(crate) fn tombstone(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<
 }
 
 /// What the last change of a key in the history has left.
-pub(crate) fn latest(state: &(impl StateRef + ?Sized), key: &[u8]) -> Before {
-    let deleted = || tombstone(state, key).map_or(Before::Nothing, Before::Deleted);
-    stored_record(state, key).map_or_else(deleted, Before::Record)
+pub(crate) fn latest(state: &(impl StateRef + ?Sized), key: &[u8]) -> Previous {
+    let deleted = || tombstone(state, key).map_or(Previous::Nothing, Previous::Deleted);
+    stored_record(state, key).map_or_else(deleted, Previous::Record)
 }
 
 /// What a change replaced. Every change after a revision that can be read has its row.
-pub(crate) fn replaced_at(state: &(impl StateRef + ?Sized), at: Place) -> Before {
-    state.get_value(&change_row(at)).and_then(Change::decode).map_or(Before::Nothing, |change| change.before)
+pub(crate) fn replaced_at(state: &(impl StateRef + ?Sized), at: Revision) -> Previous {
+    state.get_value(&change_row(at)).and_then(HistoryEntry::decode).map_or(Previous::Nothing, |change| change.before)
 }
 
 /// What the last change of a key up to a revision has left, from what it has now. The store must be readable at that revision.
-pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: Before) -> Before {
+pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: Previous) -> Previous {
     let mut known = now;
     loop {
-        let (at, trail) = match &known {
-            Before::Record(record) if record.at.revision > revision => (record.at, record.trail),
-            Before::Deleted(tombstone) if tombstone.at.revision > revision => (tombstone.at, tombstone.trail),
+        let (at, links) = match &known {
+            Previous::Record(record) if record.at.main > revision => (record.at, record.links),
+            Previous::Deleted(tombstone) if tombstone.at.main > revision => (tombstone.at, tombstone.links),
             _ => return known,
         };
-        known = replaced_at(state, trail.back_to(revision).unwrap_or(at));
+        known = replaced_at(state, links.back_to(revision).unwrap_or(at));
     }
 }
 
 /// The record that a key had at a revision at which the store can be read, from what it has now.
-pub(crate) fn back_to(state: &(impl StateRef + ?Sized), revision: u64, now: Before) -> Option<Record> {
-    if let Before::Record(record) = last_change(state, revision, now) { Some(record) } else { None }
+pub(crate) fn record_as_of(state: &(impl StateRef + ?Sized), revision: u64, now: Previous) -> Option<Record> {
+    if let Previous::Record(record) = last_change(state, revision, now) { Some(record) } else { None }
 }

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use quorate_core::{Context, LogId};
 
 use crate::api::KeyValue;
-use crate::record::{Place, Record, Trail};
-use crate::rows::{Counter, RECORD, row};
-use crate::{KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER, beginning, expiry, lease};
+use crate::record::{Record, Revision, SkipLinks};
+use crate::rows::{RECORD, RevisionCounter, row};
+use crate::{KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER, expiry, lease, state};
 
 /// So many bytes of a key an error shows.
-const SHOWN_BYTES: usize = 80;
+const QUOTED_BYTES: usize = 80;
 
 /// Makes the rows of a state from what another store had at one revision. The state is all rows of [`Import::store`], and of [`Import::key`] and
 /// [`Import::lease`] for each key and each lease. No two calls make the same row, so the state need not fit into memory.
@@ -42,10 +42,10 @@ pub enum NotImported {
     #[error("no store can go on from revision {0}")]
     Revision(i64),
     /// This key is empty, or longer than [`KEY_BYTES_MAX`].
-    #[error("the key {} has {} bytes, and Quorate holds keys of 1 to {KEY_BYTES_MAX} bytes", shown(.0), .0.len())]
+    #[error("the key {} has {} bytes, and Quorate holds keys of 1 to {KEY_BYTES_MAX} bytes", quoted(.0), .0.len())]
     KeyLength(Bytes),
     /// This key was changed before it was created, or after the store's revision, or never.
-    #[error("the revisions or the version of the key {} are impossible", shown(.0))]
+    #[error("the revisions or the version of the key {} are impossible", quoted(.0))]
     KeyRevisions(Bytes),
     /// The lease has the id 0, or lives longer than [`TTL_S_MAX`](crate::TTL_S_MAX).
     #[error("the id or the time to live of the lease {0:016x} is impossible")]
@@ -65,8 +65,8 @@ impl Import {
     /// The rows of the store itself. Its history begins at the revision.
     pub fn store(&self) -> BTreeMap<Bytes, Bytes> {
         let mut rows = BTreeMap::new();
-        Counter { revision: self.revision.unsigned_abs(), ..Counter::default() }.write(&mut rows);
-        beginning::begin(&mut rows).enter(&mut rows, self.cluster, false);
+        RevisionCounter { revision: self.revision.unsigned_abs(), ..RevisionCounter::default() }.write(&mut rows);
+        state::start_history(&mut rows).claim(&mut rows, self.cluster, false);
         rows
     }
 
@@ -85,16 +85,16 @@ impl Import {
         let record = Record {
             create_revision: kv.create_revision.unsigned_abs(),
             // The place within the revision only leads to a row of the history, and there is none.
-            at: Place { revision: kv.mod_revision.unsigned_abs(), sub: 0 },
+            at: Revision { main: kv.mod_revision.unsigned_abs(), sub: 0 },
             version,
             lease: kv.lease,
             is_json: false,
-            trail: Trail::short(version),
+            links: SkipLinks::short(version),
             value: kv.value.clone().into(),
         };
         let mut rows = BTreeMap::new();
         quorate_core::StateMut::put_value(&mut rows, row(RECORD, &kv.key).into(), record.encode());
-        lease::moves(&mut rows, &kv.key, 0, kv.lease);
+        lease::reattach(&mut rows, &kv.key, 0, kv.lease);
         Ok(rows)
     }
 
@@ -109,8 +109,8 @@ impl Import {
     }
 }
 
-fn shown(key: &[u8]) -> String {
-    let (first, rest) = key.split_at(key.len().min(SHOWN_BYTES));
+fn quoted(key: &[u8]) -> String {
+    let (first, rest) = key.split_at(key.len().min(QUOTED_BYTES));
     format!("\"{}{}\"", first.escape_ascii(), if rest.is_empty() { "" } else { "…" })
 }
 
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_lives_for_its_whole_time_and_takes_its_keys_along() {
+    fn an_imported_lease_lasts_its_full_ttl_and_deletes_its_keys() {
         let import = Import::new(1, 90).expect("a revision");
         let mut state = import.store();
         state.extend(import.key(&kv(5, 90, 16)).expect("a key"));
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_store_can_hold_is_refused() {
+    fn invalid_revisions_keys_and_leases_are_rejected() {
         for revision in [-1, 0, i64::MAX] {
             assert_eq!(Import::new(1, revision).err(), Some(NotImported::Revision(revision)));
         }

@@ -230,7 +230,7 @@ mod tests {
     use crate::api::{RangeRequest, TxnRequest};
 
     #[test]
-    fn every_form_is_read_and_one_is_written() {
+    fn lenient_json_is_parsed_and_canonical_json_is_written() {
         let loose = br#"{"compare": [{"target": 1, "key": "-_8", "createRevision": 0}], "other": 1, "failure": null,
             "success": [{"requestRange": {"key": "Zm\n9v", "limit": 2.0, "sort_order": "DESCEND", "keys_only": false}}]}"#;
         let strict = r#"{"compare":[{"target":"CREATE","key":"+/8=","create_revision":"0"}],"success":[{"request_range":{"key":"Zm9v","limit":"2","sort_order":"DESCEND"}}]}"#;
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_field_and_what_it_must_be() {
+    fn an_error_names_the_field_and_its_expected_type() {
         for (wrong, said) in [
             (r#"{"key": "a b"}"#, "key: must be a string in base64"),
             (r#"{"limit": "9223372036854775808"}"#, "limit: must be an integer"),

@@ -2,7 +2,7 @@
 
 use quorate_core::StateRef;
 
-use crate::history::{Before, Change, latest};
+use crate::history::{HistoryEntry, Previous, latest};
 use crate::visible::Visible;
 
 /// The latest change of a key.
@@ -18,19 +18,19 @@ pub struct LastChange {
 /// `None` if the key is not there, and the history does not have its deletion.
 pub fn last_change(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<LastChange> {
     let (revision, deletes) = match latest(state, key) {
-        Before::Record(record) => {
-            Visible::now(state).deleted_at(key, &record).map_or((record.at.revision, false), |deleted| (deleted, true))
+        Previous::Record(record) => {
+            Visible::now(state).deleted_at(key, &record).map_or((record.at.main, false), |deleted| (deleted, true))
         }
-        Before::Deleted(tombstone) => (tombstone.at.revision, true),
-        Before::Nothing => return None,
+        Previous::Deleted(tombstone) => (tombstone.at.main, true),
+        Previous::Nothing => return None,
     };
     Some(LastChange { revision, deletes })
 }
 
 /// The lease whose end may be what made a revision: that of the key which it deleted first. `None` if the history does not have the revision.
 pub fn lease_deleted_at(state: &(impl StateRef + ?Sized), revision: u64) -> Option<i64> {
-    match Change::first_of(state, revision)? {
-        Change { deletes: true, before: Before::Record(record), .. } if record.lease != 0 => Some(record.lease),
+    match HistoryEntry::first_of(state, revision)? {
+        HistoryEntry { deletes: true, before: Previous::Record(record), .. } if record.lease != 0 => Some(record.lease),
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_core::Layout;
 
-use crate::history::{Before, CHANGE, Change};
+use crate::history::{CHANGE, HistoryEntry, Previous};
 use crate::record::Record;
 use crate::rows::{ATTACHED, RECORD};
 
@@ -17,8 +17,8 @@ pub(crate) fn layout() -> Layout {
 fn head_len(key: &[u8], row: &Bytes) -> usize {
     let record = match key.first() {
         Some(&RECORD) => Record::decode(row.clone().into()),
-        Some(&CHANGE) => match Change::decode(row.clone().into()) {
-            Some(Change { before: Before::Record(record), .. }) => Some(record),
+        Some(&CHANGE) => match HistoryEntry::decode(row.clone().into()) {
+            Some(HistoryEntry { before: Previous::Record(record), .. }) => Some(record),
             _ => None,
         },
         _ => None,

@@ -100,7 +100,7 @@ pub(crate) fn write(state: &mut dyn StateMut, id: i64, lease: Lease, deadline: O
 }
 
 /// A key was attached to one lease, and now is to another; 0 is none.
-pub(crate) fn moves(state: &mut dyn StateMut, key: &[u8], from: i64, to: i64) {
+pub(crate) fn reattach(state: &mut dyn StateMut, key: &[u8], from: i64, to: i64) {
     if from == to {
         return;
     }

@@ -24,7 +24,7 @@
 //!
 //! let answer = Response::decode(&answer).expect("the machine answers with a response");
 //! assert_eq!(answer.outcome, Outcome::Put { create_revision: 1, version: 1 });
-//! // Kept to the byte: no float has rounded it.
+//! // CachedResponse to the byte: no float has rounded it.
 //! assert_eq!(quorate_kv::get(&state, b"answer").expect("it was put").value, "9007199254740993");
 //! ```
 //!
@@ -48,15 +48,12 @@
 //! [watched](events). `history.rs`, `retention.rs` and `lease.rs` have their rows. The history goes back as far as [`Retention`] says, or to where somebody
 //! has compacted it.
 //!
-//! A command or an action that is wrapped in a [`Once`] is applied only once, however often it is proposed. Who may do what is in [`access`].
+//! A command or an action that is wrapped in a [`IdempotentCommand`] is applied only once, however often it is proposed. Who may do what is in [`auth`].
 
-pub mod access;
-mod action;
 pub mod api;
+pub mod auth;
 mod backup;
-mod beginning;
 mod budget;
-mod change;
 mod command;
 mod compaction;
 mod condition;
@@ -64,83 +61,86 @@ mod contents;
 mod count;
 mod cursor;
 mod document;
+mod error;
 mod events;
 mod expiry;
-mod guard;
 mod history;
+mod idempotency;
 mod import;
 #[doc(hidden)]
 pub mod json;
+mod key_range;
+mod key_range_set;
 mod last_change;
 mod layout;
 mod lease;
+mod legacy;
 mod listing;
-mod once;
-mod past;
+mod members;
+mod plan;
+mod prefix_usage;
 mod put;
+mod quota;
 mod range;
 mod range_stream;
 mod range_tombstone;
 mod read;
 mod record;
-mod refusal;
 mod retention;
-mod roll;
 mod rows;
-mod shares;
-mod span;
-mod span_set;
-mod survey;
+mod state;
+mod stats;
 mod sweep;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod versions;
 mod visible;
-mod way;
+mod write;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use action::{Action, Answer, Done};
 pub use backup::LastBackup;
-pub use beginning::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
 pub use budget::txn_work;
-pub use command::{Command, Malformed, Outcome, Response};
+pub use command::{Action, Answer, Done};
 pub use condition::Condition;
 pub use contents::Contents;
-pub use count::Remaining;
+pub use count::RemainingCount;
 pub use document::{DEPTH_MAX, Document, NotJson};
+pub use error::KvError;
 pub use events::{Events, UnreadEvent, changes_of, compacted, each_change, events, events_in, first_event_revision};
-pub use guard::Settings;
+pub use idempotency::{CachedResponse, IdempotentCommand, IdempotentResponse};
 pub use import::{Import, NotImported};
+pub use key_range::KeyRange;
 pub use last_change::{LastChange, last_change, lease_deleted_at};
 pub use lease::{Lease, TTL_S_MAX, TTL_S_MIN, attached, each_attached, each_lease, lease, leases};
-pub use listing::{Listed, Listing};
-pub use once::{Kept, Once, Reply};
-pub use past::{Stored, Versions, stored, value_len, versions};
+pub use legacy::{Command, Malformed, Outcome, Response};
+pub use listing::{ListPage, Listing};
+pub use members::{Alarm, MemberRegistry, MemberSlot};
+pub use prefix_usage::{PrefixUsage, UsageByPrefix, prefix_usage};
 pub use put::Put;
+pub use quota::Settings;
 pub use range::{Reserve, range, range_page, range_within};
 pub use range_stream::{MeasuredRange, RangeStream};
 pub use range_tombstone::{PendingDelete, pending_deletes};
 pub use read::{KeyValue, Page, Scan, get, list};
-pub use record::Place;
-pub use refusal::Refusal;
+pub use record::Revision;
 pub use retention::{Retention, compacted_for_size};
-pub use roll::{Alarm, Roll, Seat};
 pub use rows::{is_row_of_key, revision};
-pub use shares::{Share, Shares, shares};
-pub use span::Span;
-pub use survey::{Usage, check_readable, hash, uncounted_bytes, usage};
+pub use state::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
+pub use stats::{Usage, check_readable, hash, uncounted_bytes, usage};
 pub use txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_within};
+pub use versions::{StoredValue, Versions, stored, value_len, versions};
 
-use beginning::Beginning;
-use change::{Changing, New};
-use compaction::Step;
+use compaction::Trigger;
 use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef, Value};
-use record::{Record, Trail};
+use record::{Record, SkipLinks};
 use retention::limit_history;
-use rows::Counter;
+use rows::RevisionCounter;
+use state::HistoryState;
+use write::{NewValue, WriteTxn};
 
 /// The longest key, in bytes. This is part of the format, and the same on every replica: [`Kv`] refuses longer keys, and the
 /// empty one. Even if every byte is percent-encoded, such a key fits into the 64 KiB that HTTP servers allow for a request line.
@@ -172,8 +172,8 @@ pub struct Kv;
 /// From this version on the store can have a history, with transactions and leases. It begins with the first [`Action`], so a store that only gets
 /// [`Command`]s costs what it did before.
 const HISTORY: u32 = 1;
-/// From this version on it can have [`Settings`], a [`Roll`] and the receipts of [`Once`], and it takes revisions below 2 as etcd does.
-const GUARDED: u32 = 2;
+/// From this version on it can have [`Settings`], a [`MemberRegistry`] and the receipts of [`IdempotentCommand`], and it takes revisions below 2 as etcd does.
+const QUOTAS: u32 = 2;
 /// The first version of the machine in which the work of `apply` is bounded: transactions have a [budget](Settings::work_max), large
 /// deletes are [swept](PendingDelete) in steps, compaction resumes within a revision, revoked leases leave no rows, each user has a share of the
 /// receipts, and renewing a lease needs a permission.
@@ -181,10 +181,12 @@ pub const BOUNDED: u32 = 4;
 
 impl StateMachine for Kv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-        if context.version < access::VERSION {
-            return write_once(context, None, command, state);
+        if context.version < auth::VERSION {
+            return write_idempotent(context, None, command, state);
         }
-        access::apply(context.version, command, state, |user, command, state| write_once(context, user, command, state))
+        auth::apply(context.version, command, state, |user, command, state| {
+            write_idempotent(context, user, command, state)
+        })
     }
 
     fn version(&self) -> u32 {
@@ -196,17 +198,17 @@ impl StateMachine for Kv {
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
-        let beginning = Beginning::read(state).filter(|_| context.version >= HISTORY)?;
+        let history = HistoryState::read(state).filter(|_| context.version >= HISTORY)?;
         // Old rows go as soon as the cluster calls, whatever the time is.
-        let is_sweeping = || Counter::read(state).is_some_and(|current| current.is_sweeping);
-        let history = if beginning.is_behind() || is_sweeping() { context.time } else { beginning.due.expires };
+        let is_sweeping = || RevisionCounter::read(state).is_some_and(|current| current.is_sweeping);
+        let history = if history.is_compacting() || is_sweeping() { context.time } else { history.due.expires };
         Some(expiry::next_deadline(state).map_or(history, |lease| lease.min(history)))
     }
 
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
-        let Some(current) = Counter::read(state).filter(|_| context.version >= HISTORY) else { return };
-        let Some(beginning) = limit_history(state, context, current, Step::Tick) else { return };
-        let step = sweep::step_size(context.version, beginning.guard);
+        let Some(current) = RevisionCounter::read(state).filter(|_| context.version >= HISTORY) else { return };
+        let Some(history) = limit_history(state, context, current, Trigger::Tick) else { return };
+        let step = sweep::step_size(context.version, history.quota);
         if current.is_sweeping {
             sweep::step(state, step);
         }
@@ -215,83 +217,83 @@ impl StateMachine for Kv {
 }
 
 /// Applies a write that may have a name. Its receipt counts against the share of `user`.
-fn write_once(context: &Context, user: Option<&str>, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-    if context.version < Once::VERSION || !Once::begins(command) {
+fn write_idempotent(context: &Context, user: Option<&str>, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+    if context.version < IdempotentCommand::VERSION || !IdempotentCommand::matches(command) {
         return write(context, command, state);
     }
     let (user, write) = (user.filter(|_| context.version >= BOUNDED), |command: &_, state: &mut dyn StateMut| {
         write(context, command, state)
     });
-    match Once::from_command(command) {
-        Ok(once) => once.apply(context.time, user, state, write).into_response(),
+    match IdempotentCommand::from_command(command) {
+        Ok(idempotent) => idempotent.apply(context.time, user, state, write).into_response(),
         Err(malformed) => Response::invalid(revision(state), malformed.0).encode(),
     }
 }
 
 /// Applies a command or an action.
 fn write(context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-    let Some(current) = Counter::read(state) else {
+    let Some(current) = RevisionCounter::read(state) else {
         // To continue from a guess would give out revisions twice.
         return Response::invalid(0, "the stored revision is damaged").encode();
     };
     let current = if current.is_sweeping { sweep::before_write(state, context.version, current) } else { current };
     let knows_history = context.version >= HISTORY;
-    let beginning = knows_history.then(|| limit_history(state, context, current, Step::Write)).flatten();
+    let history = knows_history.then(|| limit_history(state, context, current, Trigger::Write)).flatten();
     if knows_history && Action::begins(command) {
         return match Action::decode(command) {
             Ok(action) if action.version() > context.version => {
-                Response::invalid(current.revision, action::UNKNOWN_PARTS.0).encode()
+                Response::invalid(current.revision, command::UNKNOWN_PARTS.0).encode()
             }
             Ok(action) => {
-                let answer = action.apply(context, current, beginning, state);
-                let is_behind = current.is_sweeping || beginning.is_some_and(|beginning| beginning.is_behind());
+                let response = action.apply(context, current, history, state);
+                let is_behind = current.is_sweeping || history.is_some_and(|history| history.is_compacting());
                 if context.version >= BOUNDED && is_behind {
                     compaction::keep_pace(state, current);
                 }
-                answer.encode()
+                response.encode()
             }
             Err(malformed) => Response::invalid(current.revision, malformed.0).encode(),
         };
     }
-    let guard = beginning.map(|beginning| beginning.guard).unwrap_or_default();
+    let quota = history.map(|history| history.quota).unwrap_or_default();
     let response = match Command::decode(command) {
-        Ok(command) => match guard.admits(current, matches!(command, Command::Put { .. })) {
-            Ok(()) => run(command, current, beginning.is_some(), state),
-            Err(refusal) => Response::invalid(current.revision, &refusal.to_string()),
+        Ok(command) => match quota.check_write(current, matches!(command, Command::Put { .. })) {
+            Ok(()) => run(command, current, history.is_some(), state),
+            Err(error) => Response::invalid(current.revision, &error.to_string()),
         },
         Err(malformed) => Response::invalid(current.revision, malformed.0),
     };
     response.encode()
 }
 
-fn run(command: Command, current: Counter, keeps_history: bool, state: &mut dyn StateMut) -> Response {
+fn run(command: Command, current: RevisionCounter, keeps_history: bool, state: &mut dyn StateMut) -> Response {
     let key = command.key();
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
         return Response::invalid(current.revision, "the key is empty or too long");
     }
     let old = history::current(state, key);
-    let mod_revision = old.as_ref().map(|old| old.at.revision);
+    let mod_revision = old.as_ref().map(|old| old.at.main);
     if command.condition().is_some_and(|condition| !condition.holds(mod_revision)) {
         return Response { revision: current.revision, outcome: Outcome::Missed { mod_revision } };
     }
     match command {
         Command::Put { key, document, .. } => {
-            let new = New { value: document.into_bytes().into(), lease: 0, is_json: true };
+            let new = NewValue { value: document.into_bytes().into(), lease: 0, is_json: true };
             let record = match keeps_history {
                 false => put_without_history(state, &key, current.revision + 1, old.as_ref(), new.value),
-                true => Changing::new(state, current).put(&key, new).0,
+                true => WriteTxn::new(state, current).put(&key, new).0,
             };
             let Record { create_revision, version, at, .. } = record;
-            Response { revision: at.revision, outcome: Outcome::Put { create_revision, version } }
+            Response { revision: at.main, outcome: Outcome::Put { create_revision, version } }
         }
         Command::Delete { key, .. } => {
             let deleted = old.is_some();
             let revision = current.revision + u64::from(deleted);
             if deleted && keeps_history {
-                Changing::new(state, current).delete(&key);
+                WriteTxn::new(state, current).delete(&key);
             } else if deleted {
                 state.delete(&rows::row(rows::RECORD, &key));
-                Counter { revision, ..Counter::default() }.write(state);
+                RevisionCounter { revision, ..RevisionCounter::default() }.write(state);
             }
             Response { revision, outcome: Outcome::Delete { deleted } }
         }
@@ -307,9 +309,9 @@ fn put_without_history(
     value: Value,
 ) -> Record {
     let (create_revision, version) = old.map_or((revision, 1), |old| (old.create_revision, old.version + 1));
-    let (at, trail) = (Place { revision, sub: 0 }, Trail::short(version));
-    let record = Record { create_revision, at, version, lease: 0, is_json: true, trail, value };
+    let (at, links) = (Revision { main: revision, sub: 0 }, SkipLinks::short(version));
+    let record = Record { create_revision, at, version, lease: 0, is_json: true, links, value };
     state.put_value(rows::row(rows::RECORD, key).into(), record.encode());
-    Counter { revision, ..Counter::default() }.write(state);
+    RevisionCounter { revision, ..RevisionCounter::default() }.write(state);
     record
 }

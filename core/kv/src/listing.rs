@@ -4,11 +4,11 @@ use bytes::Bytes;
 
 use quorate_core::{StateRef, Value};
 
-use crate::Refusal;
+use crate::KvError;
 use crate::api::KeyValue;
 use crate::cursor::KeyCursor;
-use crate::history::back_to;
-use crate::range::check_past;
+use crate::history::record_as_of;
+use crate::range::check_read_revision;
 use crate::rows::{RECORD, after_prefix, row};
 
 /// Which keys a page has.
@@ -32,7 +32,7 @@ pub struct Listing {
 
 /// A page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListPage {
     /// The keys that are in no group, in their order.
     pub kvs: Vec<KeyValue>,
     /// The groups, in their order.
@@ -49,12 +49,12 @@ impl Listing {
     ///
     /// # Errors
     /// The store cannot be read at that revision.
-    pub fn page(&self, state: &(impl StateRef + ?Sized)) -> Result<Listed, Refusal> {
-        let past = check_past(state, self.revision)?;
-        let mut keys = self.cursor(past);
-        let (mut page, mut records, mut bytes, mut last) = (Listed::default(), Vec::new(), 0, None);
+    pub fn page(&self, state: &(impl StateRef + ?Sized)) -> Result<ListPage, KvError> {
+        let at_revision = check_read_revision(state, self.revision)?;
+        let mut keys = self.cursor(at_revision);
+        let (mut page, mut records, mut bytes, mut last) = (ListPage::default(), Vec::new(), 0, None);
         while let Some((key, now)) = keys.next(state) {
-            let Some(record) = back_to(state, past.unwrap_or(u64::MAX), now) else { continue };
+            let Some(record) = record_as_of(state, at_revision.unwrap_or(u64::MAX), now) else { continue };
             if records.len() + page.groups.len() >= self.items_max || bytes > self.bytes_max {
                 page.next = last;
                 break;
@@ -70,7 +70,7 @@ impl Listing {
             }
         }
         Value::prefetch(records.iter().map(|(_, record)| &record.value));
-        page.kvs = records.into_iter().map(|(key, record)| record.shown(key)).collect();
+        page.kvs = records.into_iter().map(|(key, record)| record.into_kv(key)).collect();
         Ok(page)
     }
 

@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use quorate_core::{Context, StateMut};
 
-use crate::change::{Changing, New};
-use crate::rows::Counter;
-use crate::{Condition, KEY_BYTES_MAX, Refusal, expiry, history, lease};
+use crate::rows::RevisionCounter;
+use crate::write::{NewValue, WriteTxn};
+use crate::{Condition, KEY_BYTES_MAX, KvError, expiry, history, lease};
 
 /// Sets a key if a condition holds. A new lease is granted in the same step, so none is left over if the condition does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,23 +28,24 @@ impl Put {
     pub(crate) fn apply(
         self,
         context: &Context,
-        current: Counter,
+        current: RevisionCounter,
         state: &mut dyn StateMut,
-    ) -> Result<Result<(u64, u64), Option<u64>>, Refusal> {
+    ) -> Result<Result<(u64, u64), Option<u64>>, KvError> {
         let Self { key, value, condition, lease, ttl_s } = self;
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
-            return Err(if key.is_empty() { Refusal::EmptyKey } else { Refusal::KeyTooLong });
+            return Err(if key.is_empty() { KvError::EmptyKey } else { KvError::KeyTooLong });
         }
-        let mod_revision = history::current(state, &key).map(|record| record.at.revision);
+        let mod_revision = history::current(state, &key).map(|record| record.at.main);
         if condition.is_some_and(|condition| !condition.holds(mod_revision)) {
             return Ok(Err(mod_revision));
         }
         if ttl_s != 0 {
             expiry::grant(state, context, lease, ttl_s)?;
         } else if lease != 0 && lease::lease(state, lease).is_none() {
-            return Err(Refusal::LeaseNotFound);
+            return Err(KvError::LeaseNotFound);
         }
-        let (record, _) = Changing::new(state, current).put(&key, New { value: value.into(), lease, is_json: false });
+        let (record, _) =
+            WriteTxn::new(state, current).put(&key, NewValue { value: value.into(), lease, is_json: false });
         Ok(Ok((record.create_revision, record.version)))
     }
 }

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use quorate_core::{StateRef, Value};
 
 use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
-use crate::beginning::compacted;
-use crate::count::{Remaining, count_for};
+use crate::count::{RemainingCount, count_for};
 use crate::cursor::KeyCursor;
-use crate::history::{back_to, record_at};
+use crate::history::{record_as_of, record_at};
 use crate::record::Record;
 use crate::rows::{self, RECORD};
+use crate::state::compacted;
 use crate::visible::Visible;
-use crate::{Refusal, Span};
+use crate::{KeyRange, KvError};
 
 /// What a key in a response takes in memory beside its bytes and those of its value.
 const KV_BYTES: usize = 160;
@@ -28,19 +28,19 @@ pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
 ///
 /// # Errors
 /// The request makes no sense, or the store cannot be read at that revision.
-pub fn range(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+pub fn range(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> Result<RangeResponse, KvError> {
     range_within(state, request, &mut |_| true)
 }
 
 /// As [`range`], within the memory that `reserve` allows.
 ///
 /// # Errors
-/// As [`range`], and [`Refusal::TooLarge`].
+/// As [`range`], and [`KvError::TooLarge`].
 pub fn range_within(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
     reserve: Reserve<'_>,
-) -> Result<RangeResponse, Refusal> {
+) -> Result<RangeResponse, KvError> {
     range_page(state, request, None, reserve)
 }
 
@@ -52,9 +52,9 @@ pub fn range_within(
 pub fn range_page(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
-    earlier: Option<&Remaining>,
+    earlier: Option<&RemainingCount>,
     reserve: Reserve<'_>,
-) -> Result<RangeResponse, Refusal> {
+) -> Result<RangeResponse, KvError> {
     find(state, request, earlier, usize::MAX, reserve).map(|(response, _)| response)
 }
 
@@ -62,29 +62,29 @@ pub fn range_page(
 pub(crate) fn find(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
-    earlier: Option<&Remaining>,
+    earlier: Option<&RemainingCount>,
     bytes_max: usize,
     reserve: Reserve<'_>,
-) -> Result<(RangeResponse, bool), Refusal> {
+) -> Result<(RangeResponse, bool), KvError> {
     let (current, at) = revisions_of(state, request)?;
-    let mut found = Found::new(request, bytes_max, reserve);
-    let span = request.span();
-    match (span.one(), at) {
+    let mut found = RangeResult::new(request, bytes_max, reserve);
+    let range = request.key_range();
+    match (range.one(), at) {
         // A single key is looked up, which is cheaper than a range.
         (Some(key), None) => {
             crate::history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now))
         }
         (Some(key), Some(at)) => record_at(state, key, at).into_iter().for_each(|then| found.add(key.clone(), then)),
-        (None, _) if request.count_only => found.cut = Some(Cut::Uncounted),
-        (None, at) => each_at(state, &span, at, found.limit, &mut |key, record| {
+        (None, _) if request.count_only => found.stop = Some(StopReason::Uncounted),
+        (None, at) => each_at(state, &range, at, found.limit, &mut |key, record| {
             found.add(key, record);
-            found.goes_on()
+            found.wants_more()
         }),
     }
-    if found.cut == Some(Cut::Uncounted) {
+    if found.stop == Some(StopReason::Uncounted) {
         found.count = count_for(state, request, at, earlier).cast_signed();
     }
-    let is_full = found.cut == Some(Cut::Full);
+    let is_full = found.stop == Some(StopReason::Full);
     Ok((found.response(current)?, is_full))
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn find(
 pub(crate) fn revisions_of(
     state: &(impl StateRef + ?Sized),
     request: &RangeRequest,
-) -> Result<(u64, Option<u64>), Refusal> {
+) -> Result<(u64, Option<u64>), KvError> {
     request.check()?;
     let current = rows::revision(state);
     check_revision(state, current, request.revision)?;
@@ -105,33 +105,36 @@ pub(crate) fn memory_of(kv: &KeyValue) -> usize {
 }
 
 /// Whether the store can be read at a revision; 0 and less is now.
-pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, revision: i64) -> Result<(), Refusal> {
+pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, revision: i64) -> Result<(), KvError> {
     let Some(revision) = u64::try_from(revision).ok().filter(|revision| *revision > 0) else { return Ok(()) };
     if revision > current {
-        return Err(Refusal::FutureRevision);
+        return Err(KvError::FutureRevision);
     }
-    if revision < compacted(state, current) { Err(Refusal::Compacted) } else { Ok(()) }
+    if revision < compacted(state, current) { Err(KvError::Compacted) } else { Ok(()) }
 }
 
 /// The same for a revision that is `None` for now. Returns it if it is an earlier one.
-pub(crate) fn check_past(state: &(impl StateRef + ?Sized), revision: Option<u64>) -> Result<Option<u64>, Refusal> {
+pub(crate) fn check_read_revision(
+    state: &(impl StateRef + ?Sized),
+    revision: Option<u64>,
+) -> Result<Option<u64>, KvError> {
     let Some(revision) = revision else { return Ok(None) };
     let current = rows::revision(state);
     match () {
-        () if revision > current => Err(Refusal::FutureRevision),
-        () if revision < compacted(state, current) => Err(Refusal::Compacted),
+        () if revision > current => Err(KvError::FutureRevision),
+        () if revision < compacted(state, current) => Err(KvError::Compacted),
         () => Ok((revision < current).then_some(revision)),
     }
 }
 
 /// About how many bytes have to be held to answer a request, as far as they are not more than so many. A single key counts as none.
 pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest, bytes_max: usize) -> usize {
-    let span = request.span();
+    let range = request.key_range();
     let keys_max = if request.sort().is_none() { limit_of(request) } else { usize::MAX };
-    if span.one().is_some() || request.count_only {
+    if range.one().is_some() || request.count_only {
         return 0;
     }
-    let (rows, mut keys, mut bytes) = (span.rows(RECORD), 0, 0);
+    let (rows, mut keys, mut bytes) = (range.rows(RECORD), 0, 0);
     Visible::now(state).each_record(&rows.start[..]..&rows.end, &mut |row, value| {
         (keys, bytes) = (keys + 1, bytes + row.len() + value.len());
         keys < keys_max && bytes <= bytes_max
@@ -142,15 +145,15 @@ pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest
 /// Calls `each` for the keys of a range that is not a single key, now or at an earlier revision, until it returns `false`. At most about `limit` keys will be taken.
 pub(crate) fn each_at(
     state: &(impl StateRef + ?Sized),
-    span: &Span,
+    range: &KeyRange,
     at: Option<u64>,
     limit: usize,
     each: &mut dyn FnMut(Bytes, Record) -> bool,
 ) {
-    let Some(at) = at else { return Visible::now(state).each_key(span, each) };
-    let mut keys = KeyCursor::of(span, at, limit.saturating_add(1).min(KEYS_AT_FIRST));
+    let Some(at) = at else { return Visible::now(state).each_key(range, each) };
+    let mut keys = KeyCursor::of(range, at, limit.saturating_add(1).min(KEYS_AT_FIRST));
     while let Some((key, now)) = keys.next(state) {
-        if back_to(state, at, now).is_some_and(|record| !each(key, record)) {
+        if record_as_of(state, at, now).is_some_and(|record| !each(key, record)) {
             return;
         }
     }
@@ -162,7 +165,7 @@ pub(crate) fn limit_of(request: &RangeRequest) -> usize {
 
 /// Why the rest of a range is not visited.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cut {
+enum StopReason {
     /// Only the number of its keys is still needed.
     Uncounted,
     /// It belongs to the next chunk.
@@ -170,13 +173,13 @@ enum Cut {
 }
 
 /// What was found for a request so far. Values are read at the end, and only those of the response.
-struct Found<'a> {
+struct RangeResult<'a> {
     request: &'a RangeRequest,
     limit: usize,
     sort: Option<(SortTarget, SortOrder)>,
     count: i64,
     more: bool,
-    cut: Option<Cut>,
+    stop: Option<StopReason>,
     bytes_max: usize,
     records: Vec<(Bytes, Record)>,
     /// The memory of `records` with their values, and whether `reserve` has allowed it.
@@ -185,7 +188,7 @@ struct Found<'a> {
     reserve: Reserve<'a>,
 }
 
-impl<'a> Found<'a> {
+impl<'a> RangeResult<'a> {
     fn new(request: &'a RangeRequest, bytes_max: usize, reserve: Reserve<'a>) -> Self {
         let (limit, sort, records) = (limit_of(request), request.sort(), Vec::new());
         Self {
@@ -194,7 +197,7 @@ impl<'a> Found<'a> {
             sort,
             count: 0,
             more: false,
-            cut: None,
+            stop: None,
             bytes_max,
             records,
             bytes: 0,
@@ -203,8 +206,8 @@ impl<'a> Found<'a> {
         }
     }
 
-    fn goes_on(&self) -> bool {
-        self.fits && self.cut.is_none()
+    fn wants_more(&self) -> bool {
+        self.fits && self.stop.is_none()
     }
 
     fn add(&mut self, key: Bytes, mut record: Record) {
@@ -215,17 +218,17 @@ impl<'a> Found<'a> {
             (min <= 0 || revision >= min) && (max <= 0 || revision <= max)
         };
         if request.count_only
-            || !is_within(record.at.revision, request.min_mod_revision, request.max_mod_revision)
+            || !is_within(record.at.main, request.min_mod_revision, request.max_mod_revision)
             || !is_within(record.create_revision, request.min_create_revision, request.max_create_revision)
         {
             return;
         }
         if self.sort.is_none() && self.records.len() >= self.limit {
-            (self.more, self.cut) = (true, Some(Cut::Uncounted));
+            (self.more, self.stop) = (true, Some(StopReason::Uncounted));
             return;
         }
         if self.bytes >= self.bytes_max.max(1) {
-            self.cut = Some(Cut::Full);
+            self.stop = Some(StopReason::Full);
             return;
         }
         if self.records.len() >= self.limit.saturating_mul(2) {
@@ -256,15 +259,15 @@ impl<'a> Found<'a> {
         }
     }
 
-    fn response(mut self, revision: u64) -> Result<RangeResponse, Refusal> {
+    fn response(mut self, revision: u64) -> Result<RangeResponse, KvError> {
         // Once more: a caller that has given up on this attempt saves the reading of the values.
         if !self.fits || !(self.reserve)(self.bytes) {
-            return Err(Refusal::TooLarge);
+            return Err(KvError::TooLarge);
         }
         self.keep_first();
         let keys_only = self.request.keys_only;
         Value::prefetch(self.records.iter().map(|(_, record)| &record.value));
-        let shown = |(key, record): (_, Record)| if keys_only { record.without_value() } else { record }.shown(key);
+        let shown = |(key, record): (_, Record)| if keys_only { record.without_value() } else { record }.into_kv(key);
         let kvs = self.records.into_iter().map(shown).collect();
         Ok(RangeResponse { header: ResponseHeader::at(revision), kvs, more: self.more, count: self.count })
     }
@@ -280,7 +283,7 @@ fn compare(target: SortTarget, (a_key, a): &(Bytes, Record), (b_key, b): &(Bytes
         SortTarget::Key => a_key.cmp(b_key),
         SortTarget::Version => a.version.cmp(&b.version),
         SortTarget::Create => a.create_revision.cmp(&b.create_revision),
-        SortTarget::Mod => a.at.revision.cmp(&b.at.revision),
+        SortTarget::Mod => a.at.main.cmp(&b.at.main),
         SortTarget::Value => a.read_value().cmp(&b.read_value()),
     }
 }

@@ -4,9 +4,9 @@ use prost::{Message as _, length_delimiter_len};
 use quorate_core::StateRef;
 
 use crate::api::{RangeRequest, RangeResponse, ResponseHeader};
-use crate::count::{Remaining, count_for};
+use crate::count::{RemainingCount, count_for};
 use crate::range::{each_at, find, limit_of, revisions_of};
-use crate::{Refusal, Reserve};
+use crate::{KvError, Reserve};
 
 /// What is left of a range that is read in chunks.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub struct MeasuredRange {
     /// Reads exactly those keys.
     pub keys: RangeStream,
     /// What is left for the next page.
-    pub remaining: Option<Remaining>,
+    pub remaining: Option<RemainingCount>,
 }
 
 impl RangeStream {
@@ -40,24 +40,24 @@ impl RangeStream {
     pub fn measure(
         state: &(impl StateRef + ?Sized),
         request: &RangeRequest,
-        earlier: Option<&Remaining>,
-    ) -> Result<MeasuredRange, Refusal> {
+        earlier: Option<&RemainingCount>,
+    ) -> Result<MeasuredRange, KvError> {
         let ((current, at), limit) = (revisions_of(state, request)?, limit_of(request));
         let field_len = |len: usize| 1 + length_delimiter_len(len) + len;
         let (mut keys, mut kvs_bytes, mut last, mut more) = (0, 0, request.key.clone(), false);
-        each_at(state, &request.span(), at, limit, &mut |key, record| {
+        each_at(state, &request.key_range(), at, limit, &mut |key, record| {
             more = keys == limit;
             if !more {
                 let value =
                     if request.keys_only || record.value.is_empty() { 0 } else { field_len(record.value.len()) };
-                let kv = record.without_value().shown(key);
+                let kv = record.without_value().into_kv(key);
                 (keys, kvs_bytes, last) = (keys + 1, kvs_bytes + field_len(kv.encoded_len() + value) as u64, kv.key);
             }
             !more
         });
         let count = if more { count_for(state, request, at, earlier) } else { keys as u64 };
         let left = count.saturating_sub(keys as u64);
-        let remaining = Remaining::new(request, current.cast_signed(), &last, left).filter(|_| more);
+        let remaining = RemainingCount::new(request, current.cast_signed(), &last, left).filter(|_| more);
         let (range_end, revision) = ([&last[..], &[0]].concat().into(), at.unwrap_or(current).cast_signed());
         let rest = RangeRequest { range_end, revision, limit: 0, ..request.clone() };
         let head =
@@ -80,7 +80,7 @@ impl RangeStream {
         state: &(impl StateRef + ?Sized),
         bytes_max: usize,
         reserve: Reserve<'_>,
-    ) -> Result<(RangeResponse, Option<Self>), Refusal> {
+    ) -> Result<(RangeResponse, Option<Self>), KvError> {
         let (found, is_full) = find(state, &self.rest, None, bytes_max, reserve)?;
         let began_at = self.began_at.unwrap_or(found.header.unwrap_or_default().revision);
         let Some(last) = found.kvs.last().filter(|_| is_full) else {

@@ -20,9 +20,9 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes};
 use quorate_core::{StateMut, StateRef};
 
-use crate::Span;
-use crate::record::Place;
-use crate::rows::{Counter, key_of, row};
+use crate::KeyRange;
+use crate::record::Revision;
+use crate::rows::{RevisionCounter, key_of, row};
 
 const FRAGMENT: u8 = b'x';
 pub(crate) const RANGE_TOMBSTONE: u8 = b'y';
@@ -34,17 +34,17 @@ pub struct PendingDelete {
     /// Its revision.
     pub revision: u64,
     /// The keys of the missing events are within this range.
-    pub span: Span,
+    pub range: KeyRange,
 }
 
 /// The pending deletes from a revision on, in the order of their revisions.
 pub fn pending_deletes(state: &(impl StateRef + ?Sized), from: u64) -> Vec<PendingDelete> {
     let mut pending = Vec::new();
-    if Counter::read(state).is_some_and(|counter| counter.is_sweeping) {
+    if RevisionCounter::read(state).is_some_and(|counter| counter.is_sweeping) {
         RangeTombstone::each(state, from, &mut |RangeTombstone { at, rows, .. }| {
             let first = key_of(&rows.start).unwrap_or_default();
-            let span = key_of(&rows.end).map_or(Span::From(first.clone()), |end| Span::Between(first, end));
-            pending.push(PendingDelete { revision: at.revision, span });
+            let range = key_of(&rows.end).map_or(KeyRange::From(first.clone()), |end| KeyRange::Between(first, end));
+            pending.push(PendingDelete { revision: at.main, range });
             true
         });
     }
@@ -54,7 +54,7 @@ pub fn pending_deletes(state: &(impl StateRef + ?Sized), from: u64) -> Vec<Pendi
 /// See the module.
 pub(crate) struct RangeTombstone {
     /// The first place that it has reserved.
-    pub(crate) at: Place,
+    pub(crate) at: Revision,
     /// How many keys it has deleted that still have their records.
     pub(crate) keys: u64,
     /// Its fragments are within these rows. Those of later tombstones may be, too.
@@ -69,20 +69,20 @@ impl RangeTombstone {
     }
 
     fn each(state: &(impl StateRef + ?Sized), revision: u64, each: &mut dyn FnMut(Self) -> bool) {
-        let first = Self::row(Place { revision, sub: 0 });
+        let first = Self::row(Revision { main: revision, sub: 0 });
         state.range(Included(&first), Excluded(&[RANGE_TOMBSTONE + 1]), &mut |row, value| {
             Self::decode(row, value.clone()).is_none_or(&mut *each)
         });
     }
 
-    pub(crate) fn read(state: &(impl StateRef + ?Sized), at: Place) -> Option<Self> {
+    pub(crate) fn read(state: &(impl StateRef + ?Sized), at: Revision) -> Option<Self> {
         let row = Self::row(at);
         Self::decode(&row, state.get(&row)?)
     }
 
     pub(crate) fn decode(row: &[u8], mut value: Bytes) -> Option<Self> {
         let mut place = row.get(1..)?;
-        let at = Place { revision: place.try_get_u64().ok()?, sub: place.try_get_u32().ok()? };
+        let at = Revision { main: place.try_get_u64().ok()?, sub: place.try_get_u32().ok()? };
         let (keys, first_len) = (value.try_get_u64_le().ok()?, value.try_get_u32_le().ok()? as usize);
         (first_len <= value.len()).then(|| Self { at, keys, rows: value.split_to(first_len)..value })
     }
@@ -97,8 +97,8 @@ impl RangeTombstone {
         state.delete(&Self::row(self.at));
     }
 
-    fn row(at: Place) -> Bytes {
-        [&[RANGE_TOMBSTONE][..], &at.revision.to_be_bytes(), &at.sub.to_be_bytes()].concat().into()
+    fn row(at: Revision) -> Bytes {
+        [&[RANGE_TOMBSTONE][..], &at.main.to_be_bytes(), &at.sub.to_be_bytes()].concat().into()
     }
 }
 
@@ -106,7 +106,7 @@ impl RangeTombstone {
 #[derive(Clone)]
 pub(crate) struct Fragment {
     /// The place of its tombstone.
-    pub(crate) tombstone: Place,
+    pub(crate) tombstone: Revision,
     /// The place of its first row within that revision.
     pub(crate) sub: u32,
     pub(crate) rows: Range<Bytes>,
@@ -130,7 +130,7 @@ impl Fragment {
     }
 
     fn decode(row: &Bytes, mut value: Bytes) -> Option<Self> {
-        let tombstone = Place { revision: value.try_get_u64_le().ok()?, sub: value.try_get_u32_le().ok()? };
+        let tombstone = Revision { main: value.try_get_u64_le().ok()?, sub: value.try_get_u32_le().ok()? };
         Some(Self { tombstone, sub: value.try_get_u32_le().ok()?, rows: value..row.slice(1..) })
     }
 
@@ -141,7 +141,7 @@ impl Fragment {
             return state.delete(&row);
         }
         let mut value = Vec::with_capacity(16 + self.rows.start.len());
-        value.put_u64_le(self.tombstone.revision);
+        value.put_u64_le(self.tombstone.main);
         value.put_u32_le(self.tombstone.sub);
         value.put_u32_le(self.sub);
         value.put_slice(&self.rows.start);
@@ -149,7 +149,7 @@ impl Fragment {
     }
 
     /// Leaves one of its rows out from now on. Returns the place that is reserved for that row, if it `exists`.
-    pub(crate) fn split(self, state: &mut dyn StateMut, row: &[u8], exists: bool) -> Place {
+    pub(crate) fn split(self, state: &mut dyn StateMut, row: &[u8], exists: bool) -> Revision {
         let Self { tombstone, sub, rows } = self;
         let before = if rows.start[..] < *row { state.count(Included(&rows.start), Excluded(row)) as u32 } else { 0 };
         if before > 0 {
@@ -157,7 +157,7 @@ impl Fragment {
         }
         let after = [row, &[0]].concat().into()..rows.end;
         Self { tombstone, sub: sub + before + u32::from(exists), rows: after }.write(state);
-        Place { revision: tombstone.revision, sub: sub + before }
+        Revision { main: tombstone.main, sub: sub + before }
     }
 }
 

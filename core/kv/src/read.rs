@@ -81,6 +81,6 @@ fn document(record: &Record) -> Bytes {
 }
 
 fn shown(key: Bytes, record: &Record) -> KeyValue {
-    let (create_revision, mod_revision, version) = (record.create_revision, record.at.revision, record.version);
+    let (create_revision, mod_revision, version) = (record.create_revision, record.at.main, record.version);
     KeyValue { key, value: document(record), create_revision, mod_revision, version }
 }

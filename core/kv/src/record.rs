@@ -19,45 +19,45 @@ const LEASE: u8 = 1;
 /// The value is any bytes; without this flag it is a JSON document.
 const BYTES: u8 = 2;
 /// The place within the revision follows: u32. Without it, that is 0.
-const PLACE: u8 = 4;
+const SUB: u8 = 4;
 /// The trail follows.
-const TRAIL: u8 = 8;
+const LINKS: u8 = 8;
 
 /// Where the flags are in the third word of a record.
 const FLAGS_SHIFT: u32 = 56;
 const VERSION_MAX: u64 = (1 << FLAGS_SHIFT) - 1;
-/// An encoded [`Place`].
-const PLACE_BYTES: usize = size_of::<u64>() + size_of::<u32>();
+/// An encoded [`Revision`].
+const REVISION_BYTES: usize = size_of::<u64>() + size_of::<u32>();
 
 /// A change: the revision that made it, and its place among the changes of that revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct Revision {
     /// The revision.
-    pub revision: u64,
+    pub main: u64,
     /// How many changes of that revision come before it.
     pub sub: u32,
 }
 
-impl Place {
+impl Revision {
     /// The least place after this one.
     #[must_use]
     pub fn next(self) -> Self {
         match self.sub.checked_add(1) {
             Some(sub) => Self { sub, ..self },
-            None => Self { revision: self.revision + 1, sub: 0 },
+            None => Self { main: self.main + 1, sub: 0 },
         }
     }
 }
 
 /// The latest earlier changes of a key whose numbers are multiples of 16, 256 and 4,096. With them an old value is found in few steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Trail {
+pub(crate) struct SkipLinks {
     /// How many changes the key has had, deletions included.
     pub(crate) changes: u64,
-    back: [Option<Place>; 3],
+    back: [Option<Revision>; 3],
 }
 
-impl Trail {
+impl SkipLinks {
     /// That of a key's first change.
     pub(crate) const FIRST: Self = Self::short(1);
 
@@ -67,7 +67,7 @@ impl Trail {
     }
 
     /// The trail of the next change, after one at this place.
-    pub(crate) fn next(mut self, at: Place) -> Self {
+    pub(crate) fn next(mut self, at: Revision) -> Self {
         for (level, back) in self.back.iter_mut().enumerate() {
             if self.changes.is_multiple_of(16 << (4 * level)) {
                 *back = Some(at);
@@ -78,8 +78,8 @@ impl Trail {
     }
 
     /// Of the changes that it leads to, the oldest that is later than this revision.
-    pub(crate) fn back_to(&self, revision: u64) -> Option<Place> {
-        self.back.iter().rev().flatten().find(|place| place.revision > revision).copied()
+    pub(crate) fn back_to(&self, revision: u64) -> Option<Revision> {
+        self.back.iter().rev().flatten().find(|link| link.main > revision).copied()
     }
 
     fn levels(&self) -> usize {
@@ -87,31 +87,31 @@ impl Trail {
     }
 
     fn encoded_len(&self) -> usize {
-        size_of::<u64>() + 1 + self.levels() * PLACE_BYTES
+        size_of::<u64>() + 1 + self.levels() * REVISION_BYTES
     }
 
     fn encode(&self, to: &mut Vec<u8>) {
         let levels = self.levels();
         to.put_u64_le(self.changes);
         to.put_u8(levels as u8);
-        for place in self.back.iter().take(levels).flatten() {
-            to.put_u64_le(place.revision);
-            to.put_u32_le(place.sub);
+        for link in self.back.iter().take(levels).flatten() {
+            to.put_u64_le(link.main);
+            to.put_u32_le(link.sub);
         }
     }
 
     fn decode(from: &mut Value) -> Option<Self> {
-        let mut trail = Self { changes: u64::from_le_bytes(from.take()?), back: [None; 3] };
+        let mut links = Self { changes: u64::from_le_bytes(from.take()?), back: [None; 3] };
         let [levels] = from.take()?;
-        for back in trail.back.get_mut(..levels.into())? {
-            *back = Some(decode_place(from)?);
+        for back in links.back.get_mut(..levels.into())? {
+            *back = Some(decode_revision(from)?);
         }
-        Some(trail)
+        Some(links)
     }
 }
 
-fn decode_place(from: &mut Value) -> Option<Place> {
-    Some(Place { revision: u64::from_le_bytes(from.take()?), sub: u32::from_le_bytes(from.take()?) })
+fn decode_revision(from: &mut Value) -> Option<Revision> {
+    Some(Revision { main: u64::from_le_bytes(from.take()?), sub: u32::from_le_bytes(from.take()?) })
 }
 
 /// A key that is there.
@@ -119,13 +119,13 @@ fn decode_place(from: &mut Value) -> Option<Place> {
 pub(crate) struct Record {
     pub(crate) create_revision: u64,
     /// The change that wrote it.
-    pub(crate) at: Place,
+    pub(crate) at: Revision,
     pub(crate) version: u64,
     /// 0: none.
     pub(crate) lease: i64,
     /// Whether the value was checked to be a JSON document.
     pub(crate) is_json: bool,
-    pub(crate) trail: Trail,
+    pub(crate) links: SkipLinks,
     pub(crate) value: Value,
 }
 
@@ -137,27 +137,27 @@ impl Record {
     }
 
     /// A trail that leads nowhere, and counts what the version counts, says nothing.
-    fn has_trail(&self) -> bool {
-        self.trail != Trail::short(self.version)
+    fn has_links(&self) -> bool {
+        self.links != SkipLinks::short(self.version)
     }
 
     /// The length of all that comes before the value.
     pub(crate) fn header_len(&self) -> usize {
         let lease = if self.lease != 0 { size_of::<i64>() } else { 0 };
         let sub = if self.at.sub != 0 { size_of::<u32>() } else { 0 };
-        let trail = if self.has_trail() { self.trail.encoded_len() } else { 0 };
-        3 * size_of::<u64>() + lease + sub + trail
+        let links = if self.has_links() { self.links.encoded_len() } else { 0 };
+        3 * size_of::<u64>() + lease + sub + links
     }
 
     pub(crate) fn append_header(&self, bytes: &mut Vec<u8>) {
-        let has_trail = self.has_trail();
+        let has_links = self.has_links();
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(self.lease != 0, LEASE)
             | flag(!self.is_json, BYTES)
-            | flag(self.at.sub != 0, PLACE)
-            | flag(has_trail, TRAIL);
+            | flag(self.at.sub != 0, SUB)
+            | flag(has_links, LINKS);
         bytes.put_u64_le(self.create_revision);
-        bytes.put_u64_le(self.at.revision);
+        bytes.put_u64_le(self.at.main);
         bytes.put_u64_le(self.version.min(VERSION_MAX) | u64::from(flags) << FLAGS_SHIFT);
         if self.lease != 0 {
             bytes.put_i64_le(self.lease);
@@ -165,8 +165,8 @@ impl Record {
         if self.at.sub != 0 {
             bytes.put_u32_le(self.at.sub);
         }
-        if has_trail {
-            self.trail.encode(bytes);
+        if has_links {
+            self.links.encode(bytes);
         }
     }
 
@@ -175,17 +175,17 @@ impl Record {
         let mut word = || bytes.take().map(u64::from_le_bytes);
         let (create_revision, revision, third) = (word()?, word()?, word()?);
         let (version, flags) = (third & VERSION_MAX, (third >> FLAGS_SHIFT) as u8);
-        if flags & !(LEASE | BYTES | PLACE | TRAIL) != 0 {
+        if flags & !(LEASE | BYTES | SUB | LINKS) != 0 {
             return None;
         }
         let lease = if flags & LEASE != 0 { i64::from_le_bytes(bytes.take()?) } else { 0 };
-        let sub = if flags & PLACE != 0 { u32::from_le_bytes(bytes.take()?) } else { 0 };
-        let trail = match flags & TRAIL {
-            0 => Trail::short(version),
-            _ => Trail::decode(&mut bytes)?,
+        let sub = if flags & SUB != 0 { u32::from_le_bytes(bytes.take()?) } else { 0 };
+        let links = match flags & LINKS {
+            0 => SkipLinks::short(version),
+            _ => SkipLinks::decode(&mut bytes)?,
         };
-        let (at, is_json) = (Place { revision, sub }, flags & BYTES == 0);
-        Some(Self { create_revision, at, version, lease, is_json, trail, value: bytes })
+        let (at, is_json) = (Revision { main: revision, sub }, flags & BYTES == 0);
+        Some(Self { create_revision, at, version, lease, is_json, links, value: bytes })
     }
 
     /// Reads its value. If the disk fails, the node discards whatever is made of the result.
@@ -198,11 +198,11 @@ impl Record {
     }
 
     /// What clients see of it. This reads the value.
-    pub(crate) fn shown(self, key: Bytes) -> KeyValue {
+    pub(crate) fn into_kv(self, key: Bytes) -> KeyValue {
         KeyValue {
             key,
             create_revision: self.create_revision.cast_signed(),
-            mod_revision: self.at.revision.cast_signed(),
+            mod_revision: self.at.main.cast_signed(),
             version: self.version.cast_signed(),
             value: self.read_value(),
             lease: self.lease,
@@ -214,8 +214,8 @@ impl Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     /// The deletion.
-    pub(crate) at: Place,
-    pub(crate) trail: Trail,
+    pub(crate) at: Revision,
+    pub(crate) links: SkipLinks,
 }
 
 impl Tombstone {
@@ -226,18 +226,18 @@ impl Tombstone {
     }
 
     pub(crate) fn encoded_len(&self) -> usize {
-        PLACE_BYTES + self.trail.encoded_len()
+        REVISION_BYTES + self.links.encoded_len()
     }
 
     pub(crate) fn append_to(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u64_le(self.at.revision);
+        bytes.put_u64_le(self.at.main);
         bytes.put_u32_le(self.at.sub);
-        self.trail.encode(bytes);
+        self.links.encode(bytes);
     }
 
     /// `None` if these bytes are no tombstone.
     pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
-        Some(Self { at: decode_place(&mut bytes)?, trail: Trail::decode(&mut bytes)? })
+        Some(Self { at: decode_revision(&mut bytes)?, links: SkipLinks::decode(&mut bytes)? })
     }
 }
 
@@ -247,28 +247,28 @@ mod tests {
 
     use super::*;
 
-    fn place() -> impl Strategy<Value = Place> {
-        (any::<u64>(), any::<u32>()).prop_map(|(revision, sub)| Place { revision, sub })
+    fn place() -> impl Strategy<Value = Revision> {
+        (any::<u64>(), any::<u32>()).prop_map(|(revision, sub)| Revision { main: revision, sub })
     }
 
-    fn trail() -> impl Strategy<Value = Trail> {
+    fn links() -> impl Strategy<Value = SkipLinks> {
         (any::<u64>(), prop::collection::vec(place(), 0..4)).prop_map(|(changes, back)| {
             let mut back = back.into_iter();
-            Trail { changes, back: [back.next(), back.next(), back.next()] }
+            SkipLinks { changes, back: [back.next(), back.next(), back.next()] }
         })
     }
 
     proptest! {
         #[test]
-        fn records_and_tombstones_survive_their_encoding(
+        fn records_and_tombstones_round_trip(
             (create_revision, at, version) in (any::<u64>(), place(), 0..=VERSION_MAX),
-            (lease, is_json, trail) in (any::<i64>(), any::<bool>(), trail()),
+            (lease, is_json, trail) in (any::<i64>(), any::<bool>(), links()),
             value in prop::collection::vec(any::<u8>(), 0..40),
         ) {
-            let record = Record { create_revision, at, version, lease, is_json, trail, value: Bytes::from(value).into() };
+            let record = Record { create_revision, at, version, lease, is_json, links: trail, value: Bytes::from(value).into() };
             prop_assert_eq!(record.encode().len(), record.header_len() + record.value.len());
             prop_assert_eq!(Record::decode(record.encode()), Some(record));
-            let tombstone = Tombstone { at, trail };
+            let tombstone = Tombstone { at, links: trail };
             prop_assert_eq!(tombstone.encode().len(), tombstone.encoded_len());
             prop_assert_eq!(Tombstone::decode(tombstone.encode().into()), Some(tombstone));
         }
@@ -281,13 +281,13 @@ mod tests {
     }
 
     #[test]
-    fn a_trail_leads_to_the_latest_multiples() {
-        let mut trail = Trail::FIRST;
+    fn skip_links_point_to_the_latest_multiples() {
+        let mut links = SkipLinks::FIRST;
         for revision in 1..5_000 {
-            trail = trail.next(Place { revision, sub: 0 });
+            links = links.next(Revision { main: revision, sub: 0 });
         }
-        let at = |revision| Some(Place { revision, sub: 0 });
-        assert_eq!(trail, Trail { changes: 5_000, back: [at(4_992), at(4_864), at(4_096)] });
-        assert_eq!([4_995, 4_900, 4_000].map(|revision| trail.back_to(revision)), [None, at(4_992), at(4_096)]);
+        let at = |revision| Some(Revision { main: revision, sub: 0 });
+        assert_eq!(links, SkipLinks { changes: 5_000, back: [at(4_992), at(4_864), at(4_096)] });
+        assert_eq!([4_995, 4_900, 4_000].map(|revision| links.back_to(revision)), [None, at(4_992), at(4_096)]);
     }
 }

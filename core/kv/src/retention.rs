@@ -18,9 +18,9 @@ use bytes::{Buf, Bytes};
 use quorate_core::{Context, StateMut, StateRef};
 
 use crate::BOUNDED;
-use crate::beginning::{Beginning, Due};
-use crate::compaction::{self, Step};
-use crate::rows::{Counter, nanos};
+use crate::compaction::{self, Trigger};
+use crate::rows::{RevisionCounter, nanos};
+use crate::state::{HistoryState, RetentionDue};
 
 const RETENTION: &[u8] = b"mretention";
 const VOLUME: &[u8] = b"mvolume";
@@ -68,7 +68,7 @@ impl Retention {
 
     fn derived(state: &(impl StateRef + ?Sized)) -> Option<Self> {
         let (volume, default) = (state.get(VOLUME)?.try_get_u64_le().ok()?, Self::default());
-        let of_quota = match Beginning::read(state)?.guard.settings.unwrap_or_default().quota_bytes {
+        let of_quota = match HistoryState::read(state)?.quota.settings.unwrap_or_default().quota_bytes {
             0 => u64::MAX,
             quota => (quota / PART_OF_QUOTA).max(default.bytes),
         };
@@ -90,10 +90,10 @@ impl Retention {
 }
 
 /// Notes the size of the volume, unless the store has a revision in its history: then it keeps the limits that it has had.
-pub(crate) fn note_volume(state: &mut dyn StateMut, current: Counter, beginning: Beginning, bytes: u64) {
+pub(crate) fn note_volume(state: &mut dyn StateMut, current: RevisionCounter, history: HistoryState, bytes: u64) {
     if current.written == 0 && state.get(VOLUME).is_none() {
         state.put(Bytes::from_static(VOLUME), Bytes::copy_from_slice(&bytes.to_le_bytes()));
-        Beginning { due: Due::NOW, ..beginning }.write(state);
+        HistoryState { due: RetentionDue::NOW, ..history }.write(state);
     }
 }
 
@@ -114,48 +114,48 @@ const NEVER: Duration = Duration::from_nanos(u64::MAX);
 pub(crate) fn limit_history(
     state: &mut dyn StateMut,
     context: &Context,
-    current: Counter,
-    step: Step,
-) -> Option<Beginning> {
-    let mut beginning = Beginning::read(state)?;
+    current: RevisionCounter,
+    step: Trigger,
+) -> Option<HistoryState> {
+    let mut history = HistoryState::read(state)?;
     // A mark would not count the rest of the sweep, and the history would soon be compacted past a delete that no watcher has got.
     if current.is_sweeping {
-        return Some(beginning);
+        return Some(history);
     }
-    let before = beginning;
-    if beginning.due.is_now(context.time, current.written) {
-        mark(state, context, current, &mut beginning);
+    let before = history;
+    if history.due.is_now(context.time, current.written) {
+        mark(state, context, current, &mut history);
     }
-    if beginning.is_behind() {
-        compaction::step(state, context.version, &mut beginning, step);
+    if history.is_compacting() {
+        compaction::step(state, context.version, &mut history, step);
     }
-    if beginning != before {
-        beginning.write(state);
+    if history != before {
+        history.write(state);
     }
-    Some(beginning)
+    Some(history)
 }
 
 /// Makes a mark if it is time, and compacts to those that are over a limit.
-fn mark(state: &mut dyn StateMut, context: &Context, current: Counter, beginning: &mut Beginning) {
+fn mark(state: &mut dyn StateMut, context: &Context, current: RevisionCounter, history: &mut HistoryState) {
     let (now, limits) = (context.time, Retention::read(state));
-    if now >= beginning.due.mark || current.written >= beginning.due.written {
+    if now >= history.due.mark || current.written >= history.due.written {
         let time = if context.version < BOUNDED { now } else { unused_time(state, now) };
         put_mark(state, time, current);
-        beginning.due.mark = now.saturating_add(limits.time() / PARTS).min(NEVER);
-        beginning.due.written = current.written.saturating_add((limits.bytes() / u64::from(PARTS)).max(1));
+        history.due.mark = now.saturating_add(limits.time() / PARTS).min(NEVER);
+        history.due.written = current.written.saturating_add((limits.bytes() / u64::from(PARTS)).max(1));
     }
-    beginning.due.expires = NEVER;
+    history.due.expires = NEVER;
     while let Some((time, then)) = first_mark(state) {
         let expires = time.saturating_add(limits.time()).min(NEVER);
         if expires > now && current.written.saturating_sub(then.written) <= limits.bytes() {
-            beginning.due.expires = expires;
+            history.due.expires = expires;
             break;
         }
         state.delete(&mark_row(time));
-        if context.version >= BOUNDED && expires > now && then.revision > beginning.compacted {
+        if context.version >= BOUNDED && expires > now && then.revision > history.compacted {
             state.put(Bytes::from_static(OUTGROWN), Bytes::copy_from_slice(&then.revision.to_le_bytes()));
         }
-        beginning.compacted = beginning.compacted.max(then.revision);
+        history.compacted = history.compacted.max(then.revision);
     }
 }
 
@@ -179,16 +179,16 @@ fn time_of(row: &[u8]) -> Option<Duration> {
     row.get(1..)?.try_get_u64().ok().map(Duration::from_nanos)
 }
 
-fn put_mark(state: &mut dyn StateMut, now: Duration, at: Counter) {
+fn put_mark(state: &mut dyn StateMut, now: Duration, at: RevisionCounter) {
     let bytes = [at.revision.to_le_bytes(), at.written.to_le_bytes()].concat();
     state.put(Bytes::copy_from_slice(&mark_row(now)), bytes.into());
 }
 
 /// The oldest mark, and its time.
-fn first_mark(state: &dyn StateMut) -> Option<(Duration, Counter)> {
+fn first_mark(state: &dyn StateMut) -> Option<(Duration, RevisionCounter)> {
     let mut first = None;
     state.range(Bound::Included(&[MARK]), Bound::Excluded(&[MARK + 1]), &mut |row, value| {
-        first = time_of(row).zip(Counter::decode(value.clone()));
+        first = time_of(row).zip(RevisionCounter::decode(value.clone()));
         false
     });
     first

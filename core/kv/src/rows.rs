@@ -63,7 +63,7 @@ pub(crate) fn nanos(time: Duration) -> u64 {
 /// 'm' "revision"   revision u64 | written u64, if it is not 0 or more follows | added u64, if it is counted | 1 u8, while it is sweeping
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counter {
+pub(crate) struct RevisionCounter {
     pub(crate) revision: u64,
     /// The bytes of all rows that the history ever got.
     pub(crate) written: u64,
@@ -73,7 +73,7 @@ pub(crate) struct Counter {
     pub(crate) is_sweeping: bool,
 }
 
-impl Counter {
+impl RevisionCounter {
     /// `None` if what is stored makes no sense.
     pub(crate) fn read(state: &(impl StateRef + ?Sized)) -> Option<Self> {
         state.get(REVISION).map_or_else(|| Some(Self::default()), Self::decode)
@@ -102,5 +102,5 @@ impl Counter {
 
 /// The store's revision: the number of successful writes. A store with a history counts from 1.
 pub fn revision(state: &(impl StateRef + ?Sized)) -> u64 {
-    Counter::read(state).unwrap_or_default().revision
+    RevisionCounter::read(state).unwrap_or_default().revision
 }

@@ -6,19 +6,19 @@ use bytes::Bytes;
 use quorate_core::{StateMut, Work};
 
 use crate::BOUNDED;
-use crate::beginning::Beginning;
-use crate::guard::Guard;
 use crate::history::{stored_record, write_delete};
+use crate::quota::Quota;
 use crate::range_tombstone::{Fragment, RangeTombstone};
-use crate::record::{Place, Record};
-use crate::rows::{Counter, RECORD, attached_row, key_of, lease_of, row};
+use crate::record::{Record, Revision};
+use crate::rows::{RECORD, RevisionCounter, attached_row, key_of, lease_of, row};
+use crate::state::HistoryState;
 
 const STEP_KEYS_MAX: u64 = 1_000;
 const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
 
 /// How many keys, and how many bytes of theirs, a command deletes by itself and a step sweeps. It is less if the work budget is small.
-pub(crate) fn step_size(version: u32, guard: Guard) -> Work {
-    let Work { rows, bytes } = guard.work_max();
+pub(crate) fn step_size(version: u32, quota: Quota) -> Work {
+    let Work { rows, bytes } = quota.work_max();
     let bounded = Work { rows: (rows / 32).clamp(2, STEP_KEYS_MAX), bytes: (bytes / 8).max(1) };
     if version < BOUNDED { Work::UNLIMITED } else { bounded }
 }
@@ -37,16 +37,16 @@ impl Allowance {
 }
 
 /// Makes a short step, so that single puts cannot outrun the sweep. Returns the counter afterwards.
-pub(crate) fn before_write(state: &mut dyn StateMut, version: u32, current: Counter) -> Counter {
-    let guard = Beginning::read(state).map(|beginning| beginning.guard).unwrap_or_default();
-    let rows = (step_size(version, guard).rows / 8).min(WRITE_STEP.rows);
+pub(crate) fn before_write(state: &mut dyn StateMut, version: u32, current: RevisionCounter) -> RevisionCounter {
+    let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
+    let rows = (step_size(version, quota).rows / 8).min(WRITE_STEP.rows);
     step(state, Work { rows, ..WRITE_STEP });
-    Counter::read(state).unwrap_or(current)
+    RevisionCounter::read(state).unwrap_or(current)
 }
 
 /// Makes one step. Tombstones are swept in their order, so the oldest one has deleted every row that it still covers.
 pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
-    let (mut counter, mut allowance) = (Counter::read(state).unwrap_or_default(), Allowance(size));
+    let (mut counter, mut allowance) = (RevisionCounter::read(state).unwrap_or_default(), Allowance(size));
     let mut oldest = RangeTombstone::oldest(state);
     while !allowance.is_used_up()
         && let Some(tombstone) = &mut oldest
@@ -65,12 +65,12 @@ pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
         }
     }
     oldest.iter().for_each(|tombstone| tombstone.write(state));
-    Counter { is_sweeping: oldest.is_some(), ..counter }.write(state);
+    RevisionCounter { is_sweeping: oldest.is_some(), ..counter }.write(state);
 }
 
 fn sweep_fragment(
     state: &mut dyn StateMut,
-    counter: &mut Counter,
+    counter: &mut RevisionCounter,
     tombstone: &mut RangeTombstone,
     mut fragment: Fragment,
     allowance: &mut Allowance,
@@ -88,7 +88,7 @@ fn sweep_fragment(
         true
     });
     for (key, record) in records {
-        write_delete(state, counter, Place { revision: tombstone.at.revision, sub: fragment.sub }, &key, record);
+        write_delete(state, counter, Revision { main: tombstone.at.main, sub: fragment.sub }, &key, record);
         (fragment.sub, tombstone.keys) = (fragment.sub + 1, tombstone.keys.saturating_sub(1));
     }
     (fragment.rows.start, tombstone.rows.start) = (rest.clone(), rest);
@@ -96,7 +96,7 @@ fn sweep_fragment(
 }
 
 /// Prepares the put of a key with a lease: sweeps that key now if it is deleted, and splits the fragments that would cover its new rows.
-pub(crate) fn release(state: &mut dyn StateMut, counter: &mut Counter, key: &Bytes, lease: i64) {
+pub(crate) fn release(state: &mut dyn StateMut, counter: &mut RevisionCounter, key: &Bytes, lease: i64) {
     let rows = |lease| [row(RECORD, key)].into_iter().chain((lease != 0).then(|| attached_row(lease, key)));
     if let Some(old) = stored_record(state, key) {
         let fragments = rows(old.lease).filter_map(|row| Some((Fragment::covering(state, &row)?, row)));

@@ -93,7 +93,7 @@ impl Model {
 
 proptest! {
     #[test]
-    fn behaves_as_the_model(ops in ops(), prefix in prop_oneof![Just(vec![]), keys()],
+    fn commands_match_the_model(ops in ops(), prefix in prop_oneof![Just(vec![]), keys()],
                             after in prop::option::of(keys()), items_max in 1usize..6) {
         let (mut state, mut model) = (Map::default(), Model::default());
         for op in &ops {
@@ -136,7 +136,7 @@ proptest! {
     }
 
     #[test]
-    fn commands_and_responses_survive_their_encoding(key in keys(), n in any::<i64>(), revision in any::<u64>(),
+    fn commands_and_responses_round_trip(key in keys(), n in any::<i64>(), revision in any::<u64>(),
                                                      condition in conditions(),
                                                      mod_revision in any::<Option<u64>>(),
                                                      create_revision in any::<u64>(), version in any::<u64>(),
@@ -194,7 +194,7 @@ fn encodings_are_fixed() {
 }
 
 #[test]
-fn a_command_that_makes_no_sense_changes_nothing() {
+fn an_invalid_command_changes_nothing() {
     let mut state = Map::default();
     let put = Command::Put { key: Bytes::from_static(b"a"), document: document("1"), condition: None };
     apply(&mut state, &put.encode());
@@ -215,7 +215,7 @@ fn a_command_that_makes_no_sense_changes_nothing() {
 }
 
 #[test]
-fn the_longest_key_is_taken() {
+fn a_key_of_the_maximum_length_is_accepted() {
     let mut state = Map::default();
     let key = Bytes::from(vec![0xff; KEY_BYTES_MAX]);
     apply(&mut state, &Command::Put { key: key.clone(), document: document("1"), condition: None }.encode());
@@ -225,7 +225,7 @@ fn the_longest_key_is_taken() {
 }
 
 #[test]
-fn a_damaged_revision_is_not_counted_on_from() {
+fn a_corrupt_revision_counter_rejects_writes() {
     let mut state = Map::default();
     state.put(Bytes::from_static(b"mrevision"), Bytes::from_static(b"short"));
     let before = state.clone();
@@ -235,7 +235,7 @@ fn a_damaged_revision_is_not_counted_on_from() {
 }
 
 #[test]
-fn a_page_ends_by_bytes_too() {
+fn a_page_ends_at_the_byte_limit() {
     let mut state = Map::default();
     for key in ["a", "b", "c"] {
         let put = Command::Put { key: key.into(), document: document("\"0123456789\""), condition: None };
@@ -249,7 +249,7 @@ fn a_page_ends_by_bytes_too() {
 }
 
 #[test]
-fn any_bytes_are_shown_as_a_document() {
+fn values_that_are_not_json_are_read_as_base64_documents() {
     let mut state = Map::default();
     for (value, shown) in
         [(&b"{\"a\": 1}"[..], "{\"a\": 1}"), (b" 1", r#"{"base64":"IDE="}"#), (b"k8s\0", r#"{"base64":"azhzAA=="}"#)]

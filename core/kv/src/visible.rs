@@ -4,12 +4,12 @@ use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_core::{Metered, StateRef, Value};
+use quorate_core::{MeteredState, StateRef, Value};
 
-use crate::Span;
+use crate::KeyRange;
 use crate::range_tombstone::Fragment;
 use crate::record::Record;
-use crate::rows::{ATTACHED, Counter, RECORD, after_prefix, attached_row, key_of, lease_of, row};
+use crate::rows::{ATTACHED, RECORD, RevisionCounter, after_prefix, attached_row, key_of, lease_of, row};
 
 /// A state as a reader at some revision sees it.
 pub(crate) struct Visible<'a, S: ?Sized, F: ?Sized = S> {
@@ -17,7 +17,7 @@ pub(crate) struct Visible<'a, S: ?Sized, F: ?Sized = S> {
     /// The same state, from which the fragments are read.
     fragments: &'a F,
     /// Range tombstones up to this revision count; `None` if there are none.
-    upto: Option<u64>,
+    up_to: Option<u64>,
 }
 
 impl<'a, S: StateRef + ?Sized> Visible<'a, S> {
@@ -27,49 +27,50 @@ impl<'a, S: StateRef + ?Sized> Visible<'a, S> {
 
     /// The records are the current ones, but later range tombstones do not hide them.
     pub(crate) fn at(state: &'a S, revision: Option<u64>) -> Self {
-        let upto = Counter::read(state).filter(|counter| counter.is_sweeping).map(|_| revision.unwrap_or(u64::MAX));
-        Self { state, fragments: state, upto }
+        let up_to =
+            RevisionCounter::read(state).filter(|counter| counter.is_sweeping).map(|_| revision.unwrap_or(u64::MAX));
+        Self { state, fragments: state, up_to }
     }
 
     /// The same as [`now`](Self::now), for a caller that has the counter.
-    pub(crate) fn with(state: &'a S, counter: Counter) -> Self {
-        Self { state, fragments: state, upto: counter.is_sweeping.then_some(u64::MAX) }
+    pub(crate) fn with(state: &'a S, counter: RevisionCounter) -> Self {
+        Self { state, fragments: state, up_to: counter.is_sweeping.then_some(u64::MAX) }
     }
 
     /// Charges a meter for the rows that it visits, but not for the fragments: a sweep of other keys must not change what a transaction counts.
-    pub(crate) fn metered(self, meter: &'a Metered<'a, S>) -> Visible<'a, Metered<'a, S>, S> {
-        Visible { state: meter, fragments: self.fragments, upto: self.upto }
+    pub(crate) fn metered(self, meter: &'a MeteredState<'a, S>) -> Visible<'a, MeteredState<'a, S>, S> {
+        Visible { state: meter, fragments: self.fragments, up_to: self.up_to }
     }
 }
 
 impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
     /// The revision at which a range tombstone has deleted a record.
     pub(crate) fn deleted_at(&self, key: &[u8], record: &Record) -> Option<u64> {
-        self.upto?;
+        self.up_to?;
         let by_lease = (record.lease != 0).then(|| self.covering(&attached_row(record.lease, key))).flatten();
-        self.covering(&row(RECORD, key)).into_iter().chain(by_lease).map(|it| it.tombstone.revision).min()
+        self.covering(&row(RECORD, key)).into_iter().chain(by_lease).map(|it| it.tombstone.main).min()
     }
 
-    pub(crate) fn shows(&self, key: &[u8], record: &Record) -> bool {
+    pub(crate) fn is_visible(&self, key: &[u8], record: &Record) -> bool {
         self.deleted_at(key, record).is_none()
     }
 
     /// Calls `each` for the keys of a range in their order, until it returns `false`. A single key is looked up, which is cheaper.
-    pub(crate) fn each_key(&self, span: &Span, each: &mut dyn FnMut(Bytes, Record) -> bool) {
-        let Some(key) = span.one() else {
-            let rows = span.rows(RECORD);
+    pub(crate) fn each_key(&self, range: &KeyRange, each: &mut dyn FnMut(Bytes, Record) -> bool) {
+        let Some(key) = range.one() else {
+            let rows = range.rows(RECORD);
             return self.each_record(&rows.start[..]..&rows.end, &mut |row, value| {
                 Record::decode(value).is_none_or(|record| each(row.slice(1..), record))
             });
         };
         let record = self.state.get_value(&row(RECORD, key)).and_then(Record::decode);
-        record.filter(|record| self.shows(key, record)).map(|record| each(key.clone(), record));
+        record.filter(|record| self.is_visible(key, record)).map(|record| each(key.clone(), record));
     }
 
     /// Calls `each` for the records in these rows, until it returns `false`.
     pub(crate) fn each_record(&self, rows: Range<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
         let has_ended_leases =
-            self.upto.is_some() && Fragment::first_in(self.fragments, &[ATTACHED][..]..&[ATTACHED + 1]).is_some();
+            self.up_to.is_some() && Fragment::first_in(self.fragments, &[ATTACHED][..]..&[ATTACHED + 1]).is_some();
         if !has_ended_leases {
             return self.each_row(rows, each);
         }
@@ -85,7 +86,9 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
         while let Some(from) = next.take() {
             self.each_row(&from[..]..&end, &mut |attached, _| {
                 let key = key_of(attached).unwrap_or_default();
-                let Some(deleted) = self.upto.and_then(|_| self.covering(&row(RECORD, &key))) else { return each(key) };
+                let Some(deleted) = self.up_to.and_then(|_| self.covering(&row(RECORD, &key))) else {
+                    return each(key);
+                };
                 next = key_of(&deleted.rows.end).map(|key| attached_row(lease, &key));
                 false
             });
@@ -94,13 +97,13 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
 
     /// Calls `each` for the rows that no fragment covers, until it returns `false`. Their keys may still be deleted by a fragment of the other kind.
     pub(crate) fn each_row(&self, rows: Range<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        let mut goes_on = true;
+        let mut is_wanted = true;
         self.each_gap(rows, &mut |gap| {
             self.state.range_values(Included(gap.start), Excluded(gap.end), &mut |row, value| {
-                goes_on = each(row, value);
-                goes_on
+                is_wanted = each(row, value);
+                is_wanted
             });
-            goes_on
+            is_wanted
         });
     }
 
@@ -118,7 +121,8 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
             return count;
         }
         let mut from = Bytes::from_static(&[ATTACHED]);
-        while let Some(ended) = self.upto.and_then(|_| Fragment::first_in(self.fragments, &from[..]..&[ATTACHED + 1])) {
+        while let Some(ended) = self.up_to.and_then(|_| Fragment::first_in(self.fragments, &from[..]..&[ATTACHED + 1]))
+        {
             if let Some(lease) = lease_of(&ended.rows.start).filter(|_| self.is_in_effect(&ended)) {
                 let (first, end) = (record_row(&ended.rows.start), record_row(&ended.rows.end));
                 let both = first.max(rows.start.to_vec())..end.min(rows.end.to_vec());
@@ -145,7 +149,7 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
         let mut passed: Option<Bytes> = None;
         loop {
             let from = passed.as_deref().unwrap_or(rows.start);
-            let fragment = self.upto.and_then(|_| Fragment::first_in(self.fragments, from..rows.end));
+            let fragment = self.up_to.and_then(|_| Fragment::first_in(self.fragments, from..rows.end));
             let end = match &fragment {
                 Some(fragment) if self.is_in_effect(fragment) => &fragment.rows.start,
                 Some(later) => rows.end.min(&later.rows.end),
@@ -163,7 +167,7 @@ impl<S: StateRef + ?Sized, F: StateRef + ?Sized> Visible<'_, S, F> {
     }
 
     fn is_in_effect(&self, fragment: &Fragment) -> bool {
-        Some(fragment.tombstone.revision) <= self.upto
+        Some(fragment.tombstone.main) <= self.up_to
     }
 }
 

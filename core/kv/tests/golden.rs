@@ -10,11 +10,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use files::golden;
 use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::access::{Barred, Caller, Edit, Edited, Pair, Password, Permission, Proof, RolePermission};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
+use quorate_kv::auth::{
+    AuthCommand, AuthResponse, Caller, Password, Permission, PermissionError, Proof, RolePermission, UserRole,
+};
 use quorate_kv::{
-    Action, Alarm, Answer, Command, Condition, Document, Kv, LastBackup, Once, Outcome, Put, Reply, Response, Roll,
-    Seat, Settings,
+    Action, Alarm, Answer, Command, Condition, Document, IdempotentCommand, IdempotentResponse, Kv, LastBackup,
+    MemberRegistry, MemberSlot, Outcome, Put, Response, Settings,
 };
 
 /// All pairs, each with the lengths of its key and its value.
@@ -36,11 +38,11 @@ fn key_value_machine() {
     let commands = [("put", put), ("delete", delete), ("put-if", put_if), ("delete-if", delete_if)];
     let mut state = BTreeMap::new();
     for (index, (name, command)) in commands.into_iter().enumerate() {
-        let held = golden(&format!("kv-command-{name}-v1"), &command.encode());
-        assert_eq!(Command::decode(&held).as_ref(), Ok(&command));
-        let response = Kv.apply(&Context::new(LogId::new(1, index as u64)), &held, &mut state);
-        let held = golden(&format!("kv-response-{name}-v1"), &response);
-        let outcome = Response::decode(&held).expect("whole").outcome;
+        let stored = golden(&format!("kv-command-{name}-v1"), &command.encode());
+        assert_eq!(Command::decode(&stored).as_ref(), Ok(&command));
+        let response = Kv.apply(&Context::new(LogId::new(1, index as u64)), &stored, &mut state);
+        let stored = golden(&format!("kv-response-{name}-v1"), &response);
+        let outcome = Response::decode(&stored).expect("whole").outcome;
         assert!(!matches!(outcome, Outcome::Invalid { .. }), "{outcome:?}");
     }
     golden("kv-state-v1", &dump(&state));
@@ -68,10 +70,10 @@ fn key_value_machine_with_a_history() {
     ];
     let mut state = BTreeMap::new();
     for (index, (name, action)) in actions.into_iter().enumerate() {
-        let held = golden(&format!("kv-action-{name}-v1"), &action.encode());
-        assert_eq!(Action::decode(&held), Ok(action));
-        let answer = Kv.apply(&Context::new(LogId::new(1, index as u64)).as_version(1), &held, &mut state);
-        Answer::decode(&golden(&format!("kv-answer-{name}-v1"), &answer)).expect("whole");
+        let stored = golden(&format!("kv-action-{name}-v1"), &action.encode());
+        assert_eq!(Action::decode(&stored), Ok(action));
+        let response = Kv.apply(&Context::new(LogId::new(1, index as u64)).as_version(1), &stored, &mut state);
+        Answer::decode(&golden(&format!("kv-answer-{name}-v1"), &response)).expect("whole");
     }
     golden("kv-state-with-history-v1", &dump(&state));
     assert_eq!(quorate_kv::revision(&state), 3);
@@ -79,9 +81,9 @@ fn key_value_machine_with_a_history() {
 
 /// And what version 2 adds.
 #[test]
-fn key_value_machine_with_settings_and_a_roll() {
+fn key_value_machine_with_settings_and_a_member_registry() {
     let (peer_urls, seen_at) = (vec!["http://a:1".to_owned()], vec!["a:1".to_owned()]);
-    let seat = Seat {
+    let slot = MemberSlot {
         id: 1,
         peer_urls,
         is_learner: true,
@@ -96,13 +98,16 @@ fn key_value_machine_with_settings_and_a_roll() {
         ("compact", Action::Compact { revision: 1 }),
         ("configure", Action::Configure(Settings::new(1 << 30, 256))),
         ("txn", Action::Txn(TxnRequest { success: vec![put.into()], ..TxnRequest::default() })),
-        ("enrol", Action::Enrol(Roll { edition: 1, seats: vec![seat], alarms: vec![Alarm { member: 1, kind: 1 }] })),
+        (
+            "enrol",
+            Action::Enrol(MemberRegistry { edition: 1, seats: vec![slot], alarms: vec![Alarm { member: 1, kind: 1 }] }),
+        ),
     ];
     let mut state = BTreeMap::new();
     for (name, action) in actions {
-        let held = golden(&format!("kv-action-{name}-v2"), &action.encode());
-        assert_eq!(Action::decode(&held), Ok(action));
-        Kv.apply(&Context::new(LogId::new(1, 1)).as_version(2), &held, &mut state);
+        let stored = golden(&format!("kv-action-{name}-v2"), &action.encode());
+        assert_eq!(Action::decode(&stored), Ok(action));
+        Kv.apply(&Context::new(LogId::new(1, 1)).as_version(2), &stored, &mut state);
     }
     golden("kv-state-with-a-roll-v2", &dump(&state));
 }
@@ -111,13 +116,13 @@ fn key_value_machine_with_settings_and_a_roll() {
 #[test]
 fn key_value_machine_with_a_backup() {
     let backup = |time_s, revision| LastBackup { time_s, revision, node: "n1".to_owned() };
-    let held = golden("kv-action-note-backup-v2", &Action::NoteBackup(backup(1_800_000_000, 7)).encode());
+    let stored = golden("kv-action-note-backup-v2", &Action::NoteBackup(backup(1_800_000_000, 7)).encode());
     let mut state = BTreeMap::new();
     let context = |version| Context::new(LogId::new(1, 1)).as_version(version);
-    Kv.apply(&context(1), &held, &mut state);
+    Kv.apply(&context(1), &stored, &mut state);
     assert!(state.is_empty());
-    let answer = Answer::decode(&Kv.apply(&context(2), &held, &mut state)).expect("whole");
-    assert_eq!((answer.revision, answer.outcome.is_ok(), state.len()), (0, true, 1));
+    let response = Answer::decode(&Kv.apply(&context(2), &stored, &mut state)).expect("whole");
+    assert_eq!((response.revision, response.outcome.is_ok(), state.len()), (0, true, 1));
     golden("kv-state-with-a-backup-v2", &dump(&state));
     for (next, noted) in [(backup(1_900_000_000, 6), backup(1_800_000_000, 7)), (backup(5, 7), backup(5, 7))] {
         Kv.apply(&context(2), &Action::NoteBackup(next).encode(), &mut state);
@@ -127,23 +132,26 @@ fn key_value_machine_with_a_backup() {
 
 /// Named writes, with every kind of reply that a small state can give.
 #[test]
-fn key_value_machine_with_receipts() {
+fn key_value_machine_with_idempotency_records() {
     let put = Put { key: "a".into(), value: "\0".into(), condition: Some(Condition::Absent), lease: 7, ttl_s: 60 };
     let write = golden("kv-action-put-v2", &Action::Put(put.clone()).encode());
     assert_eq!(Action::decode(&write), Ok(Action::Put(put)));
-    let first = Once { key: "name".into(), fingerprint: "one".into(), choice: 7, write };
-    assert_eq!(Once::from_command(&golden("kv-once-v2", &first.clone().into_command())).as_ref(), Ok(&first));
+    let first = IdempotentCommand { key: "name".into(), fingerprint: "one".into(), choice: 7, write };
+    assert_eq!(
+        IdempotentCommand::from_command(&golden("kv-once-v2", &first.clone().into_command())).as_ref(),
+        Ok(&first)
+    );
     let copies = [
         ("first", first.clone()),
-        ("repeated", Once { choice: 8, ..first.clone() }),
-        ("reused", Once { fingerprint: "two".into(), ..first.clone() }),
-        ("missed", Once { key: "other".into(), ..first }),
+        ("repeated", IdempotentCommand { choice: 8, ..first.clone() }),
+        ("reused", IdempotentCommand { fingerprint: "two".into(), ..first.clone() }),
+        ("missed", IdempotentCommand { key: "other".into(), ..first }),
     ];
     let mut state = BTreeMap::new();
     let context = Context::new(LogId::new(1, 1)).as_version(2).at(std::time::Duration::from_secs(1));
-    for (name, once) in copies {
-        let reply = Kv.apply(&context, &once.into_command(), &mut state);
-        Reply::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("whole");
+    for (name, request) in copies {
+        let reply = Kv.apply(&context, &request.into_command(), &mut state);
+        IdempotentResponse::from_response(&golden(&format!("kv-reply-{name}-v2"), &reply)).expect("whole");
     }
     golden("kv-state-with-receipts-v2", &dump(&state));
 }
@@ -152,37 +160,37 @@ fn key_value_machine_with_receipts() {
 #[test]
 fn key_value_machine_with_users() {
     let password = |name: &str| Password { name: name.to_owned(), hash: "h".to_owned(), secret: "s".into() };
-    let pair = |role: &str| Pair { user: "ann".to_owned(), role: role.to_owned() };
+    let pair = |role: &str| UserRole { user: "ann".to_owned(), role: role.to_owned() };
     let permission = |key: &'static str| RolePermission {
         role: "app".to_owned(),
         permission: Some(Permission { access: 2, key: key.into(), range_end: "z".into() }),
     };
     let root = |proof| Caller::User { name: "root".to_owned(), proof };
     let edits = [
-        (Caller::Anonymous, Edit::BeginWithRoot(password("root"))),
-        (Caller::Anonymous, Edit::Require(false)),
-        (root(Proof::Token(1)), Edit::AddUser(password("ann"))),
-        (root(Proof::Password(1)), Edit::AddRole("app".to_owned())),
-        (root(Proof::Certificate(())), Edit::GrantRole(pair("app"))),
-        (Caller::Node, Edit::GrantPermission(permission("a"))),
-        (Caller::Node, Edit::RevokePermission(permission("b"))),
-        (Caller::Node, Edit::RevokeRole(pair("other"))),
-        (Caller::Node, Edit::DeleteRole("other".to_owned())),
-        (Caller::Node, Edit::DeleteUser("root".to_owned())),
-        (Caller::Node, Edit::SetPassword(password("ann"))),
-        (Caller::Node, Edit::EndTokens(password("ann"))),
-        (Caller::Node, Edit::ResetRoot(password("root"))),
-        (root(Proof::Token(1)), Edit::Nothing(())),
+        (Caller::Anonymous, AuthCommand::BeginWithRoot(password("root"))),
+        (Caller::Anonymous, AuthCommand::Require(false)),
+        (root(Proof::Token(1)), AuthCommand::AddUser(password("ann"))),
+        (root(Proof::Password(1)), AuthCommand::AddRole("app".to_owned())),
+        (root(Proof::Certificate(())), AuthCommand::GrantRole(pair("app"))),
+        (Caller::Node, AuthCommand::GrantPermission(permission("a"))),
+        (Caller::Node, AuthCommand::RevokePermission(permission("b"))),
+        (Caller::Node, AuthCommand::RevokeRole(pair("other"))),
+        (Caller::Node, AuthCommand::DeleteRole("other".to_owned())),
+        (Caller::Node, AuthCommand::DeleteUser("root".to_owned())),
+        (Caller::Node, AuthCommand::SetPassword(password("ann"))),
+        (Caller::Node, AuthCommand::EndTokens(password("ann"))),
+        (Caller::Node, AuthCommand::ResetRoot(password("root"))),
+        (root(Proof::Token(1)), AuthCommand::Nothing(())),
     ];
-    let (mut state, mut commands, mut answers) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let (mut state, mut commands, mut responses) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (caller, edit) in edits {
         let command = caller.sign(edit.into_command());
-        let answer = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(3), &command, &mut state);
-        assert_ne!(Barred::from_response(&answer).is_some(), Edited::from_response(&answer).is_ok());
+        let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(3), &command, &mut state);
+        assert_ne!(PermissionError::from_response(&response).is_some(), AuthResponse::from_response(&response).is_ok());
         commands.extend(command);
-        answers.extend(answer);
+        responses.extend(response);
     }
     golden("kv-edits-v3", &commands);
-    golden("kv-edited-v3", &answers);
+    golden("kv-edited-v3", &responses);
     golden("kv-state-with-users-v3", &dump(&state));
 }

@@ -5,7 +5,7 @@ use prost::Message;
 use crate::types::ClusterId;
 
 /// A node that has run alone for so many hours is in use, whoever comes back. Members that were down together are back sooner.
-const HOURS_IN_DOUBT: u32 = 12;
+const DOUBT_HOURS_MAX: u32 = 12;
 /// At most so many addresses are kept, unless a member names more.
 const ADDRS_MAX: usize = 64;
 
@@ -54,6 +54,6 @@ impl Doubt {
     #[must_use]
     pub fn after_an_hour(self) -> Option<Self> {
         let hours = self.hours.saturating_add(self.claim.is_none().into());
-        (hours < HOURS_IN_DOUBT).then_some(Self { hours, ..self })
+        (hours < DOUBT_HOURS_MAX).then_some(Self { hours, ..self })
     }
 }

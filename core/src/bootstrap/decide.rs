@@ -47,7 +47,7 @@ pub(super) fn acceptances_needed(listed: usize, initial_members: usize) -> usize
 pub struct Bootstrap {
     list: InitialCluster,
     own: Announcement,
-    kept: Promise,
+    saved: Promise,
     /// The last announcement of each node that was seen, by name, this node's included. What they say was kept stays true.
     announcements: BTreeMap<String, Announcement>,
     /// The names of the peers that answered last time.
@@ -55,11 +55,11 @@ pub struct Bootstrap {
     now: Duration,
     grace: Duration,
     /// From when on a part of the list is enough.
-    full_by: Duration,
+    grace_end: Duration,
     /// The record of the cluster, if a peer says that it was bootstrapped with this node among its initial members.
     bootstrapped: Option<BootstrapRecord>,
     /// A listed peer, and its cluster, which was bootstrapped without this node.
-    left_out_by: Option<(String, ClusterId)>,
+    join_peer: Option<(String, ClusterId)>,
 }
 
 impl Bootstrap {
@@ -72,7 +72,7 @@ impl Bootstrap {
     pub fn new(
         list: InitialCluster,
         own: Announcement,
-        kept: Option<Promise>,
+        saved: Option<Promise>,
         grace: Duration,
     ) -> Result<Self, BootstrapError> {
         if !list.members.contains_key(&own.name) {
@@ -80,16 +80,16 @@ impl Bootstrap {
         }
         let hash = list.hash();
         let fresh = Promise::new(own.node_id, hash);
-        let is_same_cluster = |kept: &Promise| {
-            [hash, list.former_hash()].contains(&kept.list)
-                || kept.record.as_ref().is_some_and(|record| record.differs_only_in_own_address(&list))
+        let is_same_cluster = |saved: &Promise| {
+            [hash, list.former_hash()].contains(&saved.list)
+                || saved.record.as_ref().is_some_and(|record| record.differs_only_in_own_address(&list))
         };
-        let kept = match kept {
-            Some(kept) if is_same_cluster(&kept) => Promise { list: hash, ..kept },
-            Some(kept) if kept.record.is_some() => return Err(BootstrapError::ListChanged),
+        let saved = match saved {
+            Some(saved) if is_same_cluster(&saved) => Promise { list: hash, ..saved },
+            Some(saved) if saved.record.is_some() => return Err(BootstrapError::ListChanged),
             // Ballots continue from the promised one, even with another list. A node that has moved has one.
-            kept => {
-                let Promise { promised, claim, .. } = kept.unwrap_or_default();
+            saved => {
+                let Promise { promised, claim, .. } = saved.unwrap_or_default();
                 Promise { promised, claim, ..fresh }
             }
         };
@@ -97,16 +97,16 @@ impl Bootstrap {
         let mut bootstrap = Self {
             list,
             own,
-            kept: Promise::default(),
+            saved: Promise::default(),
             announcements: BTreeMap::new(),
             present: BTreeSet::new(),
             now: Duration::ZERO,
             grace,
-            full_by: grace,
+            grace_end: grace,
             bootstrapped: None,
-            left_out_by: None,
+            join_peer: None,
         };
-        bootstrap.kept(kept);
+        bootstrap.on_persisted(saved);
         Ok(bootstrap)
     }
 
@@ -117,7 +117,7 @@ impl Bootstrap {
 
     /// What the node has kept so far.
     pub fn promise(&self) -> &Promise {
-        &self.kept
+        &self.saved
     }
 
     /// The peers to ask: names and addresses.
@@ -157,14 +157,14 @@ impl Bootstrap {
         if announcement.name != listed {
             return Err(BootstrapError::OtherName { listed: listed.to_owned(), answered: announcement.name });
         }
-        let mut accepted = self.kept.record.iter().flat_map(|record| &record.initial_members);
+        let mut accepted = self.saved.record.iter().flat_map(|record| &record.initial_members);
         if accepted
             .any(|initial_member| initial_member.name == listed && initial_member.node_id != announcement.node_id)
         {
             return Err(BootstrapError::Changed(listed.to_owned()));
         }
         if self.announcements.get(listed).is_none_or(|seen| seen.node_id != announcement.node_id) {
-            self.full_by = self.now.saturating_add(self.grace);
+            self.grace_end = self.now.saturating_add(self.grace);
         }
         self.present.insert(listed.to_owned());
         self.announcements.insert(listed.to_owned(), announcement);
@@ -187,8 +187,8 @@ impl Bootstrap {
 
     /// The announcement of a node that belongs to a cluster.
     fn handle_member(&mut self, listed: &str, announcement: Announcement) -> Result<(), BootstrapError> {
-        let names_us = |r: &&BootstrapRecord| r.cluster_id().0 == announcement.cluster && r.names(self.own.node_id);
-        let known = announcement.record.as_ref().into_iter().chain(&self.kept.record).find(names_us);
+        let names_us = |r: &&BootstrapRecord| r.cluster_id().0 == announcement.cluster && r.contains(self.own.node_id);
+        let known = announcement.record.as_ref().into_iter().chain(&self.saved.record).find(names_us);
         // The cluster was bootstrapped with this node's id, whether this node accepted the record or not. No other record can be
         // bootstrapped any more.
         self.bootstrapped = self.bootstrapped.take().or(known.cloned());
@@ -201,17 +201,17 @@ impl Bootstrap {
         if announcement.name != listed || !same_token {
             return Err(BootstrapError::AlreadyBootstrapped { peer, cluster });
         }
-        self.left_out_by = Some((peer, cluster));
+        self.join_peer = Some((peer, cluster));
         Ok(())
     }
 
     /// Says that what [`Decision::Keep`] gave is durable.
-    pub fn kept(&mut self, promise: Promise) {
+    pub fn on_persisted(&mut self, promise: Promise) {
         self.own.promised = promise.promised;
         self.own.accepted = promise.accepted;
         self.own.record = promise.record.clone();
         self.announcements.insert(self.own.name.clone(), self.own.clone());
-        self.kept = promise;
+        self.saved = promise;
     }
 
     /// What to do now.
@@ -219,10 +219,10 @@ impl Bootstrap {
         if let Some(record) = self.bootstrapped.as_ref().or_else(|| self.chosen()) {
             return Decision::Found(BootstrapRecord { bootstrapped: true, ..record.clone() });
         }
-        if let Some((peer, cluster)) = self.left_out_by.clone() {
+        if let Some((peer, cluster)) = self.join_peer.clone() {
             return Decision::Join { peer, cluster };
         }
-        if let Some(promise) = self.next() {
+        if let Some(promise) = self.next_promise() {
             return Decision::Keep(promise);
         }
         let missing = self.peers().map(|(name, _)| name).filter(|name| !self.present.contains(*name));
@@ -249,30 +249,30 @@ impl Bootstrap {
             votes.count() >= if forgets { listed } else { acceptances_needed(listed, initial_members.len()) }
         };
         let mut chosen = accepted.filter(enough).map(|(_, record)| record);
-        chosen.find(|record| record.names(self.own.node_id))
+        chosen.find(|record| record.contains(self.own.node_id))
     }
 
     /// What is to be kept next, if anything.
-    fn next(&self) -> Option<Promise> {
-        let kept = &self.kept;
+    fn next_promise(&self) -> Option<Promise> {
+        let saved = &self.saved;
         let announcements = || self.announcements.values();
         let proposed =
             announcements().filter_map(|announcement| Some((announcement.accepted?, announcement.record.as_ref()?)));
         if let Some((ballot, record)) = proposed.max_by_key(|(ballot, _)| *ballot)
-            && Some(ballot) >= kept.promised
-            && Some(ballot) > kept.accepted
+            && Some(ballot) >= saved.promised
+            && Some(ballot) > saved.accepted
         {
             return Some(self.accept(ballot, record.clone()));
         }
-        let asked = announcements()
+        let requested = announcements()
             .filter_map(|announcement| announcement.promised.filter(|ballot| ballot.node_id == announcement.node_id))
             .max();
-        if asked > kept.promised {
-            return Some(Promise { promised: asked, ..kept.clone() });
+        if requested > saved.promised {
+            return Some(Promise { promised: requested, ..saved.clone() });
         }
         let greatest = announcements().filter_map(|announcement| announcement.promised).max();
-        if greatest.is_some() && greatest == kept.promised {
-            if kept.accepted == kept.promised {
+        if greatest.is_some() && greatest == saved.promised {
+            if saved.accepted == saved.promised {
                 // This node has accepted; now the others have to.
                 return None;
             }
@@ -282,38 +282,38 @@ impl Bootstrap {
         }
         let round = greatest.map_or(0, |ballot| ballot.round).saturating_add(1);
         let ballot = Ballot { round, node_id: self.own.node_id };
-        self.is_to_begin().then(|| Promise { promised: Some(ballot), ..kept.clone() })
+        self.should_propose().then(|| Promise { promised: Some(ballot), ..saved.clone() })
     }
 
     fn accept(&self, ballot: Ballot, record: BootstrapRecord) -> Promise {
-        Promise { promised: Some(ballot), accepted: Some(ballot), record: Some(record), ..self.kept.clone() }
+        Promise { promised: Some(ballot), accepted: Some(ballot), record: Some(record), ..self.saved.clone() }
     }
 
     /// The announcements of this node and of those that are present.
-    fn here(&self) -> impl Iterator<Item = &Announcement> {
+    fn reachable(&self) -> impl Iterator<Item = &Announcement> {
         let here = |name: &String| *name == self.own.name || self.present.contains(name);
         self.announcements.iter().filter(move |(name, _)| here(name)).map(|(_, announcement)| announcement)
     }
 
     /// How many nodes of the list have to promise.
-    fn needed(&self) -> usize {
+    fn quorum(&self) -> usize {
         let listed = self.list.members.len();
-        if self.here().any(|announcement| announcement.in_memory) { listed } else { promises_needed(listed) }
+        if self.reachable().any(|announcement| announcement.in_memory) { listed } else { promises_needed(listed) }
     }
 
     /// Whether it is this node's turn to begin a ballot.
-    fn is_to_begin(&self) -> bool {
+    fn should_propose(&self) -> bool {
         let here = self.present.len() + 1;
         let is_first = self.present.first().is_none_or(|first| self.own.name < *first);
-        let waits = here < self.list.members.len() && self.now < self.full_by;
-        let goes_on = self.here().any(|announcement| announcement.accepted.is_some());
-        is_first && here >= self.needed() && (goes_on || !waits)
+        let waits = here < self.list.members.len() && self.now < self.grace_end;
+        let resumes = self.reachable().any(|announcement| announcement.accepted.is_some());
+        is_first && here >= self.quorum() && (resumes || !waits)
     }
 
     /// The record to accept under this node's own ballot, once enough nodes have promised that ballot.
     fn proposal(&self, ballot: Ballot) -> Option<BootstrapRecord> {
-        let promised: Vec<_> = self.here().filter(|announcement| announcement.promised == Some(ballot)).collect();
-        if promised.len() < self.needed() {
+        let promised: Vec<_> = self.reachable().filter(|announcement| announcement.promised == Some(ballot)).collect();
+        if promised.len() < self.quorum() {
             return None;
         }
         let accepted =
@@ -322,15 +322,15 @@ impl Bootstrap {
             return Some(record.clone());
         }
         let (listed, here) = (self.list.members.len(), self.present.len() + 1);
-        let is_all = promised.len() == listed || promised.len() == here && self.now >= self.full_by;
+        let is_all = promised.len() == listed || promised.len() == here && self.now >= self.grace_end;
         // A node that is present but does not promise may be unable to reach this node, and so not hear of the ballot.
-        let is_late = self.now >= self.full_by.saturating_add(self.grace);
+        let is_late = self.now >= self.grace_end.saturating_add(self.grace);
         (is_all || is_late).then(|| BootstrapRecord::new(&self.list, promised.into_iter()))
     }
 }
 
 impl BootstrapRecord {
-    fn names(&self, node_id: u64) -> bool {
+    fn contains(&self, node_id: u64) -> bool {
         self.membership().members.contains_key(&NodeId(node_id))
     }
 

@@ -37,11 +37,11 @@ pub(super) struct ForcedProto {
 /// How far forcing a new cluster has come. Not part of the cluster id's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-enum Stage {
+enum ForceStage {
     /// It was not forced, or may be forced again.
     Armed = 0,
     /// The log may still be that of the old cluster.
-    UnderWay = 1,
+    InProgress = 1,
     /// Done, and every start since had the flag.
     Done = 2,
 }
@@ -65,13 +65,13 @@ pub enum Forcing {
 }
 
 /// Decides what a start has to do. `asked` is whether it has the flag; `cluster` is the one that the node belongs to.
-pub fn forcing(asked: bool, record: Option<&BootstrapRecord>, cluster: ClusterId) -> Forcing {
-    match (record.map(|record| (record, record.progress())), asked) {
-        (Some((record, Stage::UnderWay)), _) => Forcing::Finish(record.clone()),
+pub fn forcing(has_flag: bool, record: Option<&BootstrapRecord>, cluster: ClusterId) -> Forcing {
+    match (record.map(|record| (record, record.stage())), has_flag) {
+        (Some((record, ForceStage::InProgress)), _) => Forcing::Finish(record.clone()),
         (_, true) if cluster == ClusterId::NONE => Forcing::NoCluster,
-        (Some((_, Stage::Done)), true) => Forcing::DoneBefore,
+        (Some((_, ForceStage::Done)), true) => Forcing::DoneBefore,
         (_, true) => Forcing::Begin,
-        (Some((record, Stage::Done)), false) => Forcing::Arm(record.at(Stage::Armed)),
+        (Some((record, ForceStage::Done)), false) => Forcing::Arm(record.with_stage(ForceStage::Armed)),
         (_, false) => Forcing::No,
     }
 }
@@ -88,7 +88,7 @@ impl BootstrapRecord {
         peer_addrs: &[String],
     ) -> Self {
         let forced = Some(ForcedProto { from: from.0, nonce });
-        Self { forced, step: Stage::UnderWay as u32, ..Self::alone(token, name, node_id, peer_addrs) }
+        Self { forced, step: ForceStage::InProgress as u32, ..Self::single_node(token, name, node_id, peer_addrs) }
     }
 
     /// The cluster that the node belonged to before, if this one was forced.
@@ -98,15 +98,15 @@ impl BootstrapRecord {
 
     /// The same record, once the log has this node as its only member.
     pub fn done(&self) -> Self {
-        self.at(Stage::Done)
+        self.with_stage(ForceStage::Done)
     }
 
-    fn progress(&self) -> Stage {
-        let steps = [Stage::UnderWay, Stage::Done];
-        steps.into_iter().find(|step| *step as u32 == self.step).unwrap_or(Stage::Armed)
+    fn stage(&self) -> ForceStage {
+        let steps = [ForceStage::InProgress, ForceStage::Done];
+        steps.into_iter().find(|step| *step as u32 == self.step).unwrap_or(ForceStage::Armed)
     }
 
-    fn at(&self, step: Stage) -> Self {
+    fn with_stage(&self, step: ForceStage) -> Self {
         Self { step: step as u32, ..self.clone() }
     }
 }
@@ -115,8 +115,8 @@ impl BootstrapRecord {
 mod tests {
     use super::*;
 
-    fn alone() -> BootstrapRecord {
-        BootstrapRecord::alone("t", "a", NodeId(7), &["a:2380".to_owned()])
+    fn single_node() -> BootstrapRecord {
+        BootstrapRecord::single_node("t", "a", NodeId(7), &["a:2380".to_owned()])
     }
 
     fn forced(from: &BootstrapRecord, nonce: u64) -> BootstrapRecord {
@@ -124,16 +124,16 @@ mod tests {
     }
 
     #[test]
-    fn every_combination_is_decided() {
-        let (old, cluster) = (alone(), alone().cluster_id());
-        let begun = forced(&old, 1);
-        let done = begun.done();
-        let new = begun.cluster_id();
+    fn forcing_decides_every_combination_of_flag_and_record() {
+        let (old, cluster) = (single_node(), single_node().cluster_id());
+        let started = forced(&old, 1);
+        let done = started.done();
+        let new = started.cluster_id();
         let armed = match forcing(false, Some(&done), new) {
             Forcing::Arm(record) => record,
             other => panic!("{other:?}"),
         };
-        for (asked, record, cluster, expected) in [
+        for (has_flag, record, cluster, expected) in [
             (false, None, ClusterId::NONE, Forcing::No),
             (true, None, ClusterId::NONE, Forcing::NoCluster),
             // Admitted to a cluster.
@@ -141,13 +141,13 @@ mod tests {
             (false, None, cluster, Forcing::No),
             (true, Some(&old), cluster, Forcing::Begin),
             (false, Some(&old), cluster, Forcing::No),
-            (true, Some(&begun), new, Forcing::Finish(begun.clone())),
-            (false, Some(&begun), new, Forcing::Finish(begun.clone())),
+            (true, Some(&started), new, Forcing::Finish(started.clone())),
+            (false, Some(&started), new, Forcing::Finish(started.clone())),
             (true, Some(&done), new, Forcing::DoneBefore),
             (true, Some(&armed), new, Forcing::Begin),
             (false, Some(&armed), new, Forcing::No),
         ] {
-            assert_eq!(forcing(asked, record, cluster), expected, "{asked} {record:?}");
+            assert_eq!(forcing(has_flag, record, cluster), expected, "{has_flag} {record:?}");
         }
         // A record that was accepted, but not bootstrapped, is no cluster.
         let accepted = BootstrapRecord { bootstrapped: false, ..old };
@@ -155,19 +155,19 @@ mod tests {
     }
 
     #[test]
-    fn a_forced_cluster_has_an_id_of_its_own_that_stays_and_its_file_round_trips() {
-        let old = alone();
-        let begun = forced(&old, 1);
-        let again = forced(&begun, 1);
+    fn forced_cluster_has_a_new_stable_id_and_its_file_round_trips() {
+        let old = single_node();
+        let started = forced(&old, 1);
+        let again = forced(&started, 1);
         let copy = forced(&old, 2);
-        let ids = [&old, &begun, &again, &copy].map(BootstrapRecord::cluster_id);
+        let ids = [&old, &started, &again, &copy].map(BootstrapRecord::cluster_id);
         assert!((1..4).all(|at| !ids[..at].contains(&ids[at])), "{ids:?}");
-        assert_eq!(begun.forced_from(), Some(ids[0]));
+        assert_eq!(started.forced_from(), Some(ids[0]));
         assert_eq!(old.forced_from(), None);
-        let done = begun.done();
-        assert_eq!(done.cluster_id(), begun.cluster_id());
-        assert_eq!(begun.membership(), old.membership());
-        for record in [begun, done] {
+        let done = started.done();
+        assert_eq!(done.cluster_id(), started.cluster_id());
+        assert_eq!(started.membership(), old.membership());
+        for record in [started, done] {
             assert_eq!(BootstrapRecord::from_file(&record.to_file()), Ok(record));
         }
     }

@@ -35,9 +35,9 @@ struct Node {
 #[derive(Clone, Debug)]
 enum Step {
     /// The first looks at the second.
-    See(usize, usize),
+    Poll(usize, usize),
     /// The first cannot reach the second.
-    Miss(usize, usize),
+    PollFails(usize, usize),
     Act(usize),
     /// It acts, and crashes: before the result is durable (`false`), or after that, but before a peer sees it (`true`).
     ActAndCrash(usize, bool),
@@ -81,8 +81,8 @@ impl World {
         (node.running, node.age) = (true, Duration::ZERO);
         if node.disk.bootstrapped.is_none() && node.disk.joined.is_none() {
             let announcement = Announcement { name: node.name.clone(), node_id: node.id, ..Announcement::default() };
-            let kept = node.disk.promise.clone();
-            node.process = Some(Bootstrap::new(self.list.clone(), announcement, kept, GRACE).expect("it is listed"));
+            let saved = node.disk.promise.clone();
+            node.process = Some(Bootstrap::new(self.list.clone(), announcement, saved, GRACE).expect("it is listed"));
         }
     }
 
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    fn see(&mut self, at: usize, other: usize) {
+    fn poll(&mut self, at: usize, other: usize) {
         let (announcement, name) = (self.announcement(other), self.nodes[other].name.clone());
         let Some(process) = &mut self.nodes[at].process else { return };
         if at == other {
@@ -136,7 +136,7 @@ impl World {
             Decision::Ask { .. } => return false,
             Decision::Keep(promise) if durable => {
                 node.disk.promise = Some(promise.clone());
-                process.kept(promise);
+                process.on_persisted(promise);
             }
             Decision::Found(record) => {
                 // The cluster is bootstrapped, whether this node gets to write that down or not.
@@ -155,8 +155,8 @@ impl World {
         let size = self.nodes.len();
         let at = |n: usize| n % size;
         match *step {
-            Step::See(a, b) => self.see(at(a), at(b)),
-            Step::Miss(a, b) => {
+            Step::Poll(a, b) => self.poll(at(a), at(b)),
+            Step::PollFails(a, b) => {
                 let (a, b) = (at(a), at(b));
                 let name = self.nodes[b].name.clone();
                 if let Some(process) = self.nodes[a].process.as_mut().filter(|_| a != b) {
@@ -187,13 +187,13 @@ impl World {
     fn round(&mut self) {
         for at in 0..self.nodes.len() {
             self.step(&Step::Wait(at));
-            (0..self.nodes.len()).for_each(|other| self.see(at, other));
+            (0..self.nodes.len()).for_each(|other| self.poll(at, other));
             while self.act(at, true) {}
         }
     }
 
     /// Whether more initial members of the first record have lost their disk than the protocol tolerates.
-    fn is_beyond(&self) -> bool {
+    fn exceeds_tolerance(&self) -> bool {
         let initial_members = self.bootstrapped.first().map(|record| record.membership().members).unwrap_or_default();
         let wiped = initial_members.keys().filter(|NodeId(id)| self.wiped.contains(id)).count();
         wiped > initial_members.len().saturating_sub(1) / 2
@@ -203,7 +203,7 @@ impl World {
         self.bootstrapped.iter().map(BootstrapRecord::cluster_id).collect()
     }
 
-    fn outside(&self) -> usize {
+    fn unjoined(&self) -> usize {
         self.nodes.iter().filter(|node| node.running && node.process.is_some()).count()
     }
 }
@@ -212,8 +212,8 @@ impl World {
 fn steps(wipes: u32) -> impl Strategy<Value = Vec<Step>> {
     let n = 0..60_usize;
     let step = prop_oneof![
-        30 => (n.clone(), n.clone()).prop_map(|(a, b)| Step::See(a, b)),
-        2 => (n.clone(), n.clone()).prop_map(|(a, b)| Step::Miss(a, b)),
+        30 => (n.clone(), n.clone()).prop_map(|(a, b)| Step::Poll(a, b)),
+        2 => (n.clone(), n.clone()).prop_map(|(a, b)| Step::PollFails(a, b)),
         20 => n.clone().prop_map(Step::Act),
         2 => (n.clone(), any::<bool>()).prop_map(|(a, durable)| Step::ActAndCrash(a, durable)),
         1 => n.clone().prop_map(Step::Crash),
@@ -234,7 +234,7 @@ proptest! {
     /// Whatever happens, there is at most one cluster, unless the initial members of the first have lost too many disks. If no
     /// disk was lost, all nodes enter the cluster once they have been up for a while.
     #[test]
-    fn no_two_are_bootstrapped_and_in_the_end_all_are_in(
+    fn at_most_one_cluster_forms_and_all_nodes_eventually_join(
         size in 1..8_usize,
         running in any::<u8>(),
         steps in prop_oneof![steps(0), steps(1)],
@@ -243,19 +243,19 @@ proptest! {
         some_running(&mut world, running);
         for step in &steps {
             world.step(step);
-            prop_assert!(world.clusters().len() < 2 || world.is_beyond(), "{:?}", world);
+            prop_assert!(world.clusters().len() < 2 || world.exceeds_tolerance(), "{:?}", world);
         }
         if world.wiped.is_empty() {
             (0..size).for_each(|at| world.start(at));
             (0..12).for_each(|_| world.round());
             prop_assert_eq!(world.clusters().len(), 1, "{:?}", world);
-            prop_assert_eq!(world.outside(), 0, "{:?}", world);
+            prop_assert_eq!(world.unjoined(), 0, "{:?}", world);
         }
     }
 
     /// If as many nodes as have to promise reach each other, they bootstrap a cluster, though the other nodes never start.
     #[test]
-    fn as_many_as_are_needed_bootstrap_in_the_end(size in 1..8_usize, shift in 0..8_usize, steps in steps(0)) {
+    fn a_quorum_of_nodes_eventually_bootstraps(size in 1..8_usize, shift in 0..8_usize, steps in steps(0)) {
         let mut world = World::new(size);
         let up: Vec<_> = (0..promises_needed(size)).map(|n| (n + shift) % size).collect();
         up.iter().for_each(|at| world.start(*at));
@@ -263,7 +263,7 @@ proptest! {
         for step in &steps {
             let mine = |n: &usize| up.contains(&(n % size));
             let theirs = match step {
-                Step::See(a, b) | Step::Miss(a, b) => mine(a) && mine(b),
+                Step::Poll(a, b) | Step::PollFails(a, b) => mine(a) && mine(b),
                 Step::Act(a) | Step::ActAndCrash(a, _) | Step::Crash(a) | Step::Start(a) | Step::Wipe(a) | Step::Wait(a) => mine(a),
             };
             if theirs {
@@ -273,13 +273,13 @@ proptest! {
         up.iter().for_each(|at| world.start(*at));
         (0..12).for_each(|_| world.round());
         prop_assert_eq!(world.clusters().len(), 1, "{:?}", world);
-        prop_assert_eq!(world.outside(), 0, "{:?}", world);
+        prop_assert_eq!(world.unjoined(), 0, "{:?}", world);
     }
 }
 
 /// The limit that the module's documentation names, step by step. It also shows that this model can see a second cluster.
 #[test]
-fn of_two_initial_members_one_that_is_wiped_may_bootstrap_again_with_a_third_that_nobody_had_seen() {
+fn wiped_one_of_two_members_can_form_a_second_cluster_with_a_new_node() {
     let mut world = World::new(3);
     [0, 1].iter().for_each(|at| world.start(*at));
     (0..6).for_each(|_| world.round());
@@ -288,18 +288,18 @@ fn of_two_initial_members_one_that_is_wiped_may_bootstrap_again_with_a_third_tha
     world.crash(0);
     [1, 2].iter().for_each(|at| world.start(*at));
     (0..6).for_each(|_| world.round());
-    assert!(world.clusters().len() == 2 && world.is_beyond());
+    assert!(world.clusters().len() == 2 && world.exceeds_tolerance());
 }
 
 /// If all three are initial members, a wiped one cannot bootstrap again, not even before the third has learnt of the bootstrap.
 #[test]
-fn of_three_initial_members_one_that_is_wiped_bootstraps_nothing_with_another_one() {
+fn wiped_one_of_three_members_cannot_form_a_second_cluster() {
     for (wiped, other, away) in [(0, 1, 2), (0, 2, 1), (1, 0, 2), (1, 2, 0), (2, 0, 1), (2, 1, 0)] {
         let mut world = World::new(3);
         (0..3).for_each(|at| world.start(at));
         while world.bootstrapped.is_empty() {
             for at in 0..3 {
-                (0..3).for_each(|other| world.see(at, other));
+                (0..3).for_each(|other| world.poll(at, other));
                 world.act(at, true);
             }
         }
@@ -308,6 +308,6 @@ fn of_three_initial_members_one_that_is_wiped_bootstraps_nothing_with_another_on
         world.crash(other);
         [wiped, other].iter().for_each(|at| world.start(*at));
         (0..9).for_each(|_| world.round());
-        assert!(world.clusters().len() == 1 && !world.is_beyond());
+        assert!(world.clusters().len() == 1 && !world.exceeds_tolerance());
     }
 }

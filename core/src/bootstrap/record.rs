@@ -9,7 +9,7 @@ use prost::Message;
 use super::claim::{Claim, Doubt};
 use super::force::ForcedProto;
 use super::{Announcement, InitialCluster, hash};
-use crate::newer::newer_format;
+use crate::format_version::newer_format;
 use crate::types::{ClusterId, Member, Membership, NodeId};
 
 const VERSION: u32 = 1;
@@ -94,13 +94,13 @@ pub struct Promise {
 /// Why the file of a bootstrap record, or of an [admission](crate::admission), cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
-pub struct RecordDamage {
+pub struct RecordFileError {
     what: String,
     is_newer: bool,
 }
 
-impl RecordDamage {
-    fn damaged(why: impl Display) -> Self {
+impl RecordFileError {
+    fn corrupt(why: impl Display) -> Self {
         Self { what: format!("the record is damaged: {why}"), is_newer: false }
     }
 
@@ -135,7 +135,7 @@ impl BootstrapRecord {
     }
 
     /// The record of a cluster of one node, for a state that is restored from a backup.
-    pub fn alone(token: &str, name: &str, node_id: NodeId, peer_addrs: &[String]) -> Self {
+    pub fn single_node(token: &str, name: &str, node_id: NodeId, peer_addrs: &[String]) -> Self {
         let (name, peer_addrs) = (name.to_owned(), peer_addrs.to_vec());
         let initial_member =
             InitialMemberProto { node_id: node_id.0, name, peer_addrs, ..InitialMemberProto::default() };
@@ -151,7 +151,7 @@ impl BootstrapRecord {
     /// The same record, with this [state machine version](crate::StateMachine::version) and this [feature level](crate::FEATURE_LEVEL) for
     /// its nodes.
     #[must_use]
-    pub fn of_program(mut self, machine_version: u32, feature_level: u32) -> Self {
+    pub fn with_versions(mut self, machine_version: u32, feature_level: u32) -> Self {
         for member in &mut self.initial_members {
             (member.machine_version, member.feature_level) = (machine_version, feature_level);
         }
@@ -183,16 +183,16 @@ impl BootstrapRecord {
 
     /// The file's content: a CRC, then protobuf.
     pub fn to_file(&self) -> Vec<u8> {
-        seal(self)
+        encode_file(self)
     }
 
     /// Reads the file's content.
     ///
     /// # Errors
     /// The file is damaged, or newer than this program.
-    pub fn from_file(bytes: &[u8]) -> Result<Self, RecordDamage> {
-        let record: Self = unseal(bytes)?;
-        known(record.version, VERSION)?;
+    pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
+        let record: Self = decode_file(bytes)?;
+        check_version(record.version, VERSION)?;
         Ok(record)
     }
 }
@@ -210,40 +210,40 @@ impl Promise {
 
     /// The file's content: a CRC, then protobuf.
     pub fn to_file(&self) -> Vec<u8> {
-        seal(self)
+        encode_file(self)
     }
 
     /// Reads the file's content.
     ///
     /// # Errors
     /// The file is damaged, or newer than this program.
-    pub fn from_file(bytes: &[u8]) -> Result<Self, RecordDamage> {
-        let promise: Self = unseal(bytes)?;
-        known(promise.version, VERSION)?;
+    pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
+        let promise: Self = decode_file(bytes)?;
+        check_version(promise.version, VERSION)?;
         Ok(promise)
     }
 }
 
 /// A record's file: a CRC, then protobuf.
-pub(crate) fn seal(record: &impl Message) -> Vec<u8> {
+pub(crate) fn encode_file(record: &impl Message) -> Vec<u8> {
     let content = record.encode_to_vec();
     let mut out = crc32c::crc32c(&content).to_le_bytes().to_vec();
     out.extend_from_slice(&content);
     out
 }
 
-pub(crate) fn unseal<M: Message + Default>(bytes: &[u8]) -> Result<M, RecordDamage> {
-    let (crc, content) = bytes.split_first_chunk::<4>().ok_or_else(|| RecordDamage::damaged("too short"))?;
+pub(crate) fn decode_file<M: Message + Default>(bytes: &[u8]) -> Result<M, RecordFileError> {
+    let (crc, content) = bytes.split_first_chunk::<4>().ok_or_else(|| RecordFileError::corrupt("too short"))?;
     if u32::from_le_bytes(*crc) != crc32c::crc32c(content) {
-        return Err(RecordDamage::damaged("checksum mismatch"));
+        return Err(RecordFileError::corrupt("checksum mismatch"));
     }
-    M::decode(content).map_err(RecordDamage::damaged)
+    M::decode(content).map_err(RecordFileError::corrupt)
 }
 
-pub(crate) fn known(version: u32, ours: u32) -> Result<(), RecordDamage> {
+pub(crate) fn check_version(version: u32, ours: u32) -> Result<(), RecordFileError> {
     match version.cmp(&ours) {
         Ordering::Equal => Ok(()),
-        Ordering::Greater => Err(RecordDamage { what: newer_format(version, ours), is_newer: true }),
-        Ordering::Less => Err(RecordDamage::damaged(format_args!("no program has written format {version}"))),
+        Ordering::Greater => Err(RecordFileError { what: newer_format(version, ours), is_newer: true }),
+        Ordering::Less => Err(RecordFileError::corrupt(format_args!("no program has written format {version}"))),
     }
 }

@@ -15,7 +15,7 @@ fn own(name: &str, node_id: u64) -> Announcement {
     Announcement { name: name.to_owned(), node_id, peer_addrs: vec![format!("{name}:2380")], ..Announcement::default() }
 }
 
-fn blank(list: &InitialCluster, name: &str, id: u64) -> Bootstrap {
+fn fresh(list: &InitialCluster, name: &str, id: u64) -> Bootstrap {
     Bootstrap::new(list.clone(), own(name, id), None, GRACE).expect("listed")
 }
 
@@ -23,7 +23,7 @@ fn blank(list: &InitialCluster, name: &str, id: u64) -> Bootstrap {
 fn settle(node: &mut Bootstrap) -> Decision {
     loop {
         match node.decide() {
-            Decision::Keep(promise) => node.kept(promise),
+            Decision::Keep(promise) => node.on_persisted(promise),
             other => return other,
         }
     }
@@ -64,7 +64,7 @@ fn missing(names: &[&str]) -> Decision {
 
 /// The proof in the module's documentation needs this of the numbers.
 #[test]
-fn quorums_meet_in_more_initial_members_than_may_be_wiped() {
+fn quorum_intersection_exceeds_the_tolerated_disk_losses() {
     for listed in 1..=30 {
         let promises = promises_needed(listed);
         assert!(promises > listed / 2 && promises <= listed);
@@ -82,9 +82,9 @@ fn quorums_meet_in_more_initial_members_than_may_be_wiped() {
 }
 
 #[test]
-fn three_blank_nodes_bootstrap_one_cluster_at_once() {
+fn three_empty_nodes_bootstrap_one_cluster_without_delay() {
     let list = list(&["a", "b", "c"]);
-    let mut nodes = [blank(&list, "c", 8), blank(&list, "a", 11), blank(&list, "b", 5)];
+    let mut nodes = [fresh(&list, "c", 8), fresh(&list, "a", 11), fresh(&list, "b", 5)];
     let records = bootstrap_all(&mut nodes);
     let id = records[0].cluster_id();
     assert!(id != ClusterId::NONE && records.iter().all(|record| record.bootstrapped && record.cluster_id() == id));
@@ -92,9 +92,9 @@ fn three_blank_nodes_bootstrap_one_cluster_at_once() {
 }
 
 #[test]
-fn a_part_of_the_list_bootstraps_after_the_grace_and_a_late_node_joins() {
+fn a_quorum_bootstraps_after_the_grace_period_and_a_late_node_joins() {
     let list = list(&["a", "b", "c"]);
-    let mut nodes = vec![blank(&list, "a", 1), blank(&list, "b", 2)];
+    let mut nodes = vec![fresh(&list, "a", 1), fresh(&list, "b", 2)];
     nodes.iter_mut().for_each(|node| node.handle_time(GRACE / 2));
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
     // The grace period begins again with every node that comes.
@@ -108,8 +108,8 @@ fn a_part_of_the_list_bootstraps_after_the_grace_and_a_late_node_joins() {
     let member =
         Announcement { cluster: cluster.0, record: Some(records[0].clone()), ..nodes[0].announcement().clone() };
     // The late node joins even if it has accepted another record, which was not bootstrapped.
-    let mut seen = blank(&list, "c", 3);
-    let mut both = [blank(&list, "a", 1), blank(&list, "b", 2)];
+    let mut seen = fresh(&list, "c", 3);
+    let mut both = [fresh(&list, "a", 1), fresh(&list, "b", 2)];
     for node in &mut both {
         seen.handle_announcement(&node.announcement().name.clone(), node.announcement().clone())
             .expect("the same list");
@@ -118,22 +118,22 @@ fn a_part_of_the_list_bootstraps_after_the_grace_and_a_late_node_joins() {
     let other = BootstrapRecord::new(&list, both.iter().map(Bootstrap::announcement).chain([seen.announcement()]));
     let ballot = Some(Ballot { round: 1, node_id: 1 });
     let accepted = Promise { promised: ballot, accepted: ballot, record: Some(other), ..Promise::new(3, list.hash()) };
-    for kept in [None, Some(accepted)] {
-        let mut late = Bootstrap::new(list.clone(), own("c", 3), kept, GRACE).expect("listed");
+    for saved in [None, Some(accepted)] {
+        let mut late = Bootstrap::new(list.clone(), own("c", 3), saved, GRACE).expect("listed");
         late.handle_announcement("a", member.clone()).expect("it may ask");
         assert_eq!(late.decide(), Decision::Join { peer: "a".into(), cluster });
     }
 }
 
 #[test]
-fn too_few_bootstrap_nothing_however_long_they_wait() {
+fn nodes_without_a_quorum_never_bootstrap() {
     let list = list(&["a", "b", "c", "d", "e"]);
-    let mut nodes = vec![blank(&list, "a", 1), blank(&list, "b", 2), blank(&list, "c", 3)];
+    let mut nodes = vec![fresh(&list, "a", 1), fresh(&list, "b", 2), fresh(&list, "c", 3)];
     for hours in 0..20 {
         nodes.iter_mut().for_each(|node| node.handle_time(Duration::from_secs(3600 * hours)));
         assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["d", "e"])));
     }
-    nodes.push(blank(&list, "e", 5));
+    nodes.push(fresh(&list, "e", 5));
     round(&mut nodes);
     nodes.iter_mut().for_each(|node| node.handle_time(Duration::from_secs(3600 * 21)));
     assert_eq!(bootstrap_all(&mut nodes)[0].membership().members.len(), 4);
@@ -146,35 +146,35 @@ fn an_initial_member_that_missed_the_bootstrap_enters_late() {
     let record = BootstrapRecord::new(&list, [own("a", 1), own("b", 2), own("c", 3)].iter());
     let cluster = record.cluster_id();
     let bootstrapped = Announcement { cluster: cluster.0, record: Some(record.clone()), ..own("a", 1) };
-    let mut late = blank(&list, "c", 3);
+    let mut late = fresh(&list, "c", 3);
     late.handle_announcement("a", bootstrapped.clone()).expect("names c");
     assert_eq!(late.decide(), Decision::Found(BootstrapRecord { bootstrapped: true, ..record.clone() }));
     // The same if it has accepted the record before, and a peer that lost its disk answers first.
     let ballot = Some(Ballot { round: 1, node_id: 1 });
     let accepted = Promise { promised: ballot, accepted: ballot, record: Some(record), ..Promise::new(3, list.hash()) };
     let mut again = Bootstrap::new(list.clone(), own("c", 3), Some(accepted), GRACE).expect("listed");
-    let wiped = blank(&list, "b", 77).announcement().clone();
+    let wiped = fresh(&list, "b", 77).announcement().clone();
     assert_eq!(again.handle_announcement("b", wiped), Err(BootstrapError::Changed("b".into())));
     again.handle_announcement("a", bootstrapped.clone()).expect("its own cluster");
     assert!(matches!(again.decide(), Decision::Found(_)));
     // The same name under another id is another node, which the cluster may or may not admit.
-    let mut wiped = blank(&list, "c", 99);
+    let mut wiped = fresh(&list, "c", 99);
     wiped.handle_announcement("a", bootstrapped.clone()).expect("it may ask");
     assert_eq!(wiped.decide(), Decision::Join { peer: "a".into(), cluster });
     // It does not join a cluster of another list.
-    let mut other = blank(&InitialCluster { token: "other".to_owned(), ..list }, "c", 99);
+    let mut other = fresh(&InitialCluster { token: "other".to_owned(), ..list }, "c", 99);
     assert!(matches!(other.handle_announcement("a", bootstrapped), Err(BootstrapError::AlreadyBootstrapped { .. })));
 }
 
 /// A node in memory forgets what it has accepted when it restarts, so all listed nodes must have accepted.
 #[test]
-fn in_memory_all_must_be_there_and_have_accepted() {
+fn in_memory_nodes_require_acceptance_by_all_listed_nodes() {
     let list = list(&["a", "b", "c"]);
     let memory = |name: &str, id| {
         let announcement = Announcement { in_memory: true, ..own(name, id) };
         Bootstrap::new(list.clone(), announcement, None, GRACE).expect("listed")
     };
-    let mut nodes = vec![memory("a", 1), blank(&list, "b", 2)];
+    let mut nodes = vec![memory("a", 1), fresh(&list, "b", 2)];
     nodes.iter_mut().for_each(|node| node.handle_time(Duration::from_secs(3600)));
     for _ in 0..9 {
         assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
@@ -201,16 +201,16 @@ fn in_memory_all_must_be_there_and_have_accepted() {
 
 #[test]
 fn a_single_node_bootstraps_at_once() {
-    let mut node = blank(&list(&["only"]), "only", 3);
+    let mut node = fresh(&list(&["only"]), "only", 3);
     assert!(matches!(settle(&mut node), Decision::Found(r) if r.bootstrapped && r.membership().members.len() == 1));
 }
 
 /// A proposer that restarts continues from what was durable; its peers have seen nothing else.
 #[test]
-fn a_proposer_that_crashes_goes_on_or_is_replaced() {
+fn a_crashed_proposer_resumes_or_is_replaced() {
     let list = list(&["a", "b", "c"]);
-    let mut nodes = [blank(&list, "a", 1), blank(&list, "b", 2), blank(&list, "c", 3)];
-    let mut kept = None;
+    let mut nodes = [fresh(&list, "a", 1), fresh(&list, "b", 2), fresh(&list, "c", 3)];
+    let mut saved = None;
     // Run until the first has accepted.
     while nodes[0].announcement().accepted.is_none() {
         for to in [1, 2, 0] {
@@ -219,14 +219,14 @@ fn a_proposer_that_crashes_goes_on_or_is_replaced() {
                 nodes[to].handle_announcement(&announcement.name.clone(), announcement).expect("the same list");
             }
             if let Decision::Keep(promise) = nodes[to].decide() {
-                nodes[to].kept(promise.clone());
-                kept = Some(promise).filter(|_| to == 0).or(kept);
+                nodes[to].on_persisted(promise.clone());
+                saved = Some(promise).filter(|_| to == 0).or(saved);
             }
         }
     }
     let record = nodes[0].announcement().record.clone().expect("it has accepted");
-    let alone = |nodes: &[Bootstrap]| {
-        let kept = |node: &Bootstrap| {
+    let survivors = |nodes: &[Bootstrap]| {
+        let saved = |node: &Bootstrap| {
             let Announcement { promised, accepted, record, .. } = node.announcement().clone();
             Promise { promised, accepted, record, ..Promise::new(node.announcement().node_id, list.hash()) }
         };
@@ -234,7 +234,7 @@ fn a_proposer_that_crashes_goes_on_or_is_replaced() {
             Bootstrap::new(
                 list.clone(),
                 own(&node.announcement().name, node.announcement().node_id),
-                Some(kept(node)),
+                Some(saved(node)),
                 GRACE,
             )
         };
@@ -242,11 +242,11 @@ fn a_proposer_that_crashes_goes_on_or_is_replaced() {
         others.iter_mut().for_each(|node| node.handle_time(GRACE * 5));
         others
     };
-    let again = || Bootstrap::new(list.clone(), own("a", 1), kept.clone(), GRACE).expect("listed");
+    let again = || Bootstrap::new(list.clone(), own("a", 1), saved.clone(), GRACE).expect("listed");
     assert_eq!(again().announcement(), nodes[0].announcement());
 
     // The others have not seen what it accepted, so they bootstrap without it, and it comes too late.
-    let mut others = alone(&nodes);
+    let mut others = survivors(&nodes);
     assert!(others.iter().all(|node| node.announcement().accepted.is_none() && node.announcement().promised.is_some()));
     round(&mut others);
     others.iter_mut().for_each(|node| node.handle_time(GRACE * 9));
@@ -258,7 +258,7 @@ fn a_proposer_that_crashes_goes_on_or_is_replaced() {
     assert_eq!(late.decide(), Decision::Join { peer: "b".into(), cluster });
 
     // One of them has seen it: that record is bootstrapped once all three have accepted it, though the first is away by then.
-    let mut others = alone(&nodes);
+    let mut others = survivors(&nodes);
     others[1].handle_announcement("a", nodes[0].announcement().clone()).expect("the same list");
     others[1].handle_silence("a");
     let bootstrapped = loop {
@@ -274,18 +274,18 @@ fn a_proposer_that_crashes_goes_on_or_is_replaced() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_the_reason() {
+fn invalid_configurations_are_rejected_with_a_reason() {
     let list3 = list(&["a", "b", "c"]);
-    let refused =
-        |list: &InitialCluster, announcement, kept| Bootstrap::new(list.clone(), announcement, kept, GRACE).err();
-    assert_eq!(refused(&list3, own("x", 1), None), Some(BootstrapError::NotListed("x".into())));
-    let mut a = blank(&list3, "a", 1);
-    let other = blank(&list(&["a", "b"]), "b", 2).announcement().clone();
+    let error_of =
+        |list: &InitialCluster, announcement, saved| Bootstrap::new(list.clone(), announcement, saved, GRACE).err();
+    assert_eq!(error_of(&list3, own("x", 1), None), Some(BootstrapError::NotListed("x".into())));
+    let mut a = fresh(&list3, "a", 1);
+    let other = fresh(&list(&["a", "b"]), "b", 2).announcement().clone();
     let error = a.handle_announcement("b", other).expect_err("it has another list").to_string();
     assert!(error.contains("\"b\"") && error.contains("it has nothing else where this node has c="), "{error}");
-    let c = blank(&list3, "c", 3).announcement().clone();
+    let c = fresh(&list3, "c", 3).announcement().clone();
     assert!(matches!(a.handle_announcement("b", c), Err(BootstrapError::OtherName { .. })));
-    let member = Announcement { cluster: 9, ..blank(&list3, "c", 2).announcement().clone() };
+    let member = Announcement { cluster: 9, ..fresh(&list3, "c", 2).announcement().clone() };
     assert!(matches!(a.handle_announcement("b", member), Err(BootstrapError::AlreadyBootstrapped { .. })));
     // A node that takes no part in a bootstrap counts as absent.
     a.handle_announcement("b", Announcement { waits: true, ..own("b", 2) }).expect("it may wait");
@@ -296,17 +296,17 @@ fn what_cannot_work_is_refused_with_the_reason() {
     let promise = Promise { promised: ballot, ..Promise::new(1, list3.hash()) };
     let accepted = Promise { accepted: ballot, record: Some(record), ..promise.clone() };
     let mut a = Bootstrap::new(list3.clone(), own("a", 1), Some(accepted.clone()), GRACE).expect("listed");
-    let wiped = blank(&list3, "b", 77).announcement().clone();
+    let wiped = fresh(&list3, "b", 77).announcement().clone();
     assert_eq!(a.handle_announcement("b", wiped), Err(BootstrapError::Changed("b".into())));
-    a.handle_announcement("c", blank(&list3, "c", 5).announcement().clone()).expect("the record does not name it");
+    a.handle_announcement("c", fresh(&list3, "c", 5).announcement().clone()).expect("the record does not name it");
     let list2 = list(&["a", "b"]);
-    assert_eq!(refused(&list2, own("a", 1), Some(accepted)), Some(BootstrapError::ListChanged));
-    assert_eq!(refused(&list2, own("a", 1), Some(promise)), None, "it has only promised");
+    assert_eq!(error_of(&list2, own("a", 1), Some(accepted)), Some(BootstrapError::ListChanged));
+    assert_eq!(error_of(&list2, own("a", 1), Some(promise)), None, "it has only promised");
 }
 
 #[test]
 fn a_single_node_resumes_its_bootstrap_at_a_new_address() {
-    let mut node = blank(&list(&["a"]), "a", 1);
+    let mut node = fresh(&list(&["a"]), "a", 1);
     let Decision::Found(record) = settle(&mut node) else { panic!("a single node needs no peer") };
     let restart = |list| Bootstrap::new(list, own("a", 1), Some(node.promise().clone()), GRACE).map(|it| it.decide());
 
@@ -318,22 +318,22 @@ fn a_single_node_resumes_its_bootstrap_at_a_new_address() {
 }
 
 #[test]
-fn the_files_round_trip_and_damage_is_seen() {
-    let mut node = blank(&list(&["only"]), "only", 3);
-    let mut kept = Vec::new();
+fn files_round_trip_and_detect_corruption() {
+    let mut node = fresh(&list(&["only"]), "only", 3);
+    let mut saved = Vec::new();
     let record = loop {
         match node.decide() {
             Decision::Keep(promise) => {
-                kept.push(promise.clone());
-                node.kept(promise);
+                saved.push(promise.clone());
+                node.on_persisted(promise);
             }
             Decision::Found(record) => break record,
             other => panic!("{other:?}"),
         }
     };
     assert_eq!(BootstrapRecord::from_file(&record.to_file()), Ok(record.clone()));
-    assert_eq!(kept.iter().map(|promise| promise.record().is_some()).collect::<Vec<_>>(), [false, true]);
-    for bytes in kept.iter().map(|promise| {
+    assert_eq!(saved.iter().map(|promise| promise.record().is_some()).collect::<Vec<_>>(), [false, true]);
+    for bytes in saved.iter().map(|promise| {
         assert_eq!(Promise::from_file(&promise.to_file()).as_ref(), Ok(promise));
         promise.to_file()
     }) {
@@ -354,15 +354,15 @@ fn the_files_round_trip_and_damage_is_seen() {
 /// A node of the first release (f27805c) may have stopped between its acceptance and the bootstrap. That release hashed the same
 /// list in another way.
 #[test]
-fn what_was_accepted_in_the_first_release_counts() {
+fn a_record_accepted_by_the_first_release_stays_valid() {
     let members = BTreeMap::from([("n1".to_owned(), vec!["127.0.0.1:18902".to_owned()])]);
     let list = InitialCluster { token: "quorate".to_owned(), members };
     let ballot = Some(Ballot { round: 1, node_id: 1 });
     let record = BootstrapRecord::new(&list, [own("n1", 1)].iter());
     // The hash is that of a data directory of that release.
     let hash = 0x25c3_c5fc_d680_0dd8;
-    let kept = Promise { promised: ballot, accepted: ballot, record: Some(record.clone()), ..Promise::new(1, hash) };
-    let node = Bootstrap::new(list.clone(), own("n1", 1), Some(kept), GRACE).expect("the same list");
+    let saved = Promise { promised: ballot, accepted: ballot, record: Some(record.clone()), ..Promise::new(1, hash) };
+    let node = Bootstrap::new(list.clone(), own("n1", 1), Some(saved), GRACE).expect("the same list");
     assert_eq!(node.announcement().list, list.hash());
     assert_eq!(node.decide(), Decision::Found(BootstrapRecord { bootstrapped: true, ..record }));
 }

@@ -25,7 +25,7 @@ struct Scripted {
     done: AtomicUsize,
 }
 
-fn bring(offset: u64, buf: &mut [u8], most: usize) -> usize {
+fn copy_content(offset: u64, buf: &mut [u8], most: usize) -> usize {
     let rest = CONTENT.get(offset as usize..).unwrap_or_default();
     let len = rest.len().min(buf.len()).min(most);
     buf[..len].copy_from_slice(&rest[..len]);
@@ -34,12 +34,12 @@ fn bring(offset: u64, buf: &mut [u8], most: usize) -> usize {
 
 impl File for Scripted {
     fn read_cached(&self, offset: u64, buf: &mut [u8]) -> usize {
-        bring(offset, buf, self.cached)
+        copy_content(offset, buf, self.cached)
     }
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let read = self.reads.get(self.done.fetch_add(1, Ordering::Relaxed));
         match *read.unwrap_or(&Most(usize::MAX)) {
-            Most(most) => Ok(bring(offset, buf, most)),
+            Most(most) => Ok(copy_content(offset, buf, most)),
             Fails(kind) => Err(kind.into()),
         }
     }
@@ -69,7 +69,7 @@ fn read(cached: usize, reads: &[Read], offset: u64, len: usize) -> io::Result<Ve
 }
 
 #[test]
-fn a_read_is_whole_whatever_single_ones_bring() {
+fn read_at_completes_short_and_interrupted_reads() {
     let calls_again = [Fails(ErrorKind::Interrupted), Fails(ErrorKind::WouldBlock), Most(0), Most(1), Most(4)];
     for cached in 0..=10 {
         for first in calls_again {
@@ -84,8 +84,8 @@ fn a_read_is_whole_whatever_single_ones_bring() {
 }
 
 #[test]
-fn what_cannot_be_read_is_an_error_and_no_end() {
-    let never = [Most(0); READS_IN_VAIN_MAX as usize];
+fn a_failed_read_is_an_error_and_not_end_of_file() {
+    let never = [Most(0); EMPTY_READS_MAX as usize];
     let error = read(3, &never, 0, 10).unwrap_err();
     assert!(error.to_string().contains("offset 3"), "{error}");
     assert_eq!(error.kind(), ErrorKind::Other, "neither damage nor the end of the file");

@@ -1,6 +1,6 @@
 //! Segment and batch headers: encode, decode, check. See the [module](super) for the byte boxes.
 
-use crate::newer::newer_format;
+use crate::format_version::newer_format;
 use crate::types::NodeId;
 
 /// Batches start at multiples of this many bytes.
@@ -254,7 +254,7 @@ mod tests {
     const LOG: LogIdentity = LogIdentity { uuid: 77, node_id: NodeId(3) };
 
     #[test]
-    fn a_segment_header_round_trips_and_every_flipped_bit_is_seen() {
+    fn segment_header_round_trips_and_detects_every_bit_flip() {
         let block = encode_segment_header(LOG, 9);
         assert_eq!(decode_segment_header(&block), Ok((LOG, 9)));
         for bit in 0..SEGMENT_HEADER_BYTES * 8 {
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_round_trips_and_every_flipped_bit_is_seen() {
+    fn batch_round_trips_and_detects_every_bit_flip() {
         let mut buf = vec![0; BATCH_HEADER_BYTES];
         buf.extend_from_slice(b"twelve bytes");
         let (bytes, crc) = encode_batch(77, BatchKind::Data, 2, 8192, 5, 42, buf);
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_of_another_log_segment_or_offset_is_not_ours() {
+    fn a_batch_of_another_log_segment_or_offset_is_rejected() {
         let (bytes, _) = encode_batch(77, BatchKind::Seal, 2, 8192, 5, 42, vec![0; BATCH_HEADER_BYTES]);
         assert!(decode_batch_header(77, 2, 8192, &bytes).is_ok());
         assert!(decode_batch_header(78, 2, 8192, &bytes).is_err());
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_versions_are_named() {
+    fn an_unknown_version_is_reported_with_its_number() {
         let mut block = encode_segment_header(LOG, 1);
         block[8] = 9;
         let crc = crc32c::crc32c(&block[..48]).to_le_bytes();

@@ -57,5 +57,5 @@ pub mod record;
 pub mod recovery;
 pub mod writer;
 
-pub use recovery::{Damage, Recovered, recover};
+pub use recovery::{LogCorruption, Recovered, recover};
 pub use writer::{Flush, LogWriter, WriteStep};

@@ -22,7 +22,7 @@ impl Purgeable {
     }
 
     /// Up to which entry to purge, given the first that another node still needs. A need of what has to go does not count.
-    pub fn upto(self, needed: Option<u64>) -> Option<u64> {
+    pub fn up_to(self, needed: Option<u64>) -> Option<u64> {
         let needed = needed.filter(|first| Some(*first) > self.must);
         needed.map_or(self.may, |first| self.may.min(first.checked_sub(1))).max(self.must)
     }
@@ -33,9 +33,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_row_has_its_end() {
+    fn purge_index_respects_snapshot_size_limit_and_followers() {
         let long = Some((50, 80));
-        for (snapshot, excess, needed, upto, why) in [
+        for (snapshot, excess, needed, up_to, why) in [
             (None, None, None, None, "nothing is in a snapshot"),
             (None, long, None, None, "not even if the log is too long"),
             (Some(5), None, None, None, "fewer entries than are kept"),
@@ -52,7 +52,7 @@ mod tests {
             (Some(40), long, Some(30), Some(40), "the snapshot is behind: all of it goes"),
             (Some(70), long, Some(60), Some(59), "the snapshot has a part of the excess"),
         ] {
-            assert_eq!(Purgeable::new(snapshot, 10, excess).upto(needed), upto, "{why}");
+            assert_eq!(Purgeable::new(snapshot, 10, excess).up_to(needed), up_to, "{why}");
         }
     }
 }

@@ -71,9 +71,9 @@ pub struct Base {
 #[error("{0}")]
 pub struct RecordError(pub String);
 
-struct Cursor<'a>(&'a [u8]);
+struct RecordCursor<'a>(&'a [u8]);
 
-impl Cursor<'_> {
+impl RecordCursor<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
         let (head, tail) =
             self.0.split_first_chunk::<N>().ok_or_else(|| RecordError("record ends too early".to_owned()))?;
@@ -176,7 +176,7 @@ pub fn encode(record: &Record, out: &mut Vec<u8>) {
 }
 
 fn decode_content(kind: u8, content: &Bytes) -> Result<Record, RecordError> {
-    let mut cursor = Cursor(content);
+    let mut cursor = RecordCursor(content);
     let record = match kind {
         ENTRY => {
             let entry = proto::decode_entry(content.clone());
@@ -184,7 +184,7 @@ fn decode_content(kind: u8, content: &Bytes) -> Result<Record, RecordError> {
         }
         VOTE => Record::Vote(cursor.vote()?),
         COMMITTED => Record::Committed(cursor.log_id()?),
-        TRUNCATE => Record::Truncate(cursor.option(Cursor::log_id)?),
+        TRUNCATE => Record::Truncate(cursor.option(RecordCursor::log_id)?),
         PURGE => Record::Purge(cursor.log_id()?),
         other => return Err(RecordError(format!("record kind {other} is unknown"))),
     };
@@ -246,16 +246,16 @@ pub fn encode_base(base: &Base, out: &mut Vec<u8>) {
 /// # Errors
 /// The body is no base.
 pub fn decode_base(body: &[u8]) -> Result<Base, RecordError> {
-    let mut cursor = Cursor(body);
+    let mut cursor = RecordCursor(body);
     let base = Base {
         boot_epoch: cursor.u64()?,
         first_segment: cursor.u64()?,
         previous_segment: cursor.u64()?,
         previous_end: cursor.u64()?,
-        vote: cursor.option(Cursor::vote)?,
-        committed: cursor.option(Cursor::log_id)?,
-        purged: cursor.option(Cursor::log_id)?,
-        last: cursor.option(Cursor::log_id)?,
+        vote: cursor.option(RecordCursor::vote)?,
+        committed: cursor.option(RecordCursor::log_id)?,
+        purged: cursor.option(RecordCursor::log_id)?,
+        last: cursor.option(RecordCursor::log_id)?,
     };
     cursor.end()?;
     Ok(base)

@@ -27,7 +27,7 @@
 //! | J | the log disagrees with the store at its applied id, or does not reach it | reset the log to that id, keep the vote | a snapshot was installed, and the crash came before the log was purged up to it |
 //! | K | the log is purged beyond the store | damage | the log is purged only below the durable state, so the store has lost that |
 
-mod damage;
+mod corruption;
 mod replay;
 mod scan;
 #[cfg(test)]
@@ -35,10 +35,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-pub use self::damage::{Damage, DamageKind};
+pub use self::corruption::{CorruptionKind, LogCorruption};
 pub use self::scan::{Found, FoundBatch, SegmentFacts, Tail, scan_segment};
 
-use self::damage::damage;
+use self::corruption::corruption;
 use self::replay::{Replay, finish};
 use super::format::{BLOCK_BYTES, HeaderError, LogIdentity};
 use super::writer::{RecordLocation, Resume};
@@ -99,14 +99,14 @@ pub fn recover(
     segments: &BTreeMap<u64, SegmentFacts>,
     log: Option<LogIdentity>,
     applied: Option<LogId>,
-) -> Result<Recovered, Damage> {
+) -> Result<Recovered, LogCorruption> {
     for facts in segments.values() {
         match &facts.header {
             Err(HeaderError::UnknownVersion(version)) => {
-                return Err(damage(facts.segment, 0, DamageKind::UnknownVersion(*version)));
+                return Err(corruption(facts.segment, 0, CorruptionKind::UnknownVersion(*version)));
             }
             Ok(own) if log.is_some_and(|log| log != *own) => {
-                return Err(damage(facts.segment, 0, DamageKind::OtherLog));
+                return Err(corruption(facts.segment, 0, CorruptionKind::OtherLog));
             }
             _ => {}
         }
@@ -117,11 +117,11 @@ pub fn recover(
     let superseded = segments.range(newest.saturating_add(1)..).find(|(_, facts)| facts.any_valid_batch());
     if let Some((_, facts)) = superseded {
         check_readable(facts, Position::Newest)?;
-        return Err(damage(facts.segment, facts.end(), DamageKind::BadBatch));
+        return Err(corruption(facts.segment, facts.end(), CorruptionKind::BadBatch));
     }
     // Case I comes before the table: without the missing segment, the one before it would seem to end in the wrong place.
     if let Some(missing) = (newest_base.first_segment..newest).find(|number| !segments.contains_key(number)) {
-        return Err(damage(missing, 0, DamageKind::MissingSegment));
+        return Err(corruption(missing, 0, CorruptionKind::MissingSegment));
     }
     let mut delete = Vec::new();
     let mut cut = None;
@@ -178,7 +178,7 @@ fn without_base(
     segments: &BTreeMap<u64, SegmentFacts>,
     log: Option<LogIdentity>,
     applied: Option<LogId>,
-) -> Result<Recovered, Damage> {
+) -> Result<Recovered, LogCorruption> {
     let in_use = log.is_some() || applied.is_some() || segments.values().any(SegmentFacts::any_valid_batch);
     if in_use {
         // A crash can leave the newest segment without a base, but not also the one before it.
@@ -188,8 +188,8 @@ fn without_base(
             (newest, _) => newest.map(|(newest, _)| newest),
         };
         return Err(match segment {
-            Some(segment) => damage(segment, BLOCK_BYTES, DamageKind::NoBase),
-            None => damage(1, 0, DamageKind::MissingSegment),
+            Some(segment) => corruption(segment, BLOCK_BYTES, CorruptionKind::NoBase),
+            None => corruption(1, 0, CorruptionKind::MissingSegment),
         });
     }
     let resume = Resume { delete: segments.keys().copied().collect(), ..Resume::default() };
@@ -198,11 +198,11 @@ fn without_base(
 
 /// The damage that makes a segment unusable. If an inner segment itself shows none, the damaged batch is the base of the next
 /// segment, since only that says where the inner one ends.
-fn bad_batch(segments: &BTreeMap<u64, SegmentFacts>, facts: &SegmentFacts, position: Position) -> Damage {
+fn bad_batch(segments: &BTreeMap<u64, SegmentFacts>, facts: &SegmentFacts, position: Position) -> LogCorruption {
     let next = facts.segment.checked_add(1).and_then(|next| segments.get(&next));
     match next.filter(|next| next.base.is_none() && position == Position::Inner && facts.tail != Tail::Overtaken) {
-        Some(next) => damage(next.segment, BLOCK_BYTES, DamageKind::BadBatch),
-        None => damage(facts.segment, facts.end(), DamageKind::BadBatch),
+        Some(next) => corruption(next.segment, BLOCK_BYTES, CorruptionKind::BadBatch),
+        None => corruption(facts.segment, facts.end(), CorruptionKind::BadBatch),
     }
 }
 
@@ -218,14 +218,14 @@ fn successor_end(segments: &BTreeMap<u64, SegmentFacts>, facts: &SegmentFacts) -
     chained.then_some(base.previous_end)
 }
 
-fn check_readable(facts: &SegmentFacts, position: Position) -> Result<(), Damage> {
+fn check_readable(facts: &SegmentFacts, position: Position) -> Result<(), LogCorruption> {
     if facts.header.is_err() {
-        return Err(damage(facts.segment, 0, DamageKind::BadHeader));
+        return Err(corruption(facts.segment, 0, CorruptionKind::BadHeader));
     }
     match &facts.unreadable {
         // Bytes after the end of an inner segment are ignored, whatever they are.
         Some((offset, why)) if position == Position::Newest => {
-            Err(damage(facts.segment, *offset, DamageKind::Unreadable(why.clone())))
+            Err(corruption(facts.segment, *offset, CorruptionKind::Unreadable(why.clone())))
         }
         _ => Ok(()),
     }

@@ -13,7 +13,7 @@ use crate::types::LogId;
 /// record that the space is now written, which is a third of its cost on most file systems. With one entry per batch, less than
 /// one batch in two hundred brings zeros, so the 99th percentile does not include them. This is off on a full disk: see
 /// [`LogWriter::zero_ahead`].
-const ZEROED_PART: u64 = 16;
+const ZEROED_DIVISOR: u64 = 16;
 /// Zeros double what is written. So there are none while the recent batches have more bytes than this on average: their syncs are few, and take the
 /// time of their data.
 const ZEROED_BATCH_BYTES_MAX: u64 = 4 * BLOCK_BYTES;
@@ -151,7 +151,7 @@ pub struct LogWriter {
     prev_crc: u32,
     sealed: bool,
     seal_wanted: bool,
-    under_way: bool,
+    in_flight: bool,
 }
 
 impl LogWriter {
@@ -190,9 +190,9 @@ impl LogWriter {
             prev_crc: resume.prev_crc,
             sealed: true,
             seal_wanted: false,
-            under_way: true,
+            in_flight: true,
         };
-        writer.roll(0, &mut steps);
+        writer.rotate(0, &mut steps);
         (writer, Flush { steps, through: 0, placed: Vec::new(), sealed: true })
     }
 
@@ -208,8 +208,8 @@ impl LogWriter {
 
     /// Turns writing zeros ahead of the batches on or off. Turn it off on a full disk: if the file system copies on write,
     /// overwriting the zeros takes as much space again, while reserved space that was never written takes none.
-    pub fn zero_ahead(&mut self, does: bool) {
-        self.zeroes_ahead = does;
+    pub fn zero_ahead(&mut self, enabled: bool) {
+        self.zeroes_ahead = enabled;
     }
 
     /// Queues a record; returns its ticket. Tickets count up from 1, and the flush whose `through` reaches a ticket
@@ -227,7 +227,7 @@ impl LogWriter {
 
     /// The next flush; `None` if there is nothing to do, or a flush is under way.
     pub fn next_batch(&mut self) -> Option<Flush> {
-        if self.under_way {
+        if self.in_flight {
             return None;
         }
         let mut steps = Vec::new();
@@ -239,18 +239,18 @@ impl LogWriter {
             }
             self.seal(&mut steps);
         } else {
-            self.data(&mut steps, &mut placed);
+            self.write_data(&mut steps, &mut placed);
         }
-        self.under_way = true;
+        self.in_flight = true;
         Some(Flush { steps, through: self.flushed, placed, sealed: self.sealed })
     }
 
     /// Says that the last flush was performed without an error.
     pub fn on_done(&mut self) {
-        self.under_way = false;
+        self.in_flight = false;
     }
 
-    fn data(&mut self, steps: &mut Vec<WriteStep>, placed: &mut Vec<(u64, LogId, RecordLocation)>) {
+    fn write_data(&mut self, steps: &mut Vec<WriteStep>, placed: &mut Vec<(u64, LogId, RecordLocation)>) {
         let mut buf = Vec::with_capacity(self.expected_batch_len());
         buf.resize(BATCH_HEADER_BYTES, 0);
         let (mut entries, mut has_vote) = (Vec::new(), false);
@@ -268,30 +268,30 @@ impl LogWriter {
                 entries.push((self.flushed + 1, entry.log_id, start as u64, len, crc));
             }
             has_vote |= matches!(next, Record::Vote(_));
-            absorb(&mut after, next);
+            apply_record(&mut after, next);
             self.queue.pop_front();
             self.flushed += 1;
         }
         let len = padded_len(buf.len() - BATCH_HEADER_BYTES);
         if self.offset + len + BLOCK_BYTES > self.segment_len {
-            self.roll(len, steps);
+            self.rotate(len, steps);
         }
         let (segment, offset) = (self.segment, self.offset);
         let highest = entries.iter().map(|(_, id, ..)| id.index).max();
         let known = self.segments.entry(segment).or_default();
         *known = (*known).max(highest);
         placed.extend(entries.into_iter().map(|(ticket, id, start, len, crc)| {
-            let place = RecordLocation { segment, offset: offset + start, len, crc };
-            (ticket, id, place)
+            let location = RecordLocation { segment, offset: offset + start, len, crc };
+            (ticket, id, location)
         }));
-        self.batch(BatchKind::Data, buf, steps);
+        self.write_batch(BatchKind::Data, buf, steps);
         self.sealed = false;
         self.base = after;
         if has_vote {
             self.seal(steps);
         }
         if self.base.purged.is_some() && self.first_needed() > self.oldest() {
-            self.roll(0, steps);
+            self.rotate(0, steps);
         }
     }
 
@@ -316,7 +316,7 @@ impl LogWriter {
     }
 
     /// Starts the next segment, with room for a batch of `len` bytes, and deletes the segments that are not needed any more.
-    fn roll(&mut self, len: u64, steps: &mut Vec<WriteStep>) {
+    fn rotate(&mut self, len: u64, steps: &mut Vec<WriteStep>) {
         let previous_segment = self.segment;
         self.base.previous_segment = previous_segment;
         self.base.previous_end = self.offset;
@@ -336,7 +336,7 @@ impl LogWriter {
         });
         let mut buf = vec![0; BATCH_HEADER_BYTES];
         record::encode_base(&self.base, &mut buf);
-        self.batch(BatchKind::Base, buf, steps);
+        self.write_batch(BatchKind::Base, buf, steps);
         self.seal(steps);
         let kept = self.segments.split_off(&self.base.first_segment);
         steps.extend(self.segments.keys().map(|&segment| WriteStep::Delete { segment }));
@@ -344,11 +344,11 @@ impl LogWriter {
     }
 
     fn seal(&mut self, steps: &mut Vec<WriteStep>) {
-        self.batch(BatchKind::Seal, vec![0; BATCH_HEADER_BYTES], steps);
+        self.write_batch(BatchKind::Seal, vec![0; BATCH_HEADER_BYTES], steps);
         self.sealed = true;
     }
 
-    fn batch(&mut self, kind: BatchKind, buf: Vec<u8>, steps: &mut Vec<WriteStep>) {
+    fn write_batch(&mut self, kind: BatchKind, buf: Vec<u8>, steps: &mut Vec<WriteStep>) {
         self.sequence += 1;
         let (segment, offset) = (self.segment, self.offset);
         let (mut bytes, crc) = encode_batch(self.log.uuid, kind, segment, offset, self.sequence, self.prev_crc, buf);
@@ -357,7 +357,7 @@ impl LogWriter {
         self.batch_bytes = (7 * self.batch_bytes + bytes.len() as u64) / 8;
         if self.offset > self.zeroed {
             let are_small = self.batch_bytes <= ZEROED_BATCH_BYTES_MAX;
-            let part = if self.zeroes_ahead && are_small { self.segment_len / ZEROED_PART } else { 0 };
+            let part = if self.zeroes_ahead && are_small { self.segment_len / ZEROED_DIVISOR } else { 0 };
             let ahead = part.next_multiple_of(BLOCK_BYTES);
             self.zeroed = (self.offset + ahead).min(self.segment_len);
             bytes.resize((self.zeroed - offset) as usize, 0);
@@ -368,7 +368,7 @@ impl LogWriter {
 }
 
 /// Applies a record to the state that bases repeat.
-pub(super) fn absorb(base: &mut Base, record: &Record) {
+pub(super) fn apply_record(base: &mut Base, record: &Record) {
     match record {
         Record::Entry(entry) => base.last = Some(entry.log_id),
         Record::Vote(vote) => base.vote = Some(*vote),

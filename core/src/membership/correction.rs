@@ -17,20 +17,15 @@ pub struct Correction {
 
 /// What a member that is `actual` has to tell; `None` if its `record` is right.
 ///
-/// `listens` is where it listens, if that is an address that it does not advertise. `hears_nobody`: other nodes answer it, and yet it has not
+/// `listens` is where it listens, if that is an address that it does not advertise. `is_unreachable`: other nodes answer it, and yet it has not
 /// heard of a leader for long.
-pub fn correction(
-    record: &Member,
-    actual: &Member,
-    listens: Option<&String>,
-    hears_nobody: bool,
-) -> Option<Correction> {
-    let with_listener: Vec<_> = actual.peer_addrs.iter().chain(listens).cloned().collect();
+pub fn correction(record: &Member, actual: &Member, listener: Option<&String>, no_leader: bool) -> Option<Correction> {
+    let with_listener: Vec<_> = actual.peer_addrs.iter().chain(listener).cloned().collect();
     let advertises = !actual.peer_addrs.is_empty();
     let has_moved = advertises && record.peer_addrs != actual.peer_addrs && record.peer_addrs != with_listener;
     // An initial cluster has no API addresses; announcements carry them.
     let api_has_moved = !record.api_addrs.is_empty() && record.api_addrs != actual.api_addrs;
-    let is_unreached = hears_nobody && listens.is_some() && record.peer_addrs != with_listener;
+    let is_unreached = no_leader && listener.is_some() && record.peer_addrs != with_listener;
     let is_renamed = record.name != actual.name;
     let is_upgraded = (record.machine_version, record.feature_level) != (actual.machine_version, actual.feature_level);
     let peer_addrs = match (is_unreached, has_moved) {
@@ -55,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_tells_what_its_record_lacks() {
+    fn correction_reports_outdated_fields_of_the_member_record() {
         let api = |addr: &str| Member { api_addrs: vec![addr.into()], ..at("a") };
         let renamed = |addrs| Member { name: "n2".into(), ..at(addrs) };
         // The record, the member, where else it listens, whether it hears nobody; what it tells.
@@ -75,12 +70,12 @@ mod tests {
             (at("a"), Member { machine_version: 9, ..at("") }, None, false, Some("a upgraded")),
             (at("a"), Member { feature_level: 9, ..at("b") }, None, false, Some("b upgraded")),
         ];
-        for (row, (record, actual, listens, hears_nobody, expected)) in rows.into_iter().enumerate() {
-            let told = correction(&record, &actual, listens.map(str::to_owned).as_ref(), hears_nobody).map(|it| {
+        for (row, (record, actual, listener, no_leader, expected)) in rows.into_iter().enumerate() {
+            let actual_text = correction(&record, &actual, listener.map(str::to_owned).as_ref(), no_leader).map(|it| {
                 let why = [(it.is_unreached, " unreached"), (it.is_renamed, " renamed"), (it.is_upgraded, " upgraded")];
                 it.peer_addrs.join(" ") + &why.into_iter().filter_map(|(is, why)| is.then_some(why)).collect::<String>()
             });
-            assert_eq!(told.as_deref(), expected, "row {row}");
+            assert_eq!(actual_text.as_deref(), expected, "row {row}");
         }
     }
 }

@@ -24,17 +24,17 @@ fn cluster(members: &[Member], voters: u64) -> Membership {
     }
 }
 
-fn seen(sights: &[MemberProgress]) -> BTreeMap<NodeId, MemberProgress> {
-    (1..).map(NodeId).zip(sights.iter().copied()).collect()
+fn seen(states: &[MemberProgress]) -> BTreeMap<NodeId, MemberProgress> {
+    (1..).map(NodeId).zip(states.iter().copied()).collect()
 }
 
-fn decide(membership: &Membership, sights: &[MemberProgress], change: Change) -> Verdict {
-    LeaderView { membership, seen: &seen(sights) }.decide(change)
+fn decide(membership: &Membership, states: &[MemberProgress], change: Change) -> Verdict {
+    LeaderView { membership, seen: &seen(states) }.decide(change)
 }
 
-fn refused(verdict: Verdict) -> RefusalKind {
+fn rejected(verdict: Verdict) -> MemberErrorKind {
     match verdict {
-        Verdict::Refuse(refusal) => refusal.kind,
+        Verdict::Refuse(error) => error.kind,
         other => panic!("{other:?}"),
     }
 }
@@ -57,15 +57,15 @@ fn voters(add: Option<u64>, remove: Option<u64>) -> Verdict {
 }
 
 #[test]
-fn a_member_is_meant_by_its_id_or_by_a_name_that_is_its_alone() {
+fn a_member_is_found_by_id_or_unique_name() {
     let mut membership = cluster(&[named("a"), named("b"), named("b"), named("0000000000000001")], 4);
     assert_eq!(find(&membership, "a"), Ok(NodeId(1)));
     assert_eq!(find(&membership, "0000000000000003"), Ok(NodeId(3)));
     assert_eq!(find(&membership, "0000000000000001"), Ok(NodeId(1)), "an id wins");
-    assert_eq!(find(&membership, "c").unwrap_err().kind, RefusalKind::NotFound);
-    assert_eq!(find(&membership, "1").unwrap_err().kind, RefusalKind::NotFound);
+    assert_eq!(find(&membership, "c").unwrap_err().kind, MemberErrorKind::NotFound);
+    assert_eq!(find(&membership, "1").unwrap_err().kind, MemberErrorKind::NotFound);
     let both = find(&membership, "b").unwrap_err();
-    assert!(both.kind == RefusalKind::Conflict && both.text.contains("0000000000000003"), "{both}");
+    assert!(both.kind == MemberErrorKind::Conflict && both.text.contains("0000000000000003"), "{both}");
     membership.members.remove(&NodeId(1));
     membership.configs[0].remove(&NodeId(1));
     assert_eq!(find(&membership, "0000000000000001"), Ok(NodeId(4)), "a name may look like an id");
@@ -83,58 +83,66 @@ fn nothing_is_changed_while_the_configuration_is_joint() {
 }
 
 #[test]
-fn who_is_added_is_a_learner_first() {
+fn a_new_member_starts_as_a_learner() {
     let membership = cluster(&[named("a")], 1);
     assert_eq!(decide(&membership, &[READY], add(2, named("b"))), members(&[(2, named("b"))], &[]));
     assert_eq!(decide(&membership, &[READY], add(1, named("x"))), Verdict::Done, "asked again with the same id");
-    assert_eq!(refused(decide(&membership, &[LOST], add(2, named("a")))), RefusalKind::Taken);
+    assert_eq!(rejected(decide(&membership, &[LOST], add(2, named("a")))), MemberErrorKind::Taken);
     let elsewhere = Member { peer_addrs: vec!["a:2380".into()], ..named("b") };
-    assert_eq!(refused(decide(&membership, &[READY], add(2, elsewhere.clone()))), RefusalKind::Conflict);
+    assert_eq!(rejected(decide(&membership, &[READY], add(2, elsewhere.clone()))), MemberErrorKind::Conflict);
     assert_eq!(decide(&membership, &[LOST], add(2, elsewhere.clone())), members(&[(2, elsewhere)], &[]));
 }
 
 /// A node that asked to be admitted, and lost its disk before the answer came, comes back with another id.
 #[test]
-fn a_learner_that_is_lost_makes_room_for_one_of_its_name() {
+fn an_unreachable_learner_is_replaced_by_a_node_of_the_same_name() {
     let mut membership = cluster(&[named("a"), named("b")], 1);
-    assert_eq!(refused(decide(&membership, &[READY, READY], add(3, named("b")))), RefusalKind::Conflict, "it answers");
+    assert_eq!(
+        rejected(decide(&membership, &[READY, READY], add(3, named("b")))),
+        MemberErrorKind::Conflict,
+        "it answers"
+    );
     assert_eq!(decide(&membership, &[READY, LOST], add(3, named("b"))), members(&[(3, named("b"))], &[2]));
     membership.configs[0].insert(NodeId(2));
-    assert_eq!(refused(decide(&membership, &[READY, LOST], add(3, named("b")))), RefusalKind::Taken, "it votes");
+    assert_eq!(rejected(decide(&membership, &[READY, LOST], add(3, named("b")))), MemberErrorKind::Taken, "it votes");
 }
 
 #[test]
-fn a_member_in_memory_is_replaced_once_it_is_gone() {
+fn an_in_memory_member_is_replaced_once_it_is_unreachable() {
     let three = [in_memory("a"), in_memory("b"), in_memory("c")];
     let mut membership = cluster(&three, 3);
     let successor = |old| Member { replaces: Some(NodeId(old)), ..in_memory("c") };
-    let mut sights = vec![READY, READY, READY];
-    assert_eq!(refused(decide(&membership, &sights, add(4, in_memory("c")))), RefusalKind::Conflict, "it is alive");
-    sights[2] = LOST;
-    assert_eq!(decide(&membership, &sights, add(4, in_memory("c"))), members(&[(4, successor(3))], &[]));
+    let mut states = vec![READY, READY, READY];
+    assert_eq!(
+        rejected(decide(&membership, &states, add(4, in_memory("c")))),
+        MemberErrorKind::Conflict,
+        "it is alive"
+    );
+    states[2] = LOST;
+    assert_eq!(decide(&membership, &states, add(4, in_memory("c"))), members(&[(4, successor(3))], &[]));
 
     // Until the successor has caught up, the old voter counts.
     membership.members.insert(NodeId(4), successor(3));
-    sights.push(MemberProgress { behind: None, ..READY });
-    assert_eq!(LeaderView { membership: &membership, seen: &seen(&sights) }.next_step(), None);
-    sights[3] = READY;
+    states.push(MemberProgress { behind: None, ..READY });
+    assert_eq!(LeaderView { membership: &membership, seen: &seen(&states) }.next_step(), None);
+    states[3] = READY;
     let swap = Proposal::Voters { add: Some(NodeId(4)), remove: Some(NodeId(3)) };
-    assert_eq!(LeaderView { membership: &membership, seen: &seen(&sights) }.next_step(), Some(swap.clone()));
+    assert_eq!(LeaderView { membership: &membership, seen: &seen(&states) }.next_step(), Some(swap.clone()));
 
     // It is promoted before a learner that replaces no voter.
     let mut crowded = membership.clone();
     crowded.members.insert(NodeId(0), in_memory("d"));
-    let mut with_zero = seen(&sights);
+    let mut with_zero = seen(&states);
     with_zero.insert(NodeId(0), READY);
     assert_eq!(LeaderView { membership: &crowded, seen: &with_zero }.next_step(), Some(swap));
 
     // The successor is lost, too: its record is removed, and the next one replaces the old voter.
-    sights[3] = LOST;
-    assert_eq!(decide(&membership, &sights, add(5, in_memory("c"))), members(&[(5, successor(3))], &[4]));
+    states[3] = LOST;
+    assert_eq!(decide(&membership, &states, add(5, in_memory("c"))), members(&[(5, successor(3))], &[4]));
     // A member that is no voter any more is not replaced.
     membership.configs[0].remove(&NodeId(3));
-    sights[3] = READY;
-    let view = LeaderView { membership: &membership, seen: &seen(&sights) };
+    states[3] = READY;
+    let view = LeaderView { membership: &membership, seen: &seen(&states) };
     assert_eq!(view.next_step(), Some(Proposal::Voters { add: Some(NodeId(4)), remove: None }));
 
     // The successor of a learner that was to stay one stays one, too.
@@ -146,15 +154,15 @@ fn a_member_in_memory_is_replaced_once_it_is_gone() {
 #[test]
 fn a_removal_leaves_a_quorum_or_is_forced_and_never_takes_the_last_voter() {
     let one = cluster(&[named("a"), named("l")], 1);
-    assert_eq!(refused(decide(&one, &[READY, READY], remove(1, true))), RefusalKind::WouldLoseQuorum);
+    assert_eq!(rejected(decide(&one, &[READY, READY], remove(1, true))), MemberErrorKind::WouldLoseQuorum);
     assert_eq!(decide(&one, &[READY, LOST], remove(2, false)), members(&[], &[2]));
-    assert_eq!(refused(decide(&one, &[READY], remove(9, true))), RefusalKind::NotFound);
+    assert_eq!(rejected(decide(&one, &[READY], remove(9, true))), MemberErrorKind::NotFound);
     let three = cluster(&[named("a"), named("b"), named("c")], 3);
     assert_eq!(decide(&three, &[READY, READY, LOST], remove(3, false)), voters(None, Some(3)));
     assert_eq!(decide(&three, &[READY, READY, READY], remove(1, false)), voters(None, Some(1)));
     let verdict = decide(&three, &[READY, READY, LOST], remove(2, false));
-    let Verdict::Refuse(refusal) = &verdict else { panic!("{verdict:?}") };
-    assert!(refusal.kind == RefusalKind::WouldLoseQuorum && refusal.text.contains('c'), "{refusal}");
+    let Verdict::Refuse(error) = &verdict else { panic!("{verdict:?}") };
+    assert!(error.kind == MemberErrorKind::WouldLoseQuorum && error.text.contains('c'), "{error}");
     assert_eq!(decide(&three, &[READY, READY, LOST], remove(2, true)), voters(None, Some(2)));
 }
 
@@ -162,25 +170,25 @@ fn a_removal_leaves_a_quorum_or_is_forced_and_never_takes_the_last_voter() {
 fn a_learner_is_promoted_when_it_is_ready() {
     let stays = Member { stays_learner: true, ..named("d") };
     let membership = cluster(&[named("a"), named("b"), named("c"), stays], 2);
-    let promote = |id, sight| {
-        let mut sights = [READY; 4];
-        sights[id as usize - 1] = sight;
-        decide(&membership, &sights, Change::Promote { id: NodeId(id) })
+    let promote = |id, state| {
+        let mut states = [READY; 4];
+        states[id as usize - 1] = state;
+        decide(&membership, &states, Change::Promote { id: NodeId(id) })
     };
     assert_eq!(promote(3, READY), voters(Some(3), None));
     assert_eq!(promote(4, READY), voters(Some(4), None), "asked for");
-    assert_eq!(refused(promote(2, READY)), RefusalKind::Conflict);
-    assert_eq!(refused(promote(3, LOST)), RefusalKind::Unreachable);
+    assert_eq!(rejected(promote(2, READY)), MemberErrorKind::Conflict);
+    assert_eq!(rejected(promote(3, LOST)), MemberErrorKind::Unreachable);
     for behind in [None, Some(CAUGHT_UP_ENTRIES + 1)] {
-        assert_eq!(refused(promote(3, MemberProgress { behind, ..READY })), RefusalKind::Conflict);
+        assert_eq!(rejected(promote(3, MemberProgress { behind, ..READY })), MemberErrorKind::Conflict);
     }
     // By itself the leader promotes only learners that are not to stay learners, and none that cannot be reached.
-    let next_step = |sights: &[MemberProgress]| LeaderView { membership: &membership, seen: &seen(sights) }.next_step();
+    let next_step = |states: &[MemberProgress]| LeaderView { membership: &membership, seen: &seen(states) }.next_step();
     assert_eq!(next_step(&[READY; 4]), Some(Proposal::Voters { add: Some(NodeId(3)), remove: None }));
     assert_eq!(next_step(&[READY, READY, LOST, READY]), None);
     assert_eq!(next_step(&[READY, LOST, READY, READY]), Some(Proposal::Voters { add: Some(NodeId(3)), remove: None }));
     let verdict = decide(&membership, &[LOST, LOST, READY, READY], Change::Promote { id: NodeId(3) });
-    assert_eq!(refused(verdict), RefusalKind::WouldLoseQuorum);
+    assert_eq!(rejected(verdict), MemberErrorKind::WouldLoseQuorum);
 }
 
 #[test]
@@ -212,11 +220,11 @@ fn new_addresses_replace_the_record_and_keep_the_rest_of_it() {
         machine_version: 0,
         feature_level: 0,
     };
-    assert_eq!(refused(decide(&membership, &[READY], unknown)), RefusalKind::NotFound);
+    assert_eq!(rejected(decide(&membership, &[READY], unknown)), MemberErrorKind::NotFound);
 }
 
 #[test]
-fn the_version_of_the_machine_never_goes_back() {
+fn the_machine_version_never_decreases() {
     let has = |name: &str, machine_version| Member { machine_version, ..named(name) };
     let runs = |machine_version| Change::Move {
         id: NodeId(2),
@@ -229,58 +237,61 @@ fn the_version_of_the_machine_never_goes_back() {
     let membership = cluster(&[has("a", 3), has("b", 2)], 2);
     assert_eq!(membership.machine_version(), 2);
     assert_eq!(decide(&membership, &[READY, READY], runs(3)), members(&[(2, has("b", 3))], &[]));
-    assert_eq!(refused(decide(&membership, &[READY, READY], runs(1))), RefusalKind::Conflict);
+    assert_eq!(rejected(decide(&membership, &[READY, READY], runs(1))), MemberErrorKind::Conflict);
     let add = |machine_version| Change::Add { id: NodeId(3), member: has("c", machine_version) };
     assert_eq!(decide(&membership, &[READY, READY], add(2)), members(&[(3, has("c", 2))], &[]));
-    assert_eq!(refused(decide(&membership, &[READY, READY], add(1))), RefusalKind::Conflict);
+    assert_eq!(rejected(decide(&membership, &[READY, READY], add(1))), MemberErrorKind::Conflict);
     // An upgrade that is not finished may be taken back.
     let membership = cluster(&[has("a", 2), has("b", 3)], 2);
     assert_eq!(decide(&membership, &[READY, READY], runs(2)), members(&[(2, has("b", 2))], &[]));
 }
 
 #[test]
-fn a_change_never_depends_on_a_full_disk_as_long_as_there_are_writes() {
+fn a_full_disk_counts_for_the_quorum_only_if_writes_are_blocked() {
     let three = cluster(&[named("a"), named("b"), named("c"), named("d")], 3);
-    assert_eq!(refused(decide(&three, &[READY, FULL, READY, READY], remove(3, false))), RefusalKind::WouldLoseQuorum);
+    assert_eq!(
+        rejected(decide(&three, &[READY, FULL, READY, READY], remove(3, false))),
+        MemberErrorKind::WouldLoseQuorum
+    );
     assert_eq!(decide(&three, &[READY, FULL, READY, READY], remove(3, true)), voters(None, Some(3)));
     assert_eq!(decide(&three, &[READY, FULL, READY, READY], remove(2, false)), voters(None, Some(2)));
     let promote = || Change::Promote { id: NodeId(4) };
-    assert_eq!(refused(decide(&three, &[READY, READY, READY, FULL], promote())), RefusalKind::Conflict);
+    assert_eq!(rejected(decide(&three, &[READY, READY, READY, FULL], promote())), MemberErrorKind::Conflict);
     // Where all are full, a member with space can be added.
     assert_eq!(decide(&three, &[FULL, FULL, FULL, READY], promote()), voters(Some(4), None));
     let behind = MemberProgress { behind: Some(1), ..FULL };
-    assert_eq!(refused(decide(&three, &[FULL, behind, behind, READY], promote())), RefusalKind::WouldLoseQuorum);
+    assert_eq!(rejected(decide(&three, &[FULL, behind, behind, READY], promote())), MemberErrorKind::WouldLoseQuorum);
 }
 
 proptest! {
     /// Every proposal that is not forced leaves a reachable quorum, and one that has space if there was one, and no voter leaves except the one that is removed or
     /// replaced.
     #[test]
-    fn what_is_proposed_has_a_quorum(
+    fn every_unforced_proposal_keeps_a_reachable_quorum(
         voting in 1..6u64,
-        sights in proptest::collection::vec((any::<[bool; 2]>(), proptest::option::of(0..400u64)), 8),
+        states in proptest::collection::vec((any::<[bool; 2]>(), proptest::option::of(0..400u64)), 8),
         who in 1..9u64,
         removes in any::<bool>(),
         replaces in proptest::option::of(1..9u64),
     ) {
         let names: Vec<_> = (1..=8).map(|n| Member { replaces: replaces.map(NodeId), ..named(&format!("n{n}")) }).collect();
         let membership = cluster(&names, voting);
-        let sight = |([reachable, disk_full], behind): ([bool; 2], _)| MemberProgress { reachable, disk_full, behind };
-        let sights: Vec<_> = sights.into_iter().map(sight).collect();
+        let state = |([reachable, disk_full], behind): ([bool; 2], _)| MemberProgress { reachable, disk_full, behind };
+        let states: Vec<_> = states.into_iter().map(state).collect();
         let can_write = |voters: &[u64]| {
-            let fit = voters.iter().filter(|id| sights[**id as usize - 1].reachable && !sights[**id as usize - 1].disk_full);
+            let fit = voters.iter().filter(|id| states[**id as usize - 1].reachable && !states[**id as usize - 1].disk_full);
             fit.count() * 2 > voters.len()
         };
         let before: Vec<u64> = (1..=voting).collect();
         let change = if removes { remove(who, false) } else { Change::Promote { id: NodeId(who) } };
-        let verdict = decide(&membership, &sights, change);
-        let unasked = LeaderView { membership: &membership, seen: &seen(&sights) }.next_step().map(Verdict::Propose);
+        let verdict = decide(&membership, &states, change);
+        let unasked = LeaderView { membership: &membership, seen: &seen(&states) }.next_step().map(Verdict::Propose);
         for verdict in [Some(verdict), unasked].into_iter().flatten() {
             if let Verdict::Propose(Proposal::Voters { add, remove }) = verdict {
                 let after: Vec<u64> = (1..=8).filter(|id| {
                     (*id <= voting && remove != Some(NodeId(*id))) || add == Some(NodeId(*id))
                 }).collect();
-                let reachable = after.iter().filter(|id| sights[**id as usize - 1].reachable).count();
+                let reachable = after.iter().filter(|id| states[**id as usize - 1].reachable).count();
                 prop_assert!(reachable * 2 > after.len(), "{reachable} of {after:?}");
                 prop_assert!(can_write(&after) || !can_write(&before), "nobody can write with {after:?}");
                 prop_assert!(after.len() as u64 + 1 >= voting);

@@ -11,14 +11,14 @@ const MISSED_AFTER: u32 = 3;
 /// A member that has found the lost one elsewhere is believed for so many seconds, though others miss that one.
 const BELIEVED_FOR: u32 = 5;
 /// Everything that must happen has happened after so many seconds in which nothing goes wrong.
-const CALM: usize = 20;
+const SETTLE_SECONDS: usize = 20;
 
 /// The disk of the first node.
 #[derive(Clone, Debug, PartialEq)]
 enum Disk {
     /// That of the old cluster's member.
     Member,
-    Blank,
+    Empty,
     /// It is to ask that cluster; without addresses it does not start.
     Claimed(Claim),
     /// It has bootstrapped another cluster.
@@ -38,7 +38,7 @@ enum Process {
 struct Member {
     is_up: bool,
     is_linked: bool,
-    has_heard: bool,
+    had_contact: bool,
     missed: u32,
     /// Whether it remembers that the first node was removed; then it looks for it at the address that it was told to join.
     saw_removal: bool,
@@ -70,29 +70,29 @@ enum Step {
 
 impl World {
     fn new() -> Self {
-        let member = Member { is_up: true, is_linked: true, has_heard: true, missed: 0, saw_removal: false };
+        let member = Member { is_up: true, is_linked: true, had_contact: true, missed: 0, saw_removal: false };
         let members = [member.clone(), member];
         Self { disk: Disk::Member, process: Process::Runs, members, is_removed: false, found: None }
     }
 
-    fn standing(&self) -> Option<Standing> {
+    fn state(&self) -> Option<SingleNodeState> {
         match (&self.process, &self.disk) {
-            (Process::Listens(..), _) => Some(Standing::Blank),
-            (Process::Runs, Disk::Second(None)) => Some(Standing::InDoubt),
-            (Process::Runs, Disk::Second(Some(_))) => Some(Standing::Refusing),
+            (Process::Listens(..), _) => Some(SingleNodeState::Blank),
+            (Process::Runs, Disk::Second(None)) => Some(SingleNodeState::InDoubt),
+            (Process::Runs, Disk::Second(Some(_))) => Some(SingleNodeState::Refusing),
             _ => None,
         }
     }
 
     fn serves_a_second_cluster(&self) -> bool {
-        self.standing() == Some(Standing::InDoubt)
+        self.state() == Some(SingleNodeState::InDoubt)
     }
 
     fn start(&mut self) {
         if let Process::Down = self.process {
             self.found = None;
             self.process = match &self.disk {
-                Disk::Blank => Process::Listens(Listening::new(2 * SECOND), Duration::ZERO),
+                Disk::Empty => Process::Listens(Listening::new(2 * SECOND), Duration::ZERO),
                 Disk::Claimed(claim) if claim.peer_addrs.is_empty() => Process::Down,
                 _ => Process::Runs,
             };
@@ -103,18 +103,18 @@ impl World {
     fn dial(&mut self, at: usize) {
         let member = &self.members[at];
         let is_wanted = !self.is_removed || member.saw_removal;
-        let Some(standing) = self.standing().filter(|_| member.is_up && member.is_linked && is_wanted) else { return };
+        let Some(state) = self.state().filter(|_| member.is_up && member.is_linked && is_wanted) else { return };
         let contact = match member.missed >= MISSED_AFTER || self.is_removed {
             true => Contact::Lost,
-            false if member.has_heard => Contact::Lately,
+            false if member.had_contact => Contact::Lately,
             false => Contact::NotYet,
         };
-        let wanted = Wanted { name: "n1".into(), token: DEFAULT_TOKEN.into(), peer_addrs: vec![], contact };
-        let verdict = judge(standing, "n1", DEFAULT_TOKEN, Some(&wanted));
+        let target = DialTarget { name: "n1".into(), token: DEFAULT_TOKEN.into(), peer_addrs: vec![], contact };
+        let verdict = classify_dial(state, "n1", DEFAULT_TOKEN, Some(&target));
         let peer_addrs = if self.is_removed { vec![] } else { vec!["n2:1".into(), "n3:1".into()] };
         let claim = Claim { cluster: 7, member: format!("n{}", at + 2), peer_addrs };
         match (&mut self.process, verdict) {
-            (Process::Listens(listening, _), verdict) => listening.hear(verdict, claim),
+            (Process::Listens(listening, _), verdict) => listening.observe(verdict, claim),
             (_, Verdict::Refuse) if self.found.is_some_and(|(by, _)| by != at) => {}
             (_, Verdict::Refuse) => (self.disk, self.found) = (Disk::Second(Some(claim)), None),
             (_, Verdict::Serve) => (self.disk, self.found) = (Disk::Second(None), Some((at, BELIEVED_FOR))),
@@ -129,22 +129,22 @@ impl World {
         for at in 0..2 {
             let member = &mut self.members[at];
             if member.is_up {
-                let hears = is_there && member.is_linked;
-                member.has_heard |= hears;
-                member.missed = if hears { 0 } else { member.missed + 1 };
+                let reaches = is_there && member.is_linked;
+                member.had_contact |= reaches;
+                member.missed = if reaches { 0 } else { member.missed + 1 };
             }
             self.dial(at);
         }
         if let Process::Listens(listening, age) = &mut self.process {
             *age += SECOND;
             match listening.decide(*age) {
-                Heard::NotYet => {}
-                Heard::Nobody => (self.disk, self.process) = (Disk::Second(None), Process::Runs),
-                Heard::Join(claim) => {
+                ListenResult::NotYet => {}
+                ListenResult::Nobody => (self.disk, self.process) = (Disk::Second(None), Process::Runs),
+                ListenResult::Join(claim) => {
                     self.process = if claim.peer_addrs.is_empty() { Process::Down } else { Process::Runs };
                     self.disk = Disk::Claimed(claim);
                 }
-                Heard::Stop(_) => panic!("every member says whom it wants"),
+                ListenResult::Stop(_) => panic!("every member says whom it wants"),
             }
         }
         let is_asked = |member: &Member| member.is_up && member.is_linked;
@@ -162,7 +162,7 @@ impl World {
         match *step {
             Step::Start => self.start(),
             Step::Kill => self.process = Process::Down,
-            Step::Wipe => (self.disk, self.process) = (Disk::Blank, Process::Down),
+            Step::Wipe => (self.disk, self.process) = (Disk::Empty, Process::Down),
             Step::Remove => {
                 // It takes a quorum, and a node that is removed stops.
                 if self.members.iter().all(|member| member.is_up) && !self.is_removed && self.disk != Disk::Member {
@@ -173,7 +173,8 @@ impl World {
             Step::StartMember(at) => self.members[at].is_up = true,
             Step::KillMember(at) => {
                 let is_linked = self.members[at].is_linked;
-                self.members[at] = Member { is_up: false, is_linked, has_heard: false, missed: 0, saw_removal: false };
+                self.members[at] =
+                    Member { is_up: false, is_linked, had_contact: false, missed: 0, saw_removal: false };
             }
             Step::Link(at) => self.members[at].is_linked = true,
             Step::Cut(at) => self.members[at].is_linked = false,
@@ -182,11 +183,11 @@ impl World {
     }
 
     /// Everything is up again, and a supervisor starts the first node whenever it has stopped.
-    fn calm_down(&mut self) {
+    fn settle(&mut self) {
         for member in &mut self.members {
             (member.is_up, member.is_linked) = (true, true);
         }
-        for _ in 0..CALM {
+        for _ in 0..SETTLE_SECONDS {
             self.start();
             self.pass();
         }
@@ -214,7 +215,7 @@ proptest! {
     /// Whatever has happened, two clusters do not serve side by side for long, and nothing that the second one took is deleted. The
     /// limit: the lost node was removed, and no member that has seen this still runs.
     #[test]
-    fn a_first_node_that_lost_its_data_ends_in_its_cluster_or_serves_nothing(steps in steps()) {
+    fn a_wiped_first_node_rejoins_its_cluster_or_serves_nothing(steps in steps()) {
         let mut world = World::new();
         for step in &steps {
             let had_second = matches!(world.disk, Disk::Second(_));
@@ -222,7 +223,7 @@ proptest! {
             prop_assert!(!had_second || matches!(step, Step::Wipe) || matches!(world.disk, Disk::Second(_)), "{world:?}");
         }
         let is_known = !world.is_removed || world.members.iter().any(|member| member.saw_removal);
-        world.calm_down();
+        world.settle();
         prop_assert!(!world.serves_a_second_cluster() || !is_known, "{world:?}");
         if !matches!(world.disk, Disk::Member | Disk::Second(_)) {
             // What the log of the node says is enough: an address to join, or to remove the lost member.
@@ -230,7 +231,7 @@ proptest! {
                 claim.peer_addrs = vec!["n2:1".into()];
             }
             world.step(&Step::Remove);
-            world.calm_down();
+            world.settle();
             prop_assert_eq!(&world.disk, &Disk::Admitted, "{:?}", world);
         }
     }
@@ -238,13 +239,13 @@ proptest! {
 
 /// A foreign cluster whose member is at another address dials a node that is alone and new.
 #[test]
-fn a_lone_node_serves_as_long_as_the_member_that_others_look_for_is_alive() {
-    let wanted = |contact| Wanted { name: "n1".into(), token: DEFAULT_TOKEN.into(), peer_addrs: vec![], contact };
-    let judged = |standing, contact| judge(standing, "n1", DEFAULT_TOKEN, Some(&wanted(contact)));
+fn a_single_node_serves_while_the_dialled_member_is_alive_elsewhere() {
+    let target = |contact| DialTarget { name: "n1".into(), token: DEFAULT_TOKEN.into(), peer_addrs: vec![], contact };
+    let decided = |state, contact| classify_dial(state, "n1", DEFAULT_TOKEN, Some(&target(contact)));
     for contact in [Contact::NotYet, Contact::Lately] {
-        assert_eq!(judged(Standing::InDoubt, contact), Verdict::Ignore);
+        assert_eq!(decided(SingleNodeState::InDoubt, contact), Verdict::Ignore);
     }
     // It was down for a while, and is back.
-    assert_eq!(judged(Standing::InDoubt, Contact::Lost), Verdict::Refuse);
-    assert_eq!(judged(Standing::Refusing, Contact::Lately), Verdict::Serve);
+    assert_eq!(decided(SingleNodeState::InDoubt, Contact::Lost), Verdict::Refuse);
+    assert_eq!(decided(SingleNodeState::Refusing, Contact::Lately), Verdict::Serve);
 }

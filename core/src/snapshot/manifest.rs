@@ -11,7 +11,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
-use super::{FORMAT_VERSION, SnapshotError, check_magic, damaged, u32_at};
+use super::{FORMAT_VERSION, SnapshotError, check_magic, corrupt, u32_at};
 use crate::digest::Digest;
 use crate::proto::{LogIdProto, decode_stored_membership, encode_stored_membership};
 use crate::types::{LogId, StoredMembership};
@@ -75,15 +75,15 @@ impl Manifest {
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         check_magic(WHAT, bytes, MAGIC)?;
         if bytes.len() < HEADER_BYTES || encoded_len(bytes)? != bytes.len() {
-            return Err(damaged(WHAT, "wrong length"));
+            return Err(corrupt(WHAT, "wrong length"));
         }
         let body = &bytes[HEADER_BYTES..];
         if crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), body) != u32_at(bytes, 12) {
-            return Err(damaged(WHAT, "checksum"));
+            return Err(corrupt(WHAT, "checksum"));
         }
-        let message = ManifestProto::decode(body).map_err(|_| damaged(WHAT, "its fields do not decode"))?;
+        let message = ManifestProto::decode(body).map_err(|_| corrupt(WHAT, "its fields do not decode"))?;
         let membership = decode_stored_membership(message.membership)
-            .map_err(|_| damaged(WHAT, "its membership does not decode"))?;
+            .map_err(|_| corrupt(WHAT, "its membership does not decode"))?;
         let digest = Digest::from_number(message.digest);
         Ok(Self { applied: message.applied.map(LogId::from), membership, digest })
     }
@@ -109,7 +109,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn decode_reads_what_encode_wrote(manifest in manifest(), at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
+        fn manifest_round_trips_and_detects_corruption(manifest in manifest(), at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
             let mut bytes = manifest.encode().to_vec();
             prop_assert_eq!(Manifest::decode(&bytes).unwrap(), manifest);
             let offset = at.index(bytes.len());

@@ -167,10 +167,10 @@ impl<K: EncodeKey> EncodeKey for Reverse<K> {
 
 impl<K: Key> Key for Reverse<K> {
     fn decode(bytes: &mut &[u8]) -> Option<Self> {
-        let turned: Vec<u8> = bytes.iter().map(|byte| !byte).collect();
-        let mut rest = &turned[..];
+        let inverted: Vec<u8> = bytes.iter().map(|byte| !byte).collect();
+        let mut rest = &inverted[..];
         let key = K::decode(&mut rest)?;
-        *bytes = &bytes[turned.len() - rest.len()..];
+        *bytes = &bytes[inverted.len() - rest.len()..];
         Some(Reverse(key))
     }
 }
@@ -223,7 +223,7 @@ mod tests {
         out
     }
 
-    fn holds<K: Key + Ord + Debug>(a: &K, b: &K) {
+    fn check_order<K: Key + Ord + Debug>(a: &K, b: &K) {
         assert_eq!(encoded(a).cmp(&encoded(b)), a.cmp(b), "{a:?} {b:?}");
         let mut bytes = encoded(a);
         bytes.extend_from_slice(&encoded(b));
@@ -234,25 +234,25 @@ mod tests {
 
     proptest! {
         #[test]
-        fn keys_come_back_and_sort_as_their_bytes_do(
+        fn key_encoding_round_trips_and_preserves_order(
             numbers: [(u16, i64, bool); 2],
             texts in proptest::array::uniform2(("[\u{0}\u{1}a-c\u{ff}]{0,4}", proptest::collection::vec(0..3_u8, 0..4))),
         ) {
             let [(a, b, c), (d, e, f)] = numbers;
-            holds(&a, &d);
-            holds(&b, &e);
-            holds(&Some((c, b)), &Some((f, e)));
-            holds(&None, &Some(a));
-            holds(&[a, d], &[d, a]);
+            check_order(&a, &d);
+            check_order(&b, &e);
+            check_order(&Some((c, b)), &Some((f, e)));
+            check_order(&None, &Some(a));
+            check_order(&[a, d], &[d, a]);
             let [(s, t), (u, v)] = texts;
-            holds(&s, &u);
-            holds(&(t.clone(), b), &(v.clone(), e));
-            holds(&(Reverse(t), b), &(Reverse(v), e));
-            holds(&((), Reverse(s), c), &((), Reverse(u), f));
+            check_order(&s, &u);
+            check_order(&(t.clone(), b), &(v.clone(), e));
+            check_order(&(Reverse(t), b), &(Reverse(v), e));
+            check_order(&((), Reverse(s), c), &((), Reverse(u), f));
         }
 
         #[test]
-        fn arbitrary_bytes_are_no_key_or_one(bytes in proptest::collection::vec(any::<u8>(), 0..30)) {
+        fn decoded_keys_encode_to_the_same_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..30)) {
             type All = (Option<String>, Reverse<Vec<u8>>, [i32; 2], bool);
             let mut rest = &bytes[..];
             if let Some(key) = All::decode(&mut rest) {

@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_typed_machine_is_one_of_bytes() {
+    fn typed_adapter_applies_encoded_commands() {
         let mut pairs = Pairs::default();
         for sum in [4, 8, 12] {
             let response = apply(&encode(&4).expect("a number"), &mut pairs);
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_program_does_not_know_gives_the_command_up() {
+    fn an_undecodable_command_or_value_fails_the_apply() {
         let mut pairs = Pairs::default();
         apply(&encode("twelve").expect("a text"), &mut pairs);
         let why = pairs.failure.take().expect("no number");

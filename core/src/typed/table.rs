@@ -22,7 +22,7 @@ const ROW: u8 = 0;
 const CELL: u8 = 1;
 
 /// The most rows that are read at once. The first read takes one row, so that [`Table::first`] reads no other.
-const ROWS_AT_ONCE_MAX: usize = 64;
+const BATCH_ROWS_MAX: usize = 64;
 
 /// One value of the state, or none.
 pub struct Cell<T> {
@@ -54,7 +54,7 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
     /// assert_eq!(SUM.get(state), Some(7));
     /// ```
     pub fn get(&self, state: &State<'_>) -> Option<T> {
-        state.read(self.name, &place(self.name, CELL))
+        state.read(self.name, &key_prefix(self.name, CELL))
     }
 
     /// Gives it a value.
@@ -70,7 +70,7 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
     /// assert_eq!(SUM.get(state), Some(8));
     /// ```
     pub fn set(&self, state: &mut State<'_>, value: &T) {
-        state.write(self.name, place(self.name, CELL), value);
+        state.write(self.name, key_prefix(self.name, CELL), value);
     }
 
     /// Gives it the value that `change` makes of what it has, and returns that.
@@ -103,7 +103,7 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
     /// assert_eq!(SUM.get(state), None);
     /// ```
     pub fn clear(&self, state: &mut State<'_>) {
-        state.pairs.delete(&place(self.name, CELL));
+        state.pairs.delete(&key_prefix(self.name, CELL));
     }
 }
 
@@ -122,10 +122,10 @@ impl<K, V> Table<K, V> {
         Self { name: checked(name), row: PhantomData }
     }
 
-    fn place(&self, key: &(impl EncodeKey + ?Sized)) -> Vec<u8> {
-        let mut place = place(self.name, ROW);
-        key.encode(&mut place);
-        place
+    fn row_key(&self, key: &(impl EncodeKey + ?Sized)) -> Vec<u8> {
+        let mut raw_key = key_prefix(self.name, ROW);
+        key.encode(&mut raw_key);
+        raw_key
     }
 }
 
@@ -146,7 +146,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     where
         K: Borrow<Q>,
     {
-        state.read(self.name, &self.place(key))
+        state.read(self.name, &self.row_key(key))
     }
 
     /// Sets `key` to `value`.
@@ -165,7 +165,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     where
         K: Borrow<Q>,
     {
-        state.write(self.name, self.place(key), value);
+        state.write(self.name, self.row_key(key), value);
     }
 
     /// Removes `key`, if it is there, and returns its value.
@@ -184,9 +184,9 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     where
         K: Borrow<Q>,
     {
-        let place = self.place(key);
-        let value = state.read(self.name, &place)?;
-        state.pairs.delete(&place);
+        let raw_key = self.row_key(key);
+        let value = state.read(self.name, &raw_key)?;
+        state.pairs.delete(&raw_key);
         Some(value)
     }
 
@@ -219,14 +219,14 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     /// assert_eq!(STOCK.last(state), Some(("pears".to_owned(), 3)));
     /// ```
     pub fn last(&self, state: &State<'_>) -> Option<(K, V)> {
-        let (from, to) = (place(self.name, ROW), place(self.name, CELL));
+        let (from, to) = (key_prefix(self.name, ROW), key_prefix(self.name, CELL));
         let mut last = None;
         state.pairs.range_back(Bound::Included(&from), Bound::Excluded(&to), &mut |key, value| {
             last = Some((key.clone(), value.clone()));
             false
         });
         let (key, value) = last?;
-        noted(&state.failure, self.name, row(self.name, &key, &value))
+        record_failure(&state.failure, self.name, row(self.name, &key, &value))
     }
 
     /// All rows in the order of their keys. They are read as the iterator advances.
@@ -262,13 +262,13 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     /// assert_eq!(of_2025.map(|(_, sold)| sold).sum::<u64>(), 50);
     /// ```
     pub fn range<'s>(&self, state: &'s State<'_>, keys: impl RangeBounds<K>) -> Iter<'s, K, V> {
-        let bound = |bound: Bound<&K>| bound.map(|key| self.place(key));
+        let bound = |bound: Bound<&K>| bound.map(|key| self.row_key(key));
         let from = match bound(keys.start_bound()) {
-            Bound::Unbounded => Bound::Included(place(self.name, ROW)),
+            Bound::Unbounded => Bound::Included(key_prefix(self.name, ROW)),
             from => from,
         };
         let to = match bound(keys.end_bound()) {
-            Bound::Unbounded => Bound::Excluded(place(self.name, CELL)),
+            Bound::Unbounded => Bound::Excluded(key_prefix(self.name, CELL)),
             to => to,
         };
         let State { pairs, failure } = state;
@@ -291,14 +291,14 @@ pub struct Iter<'s, K, V> {
 }
 
 impl<K, V> Iter<'_, K, V> {
-    fn read_on(&mut self) {
+    fn read_batch(&mut self) {
         let (read, rows) = (&mut self.read, self.rows);
         let [from, to] = [&self.from, &self.to].map(|bound| bound.as_ref().map(Vec::as_slice));
         self.pairs.range(from, to, &mut |key, value| {
             read.push_back((key.clone(), value.clone()));
             read.len() < rows
         });
-        self.rows = if self.read.len() < rows { 0 } else { (rows * 4).min(ROWS_AT_ONCE_MAX) };
+        self.rows = if self.read.len() < rows { 0 } else { (rows * 4).min(BATCH_ROWS_MAX) };
         if let Some((last, _)) = self.read.back() {
             self.from = Bound::Excluded(last.to_vec());
         }
@@ -317,10 +317,10 @@ impl<K: Key, V: DeserializeOwned> Iterator for Iter<'_, K, V> {
 
     fn next(&mut self) -> Option<(K, V)> {
         if self.read.is_empty() && self.rows > 0 {
-            self.read_on();
+            self.read_batch();
         }
         let (key, value) = self.read.pop_front()?;
-        let row = noted(self.failure, self.name, row(self.name, &key, &value));
+        let row = record_failure(self.failure, self.name, row(self.name, &key, &value));
         if row.is_none() {
             (self.rows, self.read) = (0, VecDeque::new());
         }
@@ -358,30 +358,30 @@ const fn checked(name: &'static str) -> &'static str {
     name
 }
 
-fn place(name: &str, kind: u8) -> Vec<u8> {
-    let mut place = Vec::with_capacity(name.len() + 32);
-    place.extend_from_slice(name.as_bytes());
-    place.push(kind);
-    place
+fn key_prefix(name: &str, kind: u8) -> Vec<u8> {
+    let mut raw_key = Vec::with_capacity(name.len() + 32);
+    raw_key.extend_from_slice(name.as_bytes());
+    raw_key.push(kind);
+    raw_key
 }
 
 /// The decoded value. If there is none, keeps the reason for [`State::check`].
-fn noted<T>(failure: &OnceCell<String>, name: &str, decoded: Result<T, String>) -> Option<T> {
+fn record_failure<T>(failure: &OnceCell<String>, name: &str, decoded: Result<T, String>) -> Option<T> {
     let what = |why| format!("{name:?} has something else than this program expects: {why}");
     decoded.map_err(|why| _ = failure.set(what(why))).ok()
 }
 
 impl State<'_> {
-    fn write<T: Serialize>(&mut self, name: &str, place: Vec<u8>, value: &T) {
+    fn write<T: Serialize>(&mut self, name: &str, raw_key: Vec<u8>, value: &T) {
         match encode(value) {
-            Ok(value) => self.pairs.put(place.into(), value),
+            Ok(value) => self.pairs.put(raw_key.into(), value),
             Err(why) => _ = self.failure.set(format!("what is to be stored in {name:?} cannot be written: {why}")),
         }
     }
 
-    fn read<T: DeserializeOwned>(&self, name: &str, place: &[u8]) -> Option<T> {
-        let bytes = self.pairs.get(place)?;
-        noted(&self.failure, name, decode(&bytes))
+    fn read<T: DeserializeOwned>(&self, name: &str, raw_key: &[u8]) -> Option<T> {
+        let bytes = self.pairs.get(raw_key)?;
+        record_failure(&self.failure, name, decode(&bytes))
     }
 }
 
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_of_another_type_is_told_and_ends_a_range() {
+    fn a_row_of_another_type_is_reported_and_ends_a_range() {
         let mut pairs = BTreeMap::new();
         let mut state = State::new(&mut pairs);
         for key in 0..5 {

@@ -253,7 +253,7 @@ pub(super) mod tests {
         }
 
         #[test]
-        fn what_breaks_a_promise_is_refused(request in append_request(), at in any::<prop::sample::Index>(), how in 0..5) {
+        fn a_request_that_breaks_an_invariant_is_rejected(request in append_request(), at in any::<prop::sample::Index>(), how in 0..5) {
             prop_assume!(!request.entries.is_empty());
             let mut bad = request;
             let at = at.index(bad.entries.len());
@@ -272,7 +272,7 @@ pub(super) mod tests {
         }
 
         #[test]
-        fn cut_or_garbled_bytes_never_panic(request in append_request(), garbage in bytes(), cut in 1..200usize) {
+        fn truncated_or_garbled_bytes_never_panic(request in append_request(), garbage in bytes(), cut in 1..200usize) {
             let mut bytes = encoded(&request);
             bytes.truncate(bytes.len().saturating_sub(cut));
             if let Ok(shorter) = AppendRequest::decode(bytes) {
@@ -285,7 +285,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn falling_terms_are_refused() {
+    fn decreasing_terms_are_rejected() {
         let entry = |term, index| Entry { log_id: LogId::new(term, index), payload: Payload::Blank };
         let vote = Vote { term: 5, node: NodeId(1), committed: true };
         let request = AppendRequest { vote, prev: None, leader_commit: None, entries: vec![entry(3, 0), entry(2, 1)] };

@@ -183,7 +183,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_round_trip_however_they_are_cut(frames in frames(), cut in 1..50usize) {
+        fn frames_round_trip_for_any_read_size(frames in frames(), cut in 1..50usize) {
             let mut buf = BytesMut::new();
             let mut got = Vec::new();
             for piece in encode(&frames).chunks(cut) {
@@ -197,7 +197,7 @@ mod tests {
         }
 
         #[test]
-        fn a_changed_bit_is_noticed(frames in frames(), at in any::<prop::sample::Index>(), bit in 0..8u8) {
+        fn a_bit_flip_fails_the_checksum(frames in frames(), at in any::<prop::sample::Index>(), bit in 0..8u8) {
             let mut bytes = encode(&frames[..1]);
             let at = at.index(bytes.len() - 4) + 4;
             bytes[at] ^= 1 << bit;
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_above_the_limit_is_refused_at_once() {
+    fn a_length_above_the_limit_is_rejected_before_the_payload() {
         let mut buf = BytesMut::from(&u32::MAX.to_le_bytes()[..]);
         assert!(matches!(decode_frame(&mut buf, FRAME_BYTES_MAX), Err(FrameError::TooLarge { .. })));
         let large = Bytes::from(vec![0; FRAME_BYTES_MAX]);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn an_http_server_is_told_from_a_peer() {
+    fn an_http_response_gets_its_own_error() {
         let mut buf = BytesMut::from(&b"HTTP/1.1 400 Bad Request\r\n"[..]);
         assert_eq!(decode_frame(&mut buf, FRAME_BYTES_MAX), Err(FrameError::Http));
     }

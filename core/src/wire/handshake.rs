@@ -72,7 +72,7 @@ pub struct Welcome {
 /// Why a node refuses a connection. The numbers are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-pub enum RefusalCode {
+pub enum RejectCode {
     /// A reason that this version does not know; see the text.
     Other = 0,
     /// No protocol version in common.
@@ -100,20 +100,20 @@ pub enum RefusalCode {
     Itself = 11,
 }
 
-impl RefusalCode {
+impl RejectCode {
     fn from_number(number: u32) -> Self {
-        const CODES: [RefusalCode; 11] = [
-            RefusalCode::Version,
-            RefusalCode::OtherCluster,
-            RefusalCode::NotThisNode,
-            RefusalCode::Removed,
-            RefusalCode::StaleEpoch,
-            RefusalCode::NoCluster,
-            RefusalCode::Busy,
-            RefusalCode::Stopping,
-            RefusalCode::Copied,
-            RefusalCode::RolledBack,
-            RefusalCode::Itself,
+        const CODES: [RejectCode; 11] = [
+            RejectCode::Version,
+            RejectCode::OtherCluster,
+            RejectCode::NotThisNode,
+            RejectCode::Removed,
+            RejectCode::StaleEpoch,
+            RejectCode::NoCluster,
+            RejectCode::Busy,
+            RejectCode::Stopping,
+            RejectCode::Copied,
+            RejectCode::RolledBack,
+            RejectCode::Itself,
         ];
         CODES.into_iter().find(|code| *code as u32 == number).unwrap_or(Self::Other)
     }
@@ -122,22 +122,22 @@ impl RefusalCode {
 /// A refusal and its reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("refused ({code:?}): {text}")]
-pub struct Refusal {
+pub struct HandshakeError {
     /// For programs.
-    pub code: RefusalCode,
+    pub code: RejectCode,
     /// For people.
     pub text: String,
 }
 
-impl Refusal {
+impl HandshakeError {
     /// A refusal.
-    pub fn new(code: RefusalCode, text: impl Into<String>) -> Self {
+    pub fn new(code: RejectCode, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
 
     /// Whether the refused process must never take part with the disk that it has: see [`crate::copied_disk`].
-    pub fn is_of_disk(&self) -> bool {
-        matches!(self.code, RefusalCode::StaleEpoch | RefusalCode::Copied | RefusalCode::RolledBack)
+    pub fn is_stale_disk(&self) -> bool {
+        matches!(self.code, RejectCode::StaleEpoch | RejectCode::Copied | RejectCode::RolledBack)
     }
 }
 
@@ -205,7 +205,7 @@ struct WelcomeProto {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct RefusalProto {
+struct RejectProto {
     #[prost(uint32, tag = "1")]
     code: u32,
     #[prost(string, tag = "2")]
@@ -228,7 +228,7 @@ pub(super) fn without_magic<M: Message + Default>(mut payload: Bytes) -> Result<
 }
 
 /// The longest prefix of at most `bytes_max` bytes.
-pub(super) fn shortened(text: &str, bytes_max: usize) -> String {
+pub(super) fn truncated(text: &str, bytes_max: usize) -> String {
     text[..text.floor_char_boundary(bytes_max)].to_owned()
 }
 
@@ -241,7 +241,7 @@ impl Hello {
             cluster_id: self.cluster_id.0,
             node_id: self.node_id.0,
             boot_epoch: self.process.boot_epoch,
-            name: shortened(&self.name, NAME_BYTES_MAX),
+            name: truncated(&self.name, NAME_BYTES_MAX),
             expect: self.expect.map(|id| id.0),
             purpose: self.purpose as u32,
             membership: self.membership.map(Into::into),
@@ -281,7 +281,7 @@ impl Hello {
     ///
     /// # Errors
     /// The two have no version in common.
-    pub fn version(&self) -> Result<u32, Refusal> {
+    pub fn version(&self) -> Result<u32, HandshakeError> {
         if (self.version_min..=self.version_max).contains(&PROTOCOL_VERSION) {
             return Ok(PROTOCOL_VERSION);
         }
@@ -289,7 +289,7 @@ impl Hello {
             "the dialling node speaks protocol versions {} to {}, the other one {PROTOCOL_VERSION}",
             self.version_min, self.version_max
         );
-        Err(Refusal::new(RefusalCode::Version, text))
+        Err(HandshakeError::new(RejectCode::Version, text))
     }
 }
 
@@ -301,7 +301,7 @@ impl Welcome {
             cluster_id: self.cluster_id.0,
             node_id: self.node_id.0,
             boot_epoch: self.process.boot_epoch,
-            name: shortened(&self.name, NAME_BYTES_MAX),
+            name: truncated(&self.name, NAME_BYTES_MAX),
             process: self.process.into(),
         })
     }
@@ -325,10 +325,10 @@ impl Welcome {
     }
 }
 
-impl Refusal {
+impl HandshakeError {
     /// The payload of a [`FrameKind::Refused`](super::FrameKind::Refused) frame. A text that is too long is cut.
     pub fn encode(&self) -> Vec<Bytes> {
-        with_magic(&RefusalProto { code: self.code as u32, text: shortened(&self.text, NAME_BYTES_MAX) })
+        with_magic(&RejectProto { code: self.code as u32, text: truncated(&self.text, NAME_BYTES_MAX) })
     }
 
     /// Reads the payload.
@@ -336,8 +336,8 @@ impl Refusal {
     /// # Errors
     /// It is no refusal.
     pub fn decode(payload: Bytes) -> Result<Self, DecodeError> {
-        let proto: RefusalProto = without_magic(payload)?;
-        Ok(Self { code: RefusalCode::from_number(proto.code), text: proto.text })
+        let proto: RejectProto = without_magic(payload)?;
+        Ok(Self { code: RejectCode::from_number(proto.code), text: proto.text })
     }
 }
 
@@ -378,8 +378,8 @@ mod tests {
                 name: name.clone(),
             };
             prop_assert_eq!(Welcome::decode(join(welcome.encode())), Ok(welcome));
-            let refusal = Refusal::new(RefusalCode::from_number(ids.3 % 11), name);
-            prop_assert_eq!(Refusal::decode(join(refusal.encode())), Ok(refusal));
+            let error = HandshakeError::new(RejectCode::from_number(ids.3 % 11), name);
+            prop_assert_eq!(HandshakeError::decode(join(error.encode())), Ok(error));
         }
 
         #[test]
@@ -388,16 +388,16 @@ mod tests {
             let with_magic = Bytes::from([&MAGIC[..], &bytes].concat());
             let _ = Hello::decode(with_magic.clone());
             let _ = Welcome::decode(with_magic.clone());
-            let _ = Refusal::decode(with_magic);
+            let _ = HandshakeError::decode(with_magic);
         }
     }
 
     #[test]
-    fn a_long_name_is_cut_so_that_the_frame_fits() {
-        let refusal = Refusal::new(RefusalCode::Busy, "ä".repeat(5000));
-        let payload = join(refusal.encode());
+    fn a_long_text_is_truncated_to_fit_the_frame() {
+        let error = HandshakeError::new(RejectCode::Busy, "ä".repeat(5000));
+        let payload = join(error.encode());
         assert!(payload.len() < HANDSHAKE_BYTES_MAX - super::super::FRAME_HEADER_BYTES);
-        assert!(Refusal::decode(payload).is_ok());
+        assert!(HandshakeError::decode(payload).is_ok());
     }
 
     #[test]
@@ -415,6 +415,6 @@ mod tests {
         };
         assert_eq!(hello.version(), Ok(PROTOCOL_VERSION));
         hello.version_min = PROTOCOL_VERSION + 1;
-        assert_eq!(hello.version().unwrap_err().code, RefusalCode::Version);
+        assert_eq!(hello.version().unwrap_err().code, RejectCode::Version);
     }
 }

@@ -92,7 +92,7 @@ pub struct MemberDone {
 /// Why a change is refused. The numbers are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-pub enum RefusalKind {
+pub enum MemberErrorKind {
     /// It conflicts with the current state. It may succeed later.
     Conflict = 0,
     /// No member has this name or id.
@@ -110,14 +110,14 @@ pub enum RefusalKind {
 /// A change that is refused: nothing was done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
-pub struct MemberRefusal {
+pub struct MembershipError {
     /// For programs.
-    pub kind: RefusalKind,
+    pub kind: MemberErrorKind,
     /// For people: what was wrong, and what to do.
     pub text: String,
 }
 
-impl RefusalKind {
+impl MemberErrorKind {
     /// A number that this version does not know is read as a conflict.
     fn from_number(number: u32) -> Self {
         match number {
@@ -131,9 +131,9 @@ impl RefusalKind {
     }
 }
 
-impl MemberRefusal {
+impl MembershipError {
     /// A refusal.
-    pub fn new(kind: RefusalKind, text: impl Into<String>) -> Self {
+    pub fn new(kind: MemberErrorKind, text: impl Into<String>) -> Self {
         Self { kind, text: text.into() }
     }
 }
@@ -231,7 +231,7 @@ struct DoneProto {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct RefusedProto {
+struct RejectedProto {
     #[prost(uint32, tag = "1")]
     kind: u32,
     #[prost(string, tag = "2")]
@@ -243,7 +243,7 @@ enum OutcomeProto {
     #[prost(message, tag = "1")]
     Done(DoneProto),
     #[prost(message, tag = "2")]
-    Refused(RefusedProto),
+    Rejected(RejectedProto),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -299,26 +299,26 @@ impl MemberRequest {
     }
 }
 
-pub(super) fn encode_reply(reply: &Result<MemberDone, MemberRefusal>) -> Vec<Bytes> {
+pub(super) fn encode_reply(reply: &Result<MemberDone, MembershipError>) -> Vec<Bytes> {
     let outcome = match reply {
         Ok(MemberDone { cluster, node, at }) => {
             OutcomeProto::Done(DoneProto { cluster: cluster.0, node: node.0, at: Some((*at).into()) })
         }
-        Err(MemberRefusal { kind, text }) => {
-            OutcomeProto::Refused(RefusedProto { kind: *kind as u32, text: text.clone() })
+        Err(MembershipError { kind, text }) => {
+            OutcomeProto::Rejected(RejectedProto { kind: *kind as u32, text: text.clone() })
         }
     };
     vec![ResponseProto { outcome: Some(outcome) }.encode_to_vec().into()]
 }
 
-pub(super) fn decode_reply(payload: Bytes) -> Result<Result<MemberDone, MemberRefusal>, DecodeError> {
+pub(super) fn decode_reply(payload: Bytes) -> Result<Result<MemberDone, MembershipError>, DecodeError> {
     match ResponseProto::decode(payload)?.outcome.ok_or(DecodeError::Missing("the outcome"))? {
         OutcomeProto::Done(DoneProto { cluster, node, at }) => {
             let at = at.ok_or(DecodeError::Missing("the log id"))?.into();
             Ok(Ok(MemberDone { cluster: ClusterId(cluster), node: NodeId(node), at }))
         }
-        OutcomeProto::Refused(RefusedProto { kind, text }) => {
-            Ok(Err(MemberRefusal { kind: RefusalKind::from_number(kind), text }))
+        OutcomeProto::Rejected(RejectedProto { kind, text }) => {
+            Ok(Err(MembershipError { kind: MemberErrorKind::from_number(kind), text }))
         }
     }
 }
@@ -357,14 +357,15 @@ pub(super) mod tests {
         (any::<u64>(), action).prop_map(|(deadline_ms, action)| MemberRequest { deadline_ms, action })
     }
 
-    pub(in crate::wire) fn member_reply() -> impl Strategy<Value = Result<MemberDone, MemberRefusal>> {
+    pub(in crate::wire) fn member_reply() -> impl Strategy<Value = Result<MemberDone, MembershipError>> {
         prop_oneof![
             (any::<(u64, u64)>(), log_id()).prop_map(|((cluster, node), at)| Ok(MemberDone {
                 cluster: ClusterId(cluster),
                 node: NodeId(node),
                 at
             })),
-            (0..6u32, ".{0,20}").prop_map(|(kind, text)| Err(MemberRefusal::new(RefusalKind::from_number(kind), text))),
+            (0..6u32, ".{0,20}")
+                .prop_map(|(kind, text)| Err(MembershipError::new(MemberErrorKind::from_number(kind), text))),
         ]
     }
 }

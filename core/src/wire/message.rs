@@ -5,7 +5,7 @@ use prost::Message;
 
 use super::append::{AppendRequest, AppendResponse};
 use super::failure::WriteError;
-use super::member::{MemberDone, MemberRefusal, MemberRequest, decode_reply, encode_reply};
+use super::member::{MemberDone, MemberRequest, MembershipError, decode_reply, encode_reply};
 use super::rope::Rope;
 use crate::digest::Digest;
 use crate::proto::{
@@ -49,7 +49,7 @@ pub struct TransferLeader {
 
 /// Why a node does not take over leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransferRefusal {
+pub enum TransferError {
     /// It has promised another vote meanwhile.
     VoteChanged {
         /// The leader's vote in the request.
@@ -120,7 +120,7 @@ pub enum Response {
     /// To [`Request::Vote`] and [`Request::PreVote`].
     Vote(VoteResponse),
     /// To [`Request::TransferLeader`].
-    TransferLeader(Result<(), TransferRefusal>),
+    TransferLeader(Result<(), TransferError>),
     /// The write was applied.
     Written {
         /// The entry.
@@ -135,7 +135,7 @@ pub enum Response {
     /// To [`Request::Bootstrap`].
     Bootstrap(Bytes),
     /// To [`Request::Member`].
-    Member(Result<MemberDone, MemberRefusal>),
+    Member(Result<MemberDone, MembershipError>),
 }
 
 /// What a snapshot covers.
@@ -196,10 +196,10 @@ mod what {
     pub(super) const SNAPSHOT_BEGIN: u8 = 32;
     pub(super) const SNAPSHOT_CHUNK: u8 = 33;
     pub(super) const SNAPSHOT_END: u8 = 34;
-    pub(super) const SNAPSHOT_TAKEN: u8 = 35;
+    pub(super) const SNAPSHOT_ACK: u8 = 35;
     pub(super) const SNAPSHOT_INSTALLED: u8 = 36;
     pub(super) const SNAPSHOT_FAILED: u8 = 37;
-    pub(super) const SNAPSHOT_GO_ON: u8 = 38;
+    pub(super) const SNAPSHOT_RESUME: u8 = 38;
     pub(super) const SNAPSHOT_WORKING: u8 = 39;
 }
 
@@ -381,16 +381,16 @@ impl TransferLeader {
     }
 }
 
-fn encode_transfer(result: &Result<(), TransferRefusal>) -> Vec<Bytes> {
+fn encode_transfer(result: &Result<(), TransferError>) -> Vec<Bytes> {
     let mut proto = TransferResponseProto::default();
     match result {
         Ok(()) => proto.set_code(TransferCode::Accepted),
-        Err(TransferRefusal::VoteChanged { expected, actual }) => {
+        Err(TransferError::VoteChanged { expected, actual }) => {
             proto.set_code(TransferCode::VoteChanged);
             proto.vote_expected = Some(expected.into());
             proto.vote_actual = Some(actual.into());
         }
-        Err(TransferRefusal::LogNotFlushed { expected, actual }) => {
+        Err(TransferError::LogNotFlushed { expected, actual }) => {
             proto.set_code(TransferCode::LogNotFlushed);
             proto.log_expected = expected.map(Into::into);
             proto.log_actual = actual.map(Into::into);
@@ -399,16 +399,16 @@ fn encode_transfer(result: &Result<(), TransferRefusal>) -> Vec<Bytes> {
     one(&proto)
 }
 
-fn decode_transfer(payload: Bytes) -> Result<Result<(), TransferRefusal>, DecodeError> {
+fn decode_transfer(payload: Bytes) -> Result<Result<(), TransferError>, DecodeError> {
     let proto = TransferResponseProto::decode(payload)?;
     Ok(match proto.code() {
         TransferCode::Unspecified => return Err(DecodeError::Missing("the outcome")),
         TransferCode::Accepted => Ok(()),
-        TransferCode::VoteChanged => Err(TransferRefusal::VoteChanged {
+        TransferCode::VoteChanged => Err(TransferError::VoteChanged {
             expected: vote_or_missing(proto.vote_expected)?,
             actual: vote_or_missing(proto.vote_actual)?,
         }),
-        TransferCode::LogNotFlushed => Err(TransferRefusal::LogNotFlushed {
+        TransferCode::LogNotFlushed => Err(TransferError::LogNotFlushed {
             expected: proto.log_expected.map(Into::into),
             actual: proto.log_actual.map(Into::into),
         }),
@@ -581,8 +581,8 @@ impl SnapshotReply {
     /// The `what` and the payload of its frame.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
-            Self::Taken => (what::SNAPSHOT_TAKEN, vec![]),
-            Self::GoOn(point) => (what::SNAPSHOT_GO_ON, point.encode()),
+            Self::Taken => (what::SNAPSHOT_ACK, vec![]),
+            Self::GoOn(point) => (what::SNAPSHOT_RESUME, point.encode()),
             Self::Working => (what::SNAPSHOT_WORKING, vec![]),
             Self::Installed(vote) => (what::SNAPSHOT_INSTALLED, one(&VoteProto::from(vote))),
             Self::Failed(failure) => (what::SNAPSHOT_FAILED, failure.encode()),
@@ -595,8 +595,8 @@ impl SnapshotReply {
     /// The payload is malformed.
     pub fn decode(what: u8, payload: Bytes) -> Result<Self, DecodeError> {
         match what {
-            what::SNAPSHOT_TAKEN => Ok(Self::Taken),
-            what::SNAPSHOT_GO_ON => Ok(Self::GoOn(decode_resume_point(payload)?)),
+            what::SNAPSHOT_ACK => Ok(Self::Taken),
+            what::SNAPSHOT_RESUME => Ok(Self::GoOn(decode_resume_point(payload)?)),
             what::SNAPSHOT_WORKING => Ok(Self::Working),
             what::SNAPSHOT_INSTALLED => Ok(Self::Installed(VoteProto::decode(payload)?.into())),
             what::SNAPSHOT_FAILED => Ok(Self::Failed(WriteError::decode(payload)?)),

@@ -12,33 +12,33 @@
 //! id      of the request or the stream that the frame belongs to
 //! ```
 //!
-//! The dialling side sends a [`Hello`], the accepting side answers with [`Welcome`] or [`Refusal`]; then frames of all
+//! The dialling side sends a [`Hello`], the accepting side answers with [`Welcome`] or [`HandshakeError`]; then frames of all
 //! other kinds follow. Everything in a payload is a protocol buffer with explicit tags.
 
-mod answer;
 mod append;
+mod dial_target;
+mod envelope;
 mod failure;
+mod fanout;
 mod frame;
 mod handshake;
 mod member;
 mod message;
 mod pull;
-mod question;
 mod rope;
-mod wanted;
 
-pub use answer::Answer;
 pub use append::{AppendRequest, AppendResponse, ENTRIES_MAX};
+pub use dial_target::{Contact, DialTarget};
+pub use envelope::ResponseEnvelope;
 pub use failure::{Reason, WriteError};
+pub use fanout::{FanoutQuery, FanoutReply, QUERY_BYTES_MAX, REPLY_BYTES_MAX};
 pub use frame::{FRAME_BYTES_MAX, FRAME_HEADER_BYTES, Frame, FrameError, FrameKind, decode_frame, encode_frame};
 pub use handshake::{
-    HANDSHAKE_BYTES_MAX, Hello, NAME_BYTES_MAX, PROTOCOL_VERSION, Purpose, Refusal, RefusalCode, Welcome,
+    HANDSHAKE_BYTES_MAX, HandshakeError, Hello, NAME_BYTES_MAX, PROTOCOL_VERSION, Purpose, RejectCode, Welcome,
 };
-pub use member::{MemberAction, MemberDone, MemberRefusal, MemberRequest, RefusalKind};
+pub use member::{MemberAction, MemberDone, MemberErrorKind, MemberRequest, MembershipError};
 pub use message::{
-    ForwardWrite, LeaderHint, Request, Response, SnapshotMeta, SnapshotPart, SnapshotReply, TransferLeader,
-    TransferRefusal, VoteRequest, VoteResponse,
+    ForwardWrite, LeaderHint, Request, Response, SnapshotMeta, SnapshotPart, SnapshotReply, TransferError,
+    TransferLeader, VoteRequest, VoteResponse,
 };
-pub use pull::{Begun, PullRequest, PulledPart};
-pub use question::{ANSWER_BYTES_MAX, QUESTION_BYTES_MAX, Question, Reply};
-pub use wanted::{Contact, Wanted};
+pub use pull::{PullProgress, PullRequest, PulledPart};

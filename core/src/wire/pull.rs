@@ -21,7 +21,7 @@ pub enum PullRequest {
         /// The snapshot must cover this entry: an older one is of no use.
         at_least: LogId,
         /// The beginning of a snapshot that the puller has from an earlier attempt.
-        begun: Option<Begun>,
+        begun: Option<PullProgress>,
     },
     /// Asks for one more part.
     Next,
@@ -29,7 +29,7 @@ pub enum PullRequest {
 
 /// The beginning of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Begun {
+pub struct PullProgress {
     /// The snapshot's encoded manifest.
     pub manifest: Bytes,
     /// How far it goes.
@@ -85,10 +85,10 @@ impl PullRequest {
     /// The `what` and the payload of its frame.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
-            Self::Begin { at_least, begun } => {
-                let (manifest, point) = match begun {
+            Self::Begin { at_least, begun: started } => {
+                let (manifest, point) = match started {
                     None => (Bytes::new(), Bytes::new()),
-                    Some(Begun { manifest, point }) => (manifest.clone(), point.encode().concat().into()),
+                    Some(PullProgress { manifest, point }) => (manifest.clone(), point.encode().concat().into()),
                 };
                 let proto = BeginProto { term: at_least.term, index: at_least.index, manifest, point };
                 (BEGIN, vec![proto.encode_to_vec().into()])
@@ -105,11 +105,11 @@ impl PullRequest {
         match what {
             BEGIN => {
                 let BeginProto { term, index, manifest, point } = BeginProto::decode(payload)?;
-                let begun = match manifest.is_empty() {
+                let started = match manifest.is_empty() {
                     true => None,
-                    false => Some(Begun { manifest, point: decode_resume_point(point)? }),
+                    false => Some(PullProgress { manifest, point: decode_resume_point(point)? }),
                 };
-                Ok(Self::Begin { at_least: LogId::new(term, index), begun })
+                Ok(Self::Begin { at_least: LogId::new(term, index), begun: started })
             }
             NEXT => Ok(Self::Next),
             _ => Err(unknown()),
@@ -159,10 +159,12 @@ mod tests {
     #[test]
     fn round_trips() {
         let (at_least, point) = (LogId::new(3, 70), ResumePoint { tally: Trailer::default(), after: Bytes::new() });
-        let begun = Some(Begun { manifest: Bytes::from_static(b"manifest"), point });
-        for request in
-            [PullRequest::Begin { at_least, begun: None }, PullRequest::Begin { at_least, begun }, PullRequest::Next]
-        {
+        let started = Some(PullProgress { manifest: Bytes::from_static(b"manifest"), point });
+        for request in [
+            PullRequest::Begin { at_least, begun: None },
+            PullRequest::Begin { at_least, begun: started },
+            PullRequest::Next,
+        ] {
             let (what, payload) = request.encode();
             assert_eq!(PullRequest::opens(what), request != PullRequest::Next);
             assert_eq!(PullRequest::decode(what, payload.concat().into()), Ok(request));

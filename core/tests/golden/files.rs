@@ -14,9 +14,9 @@ pub fn golden(name: &str, bytes: &[u8]) -> Bytes {
     if std::env::var_os("QUORATE_BLESS").is_some() {
         std::fs::write(&path, &text).expect("testdata can be written");
     }
-    let kept = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-    assert_eq!(text, kept, "the bytes that are written now differ from {}", path.display());
-    parse(&kept).into()
+    let stored = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+    assert_eq!(text, stored, "the bytes that are written now differ from {}", path.display());
+    parse(&stored).into()
 }
 
 /// Rows of an offset and 32 bytes; rows of zeros are left out, and the last line is the length.
@@ -51,7 +51,7 @@ fn parse(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_dump_reads_back() {
+fn a_hex_dump_round_trips() {
     for len in [0, 1, 31, 32, 33, 200] {
         let bytes: Vec<u8> = (0..len).map(|n| if n % 100 < 64 { 0 } else { n as u8 }).collect();
         assert_eq!(parse(&dump(&bytes)), bytes);

@@ -26,10 +26,10 @@ use quorate_core::log::{Flush, WriteStep};
 use quorate_core::process::Process;
 use quorate_core::snapshot::{CHUNK_BYTES, ChunkVerifier, ChunkWriter, Manifest, ResumePoint, Trailer};
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, Begun, Contact, FRAME_BYTES_MAX, ForwardWrite, FrameKind, Hello, LeaderHint,
-    MemberAction, MemberDone, MemberRefusal, MemberRequest, PullRequest, PulledPart, Purpose, Reason, Refusal,
-    RefusalCode, RefusalKind, Request, Response, SnapshotMeta, SnapshotPart, SnapshotReply, TransferLeader,
-    TransferRefusal, VoteRequest, VoteResponse, Wanted, Welcome, WriteError, decode_frame, encode_frame,
+    AppendRequest, AppendResponse, Contact, DialTarget, FRAME_BYTES_MAX, ForwardWrite, FrameKind, HandshakeError,
+    Hello, LeaderHint, MemberAction, MemberDone, MemberErrorKind, MemberRequest, MembershipError, PullProgress,
+    PullRequest, PulledPart, Purpose, Reason, RejectCode, Request, Response, SnapshotMeta, SnapshotPart, SnapshotReply,
+    TransferError, TransferLeader, VoteRequest, VoteResponse, Welcome, WriteError, decode_frame, encode_frame,
 };
 use quorate_core::{
     ClusterId, Command, Digest, Entry, LogId, Member, Membership, NodeId, Payload, Stamp, StoredMembership, Vote,
@@ -84,7 +84,7 @@ fn commands_with_a_stamp_and_the_time() {
     ] {
         let prev = Some(LogId::new(3, 9));
         let request = Request::Append(AppendRequest { vote: VOTE, prev, leader_commit: prev, entries });
-        let (what, payload) = held(name, FrameKind::Request, request.encode());
+        let (what, payload) = golden_frame(name, FrameKind::Request, request.encode());
         assert_eq!(Request::decode(what, payload), Ok(request));
     }
 }
@@ -132,8 +132,8 @@ fn log_segments() {
         writer.on_done();
     }
     let facts = files.iter().map(|(number, file)| {
-        let held = golden(&format!("log-segment-{number}-v1"), file);
-        (*number, scan_segment(*number, &held, Some(LOG)))
+        let stored = golden(&format!("log-segment-{number}-v1"), file);
+        (*number, scan_segment(*number, &stored, Some(LOG)))
     });
     let facts = facts.collect();
     let recovered = recover(&facts, Some(LOG), Some(LogId::new(3, 0))).expect("the files are whole");
@@ -148,8 +148,8 @@ fn log_segments() {
 
 #[test]
 fn identity_file() {
-    let held = golden("identity-v1", &identity::encode(LOG));
-    assert_eq!(identity::decode(&held), Ok(LOG));
+    let stored = golden("identity-v1", &identity::encode(LOG));
+    assert_eq!(identity::decode(&stored), Ok(LOG));
 }
 
 /// What a node that is alone on its list keeps and bootstraps.
@@ -159,14 +159,14 @@ fn bootstrapped(in_memory: bool) -> (Promise, BootstrapRecord) {
     let announcement =
         Announcement { name: "n1".to_owned(), node_id: 0xa1, peer_addrs: addrs, in_memory, ..Announcement::default() };
     let mut bootstrap = Bootstrap::new(list, announcement, None, Duration::ZERO).expect("it is on the list");
-    let mut kept = Promise::default();
+    let mut saved = Promise::default();
     loop {
         match bootstrap.decide() {
             Decision::Keep(promise) => {
-                kept = promise.clone();
-                bootstrap.kept(promise);
+                saved = promise.clone();
+                bootstrap.on_persisted(promise);
             }
-            Decision::Found(record) => return (kept, record),
+            Decision::Found(record) => return (saved, record),
             other => panic!("{other:?}"),
         }
     }
@@ -175,37 +175,37 @@ fn bootstrapped(in_memory: bool) -> (Promise, BootstrapRecord) {
 #[test]
 fn bootstrap_record() {
     let (promise, record) = bootstrapped(false);
-    let held = golden("bootstrap-v1", &record.to_file());
-    assert_eq!(BootstrapRecord::from_file(&held), Ok(record.clone()));
+    let stored = golden("bootstrap-v1", &record.to_file());
+    assert_eq!(BootstrapRecord::from_file(&stored), Ok(record.clone()));
     // The cluster id must not change: it is on the wire, and clients know it.
     assert_eq!(record.cluster_id().to_string(), "fafced86db0049fa");
-    let held = golden("promise-v1", &promise.to_file());
-    assert_eq!(Promise::from_file(&held), Ok(promise.clone()));
+    let stored = golden("promise-v1", &promise.to_file());
+    assert_eq!(Promise::from_file(&stored), Ok(promise.clone()));
     let claim = Claim { cluster: 0xc1, member: "n2".to_owned(), peer_addrs: vec!["n2:2380".to_owned()] };
     let mut promise = promise;
     promise.claim = Some(claim.clone());
-    let held = golden("promise-claimed-v1", &promise.to_file());
-    assert_eq!(Promise::from_file(&held), Ok(promise));
+    let stored = golden("promise-claimed-v1", &promise.to_file());
+    assert_eq!(Promise::from_file(&stored), Ok(promise));
     let mut in_doubt = record.clone();
     for (name, claim) in [("in-doubt", None), ("claimed", Some(claim))] {
         in_doubt.doubt = Some(Doubt { claim, hours: 0 });
-        let held = golden(&format!("bootstrap-{name}-v1"), &in_doubt.to_file());
-        assert_eq!(BootstrapRecord::from_file(&held), Ok(in_doubt.clone()));
+        let stored = golden(&format!("bootstrap-{name}-v1"), &in_doubt.to_file());
+        assert_eq!(BootstrapRecord::from_file(&stored), Ok(in_doubt.clone()));
         assert_eq!(in_doubt.cluster_id(), record.cluster_id());
     }
     let (_, record) = bootstrapped(true);
-    let held = golden("bootstrap-memory-v1", &record.to_file());
-    assert_eq!(BootstrapRecord::from_file(&held), Ok(record.clone()));
+    let stored = golden("bootstrap-memory-v1", &record.to_file());
+    assert_eq!(BootstrapRecord::from_file(&stored), Ok(record.clone()));
     let forced = BootstrapRecord::forced(record.cluster_id(), 7, "quorate", "n1", NodeId(0xa1), &[]).done();
-    let held = golden("bootstrap-forced-v1", &forced.to_file());
-    assert_eq!(BootstrapRecord::from_file(&held), Ok(forced));
+    let stored = golden("bootstrap-forced-v1", &forced.to_file());
+    assert_eq!(BootstrapRecord::from_file(&stored), Ok(forced));
 }
 
 #[test]
 fn admission() {
     let admission = Admission { cluster: ClusterId(0xc1), node: NodeId(0xa4), at: LogId::new(3, 13) };
-    let held = golden("admission-v1", &admission.to_file());
-    assert_eq!(Admission::from_file(&held), Ok(admission));
+    let stored = golden("admission-v1", &admission.to_file());
+    assert_eq!(Admission::from_file(&stored), Ok(admission));
 }
 
 #[test]
@@ -227,29 +227,29 @@ fn snapshot() {
     let (mut writer, mut verifier) = (ChunkWriter::default(), ChunkVerifier::default());
     writer.push(&long.0, &long.1).expect("values may be long");
     for (name, pairs) in [("cut", vec![]), ("rest", vec![long])] {
-        let held = golden(&format!("snapshot-chunk-{name}-v1"), &writer.finish_chunk().expect("two chunks"));
-        assert_eq!(verifier.chunk(&held), Ok(pairs));
+        let stored = golden(&format!("snapshot-chunk-{name}-v1"), &writer.finish_chunk().expect("two chunks"));
+        assert_eq!(verifier.chunk(&stored), Ok(pairs));
     }
 
     let membership = StoredMembership { log_id: Some(LogId::new(2, 5)), membership: membership() };
     let manifest = Manifest { applied: Some(LogId::new(2, 7)), membership, digest: Digest::NOTHING };
-    let held = golden("snapshot-manifest-v1", &manifest.encode());
-    assert_eq!(Manifest::decode(&held), Ok(manifest));
+    let stored = golden("snapshot-manifest-v1", &manifest.encode());
+    assert_eq!(Manifest::decode(&stored), Ok(manifest));
 }
 
 fn frame(kind: FrameKind, what: u8, payload: Vec<Bytes>) -> Vec<u8> {
     encode_frame(kind, what, 77, payload).expect("small").concat()
 }
 
-fn unframe(held: &Bytes) -> (u8, Bytes) {
-    let mut buf = BytesMut::from(&held[..]);
+fn unframe(stored: &Bytes) -> (u8, Bytes) {
+    let mut buf = BytesMut::from(&stored[..]);
     let frame = decode_frame(&mut buf, FRAME_BYTES_MAX).expect("whole").expect("complete");
     assert!(buf.is_empty() && frame.id == 77);
     (frame.what, frame.payload)
 }
 
 /// Compares a message in its frame with the file of this name, and takes what the file holds out of its frame.
-fn held(name: &str, kind: FrameKind, (what, payload): (u8, Vec<Bytes>)) -> (u8, Bytes) {
+fn golden_frame(name: &str, kind: FrameKind, (what, payload): (u8, Vec<Bytes>)) -> (u8, Bytes) {
     unframe(&golden(name, &frame(kind, what, payload)))
 }
 
@@ -267,21 +267,21 @@ fn handshake() {
         purpose: Purpose::Bulk,
         membership: None,
     };
-    let held = golden("wire-hello-v1", &frame(FrameKind::Hello, 0, hello.encode()));
-    assert_eq!(Hello::decode(unframe(&held).1), Ok(hello.clone()));
+    let stored = golden("wire-hello-v1", &frame(FrameKind::Hello, 0, hello.encode()));
+    assert_eq!(Hello::decode(unframe(&stored).1), Ok(hello.clone()));
     let hello = Hello { membership: Some(LogId::new(3, 13)), ..hello };
-    let held = golden("wire-hello-member-v1", &frame(FrameKind::Hello, 0, hello.encode()));
-    assert_eq!(Hello::decode(unframe(&held).1), Ok(hello.clone()));
-    let wanted = Wanted {
+    let stored = golden("wire-hello-member-v1", &frame(FrameKind::Hello, 0, hello.encode()));
+    assert_eq!(Hello::decode(unframe(&stored).1), Ok(hello.clone()));
+    let target = DialTarget {
         name: "n2".to_owned(),
         token: "quorate".to_owned(),
         peer_addrs: vec!["n1:2380".to_owned(), "n3:2380".to_owned()],
         contact: Contact::Lost,
     };
-    let payload = hello.encode().into_iter().chain([wanted.encode()]).collect();
-    let held = golden("wire-hello-wanted-v1", &frame(FrameKind::Hello, 0, payload));
-    assert_eq!(Hello::decode(unframe(&held).1), Ok(hello));
-    assert_eq!(Wanted::decode(unframe(&held).1), Ok(Some(wanted)));
+    let payload = hello.encode().into_iter().chain([target.encode()]).collect();
+    let stored = golden("wire-hello-wanted-v1", &frame(FrameKind::Hello, 0, payload));
+    assert_eq!(Hello::decode(unframe(&stored).1), Ok(hello));
+    assert_eq!(DialTarget::decode(unframe(&stored).1), Ok(Some(target)));
     let welcome = Welcome {
         version: 2,
         cluster_id: ClusterId(0xc1),
@@ -289,16 +289,16 @@ fn handshake() {
         process: Process { boot_epoch: 4, last: None, ..process },
         name: "n2".to_owned(),
     };
-    let held = golden("wire-welcome-v1", &frame(FrameKind::Welcome, 0, welcome.encode()));
-    assert_eq!(Welcome::decode(unframe(&held).1), Ok(welcome));
-    let refusal = Refusal::new(RefusalCode::OtherCluster, "this is cluster c2");
-    let held = golden("wire-refusal-v1", &frame(FrameKind::Refused, 0, refusal.encode()));
-    assert_eq!(Refusal::decode(unframe(&held).1), Ok(refusal));
+    let stored = golden("wire-welcome-v1", &frame(FrameKind::Welcome, 0, welcome.encode()));
+    assert_eq!(Welcome::decode(unframe(&stored).1), Ok(welcome));
+    let error = HandshakeError::new(RejectCode::OtherCluster, "this is cluster c2");
+    let stored = golden("wire-refusal-v1", &frame(FrameKind::Refused, 0, error.encode()));
+    assert_eq!(HandshakeError::decode(unframe(&stored).1), Ok(error));
 }
 
 fn requests() -> Vec<(&'static str, Request)> {
     let vote = Vote { committed: false, ..VOTE };
-    let ask = VoteRequest { vote, last_log_id: Some(LogId::new(2, 9)), leadership_transfer: true };
+    let request_vote = VoteRequest { vote, last_log_id: Some(LogId::new(2, 9)), leadership_transfer: true };
     let append = AppendRequest {
         vote: VOTE,
         prev: Some(LogId::new(2, 9)),
@@ -324,8 +324,8 @@ fn requests() -> Vec<(&'static str, Request)> {
     let stamped = ForwardWrite { command: stamped("put"), ..write.clone() };
     vec![
         ("append", Request::Append(append)),
-        ("vote", Request::Vote(ask)),
-        ("pre-vote", Request::PreVote(ask)),
+        ("vote", Request::Vote(request_vote)),
+        ("pre-vote", Request::PreVote(request_vote)),
         ("transfer-leader", Request::TransferLeader(transfer)),
         ("write", Request::Write(write)),
         ("write-stamped", Request::Write(stamped)),
@@ -358,13 +358,13 @@ fn responses() -> Vec<(&'static str, Response)> {
     let vote = VoteResponse { vote: VOTE, granted: true, last_log_id: Some(LogId::new(3, 12)) };
     let member = membership().members[&NodeId(0xa2)].clone();
     let done = MemberDone { cluster: ClusterId(0xc1), node: NodeId(0xa4), at: LogId::new(3, 13) };
-    let refusal = TransferRefusal::LogNotFlushed { expected: Some(LogId::new(3, 12)), actual: None };
+    let error = TransferError::LogNotFlushed { expected: Some(LogId::new(3, 12)), actual: None };
     vec![
         ("append", Response::Append(AppendResponse::Success(Some(LogId::new(3, 12))))),
         ("append-conflict", Response::Append(AppendResponse::Conflict(LogId::new(2, 9)))),
         ("append-higher-vote", Response::Append(AppendResponse::HigherVote(VOTE))),
         ("vote", Response::Vote(vote)),
-        ("transfer-leader", Response::TransferLeader(Err(refusal))),
+        ("transfer-leader", Response::TransferLeader(Err(error))),
         ("written", Response::Written { log_id: LogId::new(3, 12), response: Some("done".into()) }),
         ("written-before", Response::Written { log_id: LogId::new(3, 12), response: None }),
         ("read-index", Response::ReadIndex(LogId::new(3, 12))),
@@ -372,18 +372,18 @@ fn responses() -> Vec<(&'static str, Response)> {
         ("failed", Response::Failed(WriteError::Unknown(Reason::Storage("no".to_owned())))),
         ("bootstrap", Response::Bootstrap(Bytes::from_static(b"an announcement"))),
         ("member-done", Response::Member(Ok(done))),
-        ("member-refused", Response::Member(Err(MemberRefusal::new(RefusalKind::WouldLoseQuorum, "no")))),
+        ("member-refused", Response::Member(Err(MembershipError::new(MemberErrorKind::WouldLoseQuorum, "no")))),
     ]
 }
 
 #[test]
 fn messages() {
     for (name, request) in requests() {
-        let (what, payload) = held(&format!("wire-request-{name}-v1"), FrameKind::Request, request.encode());
+        let (what, payload) = golden_frame(&format!("wire-request-{name}-v1"), FrameKind::Request, request.encode());
         assert_eq!(Request::decode(what, payload), Ok(request));
     }
     for (name, response) in responses() {
-        let (what, payload) = held(&format!("wire-response-{name}-v1"), FrameKind::Response, response.encode());
+        let (what, payload) = golden_frame(&format!("wire-response-{name}-v1"), FrameKind::Response, response.encode());
         assert_eq!(Response::decode(what, payload), Ok(response));
     }
 }
@@ -401,7 +401,7 @@ fn snapshot_stream() {
         ("chunk", SnapshotPart::Chunk(Bytes::from_static(b"a chunk"))),
         ("end", SnapshotPart::End(Bytes::from_static(b"a trailer"))),
     ] {
-        let (what, payload) = held(&format!("wire-snapshot-{name}-v1"), FrameKind::Request, part.encode());
+        let (what, payload) = golden_frame(&format!("wire-snapshot-{name}-v1"), FrameKind::Request, part.encode());
         assert_eq!(SnapshotPart::decode(what, payload), Ok(part));
     }
     for (name, reply) in [
@@ -411,20 +411,21 @@ fn snapshot_stream() {
         ("installed", SnapshotReply::Installed(VOTE)),
         ("failed", SnapshotReply::Failed(WriteError::NotApplied(Reason::Stopping))),
     ] {
-        let (what, payload) = held(&format!("wire-snapshot-{name}-v1"), FrameKind::Response, reply.encode());
+        let (what, payload) = golden_frame(&format!("wire-snapshot-{name}-v1"), FrameKind::Response, reply.encode());
         assert_eq!(SnapshotReply::decode(what, payload), Ok(reply));
     }
 }
 
 #[test]
 fn pulled_snapshot() {
-    let (at_least, begun) = (LogId::new(3, 12), Begun { manifest: "a manifest".into(), point: resume_point() });
+    let (at_least, started) =
+        (LogId::new(3, 12), PullProgress { manifest: "a manifest".into(), point: resume_point() });
     for (name, request) in [
         ("begin", PullRequest::Begin { at_least, begun: None }),
-        ("go-on", PullRequest::Begin { at_least, begun: Some(begun) }),
+        ("go-on", PullRequest::Begin { at_least, begun: Some(started) }),
         ("next", PullRequest::Next),
     ] {
-        let (what, payload) = held(&format!("wire-pull-{name}-v1"), FrameKind::Request, request.encode());
+        let (what, payload) = golden_frame(&format!("wire-pull-{name}-v1"), FrameKind::Request, request.encode());
         assert_eq!(PullRequest::decode(what, payload), Ok(request));
     }
     for (name, part) in [
@@ -433,19 +434,19 @@ fn pulled_snapshot() {
         ("end", PulledPart::End(Bytes::from_static(b"a trailer"))),
         ("failed", PulledPart::Failed(WriteError::NotApplied(Reason::Stopping))),
     ] {
-        let (what, payload) = held(&format!("wire-pulled-{name}-v1"), FrameKind::Response, part.encode());
+        let (what, payload) = golden_frame(&format!("wire-pulled-{name}-v1"), FrameKind::Response, part.encode());
         assert_eq!(PulledPart::decode(what, payload), Ok(part));
     }
 }
 
 #[test]
 fn store_files() {
-    let held = golden("store-current-v1", &store_file::encode_current(7));
-    assert_eq!(store_file::decode_current(&held), Ok(7));
+    let stored = golden("store-current-v1", &store_file::encode_current(7));
+    assert_eq!(store_file::decode_current(&stored), Ok(7));
     let block = |byte: u8| vec![byte; store_file::BLOCK_BYTES].into();
     let newest = store_file::Header { sequence: 5, len: 3 * 4096, block: block(0xb0) };
-    let held = golden("store-header-v1", &newest.encode(7));
-    let read = store_file::decode_headers(&[&held[..], &held].concat(), 7).expect("it is whole");
+    let stored = golden("store-header-v1", &newest.encode(7));
+    let read = store_file::decode_headers(&[&stored[..], &stored].concat(), 7).expect("it is whole");
     assert_eq!(read.newest, newest);
     let sums = [1, 1024, 1025].map(|n| store_file::checksum(7, n, &vec![n as u8; store_file::BLOCK_BYTES]));
     golden("store-sums-v1", &sums.map(u32::to_le_bytes).concat());
@@ -453,16 +454,16 @@ fn store_files() {
 
 #[test]
 fn store_index() {
-    use quorate_core::store_index::{Extent, FileId, Row, Usage};
+    use quorate_core::store_index::{Extent, FileId, FileUsage, StoredRow};
 
     let file = FileId::first_of(7).next();
     assert_eq!(file.name(), "values-7-2");
     let tail = Extent { file, offset: 4_096, len: 300, crc: 0xdead_beef };
     for (name, tail) in [("store-row-inline-v2", None), ("store-row-tail-v2", Some(tail))] {
-        let (row, mut bytes) = (Row { head: b"head", tail }, Vec::new());
+        let (row, mut bytes) = (StoredRow { head: b"head", tail }, Vec::new());
         row.encode(&mut bytes);
-        assert_eq!(Row::decode(&golden(name, &bytes)), Some(row));
+        assert_eq!(StoredRow::decode(&golden(name, &bytes)), Some(row));
     }
-    let usage = Usage { index_bytes: 1_234, live_bytes: [(FileId::first_of(3), 5), (file, 300)].into() };
-    assert_eq!(Usage::decode(&golden("store-usage-v2", &usage.encode())), Some(usage));
+    let usage = FileUsage { index_bytes: 1_234, live_bytes: [(FileId::first_of(3), 5), (file, 300)].into() };
+    assert_eq!(FileUsage::decode(&golden("store-usage-v2", &usage.encode())), Some(usage));
 }

@@ -28,21 +28,21 @@ use quorate_core::{ClusterId, FEATURE_LEVEL, Layout, LogId, NodeId, StoredMember
 
 use crate::error::{Consistency, ReadError};
 use crate::jobs::Jobs;
-use crate::node::start::directory::{HALF_RESTORED, fresh_identity, lock_dir, open_reserve, store_home};
+use crate::node::start::directory::{RESTORE_MARKER, fresh_identity, lock_dir, open_reserve, store_directory};
 use crate::node::{Node, NodeConfig, StartError, Storage, exit_code};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf};
 use crate::raft::log_store::{self, LogDir};
-use crate::reserve::{Reserve, replace_spending};
-use crate::snapshot::{ChunkReader, Received, SnapshotParts, SnapshotReceiver};
+use crate::reserve::{Reserve, replace_file_reserved};
+use crate::snapshot::{ChunkReader, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
 use crate::store::{StoreDirectory, StoreError};
 use quorate_core::wire::Reason;
 
 /// Longest wait for the state to be durable up to where a backup begins.
-const DURABLE_WITHIN: Duration = Duration::from_secs(60);
+const DURABLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for space on a full disk.
-const SPACE_WITHIN: Duration = Duration::from_secs(5);
+const DISK_FULL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two requests for a snapshot, if the first was of an older state.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<P: Platform> Node<P> {
     /// A consistent backup: the concatenation of what [`SnapshotParts::next_bytes`] returns. Any node can make one. As long as
@@ -71,23 +71,23 @@ impl<P: Platform> Node<P> {
 
     /// Waits until the durable state has an entry that is applied.
     pub(super) async fn durable_state(&self, wanted: Option<LogId>) -> Result<(Manifest, ChunkReader), ReadError> {
-        let mut snapshots = self.inner.base.consensus.snapshots();
-        let begun = Moment::<P>::now();
+        let mut snapshots = self.inner.ctx.consensus.snapshots();
+        let started = Moment::<P>::now();
         loop {
-            let state = self.inner.base.store.durable_state();
+            let state = self.inner.ctx.store.durable_state();
             if state.0.applied >= wanted {
                 return Ok(state);
             }
-            let waited = begun.elapsed();
-            if self.disk_full() && waited >= SPACE_WITHIN {
-                return Err(ReadError(Reason::DiskFull(self.inner.base.named(self.node_id()))));
+            let waited = started.elapsed();
+            if self.disk_full() && waited >= DISK_FULL_TIMEOUT {
+                return Err(ReadError(Reason::DiskFull(self.inner.ctx.display_name(self.node_id()))));
             }
-            if waited >= DURABLE_WITHIN {
+            if waited >= DURABLE_TIMEOUT {
                 return Err(ReadError(Reason::Timeout));
             }
-            self.inner.base.consensus.make_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;
-            let built = snapshots.reach(wanted.map(|id| id.index));
-            if let Ok(Err(_)) = P::Runtime::timeout(ASK_EVERY, built).await {
+            self.inner.ctx.consensus.trigger_snapshot().await.map_err(|_| ReadError(Reason::Stopping))?;
+            let built = snapshots.wait_for(wanted.map(|id| id.index));
+            if let Ok(Err(_)) = P::Runtime::timeout(RETRY_INTERVAL, built).await {
                 return Err(ReadError(Reason::Stopping));
             }
         }
@@ -153,26 +153,26 @@ pub(crate) async fn restore_on<P: Platform>(
     layout: Option<Layout>,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
-    let config = &config.clone().settled()?;
+    let config = &config.clone().with_defaults()?;
     let Storage::Dir(dir) = &config.storage else {
         return Err(StartError::Config("a backup is restored into a data directory, not into memory".to_owned()).into());
     };
     config.check_reserve()?;
     let jobs = Jobs::start(platform.disk(), "store");
-    let held = Held::<P> { lock: Some(lock_dir::<P>(&jobs, dir).await?), jobs: jobs.clone() };
+    let guard = DirLockGuard::<P> { lock: Some(lock_dir::<P>(&jobs, dir).await?), jobs: jobs.clone() };
     let restored = restore_into(platform, config, layout, dir, &jobs, backup).await;
     jobs.finish().await;
-    drop(held);
+    drop(guard);
     restored
 }
 
 /// Holds the lock of a directory until all jobs that write there have ended.
-struct Held<P: Platform> {
+struct DirLockGuard<P: Platform> {
     lock: Option<<P::Disk as Disk>::Lock>,
     jobs: Jobs<P::Disk>,
 }
 
-impl<P: Platform> Drop for Held<P> {
+impl<P: Platform> Drop for DirLockGuard<P> {
     fn drop(&mut self) {
         let lock = self.lock.take();
         self.jobs.post(move |_| drop(lock));
@@ -188,40 +188,41 @@ async fn restore_into<P: Platform>(
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<Restored, RestoreError> {
     let dir = &dir.to_owned();
-    let (place, io_error) = (dir.clone(), |error| StartError::Io { path: dir.clone(), error });
-    let is_ours = jobs.run(move |disk| take_place(disk, &place)).await.map_err(io::Error::other).flatten();
+    let (target, io_error) = (dir.clone(), |error| StartError::Io { path: dir.clone(), error });
+    let is_ours = jobs.run(move |disk| prepare_dir(disk, &target)).await.map_err(io::Error::other).flatten();
     if !is_ours.map_err(io_error)? {
         return Err(RestoreError::NotEmpty(dir.clone()));
     }
     let reserve = open_reserve::<P>(jobs, dir, config).await?;
     let fresh = fresh_identity::<P>();
-    let record = BootstrapRecord::alone(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs);
-    let home = store_home(jobs, dir, &reserve, config);
-    let (path, bytes, spent, store) = (dir.join(FILE_NAME), record.to_file(), reserve.clone(), home.dir.clone());
-    let kept = jobs.run(move |disk| {
-        replace_spending(disk, Some(&spent), &path, &bytes)?;
+    let record =
+        BootstrapRecord::single_node(&config.initial_cluster.token, &config.name, fresh.node_id, &config.peer_addrs);
+    let store_dir = store_directory(jobs, dir, &reserve, config);
+    let (path, bytes, spent, store) = (dir.join(FILE_NAME), record.to_file(), reserve.clone(), store_dir.dir.clone());
+    let persisted = jobs.run(move |disk| {
+        replace_file_reserved(disk, Some(&spent), &path, &bytes)?;
         disk.create_dir_all(&store)
     });
-    kept.await.map_err(io::Error::other).flatten().map_err(io_error)?;
-    let pairs = take_backup::<P>(&home, layout, dir, &record, backup).await?;
-    make_log(platform, config, dir, &reserve, fresh).await?;
-    let place = dir.clone();
+    persisted.await.map_err(io::Error::other).flatten().map_err(io_error)?;
+    let pairs = import_backup::<P>(&store_dir, layout, dir, &record, backup).await?;
+    create_log(platform, config, dir, &reserve, fresh).await?;
+    let target = dir.clone();
     let unmarked =
-        jobs.run(move |disk| disk.remove(&place.join(HALF_RESTORED)).and_then(|()| disk.sync_dir(&place))).await;
+        jobs.run(move |disk| disk.remove(&target.join(RESTORE_MARKER)).and_then(|()| disk.sync_dir(&target))).await;
     unmarked.map_err(io::Error::other).flatten().map_err(io_error)?;
     Ok(Restored { cluster_id: record.cluster_id(), node_id: fresh.node_id, pairs })
 }
 
 /// Marks a directory that is empty, or that an earlier attempt has left; false if it holds something else.
-fn take_place<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
+fn prepare_dir<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
     let names = disk.list(dir)?;
     // The lock's file is there already, and a new ext4 volume has a `lost+found`.
-    let mut others = names.iter().filter(|name| !["lock", "lost+found", HALF_RESTORED].contains(&name.as_str()));
-    if !names.iter().any(|name| name == HALF_RESTORED) {
+    let mut others = names.iter().filter(|name| !["lock", "lost+found", RESTORE_MARKER].contains(&name.as_str()));
+    if !names.iter().any(|name| name == RESTORE_MARKER) {
         if others.next().is_some() {
             return Ok(false);
         }
-        let mark = disk.open(&dir.join(HALF_RESTORED), OpenMode::Create)?;
+        let mark = disk.open(&dir.join(RESTORE_MARKER), OpenMode::Create)?;
         mark.sync()?;
         disk.sync_dir(dir)?;
     }
@@ -238,16 +239,16 @@ fn take_place<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
 
 /// Puts the state of a backup into a new store, as the state of the cluster that `record` bootstraps. Returns how many pairs
 /// it has.
-async fn take_backup<P: Platform>(
-    home: &StoreDirectory<P::Disk>,
+async fn import_backup<P: Platform>(
+    store_dir: &StoreDirectory<P::Disk>,
     layout: Option<Layout>,
     dir: &Path,
     record: &BootstrapRecord,
     backup: impl Stream<Item = io::Result<Bytes>>,
 ) -> Result<u64, RestoreError> {
-    let damaged = |error| RestoreError::Backup { dir: dir.to_owned(), error };
+    let corrupt = |error| RestoreError::Backup { dir: dir.to_owned(), error };
     let failed = |error: StoreError| match error {
-        StoreError::Snapshot(error) => damaged(error),
+        StoreError::Snapshot(error) => corrupt(error),
         error => RestoreError::Dir(error.into()),
     };
     let mut backup = pin!(backup);
@@ -255,47 +256,47 @@ async fn take_backup<P: Platform>(
     let (mut receiver, mut received, mut pairs) = (None, None, 0);
     while let Some(bytes) = backup.next().await {
         reader.push(&bytes.map_err(|error| RestoreError::Read { dir: dir.to_owned(), error })?);
-        while let Some(part) = reader.next_part().map_err(damaged)? {
+        while let Some(part) = reader.next_part().map_err(corrupt)? {
             match (part, receiver.take()) {
                 (Part::Manifest(manifest), _) => {
-                    let manifest = restored(&manifest, record);
-                    receiver = Some(SnapshotReceiver::<P>::into_file(home.clone(), 1, manifest, layout));
+                    let manifest = restored_manifest(&manifest, record);
+                    receiver = Some(SnapshotReceiver::<P>::into_file(store_dir.clone(), 1, manifest, layout));
                 }
-                (Part::Chunk(chunk), Some(mut taking)) => {
-                    pairs += taking.take(chunk).await.map_err(failed)?;
-                    receiver = Some(taking);
+                (Part::Chunk(chunk), Some(mut active)) => {
+                    pairs += active.write_chunk(chunk).await.map_err(failed)?;
+                    receiver = Some(active);
                 }
-                (Part::Trailer(trailer), Some(mut taking)) => {
-                    received = Some(taking.complete(trailer).await.map_err(failed)?);
+                (Part::Trailer(trailer), Some(mut active)) => {
+                    received = Some(active.complete(trailer).await.map_err(failed)?);
                 }
                 // The reader returns the manifest first, and nothing behind the trailer.
                 (Part::Chunk(_) | Part::Trailer(_), None) => {}
             }
         }
     }
-    reader.finish().map_err(damaged)?;
-    let Some(Received::File(built)) = received else {
+    reader.finish().map_err(corrupt)?;
+    let Some(ReceivedSnapshot::File(built)) = received else {
         return Err(failed(StoreError::Stopped));
     };
-    let owner = home.clone();
-    let installed = home.jobs.run(move |disk| built.install(disk, &owner).map(drop)).await;
+    let owner = store_dir.clone();
+    let installed = store_dir.jobs.run(move |disk| built.install(disk, &owner).map(drop)).await;
     installed.map_err(StoreError::from).flatten().map_err(failed)?;
     Ok(pairs)
 }
 
 /// The manifest of the state in the new cluster: applied up to an entry before its first, with the membership that bootstraps it.
-fn restored(manifest: &Manifest, record: &BootstrapRecord) -> Manifest {
+fn restored_manifest(manifest: &Manifest, record: &BootstrapRecord) -> Manifest {
     // The entry at 0 is the first one of every cluster.
     let applied = Some(LogId::new(0, manifest.applied.map_or(1, |id| id.index.max(1))));
     // The cluster goes on with the version of the state machine that has made this state, at least.
     let made_by = &manifest.membership.membership;
-    let record = record.clone().of_program(made_by.machine_version(), made_by.feature_level().max(FEATURE_LEVEL));
+    let record = record.clone().with_versions(made_by.machine_version(), made_by.feature_level().max(FEATURE_LEVEL));
     let membership = StoredMembership { log_id: applied, membership: record.membership() };
     Manifest { applied, membership, digest: manifest.digest }
 }
 
 /// Makes the log, with the identity of the node that the directory belongs to from now on.
-async fn make_log<P: Platform>(
+async fn create_log<P: Platform>(
     platform: &P,
     config: &NodeConfig,
     dir: &Path,
@@ -304,7 +305,7 @@ async fn make_log<P: Platform>(
 ) -> Result<(), StartError> {
     let readers = Jobs::start(platform.disk(), "log reads");
     let (durable, _) = WatchOf::<P>::channel(None::<LogId>);
-    let place = LogDir { disk: platform.disk(), jobs: &readers, path: dir, reserve };
-    let log = log_store::open::<P>(place, config.log, fresh, None, durable).await?;
+    let target = LogDir { disk: platform.disk(), jobs: &readers, path: dir, reserve };
+    let log = log_store::open::<P>(target, config.log, fresh, None, durable).await?;
     log.store.close().await.map_err(|error| StartError::Io { path: dir.to_owned(), error })
 }

@@ -10,10 +10,10 @@ use quorate_core::config::Timing;
 
 use super::StartError;
 use super::on_tokio::BoundListener;
-use crate::protection::{PeerMode, PeerToken, TlsFiles};
 use crate::raft::config::CompactionConfig;
 use crate::raft::log_store::LogConfig;
 use crate::raft::state_machine::StoreConfig;
+use crate::security::{PeerMode, PeerToken, TlsFiles};
 use crate::store::Thresholds;
 use crate::transport::TransportConfig;
 
@@ -55,7 +55,7 @@ pub enum InitialState {
 /// ```
 /// use quorate::NodeConfig;
 ///
-/// // Alone. Its data is in this directory.
+/// // IsolatedContainer. Its data is in this directory.
 /// NodeConfig::durable("n1", "data/n1");
 ///
 /// // One of three that bootstrap a cluster. Each gets the same list, and they start in any order.
@@ -152,7 +152,7 @@ pub struct NodeConfig {
     #[doc(hidden)]
     pub store_thresholds: Thresholds,
     /// An invalid value that a method of this type was given: the start returns it as an error.
-    mistake: Option<String>,
+    builder_error: Option<String>,
     /// A listener that is open already.
     pub(crate) listener: Option<BoundListener>,
 }
@@ -196,7 +196,7 @@ impl NodeConfig {
             transport: TransportConfig::default(),
             feature_level: FEATURE_LEVEL,
             store_thresholds: Thresholds::default(),
-            mistake: None,
+            builder_error: None,
             listener: None,
         }
     }
@@ -220,11 +220,11 @@ impl NodeConfig {
         for (name, addr) in members {
             let (name, addr) = (name.into(), addr.into());
             if self.initial_cluster.members.values().flatten().any(|listed| *listed == addr) {
-                self.mistake =
+                self.builder_error =
                     Some(format!("bootstrap: {addr} is listed twice, but each node has an address of its own"));
             }
             if self.initial_cluster.members.insert(name.clone(), vec![addr]).is_some() {
-                self.mistake =
+                self.builder_error =
                     Some(format!("bootstrap: {name:?} is listed twice, but each node has a name of its own"));
             }
         }
@@ -263,9 +263,9 @@ impl NodeConfig {
     }
 
     /// With the defaults that depend on other settings filled in.
-    pub(crate) fn settled(mut self) -> Result<Self, StartError> {
-        if let Some(mistake) = self.mistake {
-            return Err(StartError::Config(mistake));
+    pub(crate) fn with_defaults(mut self) -> Result<Self, StartError> {
+        if let Some(error) = self.builder_error {
+            return Err(StartError::Config(error));
         }
         for time in [&mut self.request_timeout, &mut self.bootstrap_grace] {
             *time = (*time).min(TIME_MAX);
@@ -285,19 +285,22 @@ impl NodeConfig {
     }
 
     /// Replaces the address to listen at, whose port was 0, by the one that was bound.
-    pub(crate) fn bound_to(&mut self, addr: &str) {
-        let Some(asked) = self.peer_listen.replace(addr.to_owned()) else { return };
+    pub(crate) fn set_bound_addr(&mut self, addr: &str) {
+        let Some(requested) = self.peer_listen.replace(addr.to_owned()) else { return };
         let listed = self.initial_cluster.members.get_mut(&self.name).into_iter().flatten();
-        listed.chain(&mut self.peer_addrs).filter(|known| **known == asked).for_each(|known| addr.clone_into(known));
+        listed
+            .chain(&mut self.peer_addrs)
+            .filter(|known| **known == requested)
+            .for_each(|known| addr.clone_into(known));
     }
 
     /// Whether peers can dial the addresses that this node advertises.
     pub(crate) fn check_addresses(&self) -> Result<(), StartError> {
-        let is_nowhere = |addr: &&String| {
+        let is_undialable = |addr: &&String| {
             let (host, port) = addr.rsplit_once(':').unwrap_or((addr, ""));
             matches!(host, "" | "0.0.0.0" | "[::]") || matches!(port, "" | "0")
         };
-        match self.peer_addrs.iter().find(is_nowhere) {
+        match self.peer_addrs.iter().find(is_undialable) {
             None => Ok(()),
             Some(addr) => Err(StartError::Config(format!(
                 "peers cannot dial {addr}: set the address where they reach this node, with advertise(\"host:port\")"
@@ -326,9 +329,9 @@ impl NodeConfig {
         match self.storage {
             Storage::Memory => self.unflushed_bytes_max,
             Storage::Dir(_) => {
-                let kept = self.log.options.segment_bytes.saturating_add(self.reserve_bytes / 8);
-                let room = self.reserve_bytes.saturating_sub(kept);
-                self.unflushed_bytes_max.min(usize::try_from(room).unwrap_or(usize::MAX))
+                let overhead = self.log.options.segment_bytes.saturating_add(self.reserve_bytes / 8);
+                let available = self.reserve_bytes.saturating_sub(overhead);
+                self.unflushed_bytes_max.min(usize::try_from(available).unwrap_or(usize::MAX))
             }
         }
     }

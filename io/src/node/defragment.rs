@@ -37,7 +37,7 @@ impl<P: Platform> Node<P> {
     pub async fn defragment(&self) -> Result<(), DefragmentError> {
         let applied = self.read(Consistency::Stale).await?.applied();
         self.durable_state(applied).await?;
-        self.inner.base.store.defragment().await.map_err(|error| match error.is_full() {
+        self.inner.ctx.store.defragment().await.map_err(|error| match error.is_full() {
             true => DefragmentError::NoSpace,
             false => DefragmentError::Failed(error.cause()),
         })

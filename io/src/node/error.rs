@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use quorate_core::bootstrap::{BootstrapError, RecordDamage};
+use quorate_core::bootstrap::{BootstrapError, RecordFileError};
 use quorate_core::{ClusterId, LogId};
 
 use crate::raft::log_store::OpenError;
@@ -73,7 +73,7 @@ pub enum StartError {
         /// The file.
         path: PathBuf,
         /// What is wrong.
-        error: RecordDamage,
+        error: RecordFileError,
     },
     /// The directory holds files of several nodes.
     #[error(

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use super::base::Base;
+use super::context::NodeContext;
 use super::{StopError, Storage};
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform, Select3, SenderOf, Watch, WatchOf, WatchReceiver, WatchSender};
@@ -13,7 +13,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 
 /// How stopping ended, once it has.
-type Finished = Option<Result<(), StopError>>;
+type StopResult = Option<Result<(), StopError>>;
 
 /// How far the life of a node is.
 pub(crate) struct Lifecycle<P: Platform> {
@@ -26,14 +26,14 @@ pub(crate) struct Lifecycle<P: Platform> {
     /// `true` while a failed node sends its last ping: see [`fail_with_last_ping`](Self::fail_with_last_ping).
     sends_last_ping: Mutex<SenderOf<P, bool>>,
     /// How stopping ended, once it has.
-    finished: Mutex<SenderOf<P, Finished>>,
+    finished: Mutex<SenderOf<P, StopResult>>,
     /// Turns `true` when the background tasks should end.
     shutdown: Mutex<SenderOf<P, bool>>,
-    base: Arc<Base<P>>,
+    ctx: Arc<NodeContext<P>>,
 }
 
 impl<P: Platform> Lifecycle<P> {
-    pub(crate) fn new(base: &Arc<Base<P>>) -> Self {
+    pub(crate) fn new(ctx: &Arc<NodeContext<P>>) -> Self {
         let (failure, _) = WatchOf::<P>::channel(None);
         let (sends_last_ping, _) = WatchOf::<P>::channel(false);
         let (finished, _) = WatchOf::<P>::channel(None);
@@ -45,7 +45,7 @@ impl<P: Platform> Lifecycle<P> {
             sends_last_ping: Mutex::new(sends_last_ping),
             finished: Mutex::new(finished),
             shutdown: Mutex::new(shutdown),
-            base: base.clone(),
+            ctx: ctx.clone(),
         }
     }
 
@@ -63,8 +63,8 @@ impl<P: Platform> Lifecycle<P> {
     pub(crate) fn fail(&self, error: StopError) {
         let error = match error {
             // A removed node need not be able to apply what comes after its removal.
-            StopError::OldProgram { .. } if self.base.record_of(self.base.node_id()).is_none() => {
-                StopError::Removed(self.base.identity.cluster())
+            StopError::OldProgram { .. } if self.ctx.member(self.ctx.node_id()).is_none() => {
+                StopError::Removed(self.ctx.identity.cluster())
             }
             error => error,
         };
@@ -94,7 +94,7 @@ impl<P: Platform> Lifecycle<P> {
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Relaxed) || self.base.platform.has_ended()
+        self.stopping.load(Ordering::Relaxed) || self.ctx.platform.has_ended()
     }
 
     /// Whether this node was removed, and is about to stop.
@@ -104,26 +104,26 @@ impl<P: Platform> Lifecycle<P> {
 
     /// Stops this node: it was removed.
     pub(crate) async fn leave(&self) {
-        self.fail(StopError::Removed(self.base.identity.cluster()));
+        self.fail(StopError::Removed(self.ctx.identity.cluster()));
         // It neither leads nor votes from here on.
-        self.base.consensus.shutdown().await;
+        self.ctx.consensus.shutdown().await;
     }
 
     /// Runs a task until it ends or the node shuts down.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut shutdown = lock(&self.shutdown).subscribe();
-        self.base.platform.spawn(async move {
+        self.ctx.platform.spawn(async move {
             let _ = P::Runtime::select2(shutdown.wait_until(|stop| *stop), task).await;
         });
     }
 
     /// It was removed.
-    pub(crate) fn begin_to_leave(&self) {
+    pub(crate) fn mark_leaving(&self) {
         self.leaving.store(true, Ordering::Release);
     }
 
     /// It is asked to stop. Returns whether for the first time.
-    pub(crate) fn begin_to_stop(&self) -> bool {
+    pub(crate) fn mark_stopping(&self) -> bool {
         !self.stopping.swap(true, Ordering::Relaxed)
     }
 
@@ -159,7 +159,7 @@ impl<P: Platform> Lifecycle<P> {
             failure
         };
         let stopped = finished.wait_until(Option::is_some);
-        match P::Runtime::select3(failed, stopped, self.base.platform.ended()).await {
+        match P::Runtime::select3(failed, stopped, self.ctx.platform.ended()).await {
             Select3::First(Ok(Some(error))) => Err(error),
             Select3::Second(Ok(Some(result))) => result,
             Select3::Third(()) => Err(StopError::Raft("the runtime that the node was started in has ended".to_owned())),
@@ -170,16 +170,16 @@ impl<P: Platform> Lifecycle<P> {
 
     /// Consensus stops permanently at the first storage error, and the node with it.
     pub(crate) async fn watch_consensus(&self) {
-        self.base.consensus.watch().ended().await;
+        self.ctx.consensus.watch().stopped().await;
         if !self.is_stopping() {
-            let Base { config, log, store, consensus, .. } = &*self.base;
-            self.fail(why_ended(&config.storage, log, store, &consensus.why_ended()));
+            let NodeContext { config, log, store, consensus, .. } = &*self.ctx;
+            self.fail(stop_cause(&config.storage, log, store, &consensus.stop_cause()));
         }
     }
 }
 
 /// Why consensus has ended on this log and store. An error of the storage is clearer than its own.
-pub(crate) fn why_ended<P: Platform>(
+pub(crate) fn stop_cause<P: Platform>(
     storage: &Storage,
     log: &LogStore<P>,
     store: &StateMachineStore<P>,

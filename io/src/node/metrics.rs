@@ -7,7 +7,7 @@ use quorate_core::{LogId, NodeId};
 
 use super::Node;
 use crate::platform::Platform;
-use crate::raft::consensus::Progress;
+use crate::raft::consensus::RaftProgress;
 use crate::timings::Timings;
 
 /// The numbers of a node, for any monitoring system. Counts and timings begin when the node starts. An index is 0 while there is no such entry.
@@ -79,14 +79,14 @@ impl<P: Platform> Node<P> {
     /// ```
     pub fn metrics(&self) -> Metrics {
         let (log, store, own) = (self.log(), self.store(), self.node_id());
-        let progress = self.inner.base.consensus.progress();
+        let progress = self.inner.ctx.consensus.progress();
         let members = progress.members();
         let others = members.all().map(|(id, _)| id).filter(|id| *id != own);
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
         let applied = store.applied();
         Metrics {
             is_learner: members.get(own).is_some() && members.voters().all(|id| id != own),
-            leaders_seen: self.inner.leaders.seen(),
+            leaders_seen: self.inner.leaders.leaders_seen(),
             // The state may be ahead of what the log has noted: after a start, or a snapshot.
             committed_index: index(log.committed().max(applied)),
             last_index: log.last_index().unwrap_or(0),
@@ -99,15 +99,15 @@ impl<P: Platform> Node<P> {
             log_flushes: log.flushes(),
             store_file_bytes: store.file_bytes(),
             store_dirty_bytes: store.dirty_bytes(),
-            applies: store.meters().applies.timings(),
-            store_commits: store.meters().commits.timings(),
-            snapshots_installed: store.meters().installs.load(Relaxed),
+            applies: store.metrics().applies.timings(),
+            store_commits: store.metrics().commits.timings(),
+            snapshots_installed: store.metrics().installs.load(Relaxed),
             peers: others.map(|id| (id, self.peer_metrics(id, &progress))).collect(),
         }
     }
 
-    fn peer_metrics(&self, peer: NodeId, progress: &Progress<P>) -> PeerMetrics {
-        let traffic = self.inner.base.identity.traffic().of(peer);
+    fn peer_metrics(&self, peer: NodeId, progress: &RaftProgress<P>) -> PeerMetrics {
+        let traffic = self.inner.ctx.identity.traffic().of(peer);
         PeerMetrics {
             sent_bytes: traffic.sent_bytes.load(Relaxed),
             received_bytes: traffic.received_bytes.load(Relaxed),

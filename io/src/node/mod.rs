@@ -11,27 +11,27 @@
 //! [`Node::start`] opens the data directory, recovers, and returns. [`Node::health`] and [`Node::leadership`] say whether
 //! a leader is known yet. A node never exits or aborts its process: [`Node::stopped`] returns what goes wrong later.
 //!
-//! [`parts`] lists what a node is made of, and [`tasks`] what it does in the background.
+//! [`inner`] lists what a node is made of, and [`tasks`] what it does in the background.
 
 mod backup;
-mod base;
 mod cluster;
 mod config;
+mod context;
 mod defragment;
 mod disk;
-mod disk_watch;
+mod disk_monitor;
 mod error;
+mod fanout;
+mod inner;
 mod leadership;
 mod lifecycle;
 mod members;
 mod metrics;
 mod on_tokio;
-mod parts;
+mod peer_handler;
 mod peers;
-mod questions;
 mod reads;
 mod requests;
-mod service;
 mod start;
 mod status;
 mod stop;
@@ -45,7 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::wire::Question;
+use quorate_core::wire::FanoutQuery;
 use quorate_core::{ClusterId, NodeId, StateMachine};
 
 pub use backup::{RestoreError, Restored};
@@ -54,20 +54,20 @@ pub use cluster::bootstrap::read_bootstrap;
 pub use config::{InitialState, NodeConfig, Storage};
 pub use defragment::DefragmentError;
 pub use error::{StartError, StopError, exit_code};
+pub use fanout::FanoutError;
 pub use leadership::Fence;
 pub use members::{MemberError, NewMember};
 pub use metrics::{Metrics, PeerMetrics};
 pub(crate) use on_tokio::RealDisk;
 pub use on_tokio::{restore, restore_with_layout};
-pub use questions::NoAnswer;
 pub use reads::Applied;
-pub(crate) use start::directory::HALF_RESTORED;
+pub(crate) use start::directory::RESTORE_MARKER;
 pub use status::{ClusterStatus, Health, Leadership, LeadershipWatch};
 pub use tracker::MissingPeer;
 pub use writes::{SlowForwarded, Stopwatch, WriteTimes};
 
+use inner::NodeInner;
 use on_tokio::TokioPlatform;
-use parts::Parts;
 
 use crate::platform::Platform;
 use crate::raft::consensus::Raft;
@@ -85,9 +85,9 @@ use crate::raft::state_machine::StateMachineStore;
 /// use quorate::{Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut};
 ///
 /// /// Keeps the last command.
-/// struct Last;
+/// struct Drain;
 ///
-/// impl StateMachine for Last {
+/// impl StateMachine for Drain {
 ///     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
 ///         state.put("last".into(), command.clone());
 ///         Bytes::new()
@@ -96,7 +96,7 @@ use crate::raft::state_machine::StateMachineStore;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = Node::start(NodeConfig::in_memory("n1"), Last).await?;
+/// let node = Node::start(NodeConfig::in_memory("n1"), Drain).await?;
 /// node.write("hello".into()).await?;
 /// let view = node.read(Consistency::Linearizable).await?;
 /// assert_eq!(view.get(b"last")?, Some("hello".into()));
@@ -105,9 +105,9 @@ use crate::raft::state_machine::StateMachineStore;
 /// # }
 /// ```
 pub struct Node<P: Platform = TokioPlatform> {
-    inner: Arc<Parts<P>>,
+    inner: Arc<NodeInner<P>>,
     /// `None` in the node's own tasks: they would keep it running.
-    owner: Option<Arc<Owner<P>>>,
+    owner: Option<Arc<NodeOwner<P>>>,
 }
 
 impl<P: Platform> Clone for Node<P> {
@@ -117,20 +117,20 @@ impl<P: Platform> Clone for Node<P> {
 }
 
 /// Stops its node when it is dropped.
-struct Owner<P: Platform>(Arc<Parts<P>>);
+struct NodeOwner<P: Platform>(Arc<NodeInner<P>>);
 
-impl<P: Platform> Drop for Owner<P> {
+impl<P: Platform> Drop for NodeOwner<P> {
     fn drop(&mut self) {
         let node = Node { inner: self.0.clone(), owner: None };
         if !node.inner.life.is_stopping() {
-            self.0.base.platform.spawn(async move { drop(node.stop().await) });
+            self.0.ctx.platform.spawn(async move { drop(node.stop().await) });
         }
     }
 }
 
 impl<P: Platform> fmt::Debug for Node<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Node({} {})", self.inner.base.config.name, self.inner.base.identity.get().node_id)
+        write!(f, "Node({} {})", self.inner.ctx.config.name, self.inner.ctx.identity.get().node_id)
     }
 }
 
@@ -143,79 +143,79 @@ impl<P: Platform> Node<P> {
     pub async fn start_on(platform: P, config: NodeConfig, machine: impl StateMachine) -> Result<Self, StartError> {
         let no_thread =
             |error| StartError::Config(format!("no thread for consensus: {error}; raise the limits of this process"));
-        start::start(platform.here().map_err(no_thread)?, config, Arc::new(machine)).await
+        start::start(platform.with_node_runtime().map_err(no_thread)?, config, Arc::new(machine)).await
     }
 
     /// The same node, with a handle that stops it when the last clone is dropped.
     fn owned(self) -> Self {
-        let owner = Some(Arc::new(Owner(self.inner.clone())));
+        let owner = Some(Arc::new(NodeOwner(self.inner.clone())));
         Self { owner, ..self }
     }
 
     /// This node's identity.
     pub fn node_id(&self) -> NodeId {
-        self.inner.base.node_id()
+        self.inner.ctx.node_id()
     }
 
     /// The name that this node was started with.
     pub fn name(&self) -> &str {
-        &self.inner.base.config.name
+        &self.inner.ctx.config.name
     }
 
     /// The cluster that this node belongs to; [`ClusterId::NONE`] if it is in none yet.
     pub fn cluster_id(&self) -> ClusterId {
-        self.inner.base.identity.cluster()
+        self.inner.ctx.identity.cluster()
     }
 
     /// The address at which this node listens for peers, with the port that was chosen if 0 was asked for.
     pub fn peer_addr(&self) -> String {
-        self.inner.base.peer_addr()
+        self.inner.ctx.peer_addr()
     }
 
     /// From now on `handler` answers the questions of this topic, in place of an earlier one. Its error is told to the node that asks. It must
     /// not hold a handle of this node, which would then never be dropped.
     #[doc(hidden)]
-    pub fn answer_questions<F>(&self, topic: &str, handler: impl Fn(Bytes) -> F + Send + Sync + 'static)
+    pub fn register_fanout<F>(&self, topic: &str, handler: impl Fn(Bytes) -> F + Send + Sync + 'static)
     where
         F: Future<Output = Result<Bytes, String>> + Send + 'static,
     {
-        self.inner.questions.register(topic, handler);
+        self.inner.fanout.register(topic, handler);
     }
 
     /// Asks all members at once, and this node also if it is none. It needs no leader, and ends `within` this time.
     #[doc(hidden)]
-    pub async fn ask_members(
+    pub async fn fanout_query(
         &self,
         topic: &str,
         body: Bytes,
-        within: Duration,
-    ) -> BTreeMap<NodeId, Result<Bytes, NoAnswer>> {
-        self.inner.questions.ask_all(Question { topic: topic.to_owned(), body }, within).await
+        timeout: Duration,
+    ) -> BTreeMap<NodeId, Result<Bytes, FanoutError>> {
+        self.inner.fanout.query_all(FanoutQuery { topic: topic.to_owned(), body }, timeout).await
     }
 
     /// For metrics and triggers of consensus that this interface does not cover.
     #[doc(hidden)]
     pub fn raft(&self) -> &Raft<P> {
-        self.inner.base.consensus.raft()
+        self.inner.ctx.consensus.raft()
     }
 
     /// The replicated log of this node.
     #[doc(hidden)]
     pub fn log(&self) -> &LogStore<P> {
-        &self.inner.base.log
+        &self.inner.ctx.log
     }
 
     /// The state of this node.
     #[doc(hidden)]
     pub fn store(&self) -> &StateMachineStore<P> {
-        &self.inner.base.store
+        &self.inner.ctx.store
     }
 
     /// Starts a commit of this node's store, after which scans no longer pass over the rows that were removed before.
     #[doc(hidden)]
     pub async fn start_commit(&self) {
         // An error only says that consensus has ended.
-        let _ = self.inner.base.consensus.make_snapshot().await;
+        let _ = self.inner.ctx.consensus.trigger_snapshot().await;
     }
 
     /// The version of the state machine that commands are applied with now: the newest that every member has. It never
@@ -223,6 +223,6 @@ impl<P: Platform> Node<P> {
     /// [`StateMachine::version`](quorate_core::StateMachine::version). A member that is away holds it back, until it comes back with a
     /// newer program or is removed.
     pub fn machine_version(&self) -> u32 {
-        self.inner.base.store.view().membership().membership.machine_version()
+        self.inner.ctx.store.view().membership().membership.machine_version()
     }
 }

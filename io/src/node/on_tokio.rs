@@ -11,7 +11,7 @@ use quorate_core::StateMachine;
 pub(crate) use crate::tokio::RealDisk;
 pub(crate) use crate::tokio::{BoundListener, TokioPlatform};
 
-use crate::tokio::{Protection, warn_if_open};
+use crate::tokio::{Protection, warn_if_accessible};
 
 use super::backup::restore_on;
 use super::{Node, NodeConfig, RestoreError, Restored, StartError};
@@ -84,24 +84,24 @@ fn start(
     machine: Arc<dyn StateMachine>,
 ) -> Pin<Box<dyn Future<Output = Result<Node, StartError>> + Send>> {
     Box::pin(async move {
-        let mut config = config.settled()?;
+        let mut config = config.with_defaults()?;
         // The port is advertised to peers, so it has to be known.
         let addr = config.peer_listen.clone().unwrap_or_default();
         if config.listener.is_none() && addr.ends_with(":0") {
             let bound = BoundListener::bind(&addr).map_err(|error| StartError::Listen { addr, error })?;
-            config.bound_to(bound.addr());
+            config.set_bound_addr(bound.addr());
             config.listener = Some(bound);
         }
-        let platform = TokioPlatform::listening(config.listener.take(), protection(&config)?);
+        let platform = TokioPlatform::listening(config.listener.take(), peer_security(&config)?);
         if let Some(dir) = config.storage.dir() {
-            warn_if_open(dir);
+            warn_if_accessible(dir);
         }
         let node = Node::start_on(platform, config, machine).await?;
         Ok(node.owned())
     })
 }
 
-fn protection(config: &NodeConfig) -> Result<Protection, StartError> {
+fn peer_security(config: &NodeConfig) -> Result<Protection, StartError> {
     let protection = Protection::new(config.peer_tls.as_ref(), config.peer_token.clone(), config.peer_mode);
     let protection = protection.map_err(|error| StartError::Config(format!("TLS between peers: {error}")))?;
     if let (Some(files), Err(why)) = (&config.peer_tls, protection.check_addresses(&config.peer_addrs)) {

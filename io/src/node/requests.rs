@@ -7,36 +7,36 @@ use std::time::Duration;
 use quorate_core::NodeId;
 use quorate_core::wire::{Reason, WriteError};
 
-use super::base::Base;
-use super::cluster::OwnCluster;
+use super::cluster::ClusterFormation;
+use super::context::NodeContext;
 use super::lifecycle::Lifecycle;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::raft::consensus::RolesWatch;
+use crate::raft::consensus::SoftStateWatch;
 
 /// Shortest and longest pause before a request that was not applied is tried again.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(200);
 /// How often a node that waits for an answer checks whether there is another leader. Nearly every answer comes before that.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What writes, reads and changes of the members have in common.
-pub(crate) struct Requests<P: Platform> {
-    pub(super) base: Arc<Base<P>>,
+pub(crate) struct RequestContext<P: Platform> {
+    pub(super) ctx: Arc<NodeContext<P>>,
     pub(super) life: Arc<Lifecycle<P>>,
-    pub(super) cluster: Arc<OwnCluster<P>>,
+    pub(super) cluster: Arc<ClusterFormation<P>>,
 }
 
 /// The pauses between attempts at one request.
-pub(crate) struct Retry<'a, P: Platform> {
-    requests: &'a Requests<P>,
-    roles: RolesWatch<P>,
+pub(crate) struct RequestRetry<'a, P: Platform> {
+    requests: &'a RequestContext<P>,
+    roles: SoftStateWatch<P>,
     /// The leader when the last attempt began.
     leader: Option<NodeId>,
     deadline: Moment<P>,
     pause: Duration,
 }
 
-impl<P: Platform> Retry<'_, P> {
+impl<P: Platform> RequestRetry<'_, P> {
     pub(crate) fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Moment::<P>::now())
     }
@@ -49,11 +49,11 @@ impl<P: Platform> Retry<'_, P> {
         }
         tracing::debug!(%reason, "trying again");
         let known = self.leader;
-        let news = self.roles.until(|roles| roles.leader != known);
+        let new_leader = self.roles.wait_until(|roles| roles.leader != known);
         // After the pause without another leader it is tried again as well.
-        if let Ok(Err(_)) = P::Runtime::timeout(self.pause.min(left), news).await {
+        if let Ok(Err(_)) = P::Runtime::timeout(self.pause.min(left), new_leader).await {
             // Consensus has ended: there will be no other leader, so there is nothing to wait for.
-            return Err(WriteError::NotApplied(self.requests.why_stopping(Reason::Stopping)));
+            return Err(WriteError::NotApplied(self.requests.stop_reason(Reason::Stopping)));
         }
         self.leader = self.roles.newest().leader;
         self.pause = (self.pause * 2).min(RETRY_MAX);
@@ -65,58 +65,58 @@ impl<P: Platform> Retry<'_, P> {
     }
 }
 
-impl<P: Platform> Requests<P> {
-    pub(crate) fn retry(&self) -> Result<Retry<'_, P>, WriteError> {
+impl<P: Platform> RequestContext<P> {
+    pub(crate) fn retry(&self) -> Result<RequestRetry<'_, P>, WriteError> {
         if self.life.is_stopping() {
             return Err(WriteError::NotApplied(Reason::Stopping));
         }
-        let mut roles = self.base.consensus.watch();
+        let mut roles = self.ctx.consensus.watch();
         let leader = roles.newest().leader;
-        let deadline = Moment::<P>::now() + self.base.config.request_timeout;
-        Ok(Retry { requests: self, roles, leader, deadline, pause: RETRY_MIN })
+        let deadline = Moment::<P>::now() + self.ctx.config.request_timeout;
+        Ok(RequestRetry { requests: self, roles, leader, deadline, pause: RETRY_MIN })
     }
 
     /// Waits for the answer to a proposal to `leader`. If the command can be proposed again, not longer than until this node knows of another
     /// leader.
-    pub(crate) async fn answer<T: Send>(
+    pub(crate) async fn await_response<T: Send>(
         &self,
         leader: NodeId,
-        is_repeatable: bool,
-        within: Duration,
-        mut answer: Pin<&mut (impl Future<Output = T> + Send)>,
+        is_retryable: bool,
+        timeout: Duration,
+        mut response: Pin<&mut (impl Future<Output = T> + Send)>,
     ) -> Result<T, Reason> {
-        let until = Moment::<P>::now() + within;
+        let until = Moment::<P>::now() + timeout;
         loop {
             let left = until.saturating_duration_since(Moment::<P>::now());
             // A timer, and no watch: that would be one more lock for each write.
-            let wait = if is_repeatable { left.min(LOOK_EVERY) } else { left };
-            if let Ok(answer) = P::Runtime::timeout(wait, answer.as_mut()).await {
-                return Ok(answer);
+            let wait = if is_retryable { left.min(POLL_INTERVAL) } else { left };
+            if let Ok(response) = P::Runtime::timeout(wait, response.as_mut()).await {
+                return Ok(response);
             }
             if wait == left {
                 return Err(Reason::Timeout);
             }
-            if self.base.consensus.leader().is_some_and(|current| current != leader) {
+            if self.ctx.consensus.leader().is_some_and(|current| current != leader) {
                 return Err(Reason::LeaderChanged);
             }
         }
     }
 
     /// Why this node no longer takes requests, if it has stopped or is about to.
-    pub(crate) fn refusal(&self) -> Option<Reason> {
-        let cluster = self.base.identity.cluster();
+    pub(crate) fn unavailable_reason(&self) -> Option<Reason> {
+        let cluster = self.ctx.identity.cluster();
         let leaves = || self.life.is_leaving().then_some(Reason::Removed(cluster));
         self.life
             .failure()
             .map(Reason::from)
             .or_else(leaves)
-            .or_else(|| self.cluster.claimed().map(Reason::NotAdmitted))
+            .or_else(|| self.cluster.fenced_reason().map(Reason::NotAdmitted))
     }
 
     /// The reason why the node stops, for a request that fails because it does.
-    pub(crate) fn why_stopping(&self, reason: Reason) -> Reason {
+    pub(crate) fn stop_reason(&self, reason: Reason) -> Reason {
         match reason {
-            Reason::Stopping => self.refusal().unwrap_or(reason),
+            Reason::Stopping => self.unavailable_reason().unwrap_or(reason),
             _ => reason,
         }
     }

@@ -7,12 +7,12 @@ use quorate_core::{ClusterId, MemberStatus, Membership, NodeId, Observation, cla
 
 use super::{MissingPeer, Node, StopError};
 use crate::platform::{AsyncRuntime, Platform};
-use crate::raft::consensus::RolesWatch;
+use crate::raft::consensus::SoftStateWatch;
 
 /// Between two checks whether a node is ready.
-const READY_EVERY: Duration = Duration::from_millis(10);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A node is not ready while one command takes longer than a request may, and not live once it takes so many times as long.
-const STUCK_TIMES: u32 = 12;
+const STUCK_FACTOR: u32 = 12;
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,14 +73,14 @@ pub struct Leadership {
 
 /// Follows [`Leadership`].
 pub struct LeadershipWatch<P: Platform> {
-    roles: RolesWatch<P>,
+    roles: SoftStateWatch<P>,
     seen: Leadership,
 }
 
 impl<P: Platform> LeadershipWatch<P> {
     /// As it is now.
     pub fn current(&self) -> Leadership {
-        let roles = self.roles.now();
+        let roles = self.roles.current();
         Leadership { term: roles.vote.term, leader: roles.leader, is_local: roles.leads() }
     }
 
@@ -110,25 +110,25 @@ impl<P: Platform> Node<P> {
     /// ```
     pub fn cluster(&self) -> ClusterStatus {
         let inner = &self.inner;
-        let progress = inner.base.consensus.progress();
+        let progress = inner.ctx.consensus.progress();
         let mut membership = progress.members().membership();
         let mut observed = BTreeMap::new();
         let (mut unreachable, mut differ) = (BTreeMap::new(), BTreeSet::new());
         for (id, peer) in inner.tracker.members().iter() {
-            if let Some(why) = peer.missing.why_for(Duration::ZERO).filter(|_| !peer.reachable) {
+            if let Some(why) = peer.missing.reason_after(Duration::ZERO).filter(|_| !peer.reachable) {
                 unreachable.insert(*id, why);
             }
-            if peer.differs.is_some() {
+            if peer.diverged_at.is_some() {
                 differ.insert(*id);
             }
             observed.insert(*id, Observation { reachable: peer.reachable, candidate: false });
-            if let Some(member) = membership.members.get_mut(id).filter(|_| peer.has_answered) {
+            if let Some(member) = membership.members.get_mut(id).filter(|_| peer.has_responded) {
                 member.api_addrs.clone_from(&peer.api_addrs);
             }
         }
         observed.insert(self.node_id(), Observation { reachable: true, candidate: progress.is_candidate() });
         if let Some(own) = membership.members.get_mut(&self.node_id()) {
-            own.api_addrs.clone_from(&inner.base.config.api_addrs);
+            own.api_addrs.clone_from(&inner.ctx.config.api_addrs);
         }
         let is_member = |peer: &MissingPeer| {
             membership.members.values().any(|m| m.peer_addrs.iter().any(|addr| peer.peer_addrs.contains(addr)))
@@ -142,8 +142,8 @@ impl<P: Platform> Node<P> {
                 .collect(),
             unreachable,
             missing: inner.tracker.missing().into_iter().filter(|peer| !is_member(peer)).collect(),
-            cluster_id: inner.base.identity.get().cluster_id,
-            node_id: inner.base.identity.get().node_id,
+            cluster_id: inner.ctx.identity.get().cluster_id,
+            node_id: inner.ctx.identity.get().node_id,
             term: progress.term(),
             leader: progress.leader(),
             nodes: classify(&membership, progress.leader(), &observed),
@@ -160,7 +160,7 @@ impl<P: Platform> Node<P> {
     /// The newest membership in this node's log. That of a [view](crate::View::membership) may be older.
     #[doc(hidden)]
     pub fn membership(&self) -> Membership {
-        self.inner.base.consensus.members().membership()
+        self.inner.ctx.consensus.members().membership()
     }
 
     /// Follows who leads. The first [`LeadershipWatch::changed`] returns at once if a leader is known.
@@ -175,7 +175,7 @@ impl<P: Platform> Node<P> {
     /// # }
     /// ```
     pub fn leadership(&self) -> LeadershipWatch<P> {
-        LeadershipWatch { roles: self.inner.base.consensus.watch(), seen: Leadership::default() }
+        LeadershipWatch { roles: self.inner.ctx.consensus.watch(), seen: Leadership::default() }
     }
 
     /// Whether the node works, and whether it can serve. A node whose disk is full is ready as long as it has all that was written: it serves
@@ -195,10 +195,10 @@ impl<P: Platform> Node<P> {
     pub fn health(&self) -> Health {
         let failed = self.inner.life.failure().map_or(Ok(()), |e| Err(e.to_string()));
         let live = failed.and_then(|()| match self.inner.life.has_ended() {
-            false if self.inner.base.platform.has_ended() => {
+            false if self.inner.ctx.platform.has_ended() => {
                 Err("the runtime that this node was started in has ended, and all of its tasks with it".to_owned())
             }
-            false => self.applies_within(self.inner.base.config.request_timeout * STUCK_TIMES),
+            false => self.check_apply_time(self.inner.ctx.config.request_timeout * STUCK_FACTOR),
             true => Err("the node has stopped".to_owned()),
         });
         let ready = live.clone().and_then(|()| {
@@ -208,35 +208,35 @@ impl<P: Platform> Node<P> {
             if self.inner.life.is_leaving() {
                 return Err("this node was removed from its cluster".to_owned());
             }
-            if self.inner.base.identity.get().cluster_id == ClusterId::NONE {
-                let waits = self.inner.cluster.waits().then(|| self.inner.cluster.why_it_waits());
+            if self.inner.ctx.identity.get().cluster_id == ClusterId::NONE {
+                let waits = self.inner.cluster.awaits_admission().then(|| self.inner.cluster.waiting_reason());
                 let why: &str = match &waits {
                     Some(why) => why,
-                    None if self.inner.cluster.listens() => "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone",
+                    None if self.inner.cluster.is_listening() => "this node waits for a moment whether a cluster looks for it, before it bootstraps one alone",
                     None => "the cluster is not bootstrapped yet: waiting for the others of the initial cluster",
                 };
                 let missing = self.inner.tracker.missing();
                 let missing = missing.iter().map(|peer| format!("; {} is missing: {}", peer.name, peer.why));
                 return Err(why.to_owned() + &missing.collect::<String>());
             }
-            self.inner.members.has_its_place()?;
-            self.applies_within(self.inner.base.config.request_timeout)?;
-            if self.inner.space.lacks_commands() {
+            self.inner.members.check_joined()?;
+            self.check_apply_time(self.inner.ctx.config.request_timeout)?;
+            if self.inner.space.has_dropped_commands() {
                 return Err("the disk of this node is full, and others have written more since: free space there".to_owned());
             }
-            if self.inner.tracker.is_odd_one() {
+            if self.inner.tracker.has_diverged() {
                 return Err(
                     "the state of this node differs from that of most others: stop it, remove it from the cluster, and start \
                      it with an empty data directory and the same program as theirs"
                         .to_owned(),
                 );
             }
-            self.inner.cluster.claimed().map_or(Ok(()), Err)?;
-            self.inner.peers.is_with_most()?;
-            self.inner.leaders.led()?;
+            self.inner.cluster.fenced_reason().map_or(Ok(()), Err)?;
+            self.inner.peers.check_majority_cluster()?;
+            self.inner.leaders.check_leader()?;
             // None during an election, which requests wait for.
             match self.leadership().current().leader {
-                Some(leader) if leader != self.node_id() => self.reaches(leader),
+                Some(leader) if leader != self.node_id() => self.check_reachable(leader),
                 _ => Ok(()),
             }
         });
@@ -257,7 +257,7 @@ impl<P: Platform> Node<P> {
     /// Why it has stopped.
     pub async fn ready(&self) -> Result<(), StopError> {
         while self.health().ready.is_err() {
-            if let Ok(ended) = P::Runtime::timeout(READY_EVERY, self.stopped()).await {
+            if let Ok(ended) = P::Runtime::timeout(READY_POLL_INTERVAL, self.stopped()).await {
                 ended?;
                 return Err(StopError::Stopped);
             }
@@ -265,8 +265,8 @@ impl<P: Platform> Node<P> {
         Ok(())
     }
 
-    fn applies_within(&self, limit: Duration) -> Result<(), String> {
-        match self.inner.base.store.applying_for() {
+    fn check_apply_time(&self, limit: Duration) -> Result<(), String> {
+        match self.inner.ctx.store.apply_elapsed() {
             taken if taken > limit => {
                 Err(format!("the state machine has been applying one command for {} s", taken.as_secs()))
             }
@@ -284,19 +284,19 @@ impl<P: Platform> Node<P> {
     }
 
     /// Whether this node can forward requests to the leader, and knows where clients reach it.
-    fn reaches(&self, leader: NodeId) -> Result<(), String> {
+    fn check_reachable(&self, leader: NodeId) -> Result<(), String> {
         let (has_answered, missing) = {
             let peers = self.inner.tracker.members();
             let peer = peers.get(&leader);
             (
-                peer.is_some_and(|it| it.has_answered),
-                peer.and_then(|it| it.missing.why_for(self.inner.leaders.patience())),
+                peer.is_some_and(|it| it.has_responded),
+                peer.and_then(|it| it.missing.reason_after(self.inner.leaders.contact_timeout())),
             )
         };
         match missing {
-            Some(why) => Err(format!("the leader, {}, does not answer: {why}", self.inner.base.named(leader))),
+            Some(why) => Err(format!("the leader, {}, does not answer: {why}", self.inner.ctx.display_name(leader))),
             None if has_answered => Ok(()),
-            None => Err(format!("the leader, {}, has not answered yet", self.inner.base.named(leader))),
+            None => Err(format!("the leader, {}, has not answered yet", self.inner.ctx.display_name(leader))),
         }
     }
 }

@@ -2,18 +2,18 @@
 //!
 //! | step | takes at most |
 //! |---|---|
-//! | writes under way end | `DRAIN` in [`writes`](super::writes) |
-//! | a leader hands over | [`HAND_OVER`] for its turn, and again for the next leader |
-//! | a node that a peer has refused sends its last ping | [`END_WITHIN`] |
+//! | writes under way end | `DRAIN_TIMEOUT` in [`writes`](super::writes) |
+//! | a leader hands over | [`TRANSFER_TIMEOUT`] for its turn, and again for the next leader |
+//! | a node that a peer has refused sends its last ping | [`SHUTDOWN_TIMEOUT`] |
 //! | tasks and connections end | |
-//! | consensus ends, then the log, then the store | [`END_WITHIN`] each |
+//! | consensus ends, then the log, then the store | [`SHUTDOWN_TIMEOUT`] each |
 //! | the directory is released, if nothing writes there | |
 
 use std::time::Duration;
 
-use super::leadership::HAND_OVER;
+use super::inner::NodeInner;
+use super::leadership::TRANSFER_TIMEOUT;
 use super::lifecycle::log_failure;
-use super::parts::Parts;
 use super::{Node, StopError};
 use crate::jobs::{Jobs, lock};
 use crate::platform::{AsyncRuntime, Platform, Select2};
@@ -21,7 +21,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
 
 /// Longest wait for each of consensus, the log and the store to end.
-const END_WITHIN: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<P: Platform> Node<P> {
     /// Hands leadership over, if this node leads and another voter can take it, and goes on as a follower: for a
@@ -36,9 +36,9 @@ impl<P: Platform> Node<P> {
     /// # }
     /// ```
     pub async fn resign(&self) {
-        if self.inner.life.failure().is_none() && self.inner.base.leads() {
-            let _ = P::Runtime::timeout(HAND_OVER / 4, self.inner.writes.idle()).await;
-            self.inner.leaders.leave_leadership(|_, peer, _| peer.reachable).await;
+        if self.inner.life.failure().is_none() && self.inner.ctx.is_leader() {
+            let _ = P::Runtime::timeout(TRANSFER_TIMEOUT / 4, self.inner.writes.idle()).await;
+            self.inner.leaders.resign(|_, peer, _| peer.reachable).await;
         }
     }
 
@@ -75,13 +75,13 @@ impl<P: Platform> Node<P> {
     /// # Errors
     /// Why the node had stopped by itself, or why its log, store or state machine failed meanwhile. It has stopped all the same.
     pub async fn stop(&self) -> Result<(), StopError> {
-        let Parts { base, life, .. } = &*self.inner;
-        if life.begin_to_stop() {
+        let NodeInner { ctx, life, .. } = &*self.inner;
+        if life.mark_stopping() {
             // In a task of its own: a caller that gives up does not leave a half-stopped node.
             let node = self.clone();
-            base.platform.spawn(async move { node.finish().await });
+            ctx.platform.spawn(async move { node.finish().await });
         }
-        let ended = P::Runtime::select2(life.ended(), base.platform.ended()).await;
+        let ended = P::Runtime::select2(life.ended(), ctx.platform.ended()).await;
         if let Select2::Second(()) = ended
             && !life.has_ended()
         {
@@ -96,30 +96,31 @@ impl<P: Platform> Node<P> {
     }
 
     async fn shut_down(&self) -> Result<(), StopError> {
-        let Parts { base, life, writes, leaders, .. } = &*self.inner;
+        let NodeInner { ctx, life, writes, leaders, .. } = &*self.inner;
         let failed = life.failure();
         if failed.is_none() {
             writes.drain().await;
-            leaders.leave_leadership(|_, _, _| true).await;
+            leaders.resign(|_, _, _| true).await;
         }
         // A peer may also have refused this node during the drain.
-        let _ = P::Runtime::timeout(END_WITHIN, life.wait_for_last_ping()).await;
+        let _ = P::Runtime::timeout(SHUTDOWN_TIMEOUT, life.wait_for_last_ping()).await;
         life.end_tasks();
-        if let Some(server) = lock(&base.server).take() {
+        if let Some(server) = lock(&ctx.server).take() {
             server.shutdown();
         }
-        base.transport.shutdown();
-        let _ = P::Runtime::timeout(END_WITHIN, base.consensus.shutdown()).await;
-        let closed = P::Runtime::timeout(END_WITHIN, base.log.close()).await;
-        let idle = P::Runtime::timeout(END_WITHIN, end_writing(&base.log, &base.store, base.dir.jobs.as_ref())).await;
+        ctx.transport.shutdown();
+        let _ = P::Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.consensus.shutdown()).await;
+        let closed = P::Runtime::timeout(SHUTDOWN_TIMEOUT, ctx.log.close()).await;
+        let idle =
+            P::Runtime::timeout(SHUTDOWN_TIMEOUT, close_storage(&ctx.log, &ctx.store, ctx.dir.jobs.as_ref())).await;
         if idle.is_ok() {
             // Otherwise something may still write there: the directory is not free.
-            drop(lock(&base.dir.lock).take());
+            drop(lock(&ctx.dir.lock).take());
         }
         match (failed, closed) {
             (Some(error), _) => Err(error),
-            (None, Ok(Ok(()))) => base.store.fault().map_or(Ok(()), |error| Err(StopError::from(&error))),
-            (None, Ok(Err(error))) => Err(log_failure(&base.config.storage, &error)),
+            (None, Ok(Ok(()))) => ctx.store.fault().map_or(Ok(()), |error| Err(StopError::from(&error))),
+            (None, Ok(Err(error))) => Err(log_failure(&ctx.config.storage, &error)),
             (None, Err(_)) => Err(StopError::Storage("the disk does not answer".to_owned())),
         }
     }
@@ -127,7 +128,7 @@ impl<P: Platform> Node<P> {
 
 /// Waits until nothing writes in a node's directory any more, even if parts of the node still exist: a snapshot that is being
 /// built or received holds the store. The log is closed already.
-pub(crate) async fn end_writing<P: Platform>(
+pub(crate) async fn close_storage<P: Platform>(
     log: &LogStore<P>,
     store: &StateMachineStore<P>,
     jobs: Option<&Jobs<P::Disk>>,

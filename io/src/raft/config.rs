@@ -32,14 +32,14 @@ const CHANNEL_MAX: u64 = 1 << 28;
 /// # Errors
 /// openraft refuses the combination, which [`Timing`] should have prevented.
 pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, quiet: bool) -> Result<Config, String> {
-    let later = compaction.snapshot_every_entries / 16 * (id.0 % 9);
+    let jitter = compaction.snapshot_every_entries / 16 * (id.0 % 9);
     let lease = timing.election_timeout_max_ms();
     let config = Config {
         cluster_name: "quorate".to_owned(),
         // openraft waits for the answer to a heartbeat only until the next one is due: nodes whose round trip takes longer
         // would have a new leader every second. So this is the time for the answer, and the node triggers heartbeats
-        // in between: see `Leaders::send_heartbeats`.
-        heartbeat_interval: timing.answer_ms(),
+        // in between: see `LeaderState::send_heartbeats`.
+        heartbeat_interval: timing.rpc_timeout_ms(),
         election_timeout_min: timing.election_timeout_min_ms(),
         election_timeout_max: lease,
         // A restored leader would go on in its old term. It replicates before its own flush, so after a power loss it
@@ -53,7 +53,7 @@ pub fn raft_config(id: NodeId, timing: &Timing, compaction: &CompactionConfig, q
         allow_log_reversion: Some(false),
         // A restarted node may have acknowledged a leader's lease; it campaigns only after that has run out.
         enable_elect: !quiet,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(compaction.snapshot_every_entries.saturating_add(later)),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(compaction.snapshot_every_entries.saturating_add(jitter)),
         // openraft would purge entries that the receiver of a snapshot needs next, and then send another snapshot,
         // repeatedly. So the node purges the log: see `node/disk/compaction.rs`.
         max_in_snapshot_log_to_keep: u64::MAX,
@@ -74,7 +74,7 @@ mod tests {
 
     /// The settings that openraft's own defaults get wrong for us.
     #[test]
-    fn unsafe_defaults_are_off() {
+    fn unsafe_openraft_defaults_are_overridden() {
         let timing = Timing::default();
         let config = raft_config(NodeId(7), &timing, &CompactionConfig::default(), true).expect("valid");
         assert_eq!(config.enable_leader_restore, Some(false));

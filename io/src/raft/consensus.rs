@@ -30,10 +30,10 @@ pub type Raft<P> = openraft::Raft<Types<<P as Platform>::Runtime>, StateMachineS
 
 /// The outcome of one attempt at a request.
 #[derive(Clone)]
-pub(crate) enum Attempt<T, E = WriteError> {
+pub(crate) enum AttemptResult<T, E = WriteError> {
     Done(T),
     /// Certainly not applied; can be tried again.
-    Again(Reason),
+    Retry(Reason),
     Failed(E),
 }
 
@@ -41,27 +41,29 @@ pub(crate) enum Attempt<T, E = WriteError> {
 pub(crate) type AppliedCommand = (LogId, Option<Bytes>);
 
 /// A command on its way to consensus.
-pub(crate) struct Proposed<P: Platform> {
+pub(crate) struct PreparedProposal<P: Platform> {
     term: u64,
     command: Command,
     responder: WriteResponderOf<Types<P::Runtime>>,
 }
 
-/// Receives the outcome of a [`Proposed`] command.
-pub(crate) struct Pending<P: Platform>(OneshotReceiverOf<Types<P::Runtime>, ClientWriteResult<Types<P::Runtime>>>);
+/// Receives the outcome of a [`PreparedProposal`] command.
+pub(crate) struct PendingProposal<P: Platform>(
+    OneshotReceiverOf<Types<P::Runtime>, ClientWriteResult<Types<P::Runtime>>>,
+);
 
 /// The outcome of a proposal to change the members.
-pub(crate) enum Changed {
+pub(crate) enum ConfChangeResult {
     Committed(LogId),
     /// Nothing was done: the membership had changed meanwhile, or the last change is not committed.
     Outdated,
-    Again(Reason),
+    Retry(Reason),
     Failed(WriteError),
 }
 
 /// Consensus has ended, and the node stops.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ended;
+pub(crate) struct RaftStopped;
 
 /// The consensus of a node.
 pub(crate) struct Consensus<P: Platform>(Raft<P>);
@@ -94,19 +96,19 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Why it has ended by itself.
-    pub(crate) fn why_ended(&self) -> String {
+    pub(crate) fn stop_cause(&self) -> String {
         let state = self.0.metrics().borrow_watched().running_state.clone();
         state.err().map_or_else(|| "it panicked".to_owned(), |error| error.to_string())
     }
 
     /// Follows who leads, and who the members are.
-    pub(crate) fn watch(&self) -> RolesWatch<P> {
-        RolesWatch(self.0.server_metrics())
+    pub(crate) fn watch(&self) -> SoftStateWatch<P> {
+        SoftStateWatch(self.0.server_metrics())
     }
 
     /// Who leads, and who the members are.
-    pub(crate) fn roles(&self) -> Roles {
-        self.watch().now()
+    pub(crate) fn soft_state(&self) -> SoftState {
+        self.watch().current()
     }
 
     /// The leader, as far as this node knows.
@@ -115,29 +117,29 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// The term in which this node leads, as far as it knows.
-    pub(crate) fn leads_in(&self) -> Option<u64> {
+    pub(crate) fn leader_term(&self) -> Option<u64> {
         let metrics = self.0.server_metrics();
         let metrics = metrics.borrow_watched();
         (metrics.current_leader == Some(metrics.id)).then_some(metrics.vote.leader_id.term)
     }
 
     /// Whether this is the vote that this node has given last: it follows its leader.
-    pub(crate) fn follows(&self, vote: &Vote) -> bool {
+    pub(crate) fn has_vote(&self, vote: &Vote) -> bool {
         self.0.server_metrics().borrow_watched().vote == vote_to(vote)
     }
 
     /// The newest members that this node knows of.
-    pub(crate) fn members(&self) -> Members {
-        Members(self.0.server_metrics().borrow_watched().membership_config.clone())
+    pub(crate) fn members(&self) -> MemberConfig {
+        MemberConfig(self.0.server_metrics().borrow_watched().membership_config.clone())
     }
 
     /// How far it is.
-    pub(crate) fn progress(&self) -> Progress<P> {
-        Progress(self.0.metrics().borrow_watched().clone())
+    pub(crate) fn progress(&self) -> RaftProgress<P> {
+        RaftProgress(self.0.metrics().borrow_watched().clone())
     }
 
     /// Makes these the first members of a new cluster, as all of them do. Nothing happens if there are members.
-    pub(crate) async fn begin(&self, members: &BTreeMap<NodeId, Member>) {
+    pub(crate) async fn initialize(&self, members: &BTreeMap<NodeId, Member>) {
         if let Err(error) = self.0.initialize(nodes_to(members)).await {
             tracing::debug!(%error, "consensus was initialized before");
         }
@@ -151,30 +153,30 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Whether this node may ask for votes when it hears of no leader.
-    pub(crate) fn may_campaign(&self, may: bool) {
-        self.0.runtime_config().elect(may);
+    pub(crate) fn enable_elections(&self, enabled: bool) {
+        self.0.runtime_config().elect(enabled);
     }
 
     /// Asks for votes as if the leader of this vote had handed over to this node.
-    pub(crate) async fn take_over(&self, from: &Vote, own: NodeId) {
-        let request = TransferLeaderRequest::new(vote_to(from), own, None);
+    pub(crate) async fn force_election(&self, from: &Vote, local_id: NodeId) {
+        let request = TransferLeaderRequest::new(vote_to(from), local_id, None);
         if let Err(error) = self.0.handle_transfer_leader(request).await {
             tracing::debug!(%error, "no election");
         }
     }
 
     /// Asks a follower to lead.
-    pub(crate) async fn hand_over_to(&self, follower: NodeId) -> Result<(), Ended> {
-        self.0.trigger().transfer_leader(follower).await.map_err(|_| Ended)
+    pub(crate) async fn transfer_leader(&self, follower: NodeId) -> Result<(), RaftStopped> {
+        self.0.trigger().transfer_leader(follower).await.map_err(|_| RaftStopped)
     }
 
-    pub(crate) async fn send_heartbeat(&self) -> Result<(), Ended> {
-        self.0.trigger().heartbeat().await.map_err(|_| Ended)
+    pub(crate) async fn send_heartbeat(&self) -> Result<(), RaftStopped> {
+        self.0.trigger().heartbeat().await.map_err(|_| RaftStopped)
     }
 
     /// Makes what is applied durable, and a snapshot of it.
-    pub(crate) async fn make_snapshot(&self) -> Result<(), Ended> {
-        self.0.trigger().snapshot().await.map_err(|_| Ended)
+    pub(crate) async fn trigger_snapshot(&self) -> Result<(), RaftStopped> {
+        self.0.trigger().snapshot().await.map_err(|_| RaftStopped)
     }
 
     /// Waits until there is a snapshot with this entry.
@@ -183,54 +185,58 @@ impl<P: Platform> Consensus<P> {
     }
 
     /// Removes entries from the log that a snapshot has.
-    pub(crate) async fn purge(&self, upto: u64) -> Result<(), Ended> {
-        self.0.trigger().purge_log(upto).await.map_err(|_| Ended)
+    pub(crate) async fn purge(&self, up_to: u64) -> Result<(), RaftStopped> {
+        self.0.trigger().purge_log(up_to).await.map_err(|_| RaftStopped)
     }
 
     /// Prepares a command that is committed and applied if this node leads in `term`, once it is [submitted](Self::submit).
-    pub(crate) fn prepare(term: u64, command: Command) -> (Proposed<P>, Pending<P>) {
+    pub(crate) fn prepare(term: u64, command: Command) -> (PreparedProposal<P>, PendingProposal<P>) {
         let (responder, response) = OneshotResponder::new_pair();
-        (Proposed { term, command, responder }, Pending(response))
+        (PreparedProposal { term, command, responder }, PendingProposal(response))
     }
 
-    pub(crate) async fn submit(&self, batch: Vec<Proposed<P>>) {
-        for Proposed { term, command, responder } in batch {
+    pub(crate) async fn submit(&self, batch: Vec<PreparedProposal<P>>) {
+        for PreparedProposal { term, command, responder } in batch {
             // If consensus has stopped, the responder is dropped.
             drop(self.0.write(command).responder(responder).with_leader(CommittedLeaderId { term }).await);
         }
     }
 
     /// Waits for the outcome of a proposal.
-    pub(crate) async fn outcome(&self, Pending(answer): Pending<P>) -> Attempt<AppliedCommand> {
-        let unknown = |reason| Attempt::Failed(WriteError::Unknown(reason));
-        match answer.await {
-            Err(_) => unknown(self.why_stopped()),
-            Ok(Ok(written)) => Attempt::Done((log_id_from(&written.log_id), written.data.0)),
-            Ok(Err(ClientWriteError::ForwardToLeader(to))) => Attempt::Again(forwarded(&to)),
+    pub(crate) async fn outcome(&self, PendingProposal(response): PendingProposal<P>) -> AttemptResult<AppliedCommand> {
+        let unknown = |reason| AttemptResult::Failed(WriteError::Unknown(reason));
+        match response.await {
+            Err(_) => unknown(self.stop_reason()),
+            Ok(Ok(written)) => AttemptResult::Done((log_id_from(&written.log_id), written.data.0)),
+            Ok(Err(ClientWriteError::ForwardToLeader(to))) => AttemptResult::Retry(forward_reason(&to)),
             Ok(Err(ClientWriteError::PreconditionFailed(e))) => {
-                Attempt::Failed(WriteError::NotApplied(Reason::Invalid(e.to_string())))
+                AttemptResult::Failed(WriteError::NotApplied(Reason::Invalid(e.to_string())))
             }
             Ok(Err(_)) => unknown(Reason::LeaderChanged),
         }
     }
 
-    fn why_stopped(&self) -> Reason {
+    fn stop_reason(&self) -> Reason {
         let state = self.0.metrics().borrow_watched().running_state.clone();
-        stopped(&state.err().unwrap_or(Fatal::Stopped))
+        fatal_reason(&state.err().unwrap_or(Fatal::Stopped))
     }
 
     /// Asks a quorum whether this node leads. What is committed up to the entry that is returned was committed before.
-    pub(crate) async fn read_index(&self) -> Attempt<LogId> {
+    pub(crate) async fn read_index(&self) -> AttemptResult<LogId> {
         match self.0.get_read_log_id(ReadPolicy::ReadIndex).await {
-            Ok((index, _)) => Attempt::Done(log_id_from(index.log_id())),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Attempt::Again(forwarded(&to)),
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Attempt::Again(Reason::NoLeader),
-            Err(RaftError::Fatal(fatal)) => Attempt::Failed(WriteError::NotApplied(stopped(&fatal))),
+            Ok((index, _)) => AttemptResult::Done(log_id_from(index.log_id())),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
+                AttemptResult::Retry(forward_reason(&to))
+            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
+                AttemptResult::Retry(Reason::NoLeader)
+            }
+            Err(RaftError::Fatal(fatal)) => AttemptResult::Failed(WriteError::NotApplied(fatal_reason(&fatal))),
         }
     }
 
     /// Changes the members, if those of the entry `at` are still the newest.
-    pub(crate) async fn change_members(&self, proposal: &Proposal, at: Option<LogId>) -> Changed {
+    pub(crate) async fn change_members(&self, proposal: &Proposal, at: Option<LogId>) -> ConfChangeResult {
         let changes = match proposal {
             Proposal::Members { set, drop } => ChangeMembers::Batch(vec![
                 ChangeMembers::SetNodes(nodes_to(set)),
@@ -243,22 +249,26 @@ impl<P: Platform> Consensus<P> {
             Proposal::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
         };
         let seen = at.map(log_id_to);
-        let still = [Precondition::LastMembershipLogId { last_membership_log_id: seen }];
-        let unknown = |reason| Changed::Failed(WriteError::Unknown(reason));
+        let precondition = [Precondition::LastMembershipLogId { last_membership_log_id: seen }];
+        let unknown = |reason| ConfChangeResult::Failed(WriteError::Unknown(reason));
         // `false`: a member that is removed does not stay as a learner.
-        match self.0.change_membership_if(changes, false, still).await {
-            Ok(written) => Changed::Committed(log_id_from(&written.log_id)),
-            Err(RaftError::Fatal(fatal)) => unknown(stopped(&fatal)),
+        match self.0.change_membership_if(changes, false, precondition).await {
+            Ok(written) => ConfChangeResult::Committed(log_id_from(&written.log_id)),
+            Err(RaftError::Fatal(fatal)) => unknown(fatal_reason(&fatal)),
             Err(RaftError::APIError(error)) => match error {
                 // The outcome of the first step, or of the second, which completes the first.
-                ClientWriteError::ForwardToLeader(to) if self.members().at() == at => Changed::Again(forwarded(&to)),
+                ClientWriteError::ForwardToLeader(to) if self.members().log_id() == at => {
+                    ConfChangeResult::Retry(forward_reason(&to))
+                }
                 ClientWriteError::PreconditionFailed(PreconditionFailed::LastMembershipLogIdMismatch {
                     expected,
                     ..
-                }) if expected == seen => Changed::Outdated,
-                ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => Changed::Outdated,
+                }) if expected == seen => ConfChangeResult::Outdated,
+                ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
+                    ConfChangeResult::Outdated
+                }
                 ClientWriteError::ChangeMembershipError(e) => {
-                    Changed::Failed(WriteError::NotApplied(Reason::Invalid(e.to_string())))
+                    ConfChangeResult::Failed(WriteError::NotApplied(Reason::Invalid(e.to_string())))
                 }
                 ClientWriteError::ForwardToLeader(_)
                 | ClientWriteError::LogEntryDiscarded(_)
@@ -268,7 +278,7 @@ impl<P: Platform> Consensus<P> {
     }
 }
 
-fn forwarded<R: AsyncRuntime>(to: &ForwardToLeader<Types<R>>) -> Reason {
+fn forward_reason<R: AsyncRuntime>(to: &ForwardToLeader<Types<R>>) -> Reason {
     match to.reason {
         // A leader that has lost its quorum does not lead.
         ForwardReason::NotLeader | ForwardReason::LeaseExpired => Reason::NoLeader,
@@ -276,7 +286,7 @@ fn forwarded<R: AsyncRuntime>(to: &ForwardToLeader<Types<R>>) -> Reason {
     }
 }
 
-fn stopped<R: AsyncRuntime>(fatal: &Fatal<Types<R>>) -> Reason {
+fn fatal_reason<R: AsyncRuntime>(fatal: &Fatal<Types<R>>) -> Reason {
     match fatal {
         Fatal::StorageError(e) => Reason::Storage(e.to_string()),
         Fatal::Stopped | Fatal::Panicked => Reason::Stopping,
@@ -285,11 +295,11 @@ fn stopped<R: AsyncRuntime>(fatal: &Fatal<Types<R>>) -> Reason {
 
 /// The members of the cluster, as one entry of the log has them. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Members(Arc<raft::StoredMembership>);
+pub(crate) struct MemberConfig(Arc<raft::StoredMembership>);
 
-impl Members {
+impl MemberConfig {
     /// The entry that has them.
-    pub(crate) fn at(&self) -> Option<LogId> {
+    pub(crate) fn log_id(&self) -> Option<LogId> {
         self.0.log_id().as_ref().map(log_id_from)
     }
 
@@ -312,70 +322,73 @@ impl Members {
 
 /// Who leads, and who the members are, at one moment.
 #[derive(Clone, Debug)]
-pub(crate) struct Roles {
-    own: NodeId,
+pub(crate) struct SoftState {
+    local_id: NodeId,
     /// The last vote of this node. It names the leader that the node follows.
     pub(crate) vote: Vote,
     /// The leader, as far as this node knows.
     pub(crate) leader: Option<NodeId>,
     /// Whether this node acts as the leader: not before it has won an election since it started.
     pub(crate) is_leader: bool,
-    pub(crate) members: Members,
+    pub(crate) members: MemberConfig,
     /// The last ones that are certain to stay.
-    pub(crate) committed: Members,
+    pub(crate) committed: MemberConfig,
 }
 
-impl Roles {
+impl SoftState {
     fn new<R: AsyncRuntime>(metrics: &RaftServerMetrics<Types<R>>) -> Self {
         Self {
-            own: metrics.id,
+            local_id: metrics.id,
             vote: vote_from(&metrics.vote),
             leader: metrics.current_leader,
             is_leader: metrics.state == ServerState::Leader,
-            members: Members(metrics.membership_config.clone()),
-            committed: Members(metrics.committed_membership_config.clone()),
+            members: MemberConfig(metrics.membership_config.clone()),
+            committed: MemberConfig(metrics.committed_membership_config.clone()),
         }
     }
 
     /// Whether this node is the leader, as far as it knows.
     pub(crate) fn leads(&self) -> bool {
-        self.leader == Some(self.own)
+        self.leader == Some(self.local_id)
     }
 
     /// The leader, if that is another node.
     pub(crate) fn other_leader(&self) -> Option<NodeId> {
-        self.leader.filter(|id| *id != self.own)
+        self.leader.filter(|id| *id != self.local_id)
     }
 
     /// The members without this node.
     pub(crate) fn others(&self) -> impl Iterator<Item = (NodeId, &SharedMember)> {
-        self.members.all().filter(|(id, _)| *id != self.own)
+        self.members.all().filter(|(id, _)| *id != self.local_id)
     }
 }
 
-/// Follows [`Roles`].
-pub(crate) struct RolesWatch<P: Platform>(WatchReceiverOf<Types<P::Runtime>, RaftServerMetrics<Types<P::Runtime>>>);
+/// Follows [`SoftState`].
+pub(crate) struct SoftStateWatch<P: Platform>(WatchReceiverOf<Types<P::Runtime>, RaftServerMetrics<Types<P::Runtime>>>);
 
-impl<P: Platform> RolesWatch<P> {
-    pub(crate) fn now(&self) -> Roles {
-        Roles::new(&*self.0.borrow_watched())
+impl<P: Platform> SoftStateWatch<P> {
+    pub(crate) fn current(&self) -> SoftState {
+        SoftState::new(&*self.0.borrow_watched())
     }
 
     /// As they are now. [`changed`](Self::changed) then waits for newer ones.
-    pub(crate) fn newest(&mut self) -> Roles {
-        Roles::new(&*self.0.borrow_and_update())
+    pub(crate) fn newest(&mut self) -> SoftState {
+        SoftState::new(&*self.0.borrow_and_update())
     }
 
-    pub(crate) async fn changed(&mut self) -> Result<(), Ended> {
-        self.0.changed().await.map_err(|_| Ended)
+    pub(crate) async fn changed(&mut self) -> Result<(), RaftStopped> {
+        self.0.changed().await.map_err(|_| RaftStopped)
     }
 
-    pub(crate) async fn until(&mut self, are: impl Fn(&Roles) -> bool + Send) -> Result<(), Ended> {
-        self.0.wait_until(move |metrics| are(&Roles::new(metrics))).await.map(drop).map_err(|_| Ended)
+    pub(crate) async fn wait_until(
+        &mut self,
+        condition: impl Fn(&SoftState) -> bool + Send,
+    ) -> Result<(), RaftStopped> {
+        self.0.wait_until(move |metrics| condition(&SoftState::new(metrics))).await.map(drop).map_err(|_| RaftStopped)
     }
 
     /// Returns when consensus has ended.
-    pub(crate) async fn ended(mut self) {
+    pub(crate) async fn stopped(mut self) {
         while self.0.changed().await.is_ok() {}
     }
 }
@@ -385,16 +398,16 @@ pub(crate) struct SnapshotWatch<P: Platform>(WatchReceiverOf<Types<P::Runtime>, 
 
 impl<P: Platform> SnapshotWatch<P> {
     /// Waits until there is one with the entry at this index.
-    pub(crate) async fn reach(&mut self, index: Option<u64>) -> Result<(), Ended> {
+    pub(crate) async fn wait_for(&mut self, index: Option<u64>) -> Result<(), RaftStopped> {
         let reached = self.0.wait_until(|metrics| metrics.snapshot.as_ref().map(|id| id.index) >= index);
-        reached.await.map(drop).map_err(|_| Ended)
+        reached.await.map(drop).map_err(|_| RaftStopped)
     }
 }
 
 /// How far consensus is at one moment, and what a leader knows of its followers.
-pub(crate) struct Progress<P: Platform>(RaftMetrics<Types<P::Runtime>>);
+pub(crate) struct RaftProgress<P: Platform>(RaftMetrics<Types<P::Runtime>>);
 
-impl<P: Platform> Progress<P> {
+impl<P: Platform> RaftProgress<P> {
     /// The newest term that this node has heard of.
     pub(crate) fn term(&self) -> u64 {
         self.0.current_term
@@ -410,12 +423,12 @@ impl<P: Platform> Progress<P> {
         self.0.state == ServerState::Candidate
     }
 
-    pub(crate) fn members(&self) -> Members {
-        Members(self.0.membership_config.clone())
+    pub(crate) fn members(&self) -> MemberConfig {
+        MemberConfig(self.0.membership_config.clone())
     }
 
     /// Whether the newest members are certain to stay.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn is_config_committed(&self) -> bool {
         self.0.membership_config == self.0.committed_membership_config
     }
 
@@ -445,17 +458,17 @@ impl<P: Platform> Progress<P> {
     }
 
     /// When the last request was sent that a follower has answered.
-    pub(crate) fn answered(&self, follower: NodeId) -> Option<Moment<P>> {
+    pub(crate) fn last_acked(&self, follower: NodeId) -> Option<Moment<P>> {
         self.0.heartbeat.as_ref()?.get(&follower)?.as_deref().copied()
     }
 
     /// The term in which this node leads, and when a quorum last confirmed that.
-    pub(crate) fn confirmed(&self) -> Option<(u64, Moment<P>)> {
+    pub(crate) fn quorum_acked(&self) -> Option<(u64, Moment<P>)> {
         if self.0.state != ServerState::Leader {
             return None;
         }
-        let is_alone = self.0.membership_config.voter_ids().eq([self.0.id]);
+        let is_single_node = self.0.membership_config.voter_ids().eq([self.0.id]);
         let now = <Moment<P> as crate::platform::Instant>::now();
-        Some((self.0.current_term, if is_alone { now } else { self.0.last_quorum_acked?.into_inner() }))
+        Some((self.0.current_term, if is_single_node { now } else { self.0.last_quorum_acked?.into_inner() }))
     }
 }

@@ -26,8 +26,8 @@ use openraft::raft::{TransferLeaderError, TransferLeaderRequest, TransferLeaderR
 use openraft_rt::{AsyncRuntime, Select2};
 use quorate_core::process::Promises;
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, Reason, Request, Response, SnapshotMeta, SnapshotPart, SnapshotReply,
-    TransferLeader, TransferRefusal, VoteRequest as WireVoteRequest, WriteError,
+    AppendRequest, AppendResponse, Reason, Request, Response, SnapshotMeta, SnapshotPart, SnapshotReply, TransferError,
+    TransferLeader, VoteRequest as WireVoteRequest, WriteError,
 };
 use quorate_core::{LogId, NodeId, Vote};
 
@@ -38,20 +38,20 @@ use crate::raft::types::{
     SharedMember, Types, entry_from, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
 use crate::snapshot::{ChunkReader, SnapshotData};
-use crate::store::Position;
-use crate::transfer::{Sending, TransferReport};
-use crate::transport::{CallError, Lost, NotSent, Peers, SnapshotStream, Target};
+use crate::snapshot_transfer::{SnapshotSends, TransferProgress};
+use crate::store::ApplyState;
+use crate::transport::{CallError, NotSentReason, PeerClient, PeerTarget, SnapshotStream, UnknownReason};
 
 /// Makes openraft's clients of other members.
 pub struct NetworkFactory<P: Platform> {
-    peers: Peers<P>,
-    sending: Sending<P::Runtime>,
+    peers: PeerClient<P>,
+    sending: SnapshotSends<P::Runtime>,
     streams: AppendStreams<P::Runtime>,
 }
 
 impl<P: Platform> NetworkFactory<P> {
     /// Clients that share the connections of `peers`, and send snapshots of `store`, and heartbeats so often.
-    pub fn new(peers: Peers<P>, store: &StateMachineStore<P>, heartbeat: Duration) -> Self {
+    pub fn new(peers: PeerClient<P>, store: &StateMachineStore<P>, heartbeat: Duration) -> Self {
         Self { peers, sending: store.sending().clone(), streams: AppendStreams::new(heartbeat) }
     }
 
@@ -60,16 +60,16 @@ impl<P: Platform> NetworkFactory<P> {
         &self.streams
     }
 
-    fn client(&self, target: NodeId, node: &SharedMember, heartbeat: bool) -> Network<P> {
-        Network {
+    fn client(&self, target: NodeId, node: &SharedMember, heartbeat: bool) -> RaftClient<P> {
+        RaftClient {
             peers: self.peers.clone(),
             sending: self.sending.clone(),
             streams: self.streams.clone(),
             id: self.peers.identity().get().node_id,
-            target: Target { node: Some(target), addrs: node.peer_addrs.clone() },
+            target: PeerTarget { node: Some(target), addrs: node.peer_addrs.clone() },
             target_id: target,
             heartbeat,
-            refusal: None,
+            snapshot_error: None,
         }
     }
 }
@@ -81,7 +81,7 @@ impl<P: Platform> fmt::Debug for NetworkFactory<P> {
 }
 
 impl<P: Platform> RaftNetworkFactory<Types<P::Runtime>> for NetworkFactory<P> {
-    type Network = Network<P>;
+    type Network = RaftClient<P>;
 
     async fn new_client(&mut self, target: NodeId, node: &SharedMember) -> Self::Network {
         self.client(target, node, false)
@@ -93,20 +93,20 @@ impl<P: Platform> RaftNetworkFactory<Types<P::Runtime>> for NetworkFactory<P> {
 }
 
 /// openraft's client of one member. All clients of a member share its connections.
-pub struct Network<P: Platform> {
-    peers: Peers<P>,
-    sending: Sending<P::Runtime>,
+pub struct RaftClient<P: Platform> {
+    peers: PeerClient<P>,
+    sending: SnapshotSends<P::Runtime>,
     streams: AppendStreams<P::Runtime>,
     id: NodeId,
-    target: Target,
+    target: PeerTarget,
     target_id: NodeId,
     /// For heartbeats: each of its streams has one request, which is sent as a single call.
     heartbeat: bool,
     /// Why the member refused the last snapshot.
-    refusal: Option<WriteError>,
+    snapshot_error: Option<WriteError>,
 }
 
-impl<P: Platform> fmt::Debug for Network<P> {
+impl<P: Platform> fmt::Debug for RaftClient<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Network").field("target", &self.target).finish_non_exhaustive()
     }
@@ -114,12 +114,12 @@ impl<P: Platform> fmt::Debug for Network<P> {
 
 type RpcError<P> = RPCError<Types<<P as Platform>::Runtime>>;
 
-impl<P: Platform> Network<P> {
+impl<P: Platform> RaftClient<P> {
     /// Converts an error to openraft's. openraft treats the outcome of each as unknown, so only the pace of its retries
     /// depends on the kind.
     fn error(&self, e: &CallError, action: RPCTypes, timeout: Duration) -> RpcError<P> {
         match e {
-            CallError::NotSent(NotSent::Timeout) | CallError::Unknown(Lost::Timeout) => {
+            CallError::NotSent(NotSentReason::Timeout) | CallError::Unknown(UnknownReason::Timeout) => {
                 RPCError::Timeout(Timeout { action, id: self.id, target: self.target_id, timeout })
             }
             CallError::NotSent(_) => RPCError::Unreachable(Unreachable::new(e)),
@@ -137,9 +137,9 @@ impl<P: Platform> Network<P> {
 
     /// Notes that the peer has durably voted or followed in this term, and has everything up to `last`: see
     /// [`quorate_core::process`].
-    fn promised(&self, term: u64, last: Option<LogId>) {
+    fn record_promise(&self, term: u64, last: Option<LogId>) {
         let promises = Promises { term, committed: None, acknowledged: last.map(|last| (term, last)) };
-        self.peers.identity().known().promised(self.target_id, promises);
+        self.peers.identity().known().record_promise(self.target_id, promises);
     }
 
     async fn request_vote(
@@ -157,7 +157,7 @@ impl<P: Platform> Network<P> {
         match self.call(request, RPCTypes::Vote, option.hard_ttl()).await? {
             Response::Vote(response) => {
                 if response.granted && !pre {
-                    self.promised(rpc.vote.leader_id.term, None);
+                    self.record_promise(rpc.vote.leader_id.term, None);
                 }
                 Ok(VoteResponse {
                     vote: vote_to(&response.vote),
@@ -208,7 +208,7 @@ fn too_slow<R: AsyncRuntime>() -> RPCError<Types<R>> {
     RPCError::Network(NetworkError::from_string("the log must purge what this follower needs: it gets a snapshot"))
 }
 
-impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
+impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for RaftClient<P> {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(
@@ -220,11 +220,11 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
         let (prev, last, term) = (request.prev, request.last(), request.vote.term);
         let response = self.call(Request::Append(request), RPCTypes::AppendEntries, option.hard_ttl()).await?;
         let Response::Append(response) = response else { return Err(unexpected()) };
-        self.streams.hears_from(self.target_id);
-        crate::transport::check_answer(prev, last, &response)
+        self.streams.record_contact(self.target_id);
+        crate::transport::check_response(prev, last, &response)
             .map_err(|why| RPCError::Network(NetworkError::from_string(why)))?;
         if let AppendResponse::Success(matching) = response {
-            self.promised(term, matching);
+            self.record_promise(term, matching);
         }
         Ok(match response {
             AppendResponse::Success(matching) if matching == last => AppendEntriesResponse::Success,
@@ -271,8 +271,8 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
             let results = stream.into_stream().map(move |result| match result {
                 Ok(response) => {
                     if let AppendResponse::Success(matching) = response {
-                        this.promised(term, matching);
-                        progress.has(matching);
+                        this.record_promise(term, matching);
+                        progress.record_match(matching);
                     }
                     append_result(response)
                 }
@@ -326,9 +326,9 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
         };
         let last = meta.last_log_id;
         let membership = Arc::new(meta.last_membership.clone());
-        let position = Position { applied: meta.last_log_id, membership, digest: meta.digest };
+        let position = ApplyState { applied: meta.last_log_id, membership, digest: meta.digest };
         let chunks = snapshot.snapshot.chunks().map_err(read_snapshot::<P::Runtime>)?;
-        let sending = self.sending.begin(self.target_id, position, chunks.base().clone());
+        let sending = self.sending.start(self.target_id, position, chunks.base().clone());
         let send = self.send_snapshot(SnapshotPart::Begin { vote: vote_from(&leader), meta }, chunks, &sending);
         match P::Runtime::select2(cancel.boxed(), send).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
@@ -336,7 +336,7 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
                 self.peers.identity().traffic().of(self.target_id).snapshots_sent.fetch_add(1, Ordering::Relaxed);
                 sending.done();
                 if vote == vote_from(&leader) {
-                    self.promised(vote.term, last);
+                    self.record_promise(vote.term, last);
                 }
                 Ok(SnapshotResponse::new(vote_to(&vote)))
             }
@@ -356,10 +356,10 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
         });
         match self.call(request, RPCTypes::TransferLeader, option.hard_ttl()).await? {
             Response::TransferLeader(Ok(())) => Ok(Ok(())),
-            Response::TransferLeader(Err(TransferRefusal::VoteChanged { expected, actual })) => {
+            Response::TransferLeader(Err(TransferError::VoteChanged { expected, actual })) => {
                 Ok(Err(TransferLeaderError::VoteChanged { expected: vote_to(&expected), actual: vote_to(&actual) }))
             }
-            Response::TransferLeader(Err(TransferRefusal::LogNotFlushed { expected, actual })) => {
+            Response::TransferLeader(Err(TransferError::LogNotFlushed { expected, actual })) => {
                 let (expected, actual) = (expected.map(log_id_to), actual.map(log_id_to));
                 Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual }))
             }
@@ -375,8 +375,8 @@ impl<P: Platform> RaftNetworkV2<Types<P::Runtime>> for Network<P> {
     }
 }
 
-impl<P: Platform> Network<P> {
-    fn lost(&self, error: &CallError) -> StreamingError<Types<P::Runtime>> {
+impl<P: Platform> RaftClient<P> {
+    fn streaming_error(&self, error: &CallError) -> StreamingError<Types<P::Runtime>> {
         let silence = Duration::from_millis(self.peers.config().snapshot_silence_ms);
         self.error(error, RPCTypes::InstallSnapshot, silence).into()
     }
@@ -386,31 +386,31 @@ impl<P: Platform> Network<P> {
         &mut self,
         begin: SnapshotPart,
         mut chunks: ChunkReader,
-        sending: &crate::transfer::Send<P::Runtime>,
+        sending: &crate::snapshot_transfer::SendGuard<P::Runtime>,
     ) -> Result<Vote, StreamingError<Types<P::Runtime>>> {
         let config = self.peers.config();
         let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
         let stream = self.peers.open_snapshot_stream(&self.target, dial).await;
-        let mut stream = stream.map_err(|e| self.lost(&e))?;
-        match stream.begin(&begin).await.map_err(|e| self.lost(&e))? {
+        let mut stream = stream.map_err(|e| self.streaming_error(&e))?;
+        match stream.begin(&begin).await.map_err(|e| self.streaming_error(&e))? {
             SnapshotReply::Taken | SnapshotReply::Working => {}
-            SnapshotReply::GoOn(point) => chunks.go_on(point),
+            SnapshotReply::GoOn(point) => chunks.resume_from(point),
             SnapshotReply::Installed(vote) => return Ok(vote),
             SnapshotReply::Failed(failure) => {
                 // openraft tries several times a second; the same refusal is logged once.
-                if self.refusal.as_ref() != Some(&failure) {
+                if self.snapshot_error.as_ref() != Some(&failure) {
                     tracing::warn!(to = %self.target_id, %failure, "a member refuses a snapshot");
                 }
                 let error = Unreachable::new(&failure);
-                self.refusal = Some(failure);
+                self.snapshot_error = Some(failure);
                 return Err(error.into());
             }
         }
-        self.refusal = None;
-        sending.reached();
+        self.snapshot_error = None;
+        sending.mark_reached();
         let mut progress =
-            TransferReport::<P::Runtime>::begin(format!("to node {}", self.target_id), chunks.trailer().bytes)
-                .of(chunks.base().live_bytes());
+            TransferProgress::<P::Runtime>::start(format!("to node {}", self.target_id), chunks.trailer().bytes)
+                .with_total(chunks.base().live_bytes());
         let sent = Self::send_chunks(stream, chunks, sending, &mut progress).await;
         match sent {
             Ok(Ok(vote)) => {
@@ -418,15 +418,15 @@ impl<P: Platform> Network<P> {
                 Ok(vote)
             }
             Ok(Err(failure)) => {
-                progress.give_up(&failure);
+                progress.abort(&failure);
                 Err(Unreachable::new(&failure).into())
             }
-            Err(Stopped::Lost(error)) => {
-                progress.give_up(&error);
-                Err(self.lost(&error))
+            Err(SnapshotSendError::Network(error)) => {
+                progress.abort(&error);
+                Err(self.streaming_error(&error))
             }
-            Err(Stopped::Unread(error)) => {
-                progress.give_up(&error);
+            Err(SnapshotSendError::Read(error)) => {
+                progress.abort(&error);
                 Err(read_snapshot(error).into())
             }
         }
@@ -435,13 +435,13 @@ impl<P: Platform> Network<P> {
     async fn send_chunks(
         mut stream: SnapshotStream<P::Runtime>,
         mut chunks: ChunkReader,
-        sending: &crate::transfer::Send<P::Runtime>,
-        progress: &mut TransferReport<P::Runtime>,
-    ) -> Result<Result<Vote, WriteError>, Stopped> {
+        sending: &crate::snapshot_transfer::SendGuard<P::Runtime>,
+        progress: &mut TransferProgress<P::Runtime>,
+    ) -> Result<Result<Vote, WriteError>, SnapshotSendError> {
         loop {
             let chunk;
-            (chunk, chunks) = chunks.read::<P::Runtime>().await.map_err(Stopped::Unread)?;
-            sending.note_sent(chunks.trailer().bytes);
+            (chunk, chunks) = chunks.read::<P::Runtime>().await.map_err(SnapshotSendError::Read)?;
+            sending.record_sent(chunks.trailer().bytes);
             let bytes = chunk.as_ref().map_or(0, Bytes::len);
             let part = chunk.map_or_else(|| SnapshotPart::End(chunks.trailer().encode()), SnapshotPart::Chunk);
             match stream.send(&part).await? {
@@ -458,13 +458,13 @@ impl<P: Platform> Network<P> {
 }
 
 /// Why sending a snapshot has ended early.
-enum Stopped {
-    Lost(CallError),
-    Unread(io::Error),
+enum SnapshotSendError {
+    Network(CallError),
+    Read(io::Error),
 }
 
-impl From<CallError> for Stopped {
+impl From<CallError> for SnapshotSendError {
     fn from(error: CallError) -> Self {
-        Self::Lost(error)
+        Self::Network(error)
     }
 }

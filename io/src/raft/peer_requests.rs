@@ -11,7 +11,7 @@ use openraft::raft::{
 };
 use quorate_core::Vote;
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, Reason, SnapshotMeta, TransferLeader, TransferRefusal, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, Reason, SnapshotMeta, TransferError, TransferLeader, VoteRequest, VoteResponse,
     WriteError,
 };
 
@@ -29,7 +29,7 @@ impl<P: Platform> Consensus<P> {
             leadership_transfer: request.leadership_transfer,
         };
         let response = if pre { self.raft().pre_vote(request).await } else { self.raft().vote(request).await };
-        let response = response.map_err(ended)?;
+        let response = response.map_err(stopped_error)?;
         Ok(VoteResponse {
             vote: vote_from(&response.vote),
             granted: response.vote_granted,
@@ -41,9 +41,9 @@ impl<P: Platform> Consensus<P> {
     pub(crate) async fn append(&self, request: AppendRequest) -> Result<AppendResponse, WriteError> {
         let (prev, last) = (request.prev, request.last());
         let request = append_to(request).map_err(|why| WriteError::NotApplied(Reason::Invalid(why)))?;
-        let response = self.raft().append_entries(request).await.map_err(ended)?;
+        let response = self.raft().append_entries(request).await.map_err(stopped_error)?;
         if response.is_conflict() && prev.is_none() {
-            return Err(ended("conflict before the first entry"));
+            return Err(stopped_error("conflict before the first entry"));
         }
         Ok(append_response(response.into_stream_result(prev.map(log_id_to), last.map(log_id_to))))
     }
@@ -69,19 +69,19 @@ impl<P: Platform> Consensus<P> {
         let meta = raft::SnapshotMeta { last_log_id: meta.last_log_id.map(log_id_to), last_membership };
         let snapshot = openraft::Snapshot { meta, snapshot };
         let installed = self.raft().install_full_snapshot(vote_to(vote), snapshot).await;
-        Ok(vote_from(&installed.map_err(ended)?.vote))
+        Ok(vote_from(&installed.map_err(stopped_error)?.vote))
     }
 
     /// The leader hands over, to this node or another.
-    pub(crate) async fn transfer(&self, request: TransferLeader) -> Result<Result<(), TransferRefusal>, WriteError> {
+    pub(crate) async fn transfer(&self, request: TransferLeader) -> Result<Result<(), TransferError>, WriteError> {
         let last_log_id = request.last_log_id.map(log_id_to);
         let request = TransferLeaderRequest::new(vote_to(&request.from), request.to, last_log_id);
-        let result = self.raft().handle_transfer_leader(request).await.map_err(ended)?;
-        Ok(result.map_err(|refusal| match refusal {
+        let result = self.raft().handle_transfer_leader(request).await.map_err(stopped_error)?;
+        Ok(result.map_err(|error| match error {
             TransferLeaderError::VoteChanged { expected, actual } => {
-                TransferRefusal::VoteChanged { expected: vote_from(&expected), actual: vote_from(&actual) }
+                TransferError::VoteChanged { expected: vote_from(&expected), actual: vote_from(&actual) }
             }
-            TransferLeaderError::LogNotFlushed { expected, actual } => TransferRefusal::LogNotFlushed {
+            TransferLeaderError::LogNotFlushed { expected, actual } => TransferError::LogNotFlushed {
                 expected: expected.as_ref().map(log_id_from),
                 actual: actual.as_ref().map(log_id_from),
             },
@@ -89,7 +89,7 @@ impl<P: Platform> Consensus<P> {
     }
 }
 
-fn ended(error: impl fmt::Display) -> WriteError {
+fn stopped_error(error: impl fmt::Display) -> WriteError {
     WriteError::Unknown(Reason::Failed(format!("raft has stopped: {error}")))
 }
 

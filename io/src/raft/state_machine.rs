@@ -27,17 +27,19 @@ pub use commit::SnapshotBuilder;
 pub(crate) use open::OpenedStore;
 
 use crate::jobs::{Jobs, Priority, lock};
-use crate::own_writes::OwnWrites;
+use crate::local_writes::LocalWrites;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Watch, WatchOf, WatchSender};
 use crate::raft::log_store::LogStore;
 use crate::raft::types::{Types, log_id_from, log_id_to, raft, stored_membership_from, stored_membership_to};
-use crate::snapshot::{ChunkReader, SnapshotData, Source};
-use crate::store::{BaseView, Fault, Layer, Layers, Position, Setup, StoreDirectory, StoreError, StoreView, Writer};
+use crate::snapshot::{ChunkReader, SnapshotData, SnapshotSource};
+use crate::snapshot_transfer::{PartialSnapshots, SnapshotSends};
+use crate::store::{
+    ApplyState, BaseView, Layers, MemLayer, StoreDirectory, StoreError, StoreFault, StoreSetup, StoreView, StoreWriter,
+};
 use crate::timings::Histogram;
-use crate::transfer::{PartialSnapshots, Sending};
 
 /// Nearly all reads hold their view for less time.
-const READS_END_WITHIN: Duration = Duration::from_millis(100);
+const READ_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 /// Follows the last entry that is durable in the local log. Builds fail once its sender is dropped.
 pub type DurableWatch<P> = <WatchOf<P> as Watch>::Receiver<Option<LogId>>;
@@ -58,7 +60,7 @@ pub type Snapshot = openraft::storage::Snapshot<
 
 /// Where a store keeps its base.
 #[derive(Debug)]
-pub enum Location<D: Disk> {
+pub enum StoreLocation<D: Disk> {
     /// In memory: lost with the process. Uses no disk.
     Memory,
     /// In a directory that is the store's own.
@@ -83,32 +85,32 @@ impl Default for StoreConfig {
 /// The state of this node: applies entries, serves views, builds and installs snapshots. Cheap to clone; all clones
 /// are one store. Only openraft's state machine worker may apply, freeze and install.
 pub struct StateMachineStore<P: Platform> {
-    inner: Arc<Inner<P>>,
+    inner: Arc<StateMachineInner<P>>,
 }
 
 /// What a store needs of the node that it belongs to.
-pub(crate) struct Owner<P: Platform> {
+pub(crate) struct StoreOwner<P: Platform> {
     /// The log on disk. An installed snapshot is recorded there before it is acknowledged.
     pub(crate) log: Option<LogStore<P>>,
     /// The writes that this node has taken. They get their responses when they are applied here.
-    pub(crate) own_writes: Option<Arc<OwnWrites>>,
+    pub(crate) own_writes: Option<Arc<LocalWrites>>,
     /// What this program knows: see [`FEATURE_LEVEL`].
     pub(crate) feature_level: u32,
 }
 
-impl<P: Platform> Owner<P> {
+impl<P: Platform> StoreOwner<P> {
     const NONE: Self = Self { log: None, own_writes: None, feature_level: FEATURE_LEVEL };
 }
 
-struct Inner<P: Platform> {
+struct StateMachineInner<P: Platform> {
     layers: Mutex<Layers>,
     /// `None` in memory.
-    disk: Option<OnDisk<P::Disk>>,
-    setup: Arc<Setup>,
+    disk: Option<DiskStore<P::Disk>>,
+    setup: Arc<StoreSetup>,
     dirty_bytes_max: u64,
     machine: Arc<dyn StateMachine>,
     durable: DurableWatch<P>,
-    owner: Owner<P>,
+    owner: StoreOwner<P>,
     // In a mutex because a sender need not be `Sync`.
     pressure: Mutex<<WatchOf<P> as Watch>::Sender<bool>>,
     applied: Mutex<<WatchOf<P> as Watch>::Sender<Option<LogId>>>,
@@ -116,7 +118,7 @@ struct Inner<P: Platform> {
     next_generation: Arc<AtomicU64>,
     /// Whether a rewrite may have begun and not ended.
     is_rewriting: AtomicBool,
-    sending: Sending<P::Runtime>,
+    sending: SnapshotSends<P::Runtime>,
     partial_snapshots: PartialSnapshots<P>,
     closed: AtomicBool,
     /// Runs the state machine, which may take long: heartbeats do not wait for it.
@@ -130,32 +132,32 @@ struct Inner<P: Platform> {
     next_deadline: Mutex<Option<Duration>>,
     /// When the entries that are being applied were given to the machine.
     applying_since: Mutex<Option<Moment<P>>>,
-    meters: Meters,
-    fault: Fault,
+    metrics: StoreMetrics,
+    fault: StoreFault,
 }
 
 /// The directory of a store, and what writes there.
-struct OnDisk<D: Disk> {
-    home: StoreDirectory<D>,
+struct DiskStore<D: Disk> {
+    store_dir: StoreDirectory<D>,
     /// Only the directory's worker locks it.
-    writer: Arc<Mutex<Writer<D>>>,
+    writer: Arc<Mutex<StoreWriter<D>>>,
 }
 
-impl<D: Disk> OnDisk<D> {
+impl<D: Disk> DiskStore<D> {
     /// Runs a job of the writer.
     async fn write<T: Send + 'static>(
         &self,
         priority: Priority,
-        job: impl FnOnce(&mut Writer<D>, &D) -> Result<T, StoreError> + Send + 'static,
+        job: impl FnOnce(&mut StoreWriter<D>, &D) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let writer = self.writer.clone();
-        self.home.jobs.with_priority(priority).run(move |disk| job(&mut lock(&writer), disk)).await?
+        self.store_dir.jobs.with_priority(priority).run(move |disk| job(&mut lock(&writer), disk)).await?
     }
 }
 
 /// What a store counts and times: see [`Metrics`](crate::Metrics).
 #[derive(Debug, Default)]
-pub(crate) struct Meters {
+pub(crate) struct StoreMetrics {
     pub(crate) applies: Histogram,
     pub(crate) commits: Histogram,
     pub(crate) installs: AtomicU64,
@@ -169,7 +171,7 @@ impl<P: Platform> Clone for StateMachineStore<P> {
 
 impl<P: Platform> fmt::Debug for StateMachineStore<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "StateMachineStore({:?})", self.inner.disk.as_ref().map(|disk| &disk.home))
+        write!(f, "StateMachineStore({:?})", self.inner.disk.as_ref().map(|disk| &disk.store_dir))
     }
 }
 
@@ -195,13 +197,13 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Whether the leader of this term, which has led for so long, has to tell the machine the time.
-    pub(crate) fn is_due(&self, term: u64, led_ns: u64) -> bool {
+    pub(crate) fn is_tick_due(&self, term: u64, led_ns: u64) -> bool {
         let deadline = *lock(&self.inner.next_deadline);
         deadline.is_some_and(|deadline| lock(&self.inner.layers).newest().time().is_due(deadline, term, led_ns))
     }
 
     /// For how long the machine has been working on the same entries.
-    pub(crate) fn applying_for(&self) -> Duration {
+    pub(crate) fn apply_elapsed(&self) -> Duration {
         lock(&self.inner.applying_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
@@ -241,8 +243,8 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// The state that a receiver has in part, if this store still has it.
     pub(crate) fn state_at(&self, manifest: &Manifest) -> Option<ChunkReader> {
-        let cut_short = self.inner.sending.cut_short_at(manifest);
-        let base = cut_short.map(|(_, base)| base).or_else(|| {
+        let interrupted = self.inner.sending.find_interrupted(manifest);
+        let base = interrupted.map(|(_, base)| base).or_else(|| {
             let layers = lock(&self.inner.layers);
             let (position, base) = layers.durable();
             (Manifest::from(position) == *manifest).then(|| base.clone())
@@ -251,7 +253,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// The snapshots of this store that are being sent.
-    pub(crate) fn sending(&self) -> &Sending<P::Runtime> {
+    pub(crate) fn sending(&self) -> &SnapshotSends<P::Runtime> {
         &self.inner.sending
     }
 
@@ -300,8 +302,8 @@ impl<P: Platform> StateMachineStore<P> {
         self.sending().credit()
     }
 
-    pub(crate) fn meters(&self) -> &Meters {
-        &self.inner.meters
+    pub(crate) fn metrics(&self) -> &StoreMetrics {
+        &self.inner.metrics
     }
 
     /// The first failure, if there was one. The store must not be used after it: stop the node.
@@ -315,9 +317,9 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// If the store was found damaged, records that durably for the next start.
-    pub(crate) async fn mark_damaged(&self) {
+    pub(crate) async fn mark_corrupt(&self) {
         let (Some(disk), Some(StoreError::Damaged { what, .. })) = (&self.inner.disk, self.fault()) else { return };
-        let marked = disk.write(Priority::Normal, move |writer, disk| writer.mark_damaged(disk, &what)).await;
+        let marked = disk.write(Priority::Normal, move |writer, disk| writer.mark_corrupt(disk, &what)).await;
         // Without the record the next start finds the damage only when it reads there.
         if let Err(error) = marked {
             tracing::warn!(%error, "the state machine's store is damaged, and this could not be recorded for the next start");
@@ -329,9 +331,9 @@ impl<P: Platform> StateMachineStore<P> {
     pub(crate) async fn close(&self) {
         self.inner.closed.store(true, Ordering::Release);
         self.inner.partial_snapshots.close();
-        self.mark_damaged().await;
+        self.mark_corrupt().await;
         if let Some(disk) = &self.inner.disk {
-            let close = |writer: &mut Writer<_>, _: &_| {
+            let close = |writer: &mut StoreWriter<_>, _: &_| {
                 writer.close();
                 Ok(())
             };
@@ -345,7 +347,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Whether this program has all that the members agree on at this position.
-    fn check_program(&self, position: &Position) -> Result<(), StoreError> {
+    fn check_compatible(&self, position: &ApplyState) -> Result<(), StoreError> {
         let needed = position.membership.membership.feature_level();
         let has = self.inner.owner.feature_level;
         if needed > has {
@@ -355,36 +357,36 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Remembers a failure that leaves the durable state uncertain. After [`close`](Self::close) the disk worker is expected to stop.
-    fn remember<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
+    fn record_fault<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
         result.inspect_err(|error| match error {
             StoreError::Stopped if self.inner.closed.load(Ordering::Acquire) => {}
             error => self.inner.fault.set(error.clone()),
         })
     }
 
-    /// Runs a job that changes the store's files, and [remembers](Self::remember) its failure before the next job runs. A failure
+    /// Runs a job that changes the store's files, and [remembers](Self::record_fault) its failure before the next job runs. A failure
     /// closes the writer, so the next job could only report [`StoreError::Stopped`], which hides the cause.
     async fn change_files<T: Send + 'static>(
         &self,
-        disk: &OnDisk<P::Disk>,
+        disk: &DiskStore<P::Disk>,
         priority: Priority,
-        job: impl FnOnce(&mut Writer<P::Disk>, &P::Disk) -> Result<T, StoreError> + Send + 'static,
+        job: impl FnOnce(&mut StoreWriter<P::Disk>, &P::Disk) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let inner = Arc::downgrade(&self.inner);
         let changed = disk.write(priority, move |writer, disk| {
             let result = job(writer, disk);
             match inner.upgrade() {
-                Some(inner) => Self { inner }.remember(result),
+                Some(inner) => Self { inner }.record_fault(result),
                 None => result,
             }
         });
         // The worker itself may have stopped.
-        self.remember(changed.await)
+        self.record_fault(changed.await)
     }
 
     /// Drops a layer, on the applier's thread if that takes long. Every batch may replace one, so they would pile up behind a commit
     /// on the store's worker.
-    fn discard(&self, layer: Layer) {
+    fn discard(&self, layer: MemLayer) {
         if layer.is_large() {
             self.inner.applier.post(move |_| drop(layer));
         }
@@ -392,11 +394,11 @@ impl<P: Platform> StateMachineStore<P> {
 
     /// Drops a layer that shares no rows with the newest view. That takes longer than writes should wait for the applier, or for the thread of
     /// a reader that has the last reference. So the store's worker drops it, after the reads in flight.
-    fn discard_committed(&self, layer: Layer) {
+    fn discard_committed(&self, layer: MemLayer) {
         let Some(disk) = self.inner.disk.as_ref().filter(|_| layer.is_large()) else { return self.discard(layer) };
-        let jobs = disk.home.jobs.with_priority(Priority::High);
+        let jobs = disk.store_dir.jobs.with_priority(Priority::High);
         drop(P::Runtime::spawn(async move {
-            P::Runtime::sleep(READS_END_WITHIN).await;
+            P::Runtime::sleep(READ_GRACE_PERIOD).await;
             jobs.post(move |_| drop(layer));
         }));
     }
@@ -419,10 +421,10 @@ impl<P: Platform> StateMachineStore<P> {
         self.snapshot_of(position, base.clone())
     }
 
-    fn snapshot_of(&self, position: &Position, base: BaseView) -> io::Result<Snapshot> {
+    fn snapshot_of(&self, position: &ApplyState, base: BaseView) -> io::Result<Snapshot> {
         let last_membership = stored_membership_to(&position.membership).map_err(io::Error::other)?;
         let meta = raft::SnapshotMeta { last_log_id: position.applied.map(log_id_to), last_membership };
-        let source = Source::View(base, self.inner.fault.clone(), position.digest);
+        let source = SnapshotSource::View(base, self.inner.fault.clone(), position.digest);
         Ok(Snapshot { meta, snapshot: SnapshotData(source) })
     }
 }
@@ -457,9 +459,9 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
         let applied = meta.last_log_id.as_ref().map(log_id_from);
         let membership = Arc::new(stored_membership_from(&meta.last_membership));
         // openraft purges the log up to there.
-        let _ = self.inner.sending.purging(applied.map_or(0, |last| last.index));
+        let _ = self.inner.sending.record_purge(applied.map_or(0, |last| last.index));
         let digest = snapshot.digest();
-        self.install(Position { applied, membership, digest }, snapshot).await?;
+        self.install(ApplyState { applied, membership, digest }, snapshot).await?;
         // From here on the leader relies on it.
         match (&self.inner.owner.log, applied) {
             (Some(log), Some(applied)) => log.record_snapshot(applied).await,
@@ -469,12 +471,12 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         // openraft asks for it at the start, and before every attempt to send one.
-        if let Some((position, base)) = self.inner.sending.cut_short() {
+        if let Some((position, base)) = self.inner.sending.newest_interrupted() {
             return self.snapshot_of(&position, base).map(Some);
         }
         match self.durable() {
-            Some(upto) => {
-                self.inner.sending.offered(Some(upto));
+            Some(up_to) => {
+                self.inner.sending.record_offer(Some(up_to));
                 self.snapshot().map(Some)
             }
             None => Ok(None),
@@ -483,7 +485,7 @@ impl<P: Platform> RaftStateMachine<Types<P::Runtime>> for StateMachineStore<P> {
 }
 
 /// Whether this program has the version of the state machine that the members agree on at this position.
-fn check_version(machine: &dyn StateMachine, position: &Position) -> Result<(), StoreError> {
+fn check_version(machine: &dyn StateMachine, position: &ApplyState) -> Result<(), StoreError> {
     let (needed, has) = (position.membership.membership.machine_version(), machine.version());
     let what = "state machine version";
     if needed > has { Err(StoreError::OldProgram { what, needed, has }) } else { Ok(()) }

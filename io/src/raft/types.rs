@@ -13,9 +13,9 @@ use quorate_core::{Command, Entry, LogId, Member, Membership, NodeId, Payload, S
 
 /// What the state machine answered; `None` if the entry has no command, or a copy of one that had been applied before.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Response(pub Option<Bytes>);
+pub struct ApplyResponse(pub Option<Bytes>);
 
-impl fmt::Debug for Response {
+impl fmt::Debug for ApplyResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Some(response) => write!(f, "response of {} bytes", response.len()),
@@ -65,7 +65,7 @@ impl<R> Ord for Types<R> {
 
 impl<R: AsyncRuntime> openraft::RaftTypeConfig for Types<R> {
     type D = Command;
-    type R = Response;
+    type R = ApplyResponse;
     type NodeId = NodeId;
     type Node = SharedMember;
     type Term = u64;

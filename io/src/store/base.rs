@@ -15,21 +15,21 @@ use super::memory::MemoryBase;
 
 /// The last applied entry, the membership in force there, and the digest of all changes up to it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Position {
+pub(crate) struct ApplyState {
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: Arc<StoredMembership>,
     pub(crate) digest: Digest,
 }
 
-impl From<Manifest> for Position {
+impl From<Manifest> for ApplyState {
     fn from(manifest: Manifest) -> Self {
         let digest = if manifest.applied.is_none() { Digest::NOTHING } else { manifest.digest };
         Self { applied: manifest.applied, membership: Arc::new(manifest.membership), digest }
     }
 }
 
-impl From<&Position> for Manifest {
-    fn from(position: &Position) -> Self {
+impl From<&ApplyState> for Manifest {
+    fn from(position: &ApplyState) -> Self {
         Self { applied: position.applied, membership: (*position.membership).clone(), digest: position.digest }
     }
 }
@@ -43,7 +43,7 @@ pub(crate) enum BaseView {
     Memory(MemoryBase),
 }
 
-type Pairs<'a, V> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, V), StoreError>> + 'a>;
+type PairIter<'a, V> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, V), StoreError>> + 'a>;
 
 impl BaseView {
     /// The whole value of a key.
@@ -52,7 +52,7 @@ impl BaseView {
     }
 
     /// The pairs from `from` to `to` in order, read lazily. An error ends the iterator.
-    pub(crate) fn range<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Pairs<'a, Bytes> {
+    pub(crate) fn range<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'a, Bytes> {
         Box::new(self.rows(from, to).map(|pair| pair.and_then(|(key, row)| Ok((key, row.read()?)))))
     }
 
@@ -65,7 +65,7 @@ impl BaseView {
     }
 
     /// As [`range`](Self::range), without reading the tails.
-    pub(super) fn rows<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Pairs<'a, IndexRow> {
+    pub(super) fn rows<'a>(&'a self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'a, IndexRow> {
         if is_empty(from, to) {
             return Box::new(iter::empty());
         }

@@ -9,112 +9,112 @@ use quorate_core::state_keys::stored;
 use quorate_core::{Stamp, StateMut, StateRef, StoredMembership, Value};
 
 use super::StoreError;
-use super::base::Position;
-use super::kept::{Kept, counts_restores};
+use super::base::ApplyState;
 use super::key::LayerKey;
-use super::layer::{Changes, Direction, Layer, ROWS_FEW};
+use super::layer::{MemLayer, SMALL_ROWS_MAX, ScanDirection, WriteSet};
 use super::read_cache::ReadCache;
-use super::tail::{Splitter, StoreTail};
-use super::view::{Setup, StoreView, reading};
+use super::system_state::{SystemState, counts_restores};
+use super::tail::{StoreTail, ValueSplitter};
+use super::view::{StoreSetup, StoreView, with_values};
 
 /// Entries being applied: their changes, over the newest view. [`publish`](super::Layers::publish) makes all of them visible at once. The
 /// changes are not made in a copy of the active layer: so publishing usually finds no other holder of that layer, and
 /// copies no path of it.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct ApplyBatch {
     pub(super) view: StoreView,
     read_cache: ReadCache,
-    pub(super) changes: Changes,
+    pub(super) changes: WriteSet,
     /// The active layer with the changes in it, if they are many.
-    pub(super) merged: Option<Layer>,
-    pub(super) position: Position,
-    pub(super) kept: Kept,
+    pub(super) merged: Option<MemLayer>,
+    pub(super) position: ApplyState,
+    pub(super) system: SystemState,
     /// Where the command that is being applied is in memory.
     command: Range<usize>,
     /// Why the machine has given up on the command.
-    given_up: Option<String>,
+    failure: Option<String>,
 }
 
-impl Batch {
+impl ApplyBatch {
     pub(crate) fn new(view: StoreView) -> Self {
-        let (position, kept) = (view.position.clone(), view.kept.clone());
+        let (position, system) = (view.position.clone(), view.system.clone());
         Self {
             view,
             read_cache: ReadCache::default(),
-            changes: Changes::default(),
+            changes: WriteSet::default(),
             merged: None,
             position,
-            kept,
+            system,
             command: 0..0,
-            given_up: None,
+            failure: None,
         }
     }
 
     /// The leader of this term had led for so long when it proposed the next command.
-    pub(crate) fn passes(&mut self, term: u64, led_ns: u64) {
-        self.kept.time = self.kept.time.after(term, led_ns);
+    pub(crate) fn advance_time(&mut self, term: u64, led_ns: u64) {
+        self.system.time = self.system.time.after(term, led_ns);
     }
 
     /// What Quorate keeps beside the machine's pairs.
-    pub(crate) fn kept(&self) -> &Kept {
-        &self.kept
+    pub(crate) fn system(&self) -> &SystemState {
+        &self.system
     }
 
     /// Whether the command with this stamp is to be applied: it is the first copy of a write.
     pub(crate) fn is_first(&mut self, stamp: &Stamp) -> bool {
         let is_member = self.position.membership.membership.members.contains_key(&stamp.origin);
-        Arc::make_mut(&mut self.kept.writes).begin(stamp, is_member)
+        Arc::make_mut(&mut self.system.writes).begin(stamp, is_member)
     }
 
     /// A new membership is in force.
-    pub(crate) fn enter(&mut self, membership: StoredMembership) {
+    pub(crate) fn set_membership(&mut self, membership: StoredMembership) {
         // A node that has just been removed finishes what it has under way.
         let known = [&self.position.membership.membership, &membership.membership];
-        Arc::make_mut(&mut self.kept.writes).retain(|id| known.iter().any(|it| it.members.contains_key(&id)));
+        Arc::make_mut(&mut self.system.writes).retain(|id| known.iter().any(|it| it.members.contains_key(&id)));
         if counts_restores(&membership) && !known[0].leads_to(known[1]) {
-            self.kept.restores += 1;
+            self.system.restores += 1;
         }
         self.position.membership = Arc::new(membership);
     }
 
     /// Values that are put from now on may be slices of this command.
-    pub(crate) fn applies(&mut self, command: &Bytes) {
+    pub(crate) fn set_command(&mut self, command: &Bytes) {
         let begin = command.as_ptr().addr();
         self.command = begin..begin + command.len();
     }
 
     /// Copies a slice of the command. Otherwise it would keep the whole buffer, with other commands, until the key is written again.
-    fn apart(&self, bytes: Bytes) -> Bytes {
+    fn detach(&self, bytes: Bytes) -> Bytes {
         if self.command.contains(&bytes.as_ptr().addr()) { Bytes::copy_from_slice(&bytes) } else { bytes }
     }
 
     /// A value as a layer holds it: apart from the command, and with a tail of this store if it gets one at the commit.
-    fn own(&self, key: &[u8], value: Value) -> Value {
-        let Setup { reporting, layout, thresholds } = &*self.view.setup;
-        let is_shared = StoreTail::of(&value).is_some_and(|tail| tail.belongs_to(reporting));
+    fn adopt(&self, key: &[u8], value: Value) -> Value {
+        let StoreSetup { hooks, layout, thresholds } = &*self.view.setup;
+        let is_shared = StoreTail::of(&value).is_some_and(|tail| tail.belongs_to(hooks));
         let (head, tail) = if is_shared { value.into_parts() } else { (value.read().unwrap_or_default(), None) };
-        let mut head = self.apart(head);
-        if let Some(meter) = reporting.meter {
+        let mut head = self.detach(head);
+        if let Some(meter) = hooks.meter {
             meter(Some(key), Some(head.clone()));
         }
-        let splitter = Splitter { layout: *layout, tail_bytes_min: thresholds.tail_bytes_min };
+        let splitter = ValueSplitter { layout: *layout, tail_bytes_min: thresholds.tail_bytes_min };
         let tail = tail.or_else(|| {
             let bytes = splitter.split(self.view.base.splits_values().then_some(key), &mut head)?;
-            Some(StoreTail::in_memory(bytes, reporting))
+            Some(StoreTail::in_memory(bytes, hooks))
         });
         Value::from_parts(head, tail)
     }
 
     /// The value of a key as it is stored.
-    fn look_up(&self, key: &[u8]) -> Option<Value> {
-        self.changes.rows.get(key).cloned().unwrap_or_else(|| self.read_cache.get(key, || self.view.look_up(key)))
+    fn lookup(&self, key: &[u8]) -> Option<Value> {
+        self.changes.rows.get(key).cloned().unwrap_or_else(|| self.read_cache.get(key, || self.view.lookup(key)))
     }
 
     fn set(&mut self, key: &[u8], stored: LayerKey, value: Option<Value>) {
         let is_counted = self.view.setup.layout.counted.iter().any(|prefix| key.starts_with(prefix));
         // Creations and removals of a key alternate, so two cancel out.
         if is_counted
-            && self.look_up(&stored).is_some() != value.is_some()
+            && self.lookup(&stored).is_some() != value.is_some()
             && self.changes.created.remove(&stored).is_none()
         {
             self.changes.created.insert(stored.clone(), if value.is_some() { 1 } else { -1 });
@@ -124,7 +124,7 @@ impl Batch {
 
     /// No more entries are applied. If the changes are many, adds them to a copy of the active layer here, so that publishing takes no time.
     pub(crate) fn finish(&mut self) {
-        if self.changes.rows.len() > ROWS_FEW {
+        if self.changes.rows.len() > SMALL_ROWS_MAX {
             let merged = self.merged.insert(self.view.active.clone());
             merged.add(std::mem::take(&mut self.changes));
         }
@@ -135,35 +135,35 @@ impl Batch {
     }
 
     /// Why the machine has given up on a command, if it has.
-    pub(crate) fn given_up(&self) -> Option<&String> {
-        self.given_up.as_ref()
+    pub(crate) fn failure(&self) -> Option<&String> {
+        self.failure.as_ref()
     }
 
-    pub(crate) fn position_mut(&mut self) -> &mut Position {
+    pub(crate) fn position_mut(&mut self) -> &mut ApplyState {
         &mut self.position
     }
 }
 
-impl StateRef for Batch {
+impl StateRef for ApplyBatch {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         self.get_value(key)?.read()
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.range_values(from, to, &mut reading(each));
+        self.range_values(from, to, &mut with_values(each));
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.view.walk(&self.changes, (from, to), Direction::Down, &|| true, &mut reading(each));
+        self.view.walk(&self.changes, (from, to), ScanDirection::Reverse, &|| true, &mut with_values(each));
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
         let key = &*stored(key);
-        self.view.metered(key, self.look_up(key))
+        self.view.metered(key, self.lookup(key))
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        self.view.walk(&self.changes, (from, to), Direction::Up, &|| true, each);
+        self.view.walk(&self.changes, (from, to), ScanDirection::Forward, &|| true, each);
     }
 
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
@@ -171,16 +171,16 @@ impl StateRef for Batch {
     }
 }
 
-impl StateMut for Batch {
+impl StateMut for ApplyBatch {
     fn put(&mut self, key: Bytes, value: Bytes) {
         self.put_value(key, value.into());
     }
 
     fn put_value(&mut self, key: Bytes, value: Value) {
-        let value = self.own(&key, value);
+        let value = self.adopt(&key, value);
         self.position.digest.put(&key, &value);
         let stored = match stored(&key) {
-            Cow::Borrowed(_) => LayerKey::inline(&key).unwrap_or_else(|| LayerKey::Shared(self.apart(key.clone()))),
+            Cow::Borrowed(_) => LayerKey::inline(&key).unwrap_or_else(|| LayerKey::Shared(self.detach(key.clone()))),
             Cow::Owned(key) => LayerKey::copy_of(&key),
         };
         self.set(&key, stored, Some(value));
@@ -193,6 +193,6 @@ impl StateMut for Batch {
     }
 
     fn fail(&mut self, why: String) {
-        self.given_up.get_or_insert(why);
+        self.failure.get_or_insert(why);
     }
 }

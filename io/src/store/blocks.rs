@@ -13,11 +13,11 @@
 //! - *A torn header* leaves the other copy: they are written one after the other, each synced before the next write.
 //!   The header is written after everything that it may refer to has been synced.
 //! - *A failed sync* may leave the page cache ahead of the medium, for the next process to see. What that could be of
-//!   the header is written and synced again by [`Blocks::settle_header`] before anything relies on it; all else was
+//!   the header is written and synced again by [`BlockFile::resync_header`] before anything relies on it; all else was
 //!   synced before a header referred to it. After a failed write or sync nothing more is written.
 //! - *A full disk* must not fail redb, which would refuse everything from then on. From the first write that finds no
-//!   space, all writes are kept in memory: the [spill](Blocks::is_spilled). redb believes that it has committed.
-//!   [`Blocks::flush`] writes the spill in the order in which redb wrote it, each header after its blocks; until that
+//!   space, all writes are kept in memory: the [spill](BlockFile::is_spilled). redb believes that it has committed.
+//!   [`BlockFile::flush`] writes the spill in the order in which redb wrote it, each header after its blocks; until that
 //!   is complete, the file holds an earlier commit.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,7 @@ const READS_MAX: usize = 5;
 /// Blocks are synced in slices of this size, so that a sync of the log, which is on the same disk, does not wait for a whole commit.
 const SLICE_BYTES: usize = 4 << 20;
 
-type Content = Box<[u8]>;
+type BlockData = Box<[u8]>;
 
 /// Why a file cannot be opened.
 #[derive(Debug)]
@@ -63,31 +63,31 @@ impl From<io::Error> for OpenBlocksError {
 
 /// One step of the spill: blocks, and the header that may be written once they are durable.
 #[derive(Debug, Default)]
-struct Stage {
+struct SpillStage {
     /// Blocks from this one on were cut off before the blocks were written.
-    cut: Option<u64>,
-    blocks: BTreeMap<u64, Content>,
+    truncate_at: Option<u64>,
+    blocks: BTreeMap<u64, BlockData>,
     header: Option<Header>,
 }
 
 /// The state that readers need, too.
 #[derive(Debug)]
-struct State {
+struct BlockFileState {
     /// As redb sees it now.
     header: Header,
     /// The sum of block `n + 1` is at `n`; whole groups.
     sums: Vec<u32>,
     /// In the order of writing; empty unless spilled.
-    spill: Vec<Stage>,
+    spill: Vec<SpillStage>,
 }
 
 /// Where to read a block.
 enum BlockLocation {
-    Memory(Content),
+    Memory(BlockData),
     File(u32),
 }
 
-impl State {
+impl BlockFileState {
     fn sum(&self, block: u64) -> u32 {
         usize::try_from(block - 1).ok().and_then(|at| self.sums.get(at)).copied().unwrap_or(0)
     }
@@ -100,7 +100,7 @@ impl State {
         self.sums[at] = sum;
     }
 
-    fn place(&self, block: u64) -> BlockLocation {
+    fn locate(&self, block: u64) -> BlockLocation {
         if block == 0 {
             return BlockLocation::Memory(self.header.block.clone());
         }
@@ -108,7 +108,7 @@ impl State {
             if let Some(content) = stage.blocks.get(&block) {
                 return BlockLocation::Memory(content.clone());
             }
-            if stage.cut.is_some_and(|cut| block >= cut) {
+            if stage.truncate_at.is_some_and(|cut| block >= cut) {
                 return BlockLocation::File(0);
             }
         }
@@ -116,7 +116,7 @@ impl State {
     }
 
     /// Forgets the blocks from `cut` on; returns the groups whose sums changed.
-    fn cut(&mut self, cut: u64) -> BTreeSet<u64> {
+    fn truncate(&mut self, cut: u64) -> BTreeSet<u64> {
         let from = (cut.max(1) - 1) as usize;
         let mut groups = BTreeSet::new();
         for (at, sum) in self.sums.iter_mut().enumerate().skip(from).filter(|(_, sum)| **sum != 0) {
@@ -136,7 +136,7 @@ struct Unsynced {
     blocks: bool,
     /// The bytes of the current [slice](SLICE_BYTES).
     slice_bytes: usize,
-    /// See [`Blocks::output_bytes`].
+    /// See [`BlockFile::output_bytes`].
     output_bytes: u64,
     header: bool,
     /// The greatest sequence that may be in the file.
@@ -153,35 +153,35 @@ const FENCED: u8 = 2;
 
 /// A file of checksummed blocks: see the [module](self). Everything that writes runs inside a worker's step.
 #[derive(Debug)]
-pub(super) struct Blocks {
+pub(super) struct BlockFile {
     file: Box<dyn File>,
     generation: u64,
-    state: Mutex<State>,
+    state: Mutex<BlockFileState>,
     unsynced: Mutex<Unsynced>,
-    gate: AtomicU8,
+    write_state: AtomicU8,
     /// Whether a full disk spills or is an error.
     spills: AtomicBool,
     /// The first damage that was found.
-    damage: OnceLock<String>,
+    corruption: OnceLock<String>,
     pub(super) pacer: Pacer,
 }
 
 /// Lets redb write for as long as it lives.
-pub(super) struct Writing<'a>(&'a Blocks);
+pub(super) struct BlockWriteGuard<'a>(&'a BlockFile);
 
-impl Drop for Writing<'_> {
+impl Drop for BlockWriteGuard<'_> {
     fn drop(&mut self) {
-        let _ = self.0.gate.compare_exchange(OPEN, CLOSED, Ordering::AcqRel, Ordering::Acquire);
+        let _ = self.0.write_state.compare_exchange(OPEN, CLOSED, Ordering::AcqRel, Ordering::Acquire);
     }
 }
 
-impl Blocks {
+impl BlockFile {
     /// A new file without content. Nothing is written before redb writes.
     pub(super) fn create(file: Box<dyn File>, generation: u64) -> Self {
-        Self::new(file, generation, State { header: Header::empty(), sums: Vec::new(), spill: Vec::new() })
+        Self::new(file, generation, BlockFileState { header: Header::empty(), sums: Vec::new(), spill: Vec::new() })
     }
 
-    /// Reads header and sums. Call [`Blocks::settle_header`] before the content is relied on.
+    /// Reads header and sums. Call [`BlockFile::resync_header`] before the content is relied on.
     pub(super) fn open(file: Box<dyn File>, generation: u64) -> Result<Self, OpenBlocksError> {
         let headers = read_headers(&*file, generation)?;
         let Headers { newest: header, unreadable, lost_a } = headers.map_err(OpenBlocksError::Header)?;
@@ -198,62 +198,62 @@ impl Blocks {
             let bytes = read_sums(&*file, group)?;
             sums.extend(bytes.as_chunks::<4>().0.iter().map(|sum| u32::from_le_bytes(*sum)));
         }
-        let mut state = State { header, sums, spill: Vec::new() };
-        state.cut(blocks);
+        let mut state = BlockFileState { header, sums, spill: Vec::new() };
+        state.truncate(blocks);
         Ok(Self::new(file, generation, state))
     }
 
-    fn new(file: Box<dyn File>, generation: u64, state: State) -> Self {
+    fn new(file: Box<dyn File>, generation: u64, state: BlockFileState) -> Self {
         let unsynced = Mutex::new(Unsynced { sequence: state.header.sequence, ..Unsynced::default() });
         Self {
             file,
             generation,
             state: Mutex::new(state),
             unsynced,
-            gate: AtomicU8::new(CLOSED),
+            write_state: AtomicU8::new(CLOSED),
             spills: AtomicBool::new(false),
-            damage: OnceLock::new(),
+            corruption: OnceLock::new(),
             pacer: Pacer::default(),
         }
     }
 
     /// Writes both copies of the header as they are, so that they are on the medium even if an earlier sync failed. May be
     /// called again after it found no space.
-    pub(super) fn settle_header(&self) -> io::Result<()> {
+    pub(super) fn resync_header(&self) -> io::Result<()> {
         let unsynced = lock(&self.unsynced);
         let header = lock(&self.state).header.clone();
         self.put_header(&unsynced, &header)
     }
 
     /// From now on a full disk spills instead of failing redb.
-    pub(super) fn let_spill(&self) {
+    pub(super) fn enable_spill(&self) {
         self.spills.store(true, Ordering::Release);
     }
 
     /// From now on everything that is written stays in memory.
     pub(super) fn keep_in_memory(&self) {
-        self.let_spill();
-        lock(&self.state).spill.push(Stage::default());
+        self.enable_spill();
+        lock(&self.state).spill.push(SpillStage::default());
     }
 
     /// Opens the file to redb's writes; `None` once it is fenced.
-    pub(super) fn writing(&self) -> Option<Writing<'_>> {
-        let before = self.gate.compare_exchange(CLOSED, OPEN, Ordering::AcqRel, Ordering::Acquire);
-        (before != Err(FENCED)).then_some(Writing(self))
+    pub(super) fn write_guard(&self) -> Option<BlockWriteGuard<'_>> {
+        let before = self.write_state.compare_exchange(CLOSED, OPEN, Ordering::AcqRel, Ordering::Acquire);
+        (before != Err(FENCED)).then_some(BlockWriteGuard(self))
     }
 
     /// From now on nothing is written to the file.
     pub(super) fn fence(&self) {
-        self.gate.store(FENCED, Ordering::Release);
+        self.write_state.store(FENCED, Ordering::Release);
     }
 
     pub(super) fn is_fenced(&self) -> bool {
-        self.gate.load(Ordering::Acquire) == FENCED
+        self.write_state.load(Ordering::Acquire) == FENCED
     }
 
     /// The first damage that was found, if any. redb returns another error for every operation after that.
-    pub(super) fn damage(&self) -> Option<&str> {
-        self.damage.get().map(String::as_str)
+    pub(super) fn corruption(&self) -> Option<&str> {
+        self.corruption.get().map(String::as_str)
     }
 
     /// Where the last block ends that was written. The file grows by writes only: redb believes that it is longer.
@@ -275,23 +275,23 @@ impl Blocks {
     /// Tries to write the spill, and returns whether all of it is durable now. Every header is written after the blocks that were
     /// written before it, so a crash in between leaves one commit or the other.
     pub(super) fn flush(&self) -> io::Result<bool> {
-        self.check_gate()?;
+        self.check_writable()?;
         let mut unsynced = lock(&self.unsynced);
         match self.flush_stages(&mut unsynced) {
             Ok(()) => Ok(true),
-            Err(Stop::Full) => Ok(false),
-            Err(Stop::Failed(error)) => Err(error),
+            Err(BlockWriteError::Full) => Ok(false),
+            Err(BlockWriteError::Failed(error)) => Err(error),
         }
     }
 
-    fn flush_stages(&self, unsynced: &mut Unsynced) -> Result<(), Stop> {
+    fn flush_stages(&self, unsynced: &mut Unsynced) -> Result<(), BlockWriteError> {
         loop {
             let cut = match lock(&self.state).spill.first_mut() {
                 None => return Ok(()),
-                Some(stage) => stage.cut.take(),
+                Some(stage) => stage.truncate_at.take(),
             };
             if let Some(cut) = cut {
-                unsynced.groups.append(&mut lock(&self.state).cut(cut));
+                unsynced.groups.append(&mut lock(&self.state).truncate(cut));
             }
             loop {
                 let next = lock(&self.state)
@@ -313,8 +313,8 @@ impl Blocks {
         }
     }
 
-    fn check_gate(&self) -> io::Result<()> {
-        match self.gate.load(Ordering::Acquire) {
+    fn check_writable(&self) -> io::Result<()> {
+        match self.write_state.load(Ordering::Acquire) {
             OPEN => Ok(()),
             FENCED => Err(io::Error::other("this store file is no longer the current one")),
             // redb tries to write when readers fill its cache, and goes on without.
@@ -323,24 +323,24 @@ impl Blocks {
     }
 
     /// Classifies an error of the file: a lack of space can pass, any other error ends all writing.
-    fn judge(&self, error: io::Error) -> Stop {
+    fn classify(&self, error: io::Error) -> BlockWriteError {
         if is_full(&error) {
-            return Stop::Full;
+            return BlockWriteError::Full;
         }
         self.fence();
-        Stop::Failed(error)
+        BlockWriteError::Failed(error)
     }
 
-    fn sync(&self) -> Result<(), Stop> {
+    fn sync(&self) -> Result<(), BlockWriteError> {
         self.file.sync().map_err(|error| {
             self.fence();
             // Even if it reports a lack of space: what was written is unknown, so it is a final failure.
-            Stop::Failed(io::Error::other(error))
+            BlockWriteError::Failed(io::Error::other(error))
         })
     }
 
     /// Writes whole blocks from `block` on, which is 1 or more, and sets their sums.
-    fn put_blocks(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> Result<(), Stop> {
+    fn put_blocks(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> Result<(), BlockWriteError> {
         let end_slice = |unsynced: &mut Unsynced| self.sync().map(|()| unsynced.slice_bytes = 0);
         self.pacer.charge(SEEK_COST + data.len() as u64, || end_slice(unsynced))?;
         if unsynced.slice_bytes >= SLICE_BYTES {
@@ -351,7 +351,7 @@ impl Blocks {
         unsynced.blocks = true;
         for (block, run) in runs(block, data.len() as u64) {
             let data = &data[run.clone()];
-            self.file.write_at(block_at(block), data).map_err(|e| self.judge(e))?;
+            self.file.write_at(block_at(block), data).map_err(|e| self.classify(e))?;
             let mut state = lock(&self.state);
             for (n, content) in data.chunks(BLOCK_BYTES).enumerate() {
                 state.set_sum(block + n as u64, checksum(self.generation, block + n as u64, content));
@@ -362,14 +362,14 @@ impl Blocks {
     }
 
     /// Makes blocks and sums durable.
-    fn put_sums(&self, unsynced: &mut Unsynced) -> Result<(), Stop> {
+    fn put_sums(&self, unsynced: &mut Unsynced) -> Result<(), BlockWriteError> {
         while let Some(group) = unsynced.groups.first().copied() {
             let bytes: Vec<u8> = {
                 let state = lock(&self.state);
                 let from = (group * GROUP_BLOCKS) as usize;
                 state.sums[from..from + GROUP_BLOCKS as usize].iter().flat_map(|sum| sum.to_le_bytes()).collect()
             };
-            self.file.write_at(group_at(group), &bytes).map_err(|e| self.judge(e))?;
+            self.file.write_at(group_at(group), &bytes).map_err(|e| self.classify(e))?;
             unsynced.blocks = true;
             unsynced.groups.remove(&group);
         }
@@ -381,19 +381,19 @@ impl Blocks {
         Ok(())
     }
 
-    fn put_new_header(&self, unsynced: &mut Unsynced, mut header: Header) -> Result<(), Stop> {
+    fn put_new_header(&self, unsynced: &mut Unsynced, mut header: Header) -> Result<(), BlockWriteError> {
         // Never used twice, even if this fails half-way.
         unsynced.sequence += 1;
         header.sequence = unsynced.sequence;
         self.put_header(unsynced, &header).map_err(|error| match self.is_fenced() {
-            true => Stop::Failed(error),
-            false => Stop::Full,
+            true => BlockWriteError::Failed(error),
+            false => BlockWriteError::Full,
         })?;
         if std::mem::take(&mut unsynced.trim) {
             let end = block_at(header.blocks().max(1));
-            let longer = self.file.len().map_err(|e| self.judge(e))? > end;
+            let longer = self.file.len().map_err(|e| self.classify(e))? > end;
             if longer {
-                self.file.set_len(end).map_err(|e| self.judge(e))?;
+                self.file.set_len(end).map_err(|e| self.classify(e))?;
             }
         }
         Ok(())
@@ -403,9 +403,9 @@ impl Blocks {
     fn put_header(&self, _: &Unsynced, header: &Header) -> io::Result<()> {
         let bytes = header.encode(self.generation);
         for copy in [0, 1] {
-            let written = self.file.write_at(copy * HEADER_BYTES as u64, &bytes).map_err(|e| match self.judge(e) {
-                Stop::Full => io::Error::from(io::ErrorKind::StorageFull),
-                Stop::Failed(error) => error,
+            let written = self.file.write_at(copy * HEADER_BYTES as u64, &bytes).map_err(|e| match self.classify(e) {
+                BlockWriteError::Full => io::Error::from(io::ErrorKind::StorageFull),
+                BlockWriteError::Failed(error) => error,
             });
             written?;
             self.sync().map_err(io::Error::from)?;
@@ -417,12 +417,12 @@ impl Blocks {
     fn get_blocks(&self, block: u64, out: &mut [u8], sums: &[u32]) -> io::Result<()> {
         let check = |content: &[u8]| self.check_blocks(block, content, sums);
         let read = match sums.contains(&0) {
-            true => Err(damaged(block, "it was never written, or the write was lost")),
+            true => Err(corrupt(block, "it was never written, or the write was lost")),
             false => read_checked(&*self.file, block_at(block), out, check),
         };
         read.inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
-                let _ = self.damage.set(error.to_string());
+                let _ = self.corruption.set(error.to_string());
             }
         })
     }
@@ -430,9 +430,9 @@ impl Blocks {
     fn check_blocks(&self, block: u64, content: &[u8], sums: &[u32]) -> io::Result<()> {
         let mut contents = content.chunks_exact(BLOCK_BYTES);
         for (number, sum) in (block..).zip(sums) {
-            let content = contents.next().ok_or_else(|| damaged(number, "the file ends before it"))?;
+            let content = contents.next().ok_or_else(|| corrupt(number, "the file ends before it"))?;
             if checksum(self.generation, number, content) != *sum {
-                return Err(damaged(number, "its checksum is wrong"));
+                return Err(corrupt(number, "its checksum is wrong"));
             }
         }
         Ok(())
@@ -453,8 +453,8 @@ impl Blocks {
                 continue;
             }
             for (number, out) in (block..).zip(out.chunks_mut(BLOCK_BYTES)) {
-                let place = lock(&self.state).place(number);
-                match place {
+                let location = lock(&self.state).locate(number);
+                match location {
                     BlockLocation::Memory(content) => out.copy_from_slice(&content),
                     BlockLocation::File(sum) => self.get_blocks(number, out, &[sum])?,
                 }
@@ -464,16 +464,16 @@ impl Blocks {
     }
 
     /// Takes whole blocks from redb, block 0 excepted.
-    fn take(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> io::Result<()> {
+    fn write_or_spill(&self, unsynced: &mut Unsynced, block: u64, data: &[u8]) -> io::Result<()> {
         if !self.is_spilled() {
             match self.put_blocks(unsynced, block, data) {
                 Ok(()) => return Ok(()),
-                Err(stop) => self.begin_spill(stop)?,
+                Err(error) => self.start_spill(error)?,
             }
         }
         let mut state = lock(&self.state);
         if state.spill.last().is_none_or(|stage| stage.header.is_some()) {
-            state.spill.push(Stage::default());
+            state.spill.push(SpillStage::default());
         }
         if let Some(stage) = state.spill.last_mut() {
             for (n, content) in data.chunks(BLOCK_BYTES).enumerate() {
@@ -483,14 +483,14 @@ impl Blocks {
         Ok(())
     }
 
-    fn begin_spill(&self, stop: Stop) -> io::Result<()> {
-        match stop {
-            Stop::Full if self.spills.load(Ordering::Acquire) => {
+    fn start_spill(&self, error: BlockWriteError) -> io::Result<()> {
+        match error {
+            BlockWriteError::Full if self.spills.load(Ordering::Acquire) => {
                 tracing::warn!(
                     generation = self.generation,
                     "no disk space for a commit of the store: it waits in memory"
                 );
-                lock(&self.state).spill.push(Stage::default());
+                lock(&self.state).spill.push(SpillStage::default());
                 Ok(())
             }
             other => Err(other.into()),
@@ -506,13 +506,13 @@ impl Blocks {
             });
             match done {
                 Ok(()) => return Ok(()),
-                Err(stop) => self.begin_spill(stop)?,
+                Err(error) => self.start_spill(error)?,
             }
         }
         // A sync without a new header is not needed: blocks are made durable before the next header anyway.
         let mut state = lock(&self.state);
         if header.is_some() && state.spill.last().is_none_or(|stage| stage.header.is_some()) {
-            state.spill.push(Stage::default());
+            state.spill.push(SpillStage::default());
         }
         if let (Some(stage), Some(header)) = (state.spill.last_mut(), header) {
             stage.header = Some(header);
@@ -522,21 +522,21 @@ impl Blocks {
 }
 
 /// Why writing stopped.
-enum Stop {
+enum BlockWriteError {
     Full,
     Failed(io::Error),
 }
 
-impl From<Stop> for io::Error {
-    fn from(stop: Stop) -> Self {
-        match stop {
-            Stop::Full => io::ErrorKind::StorageFull.into(),
-            Stop::Failed(error) => error,
+impl From<BlockWriteError> for io::Error {
+    fn from(error: BlockWriteError) -> Self {
+        match error {
+            BlockWriteError::Full => io::ErrorKind::StorageFull.into(),
+            BlockWriteError::Failed(error) => error,
         }
     }
 }
 
-fn damaged(block: u64, what: &str) -> io::Error {
+fn corrupt(block: u64, what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the block at offset {}: {what}", block_at(block)))
 }
 
@@ -595,15 +595,15 @@ fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, std::ops::Range
     })
 }
 
-fn is_whole(offset: u64, len: usize) -> bool {
+fn is_aligned(offset: u64, len: usize) -> bool {
     offset >= BLOCK && offset.is_multiple_of(BLOCK) && len.is_multiple_of(BLOCK_BYTES)
 }
 
-/// [`Blocks`] as a storage backend of redb.
+/// [`BlockFile`] as a storage backend of redb.
 #[derive(Debug)]
-pub(super) struct Backend(pub(super) Arc<Blocks>);
+pub(super) struct RedbBackend(pub(super) Arc<BlockFile>);
 
-impl StorageBackend for Backend {
+impl StorageBackend for RedbBackend {
     fn len(&self) -> Result<u64, BackendError> {
         Ok(lock(&self.0.state).header.len)
     }
@@ -613,7 +613,7 @@ impl StorageBackend for Backend {
         if end.is_none_or(|end| end > lock(&self.0.state).header.len) {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        if is_whole(offset, out.len()) {
+        if is_aligned(offset, out.len()) {
             return Ok(self.0.get(offset / BLOCK, out)?);
         }
         let mut content = vec![0; BLOCK_BYTES];
@@ -625,7 +625,7 @@ impl StorageBackend for Backend {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.0.check_gate()?;
+        self.0.check_writable()?;
         let mut unsynced = lock(&self.0.unsynced);
         let mut state = lock(&self.0.state);
         let cut = len.div_ceil(BLOCK).max(1);
@@ -633,9 +633,9 @@ impl StorageBackend for Backend {
         if len < state.header.len {
             unsynced.trim = true;
             if state.spill.is_empty() {
-                unsynced.groups.append(&mut state.cut(cut));
+                unsynced.groups.append(&mut state.truncate(cut));
             } else {
-                state.spill.push(Stage { cut: Some(cut), ..Stage::default() });
+                state.spill.push(SpillStage { truncate_at: Some(cut), ..SpillStage::default() });
             }
         }
         state.header.len = len;
@@ -643,12 +643,12 @@ impl StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
-        self.0.check_gate()?;
+        self.0.check_writable()?;
         Ok(self.0.sync_all(&mut lock(&self.0.unsynced))?)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        self.0.check_gate()?;
+        self.0.check_writable()?;
         let mut unsynced = lock(&self.0.unsynced);
         let end = offset.checked_add(data.len() as u64).ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
         {
@@ -658,8 +658,8 @@ impl StorageBackend for Backend {
                 unsynced.header = true;
             }
         }
-        if is_whole(offset, data.len()) {
-            return Ok(self.0.take(&mut unsynced, offset / BLOCK, data)?);
+        if is_aligned(offset, data.len()) {
+            return Ok(self.0.write_or_spill(&mut unsynced, offset / BLOCK, data)?);
         }
         for (block, part, of_data) in pieces(offset, data.len()) {
             if block == 0 {
@@ -668,12 +668,12 @@ impl StorageBackend for Backend {
                 continue;
             }
             let mut content = vec![0; BLOCK_BYTES];
-            let fresh = matches!(lock(&self.0.state).place(block), BlockLocation::File(0));
+            let fresh = matches!(lock(&self.0.state).locate(block), BlockLocation::File(0));
             if !fresh {
                 self.0.get(block, &mut content)?;
             }
             content[part].copy_from_slice(&data[of_data]);
-            self.0.take(&mut unsynced, block, &content)?;
+            self.0.write_or_spill(&mut unsynced, block, &content)?;
         }
         Ok(())
     }

@@ -10,26 +10,26 @@ use super::StoreError;
 use super::bounds::{end_of, start_of};
 
 /// The keys of the rows that are counted.
-pub(super) trait Keys {
+pub(super) trait KeySource {
     /// Calls `each` for the keys in a range, in order, until it returns `false`.
     fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError>;
 }
 
 /// The counts of an immutable set of rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Counts {
+pub(crate) struct RowCounts {
     /// The least key that each bucket may have, and the number of rows before it. The first key is empty.
     buckets: Vec<(Bytes, u64)>,
     rows: u64,
 }
 
-impl Default for Counts {
+impl Default for RowCounts {
     fn default() -> Self {
         Self::of([])
     }
 }
 
-impl Counts {
+impl RowCounts {
     /// From the least key and the number of rows of each bucket, in order.
     pub(super) fn of(buckets: impl IntoIterator<Item = (Bytes, u64)>) -> Self {
         let mut counts = Self { buckets: vec![(Bytes::new(), 0)], rows: 0 };
@@ -46,7 +46,7 @@ impl Counts {
         self.rows
     }
 
-    /// What [`Counts::of`] takes.
+    /// What [`RowCounts::of`] takes.
     pub(super) fn buckets(&self) -> impl Iterator<Item = (Bytes, u64)> {
         let ends = self.buckets.iter().skip(1).map(|(_, before)| *before).chain([self.rows]);
         self.buckets.iter().zip(ends).map(|((first, before), end)| (first.clone(), end - before))
@@ -55,7 +55,7 @@ impl Counts {
     /// The number of keys in a range that is not empty, and how many were visited to find it.
     pub(super) fn count(
         &self,
-        keys: &impl Keys,
+        keys: &impl KeySource,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> Result<(u64, u64), StoreError> {
@@ -82,28 +82,28 @@ impl Counts {
 
 /// Counts that follow changes of the rows.
 #[derive(Debug)]
-pub(super) struct CountsWriter {
+pub(super) struct RowCountsWriter {
     /// The number of rows of each bucket, by its least key.
     buckets: BTreeMap<Bytes, u64>,
     changed: BTreeSet<Bytes>,
     bucket_rows: u64,
 }
 
-impl CountsWriter {
-    pub(super) fn new(counts: &Counts, bucket_rows: u64) -> Self {
+impl RowCountsWriter {
+    pub(super) fn new(counts: &RowCounts, bucket_rows: u64) -> Self {
         Self { buckets: counts.buckets().collect(), changed: BTreeSet::new(), bucket_rows }
     }
 
     /// Notes that a key was written or removed.
-    pub(super) fn note(&mut self, key: &[u8], existed: bool, exists: bool) {
+    pub(super) fn record(&mut self, key: &[u8], existed: bool, exists: bool) {
         if existed != exists {
             self.add(Included(key), i64::from(exists) - i64::from(existed));
         }
     }
 
     /// Adds to the last bucket that begins within `upto`.
-    fn add(&mut self, upto: Bound<&[u8]>, more: i64) {
-        if let Some((first, rows)) = self.buckets.range_mut::<[u8], _>((Unbounded, upto)).next_back() {
+    fn add(&mut self, up_to: Bound<&[u8]>, more: i64) {
+        if let Some((first, rows)) = self.buckets.range_mut::<[u8], _>((Unbounded, up_to)).next_back() {
             *rows = rows.saturating_add_signed(more);
             // Keys mostly come in ascending order.
             if self.changed.last() != Some(first) {
@@ -114,7 +114,7 @@ impl CountsWriter {
 
     /// Splits the buckets that have grown to more than twice their size, and merges those with less than a quarter into the one before. Returns
     /// each bucket that has changed since the last call, with its rows; `None` if it is gone.
-    pub(super) fn balance(&mut self, keys: &impl Keys) -> Result<Vec<(Bytes, Option<u64>)>, StoreError> {
+    pub(super) fn balance(&mut self, keys: &impl KeySource) -> Result<Vec<(Bytes, Option<u64>)>, StoreError> {
         let mut changes = Vec::new();
         while let Some(mut first) = self.changed.pop_last() {
             let mut rows = self.buckets[&first];
@@ -144,7 +144,7 @@ impl CountsWriter {
         Ok(changes)
     }
 
-    pub(super) fn counts(&self) -> Counts {
-        Counts::of(self.buckets.iter().map(|(first, rows)| (first.clone(), *rows)))
+    pub(super) fn counts(&self) -> RowCounts {
+        RowCounts::of(self.buckets.iter().map(|(first, rows)| (first.clone(), *rows)))
     }
 }

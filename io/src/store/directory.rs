@@ -19,7 +19,7 @@ use super::StoreError;
 use super::thresholds::Thresholds;
 use crate::jobs::Jobs;
 use crate::reread::read_decoded;
-use crate::reserve::{Reserve, replace_spending};
+use crate::reserve::{Reserve, replace_file_reserved};
 
 pub(super) const FIRST_GENERATION: u64 = 1;
 pub(super) const CURRENT: &str = "CURRENT";
@@ -58,21 +58,21 @@ impl<D: Disk> StoreDirectory<D> {
     }
 
     /// Takes a little space from the reserve for a commit, after which the log needs less; returns whether there was some left.
-    pub(crate) async fn lend(&self) -> Result<bool, StoreError> {
+    pub(crate) async fn borrow_reserve(&self) -> Result<bool, StoreError> {
         let Some(reserve) = self.reserve.clone() else { return Ok(false) };
         let lent = self.jobs.run(move |_| reserve.lend()).await?;
         lent.map_err(|error| StoreError::io(&self.dir, error))
     }
 
     /// Marks the disk as full if the error is a lack of space.
-    pub(crate) fn note_full(&self, error: &StoreError) {
+    pub(crate) fn mark_if_full(&self, error: &StoreError) {
         if error.is_full() {
             self.mark_full();
         }
     }
 
     fn replace(&self, disk: &D, path: &Path, content: &[u8]) -> Result<(), StoreError> {
-        replace_spending(disk, self.reserve.as_ref(), path, content).map_err(|e| StoreError::io(path, e))
+        replace_file_reserved(disk, self.reserve.as_ref(), path, content).map_err(|e| StoreError::io(path, e))
     }
 
     /// Makes `generation` the current one, atomically and durably.
@@ -105,32 +105,32 @@ pub(super) fn generation_of(name: &str) -> Option<u64> {
 
 pub(super) fn read_current<D: Disk>(
     disk: &D,
-    home: &StoreDirectory<D>,
+    store_dir: &StoreDirectory<D>,
     names: &[String],
 ) -> Result<Option<u64>, StoreError> {
     if !names.iter().any(|name| name == CURRENT) {
         return Ok(None);
     }
-    let path = home.dir.join(CURRENT);
+    let path = store_dir.dir.join(CURRENT);
     let decoded = read_decoded(disk, &path, decode_current).map_err(|e| StoreError::io(&path, e))?;
-    decoded.map(Some).map_err(|e| bytes_error(&path, e))
+    decoded.map(Some).map_err(|e| decode_error(&path, e))
 }
 
 /// Records durably that a generation is damaged: the next start then returns that error.
-pub(crate) fn mark_damaged<D: Disk>(
+pub(crate) fn mark_corrupt<D: Disk>(
     disk: &D,
-    home: &StoreDirectory<D>,
+    store_dir: &StoreDirectory<D>,
     generation: u64,
     what: &str,
 ) -> Result<(), StoreError> {
-    home.replace(disk, &home.dir.join(marker_name(generation)), what.as_bytes())
+    store_dir.replace(disk, &store_dir.dir.join(marker_name(generation)), what.as_bytes())
 }
 
 /// A generation that no file of the directory has, for a store that replaces a damaged one.
-pub(crate) fn next_generation<D: Disk>(disk: &D, home: &StoreDirectory<D>) -> Result<u64, StoreError> {
-    let names = disk.list(&home.dir).map_err(|e| StoreError::io(&home.dir, e))?;
+pub(crate) fn next_generation<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>) -> Result<u64, StoreError> {
+    let names = disk.list(&store_dir.dir).map_err(|e| StoreError::io(&store_dir.dir, e))?;
     // `CURRENT` itself may be damaged; then the names of the files decide.
-    let current = read_current(disk, home, &names).ok().flatten();
+    let current = read_current(disk, store_dir, &names).ok().flatten();
     let greatest =
         names.iter().filter_map(|name| generation_of(name).or_else(|| creator_of(name))).chain(current).max();
     Ok(greatest.map_or(FIRST_GENERATION, |n| n.saturating_add(1)))
@@ -142,30 +142,30 @@ fn creator_of(name: &str) -> Option<u64> {
 }
 
 /// Removes the files of all generations but `keep`: they are damaged, and their space is needed.
-pub(crate) fn remove_others<D: Disk>(disk: &D, home: &StoreDirectory<D>, keep: u64) -> Result<(), StoreError> {
-    let names = disk.list(&home.dir).map_err(|e| StoreError::io(&home.dir, e))?;
+pub(crate) fn remove_others<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, keep: u64) -> Result<(), StoreError> {
+    let names = disk.list(&store_dir.dir).map_err(|e| StoreError::io(&store_dir.dir, e))?;
     let is_other = |name: &&String| match creator_of(name) {
         Some(generation) => generation != keep,
         None => name.starts_with("store-") && **name != store_name(keep),
     };
     for name in names.iter().filter(is_other) {
-        let path = home.dir.join(name);
+        let path = store_dir.dir.join(name);
         disk.remove(&path).map_err(|e| StoreError::io(&path, e))?;
     }
     Ok(())
 }
 
-pub(super) fn bytes_error(path: &Path, error: StoreFileError) -> StoreError {
+pub(super) fn decode_error(path: &Path, error: StoreFileError) -> StoreError {
     match error {
         StoreFileError::UnknownVersion(version) => {
             StoreError::UnknownVersion { file: path.to_owned(), version: version.into() }
         }
-        StoreFileError::Damaged => StoreError::damaged(path, error.to_string()),
+        StoreFileError::Damaged => StoreError::corrupt(path, error.to_string()),
     }
 }
 
 /// Removes a file that may not exist.
-pub(super) fn remove_if_there<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
+pub(super) fn remove_if_exists<D: Disk>(disk: &D, path: &Path) -> Result<(), StoreError> {
     match disk.remove(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(StoreError::io(path, e)),
         _ => Ok(()),

@@ -95,7 +95,7 @@ impl StoreError {
         matches!(self, Self::Io { source, .. } if is_full(source))
     }
 
-    pub(crate) fn damaged(file: &Path, what: impl Into<String>) -> Self {
+    pub(crate) fn corrupt(file: &Path, what: impl Into<String>) -> Self {
         Self::Damaged { file: file.to_owned(), what: what.into() }
     }
 
@@ -105,7 +105,7 @@ impl StoreError {
             SnapshotError::UnknownVersion { version, .. } => {
                 Self::UnknownVersion { file: file.to_owned(), version: version.into() }
             }
-            other => Self::damaged(file, other.to_string()),
+            other => Self::corrupt(file, other.to_string()),
         }
     }
 }

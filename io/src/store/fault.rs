@@ -9,7 +9,7 @@ use crate::jobs::lock;
 
 /// The first failure of a store. Every reader checks it after reading. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Fault(Arc<FaultState>);
+pub(crate) struct StoreFault(Arc<FaultState>);
 
 #[derive(Debug, Default)]
 struct FaultState {
@@ -17,7 +17,7 @@ struct FaultState {
     waiting: Mutex<Vec<oneshot::Sender<()>>>,
 }
 
-impl Fault {
+impl StoreFault {
     pub(crate) fn get(&self) -> Option<&StoreError> {
         self.0.error.get()
     }
@@ -38,7 +38,7 @@ impl Fault {
     /// Waits until there is a failure.
     pub(crate) async fn wait(&self) -> StoreError {
         loop {
-            let told = {
+            let notified = {
                 let mut waiting = lock(&self.0.waiting);
                 if let Some(error) = self.get() {
                     return error.clone();
@@ -47,7 +47,7 @@ impl Fault {
                 waiting.push(sender);
                 receiver
             };
-            let _ = told.await;
+            let _ = notified.await;
         }
     }
 }

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use quorate_core::Value;
 use quorate_core::snapshot::Manifest;
 use quorate_core::store_file;
-use quorate_core::store_index::{self, FileId, Row, Usage};
+use quorate_core::store_index::{self, FileId, FileUsage, StoredRow};
 
 use super::StoreError;
-use super::counts::{Counts, Keys};
-use super::redb::{At, COUNTS, META, OpenFile, STATE, StoreFile};
-use super::tail::{Reporting, StoreTail};
-use super::values::{StoredTail, ValueFile};
+use super::counts::{KeySource, RowCounts};
+use super::redb::{COUNTS, IndexFile, META, RedbResultExt, STATE, StoreFile};
+use super::tail::{ReadHooks, StoreTail};
+use super::values::{ValueFile, ValuePointer};
 
 /// What a leaf of the index takes for a row beside its bytes.
 const LEAF_ENTRY_BYTES: u64 = 8;
@@ -25,7 +25,7 @@ const LEAF_ENTRY_BYTES: u64 = 8;
 #[derive(Clone, Debug)]
 pub(crate) struct IndexRow {
     pub(super) head: Bytes,
-    pub(super) tail: Option<StoredTail>,
+    pub(super) tail: Option<ValuePointer>,
 }
 
 impl IndexRow {
@@ -38,8 +38,8 @@ impl IndexRow {
         }
     }
 
-    pub(super) fn into_value(self, reporting: &Reporting) -> Value {
-        Value::from_parts(self.head, self.tail.map(|tail| StoreTail::in_file(tail, reporting)))
+    pub(super) fn into_value(self, hooks: &ReadHooks) -> Value {
+        Value::from_parts(self.head, self.tail.map(|tail| StoreTail::in_file(tail, hooks)))
     }
 }
 
@@ -64,17 +64,17 @@ impl UsedFile {
 
 /// What format 2 keeps beside the rows.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Summary {
-    pub(super) counts: Counts,
+pub(super) struct IndexSummary {
+    pub(super) counts: RowCounts,
     pub(super) files: BTreeMap<FileId, UsedFile>,
     /// The lengths of all keys and rows.
     pub(super) index_bytes: u64,
 }
 
-impl Summary {
-    pub(super) fn usage(&self) -> Usage {
+impl IndexSummary {
+    pub(super) fn usage(&self) -> FileUsage {
         let live_bytes = self.files.iter().map(|(id, used)| (*id, used.live_bytes)).collect();
-        Usage { index_bytes: self.index_bytes, live_bytes }
+        FileUsage { index_bytes: self.index_bytes, live_bytes }
     }
 }
 
@@ -82,12 +82,12 @@ impl Summary {
 pub(crate) struct IndexView {
     // Before the file: redb closes the database when its handle goes, and this must not be open then.
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
-    pub(super) file: Arc<OpenFile>,
+    pub(super) file: Arc<IndexFile>,
     /// The length of that file at this commit.
     pub(super) index_file_bytes: u64,
     manifest: Manifest,
     /// `None` in format 1.
-    pub(super) summary: Option<Summary>,
+    pub(super) summary: Option<IndexSummary>,
     /// Whether it was just built, and another rewrite would gain nothing.
     pub(super) is_fresh: bool,
     /// The free space of the volume after this commit, if that is known.
@@ -96,29 +96,33 @@ pub(crate) struct IndexView {
 
 impl fmt::Debug for IndexView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "IndexView({})", self.file.place.path.display())
+        write!(f, "IndexView({})", self.file.backing.path.display())
     }
 }
 
 impl IndexView {
     /// The view of the newest commit, which has written this manifest and this summary.
-    pub(super) fn new(file: Arc<OpenFile>, manifest: Manifest, summary: Option<Summary>) -> Result<Self, StoreError> {
-        let table = file.database().begin_read().at(&file.place)?.open_table(STATE).at(&file.place)?;
-        let index_file_bytes = file.place.blocks.written_bytes();
+    pub(super) fn new(
+        file: Arc<IndexFile>,
+        manifest: Manifest,
+        summary: Option<IndexSummary>,
+    ) -> Result<Self, StoreError> {
+        let table = file.database().begin_read().at(&file.backing)?.open_table(STATE).at(&file.backing)?;
+        let index_file_bytes = file.backing.blocks.written_bytes();
         Ok(Self { table, index_file_bytes, file, manifest, summary, is_fresh: false, free_bytes: u64::MAX })
     }
 
     /// The view of the newest commit of a file that was just opened.
     pub(super) fn load(
-        file: Arc<OpenFile>,
+        file: Arc<IndexFile>,
         open: impl Fn(FileId) -> Result<ValueFile, StoreError>,
     ) -> Result<Self, StoreError> {
-        let (place, path) = (&file.place, &file.place.path);
-        let read = file.database().begin_read().at(place)?;
-        let meta = read.open_table(META).at(place)?;
+        let (backing, path) = (&file.backing, &file.backing.path);
+        let read = file.database().begin_read().at(backing)?;
+        let meta = read.open_table(META).at(backing)?;
         let field = |key: &str| -> Result<Vec<u8>, StoreError> {
-            let value = meta.get(key).at(place)?;
-            Ok(value.ok_or_else(|| StoreError::damaged(path, format!("it has no {key}")))?.value().to_vec())
+            let value = meta.get(key).at(backing)?;
+            Ok(value.ok_or_else(|| StoreError::corrupt(path, format!("it has no {key}")))?.value().to_vec())
         };
         let format = field("format")?;
         let has_summary = format == store_index::FORMAT_VERSION.to_le_bytes();
@@ -127,21 +131,21 @@ impl IndexView {
             return Err(StoreError::UnknownVersion { file: path.clone(), version });
         }
         if field("generation")? != file.generation.to_le_bytes() {
-            return Err(StoreError::damaged(path, "it is the file of another generation"));
+            return Err(StoreError::corrupt(path, "it is the file of another generation"));
         }
         let manifest = Manifest::decode(&field("manifest")?).map_err(|e| StoreError::undecodable(path, e))?;
         let summary = has_summary.then(|| {
-            let usage = Usage::decode(&field("usage")?);
-            let usage = usage.ok_or_else(|| StoreError::damaged(path, "its list of value files is malformed"))?;
+            let usage = FileUsage::decode(&field("usage")?);
+            let usage = usage.ok_or_else(|| StoreError::corrupt(path, "its list of value files is malformed"))?;
             let (mut buckets, mut files) = (Vec::new(), BTreeMap::new());
-            for bucket in read.open_table(COUNTS).at(place)?.iter().at(place)? {
-                let (first, rows) = bucket.at(place)?;
+            for bucket in read.open_table(COUNTS).at(backing)?.iter().at(backing)? {
+                let (first, rows) = bucket.at(backing)?;
                 buckets.push((Bytes::copy_from_slice(first.value()), rows.value()));
             }
             for (id, live_bytes) in usage.live_bytes {
                 files.insert(id, UsedFile { file: Arc::new(open(id)?), live_bytes });
             }
-            Ok::<_, StoreError>(Summary { counts: Counts::of(buckets), files, index_bytes: usage.index_bytes })
+            Ok::<_, StoreError>(IndexSummary { counts: RowCounts::of(buckets), files, index_bytes: usage.index_bytes })
         });
         Self::new(file.clone(), manifest, summary.transpose()?)
     }
@@ -175,7 +179,7 @@ impl IndexView {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<IndexRow>, StoreError> {
-        self.table.get(key).at(&self.file.place)?.map(|row| self.decode(row.value())).transpose()
+        self.table.get(key).at(&self.file.backing)?.map(|row| self.decode(row.value())).transpose()
     }
 
     pub(super) fn rows<'a>(
@@ -183,29 +187,29 @@ impl IndexView {
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> Result<impl DoubleEndedIterator<Item = Result<(Bytes, IndexRow), StoreError>> + use<'a>, StoreError> {
-        Ok(self.table.range((from, to)).at(&self.file.place)?.map(move |pair| {
-            let (key, row) = pair.at(&self.file.place)?;
+        Ok(self.table.range((from, to)).at(&self.file.backing)?.map(move |pair| {
+            let (key, row) = pair.at(&self.file.backing)?;
             Ok((Bytes::copy_from_slice(key.value()), self.decode(row.value())?))
         }))
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<IndexRow, StoreError> {
         let Some(summary) = &self.summary else { return Ok(Bytes::copy_from_slice(bytes).into()) };
-        let Row { head, tail } = Row::decode(bytes).ok_or_else(|| self.damaged("a row is malformed"))?;
+        let StoredRow { head, tail } = StoredRow::decode(bytes).ok_or_else(|| self.corrupt("a row is malformed"))?;
         let tail = tail.map(|extent| match summary.files.get(&extent.file) {
-            Some(used) => Ok(StoredTail { file: used.file.clone(), extent }),
-            None => Err(self.damaged("a row refers to a value file that is not on its list")),
+            Some(used) => Ok(ValuePointer { file: used.file.clone(), extent }),
+            None => Err(self.corrupt("a row refers to a value file that is not on its list")),
         });
         Ok(IndexRow { head: Bytes::copy_from_slice(head), tail: tail.transpose()? })
     }
 
-    fn damaged(&self, what: &str) -> StoreError {
-        StoreError::damaged(&self.file.place.path, what)
+    fn corrupt(&self, what: &str) -> StoreError {
+        StoreError::corrupt(&self.file.backing.path, what)
     }
 
     /// The number of rows in a range that is not empty, and how many were visited to find it; `None` in format 1.
     pub(super) fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<(u64, u64)>, StoreError> {
-        let keys = TableKeys(&self.table, &self.file.place);
+        let keys = TableKeys(&self.table, &self.file.backing);
         self.summary.as_ref().map(|summary| summary.counts.count(&keys, from, to)).transpose()
     }
 
@@ -213,11 +217,11 @@ impl IndexView {
     pub(crate) fn verify(&self) -> Result<(), StoreError> {
         let Some(summary) = &self.summary else { return Ok(()) };
         let mut buckets: BTreeMap<_, _> = summary.counts.buckets().map(|(first, _)| (first, 0)).collect();
-        let mut usage = Usage::default();
-        for pair in self.table.iter().at(&self.file.place)? {
-            let (key, row) = pair.at(&self.file.place)?;
+        let mut usage = FileUsage::default();
+        for pair in self.table.iter().at(&self.file.backing)? {
+            let (key, row) = pair.at(&self.file.backing)?;
             usage.index_bytes += (key.value().len() + row.value().len()) as u64;
-            if let Some(StoredTail { extent, .. }) = self.decode(row.value())?.tail {
+            if let Some(ValuePointer { extent, .. }) = self.decode(row.value())?.tail {
                 *usage.live_bytes.entry(extent.file).or_default() += u64::from(extent.len);
             }
             if let Some((_, rows)) = buckets.range_mut::<[u8], _>((Unbounded, Included(key.value()))).next_back() {
@@ -225,8 +229,8 @@ impl IndexView {
             }
         }
         match () {
-            () if usage != summary.usage() => Err(self.damaged("its list of value files does not match its rows")),
-            () if Counts::of(buckets) != summary.counts => Err(self.damaged("its counts do not match its rows")),
+            () if usage != summary.usage() => Err(self.corrupt("its list of value files does not match its rows")),
+            () if RowCounts::of(buckets) != summary.counts => Err(self.corrupt("its counts do not match its rows")),
             () => Ok(()),
         }
     }
@@ -235,7 +239,7 @@ impl IndexView {
 /// The keys of the table of rows, in any transaction.
 pub(super) struct TableKeys<'a, T>(pub(super) &'a T, pub(super) &'a StoreFile);
 
-impl<T: ReadableTable<&'static [u8], &'static [u8]>> Keys for TableKeys<'_, T> {
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> KeySource for TableKeys<'_, T> {
     fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError> {
         for pair in self.0.range((Included(from), to)).at(self.1)? {
             if !each(pair.at(self.1)?.0.value()) {

@@ -10,38 +10,38 @@ use imbl::OrdMap;
 use quorate_core::Value;
 
 use super::StoreError;
-use super::filter::Filter;
+use super::bloom::BloomFilter;
 use super::key::LayerKey;
 use super::tail::StoreTail;
 
 /// To add or to drop more rows than this takes too long for the thread of consensus, or under the lock of the layers.
-pub(super) const ROWS_FEW: usize = 512;
+pub(super) const SMALL_ROWS_MAX: usize = 512;
 /// What a row of a layer takes in memory beside its key and its value.
 pub(super) const ROW_BYTES: u64 = 160;
 /// A layer with fewer rows is searched quickly without a filter.
 const FILTER_ROWS_MIN: usize = 64;
 
 /// A pair, or a tombstone.
-type Change<'a> = (Cow<'a, LayerKey>, Option<Value>);
+type LayerEntry<'a> = (Cow<'a, LayerKey>, Option<Value>);
 
-/// The changes of a batch, as in a [`Layer`].
+/// The changes of a batch, as in a [`MemLayer`].
 #[derive(Debug, Default)]
-pub(super) struct Changes {
+pub(super) struct WriteSet {
     pub(super) rows: BTreeMap<LayerKey, Option<Value>>,
     pub(super) created: BTreeMap<LayerKey, i8>,
 }
 
 /// Changes since the layer below: values and tombstones, in key order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Layer {
+pub(crate) struct MemLayer {
     pub(super) map: OrdMap<LayerKey, Option<Value>>,
     /// The keys of counted prefixes that it has created (1) or removed (-1).
     pub(super) created: OrdMap<LayerKey, i8>,
     pub(crate) bytes: u64,
-    filter: Option<Filter>,
+    filter: Option<BloomFilter>,
 }
 
-impl Layer {
+impl MemLayer {
     /// The value or the tombstone of a key that it has changed.
     pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Value>> {
         self.filter.as_ref().is_none_or(|filter| filter.may_contain(key)).then(|| self.map.get(key))?
@@ -53,14 +53,14 @@ impl Layer {
         let size = |value: &Option<Value>| row_bytes + value.as_ref().map_or(0, in_memory) as u64;
         self.bytes += size(&value);
         if self.map.len() >= FILTER_ROWS_MIN {
-            self.filter.get_or_insert_with(|| Filter::of(self.map.keys().map(|key| &**key))).insert(&key);
+            self.filter.get_or_insert_with(|| BloomFilter::of(self.map.keys().map(|key| &**key))).insert(&key);
         }
         if let Some(old) = self.map.insert(key, value) {
             self.bytes -= size(&old);
         }
     }
 
-    pub(super) fn add(&mut self, Changes { rows, created }: Changes) {
+    pub(super) fn add(&mut self, WriteSet { rows, created }: WriteSet) {
         rows.into_iter().for_each(|(key, value)| self.set(key, value));
         for (key, change) in created {
             // Creations and removals of a key alternate, so two cancel out.
@@ -74,13 +74,13 @@ impl Layer {
         &self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = Result<Change<'_>, StoreError>> {
+    ) -> impl DoubleEndedIterator<Item = Result<LayerEntry<'_>, StoreError>> {
         self.map.range::<_, [u8]>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())))
     }
 
     /// Whether dropping it takes a noticeable time.
     pub(crate) fn is_large(&self) -> bool {
-        self.map.len() > 16 * ROWS_FEW
+        self.map.len() > 16 * SMALL_ROWS_MAX
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&LayerKey, &Option<Value>)> {
@@ -88,36 +88,36 @@ impl Layer {
     }
 
     /// Its changes with whole values, for a base in memory.
-    pub(crate) fn whole(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
+    pub(crate) fn materialize(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
         self.iter().map(|(key, change)| (key.to_bytes().into_owned(), change.as_ref().and_then(Value::read)))
     }
 }
 
 /// In which order pairs are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum ScanDirection {
     /// The least key first.
-    Up,
+    Forward,
     /// The greatest key first.
-    Down,
+    Reverse,
 }
 
-impl Direction {
+impl ScanDirection {
     pub(super) fn of<I: DoubleEndedIterator>(self, mut pairs: I) -> impl Iterator<Item = I::Item> {
-        iter::from_fn(move || if self == Self::Up { pairs.next() } else { pairs.next_back() })
+        iter::from_fn(move || if self == Self::Forward { pairs.next() } else { pairs.next_back() })
     }
 
     fn compare(self, a: &[u8], b: &[u8]) -> std::cmp::Ordering {
-        if self == Self::Up { a.cmp(b) } else { b.cmp(a) }
+        if self == Self::Forward { a.cmp(b) } else { b.cmp(a) }
     }
 }
 
 /// `upper` laid over `lower`: both in this order of their keys, and if both have a key, that of `upper` counts.
 pub(super) fn overlay<'a>(
-    direction: Direction,
-    upper: impl Iterator<Item = Result<Change<'a>, StoreError>>,
-    lower: impl Iterator<Item = Result<Change<'a>, StoreError>>,
-) -> impl Iterator<Item = Result<Change<'a>, StoreError>> {
+    direction: ScanDirection,
+    upper: impl Iterator<Item = Result<LayerEntry<'a>, StoreError>>,
+    lower: impl Iterator<Item = Result<LayerEntry<'a>, StoreError>>,
+) -> impl Iterator<Item = Result<LayerEntry<'a>, StoreError>> {
     let mut upper: Peekable<_> = upper.peekable();
     let mut lower: Peekable<_> = lower.peekable();
     iter::from_fn(move || match (upper.peek(), lower.peek()) {

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use quorate_core::{LogId, Value};
 
-use super::base::{BaseView, Position};
-use super::batch::Batch;
-use super::garbage::{self, Estimate};
+use super::base::{ApplyState, BaseView};
+use super::batch::ApplyBatch;
+use super::gc::{self, RowSizeEstimate};
 use super::index::IndexView;
-use super::kept::Kept;
 use super::key::LayerKey;
-use super::layer::Layer;
-use super::view::{Setup, StoreView};
+use super::layer::MemLayer;
+use super::system_state::SystemState;
+use super::view::{StoreSetup, StoreView};
 
 /// A frozen layer that is to be committed to the base, and what must still be true at the commit.
 #[derive(Clone, Debug)]
-pub(crate) struct Freeze {
+pub(crate) struct FrozenLayer {
     /// The generation that the store was opened with, or that of its last installed snapshot. A rewrite does not change it.
     pub(crate) epoch: u64,
     pub(crate) from: Option<LogId>,
-    pub(crate) to: Position,
-    pub(crate) layer: Layer,
+    pub(crate) to: ApplyState,
+    pub(crate) layer: MemLayer,
     pub(crate) base: BaseView,
 }
 
@@ -29,24 +29,24 @@ pub(crate) struct Freeze {
 pub(crate) struct Layers {
     newest: StoreView,
     /// The position at the end of the frozen layer, if there is one.
-    frozen_to: Option<Position>,
+    frozen_to: Option<ApplyState>,
     /// D.
-    durable: Position,
+    durable: ApplyState,
     /// What the pairs say of it, up to the frozen layer.
-    stored: Kept,
-    /// See [`Freeze::epoch`].
+    stored: SystemState,
+    /// See [`FrozenLayer::epoch`].
     epoch: u64,
 }
 
 impl Layers {
-    pub(crate) fn new(epoch: u64, base: BaseView, durable: Position, setup: Arc<Setup>) -> Self {
-        let stored = Kept::read(&base).unwrap_or_else(|error| {
-            setup.reporting.fault.set(error);
-            Kept::default()
+    pub(crate) fn new(epoch: u64, base: BaseView, durable: ApplyState, setup: Arc<StoreSetup>) -> Self {
+        let stored = SystemState::read(&base).unwrap_or_else(|error| {
+            setup.hooks.fault.set(error);
+            SystemState::default()
         });
-        let (active, frozen, position) = (Layer::default(), Layer::default(), durable.clone());
-        let kept = stored.clone().at(&position);
-        let newest = StoreView { active, frozen, base, position, kept, setup };
+        let (active, frozen, position) = (MemLayer::default(), MemLayer::default(), durable.clone());
+        let system = stored.clone().at(&position);
+        let newest = StoreView { active, frozen, base, position, system, setup };
         Self { newest, frozen_to: None, durable, stored, epoch }
     }
 
@@ -55,20 +55,20 @@ impl Layers {
     }
 
     /// D, and the base there.
-    pub(crate) fn durable(&self) -> (&Position, &BaseView) {
+    pub(crate) fn durable(&self) -> (&ApplyState, &BaseView) {
         (&self.durable, &self.newest.base)
     }
 
     /// Whether the durable state should be rewritten. `may_convert` says whether all members can read format 2.
     pub(crate) fn is_rewrite_due(&self, may_convert: bool) -> bool {
         let StoreView { base, setup, .. } = &self.newest;
-        matches!(base, BaseView::Disk(index) if garbage::is_due(index, &setup.thresholds, may_convert))
+        matches!(base, BaseView::Disk(index) if gc::is_due(index, &setup.thresholds, may_convert))
     }
 
     /// Whether a commit may free a noticeable amount of disk space.
-    pub(crate) fn may_free_much(&self, estimate: Estimate) -> bool {
+    pub(crate) fn may_free_much(&self, estimate: RowSizeEstimate) -> bool {
         let StoreView { base, setup, active, .. } = &self.newest;
-        matches!(base, BaseView::Disk(index) if garbage::may_free_much(index, &setup.thresholds, active.map.len() as u64, estimate))
+        matches!(base, BaseView::Disk(index) if gc::may_free_much(index, &setup.thresholds, active.map.len() as u64, estimate))
     }
 
     /// The memory of the rows that are not durable.
@@ -83,35 +83,35 @@ impl Layers {
 
     /// Makes a batch visible, and returns the frozen and the active layer if they are no longer in use. The batch may have begun before a commit, so its
     /// frozen layer and its base are not used. Nothing else changes the active layer while entries are applied.
-    pub(crate) fn publish(&mut self, batch: Batch) -> [Option<Layer>; 2] {
-        let Batch { view, changes, merged, position, kept, .. } = batch;
+    pub(crate) fn publish(&mut self, batch: ApplyBatch) -> [Option<MemLayer>; 2] {
+        let ApplyBatch { view, changes, merged, position, system, .. } = batch;
         let committed = (!view.frozen.map.ptr_eq(&self.newest.frozen.map)).then(|| view.frozen.clone());
         drop(view);
         changes.rows.keys().for_each(|key| drop(self.newest.metered(key, None)));
         self.newest.active.add(changes);
-        (self.newest.position, self.newest.kept) = (position, kept);
+        (self.newest.position, self.newest.system) = (position, system);
         [committed, merged.map(|merged| std::mem::replace(&mut self.newest.active, merged))]
     }
 
-    pub(crate) fn into_layers(self) -> [Layer; 2] {
+    pub(crate) fn into_layers(self) -> [MemLayer; 2] {
         [self.newest.active, self.newest.frozen]
     }
 
     /// Freezes (D, X]; `None` if that is nothing. While a frozen layer waits for its commit, that one is returned
     /// again: committing it twice does no harm, and a builder that was dropped leaves nothing behind.
-    pub(crate) fn freeze(&mut self) -> Option<Freeze> {
+    pub(crate) fn freeze(&mut self) -> Option<FrozenLayer> {
         if self.frozen_to.is_none() {
             if self.newest.position.applied == self.durable.applied {
                 return None;
             }
-            for (key, row) in self.newest.kept.changes(&self.stored) {
+            for (key, row) in self.newest.system.changes(&self.stored) {
                 self.newest.active.set(LayerKey::copy_of(&key), row.map(Value::from));
             }
-            self.stored = self.newest.kept.clone();
+            self.stored = self.newest.system.clone();
             self.newest.frozen = std::mem::take(&mut self.newest.active);
             self.frozen_to = Some(self.newest.position.clone());
         }
-        self.frozen_to.clone().map(|to| Freeze {
+        self.frozen_to.clone().map(|to| FrozenLayer {
             epoch: self.epoch,
             from: self.durable.applied,
             to,
@@ -121,11 +121,11 @@ impl Layers {
     }
 
     /// The frozen layer is in `base`, durably. Does nothing if another commit or an install was faster.
-    pub(crate) fn committed(&mut self, freeze: &Freeze, base: BaseView) {
+    pub(crate) fn committed(&mut self, freeze: &FrozenLayer, base: BaseView) {
         if freeze.epoch != self.epoch || freeze.from != self.durable.applied {
             return;
         }
-        self.newest.frozen = Layer::default();
+        self.newest.frozen = MemLayer::default();
         self.newest.base = base;
         self.frozen_to = None;
         self.durable = freeze.to.clone();

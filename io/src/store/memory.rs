@@ -7,14 +7,14 @@ use bytes::Bytes;
 use imbl::OrdMap;
 
 use super::StoreError;
-use super::counts::{Counts, CountsWriter, Keys};
+use super::counts::{KeySource, RowCounts, RowCountsWriter};
 use super::thresholds::Thresholds;
 
 /// See the module. Clones share what does not change.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryBase {
     pub(super) rows: OrdMap<Bytes, Bytes>,
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<RowCounts>,
 }
 
 impl MemoryBase {
@@ -24,21 +24,21 @@ impl MemoryBase {
 
     /// Sets keys, and removes those without a value.
     pub(crate) fn change(&mut self, changes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) {
-        let mut counts = CountsWriter::new(&self.counts, Thresholds::default().bucket_rows);
+        let mut counts = RowCountsWriter::new(&self.counts, Thresholds::default().bucket_rows);
         for (key, change) in changes {
             let exists = change.is_some();
             let old = match change {
                 Some(value) => self.rows.insert(key.clone(), value),
                 None => self.rows.remove(&key),
             };
-            counts.note(&key, old.is_some(), exists);
+            counts.record(&key, old.is_some(), exists);
         }
         counts.balance(self).expect("memory can be read");
         self.counts = Arc::new(counts.counts());
     }
 }
 
-impl Keys for MemoryBase {
+impl KeySource for MemoryBase {
     fn each_key(&self, from: &[u8], to: Bound<&[u8]>, each: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), StoreError> {
         let _ = self.rows.range::<_, [u8]>((Included(from), to)).all(|(key, _)| each(key));
         Ok(())

@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 const PAUSED_MAX: Duration = Duration::from_secs(5);
 
 /// What the pace of one commit depends on.
-pub(crate) struct Schedule {
+pub(crate) struct PacerSchedule {
     /// The memory of the layer that is committed.
     pub(crate) frozen_bytes: u64,
     /// The memory of a layer that starts a commit.
@@ -29,7 +29,7 @@ pub(crate) struct Schedule {
     pub(crate) sleep: Box<dyn Fn(Duration) + Send>,
 }
 
-impl Schedule {
+impl PacerSchedule {
     /// The size of the active layer at which the commit should be complete: halfway to the next commit, and earlier if this one began late.
     fn deadline_bytes(&self) -> u64 {
         let late = self.frozen_bytes.saturating_sub(self.dirty_bytes_max);
@@ -39,12 +39,12 @@ impl Schedule {
 
 /// Paces the commits of one index.
 #[derive(Default)]
-pub(super) struct Pacer(Mutex<State>);
+pub(super) struct Pacer(Mutex<PacerState>);
 
 #[derive(Default)]
-struct State {
+struct PacerState {
     /// `None` between commits.
-    schedule: Option<Schedule>,
+    schedule: Option<PacerSchedule>,
     /// What the last large commit cost for each byte of its layer. It is the estimate for this one.
     amplification: f64,
     cost: u64,
@@ -61,10 +61,10 @@ impl Pacer {
     }
 
     /// Runs a commit. Also returns for how long it paused.
-    pub(super) fn pace<T>(&self, schedule: Schedule, commit: impl FnOnce() -> T) -> (T, Duration) {
+    pub(super) fn pace<T>(&self, schedule: PacerSchedule, commit: impl FnOnce() -> T) -> (T, Duration) {
         let (frozen_bytes, active_bytes) = (schedule.frozen_bytes, (schedule.active_bytes)());
         let amplification = lock(&self.0).amplification.max(1.0);
-        *lock(&self.0) = State { schedule: Some(schedule), amplification, active_bytes, ..State::default() };
+        *lock(&self.0) = PacerState { schedule: Some(schedule), amplification, active_bytes, ..PacerState::default() };
         let committed = commit();
         let mut state = lock(&self.0);
         state.schedule = None;
@@ -114,7 +114,7 @@ mod tests {
     fn commit(pacer: &Pacer, frozen_mib: u64, slices: u64, applied_mib_per_s: u64) -> (u32, u64) {
         let now_ms = Arc::new(AtomicU64::new(0));
         let (read, advanced, mut syncs) = (now_ms.clone(), now_ms.clone(), 0);
-        let schedule = Schedule {
+        let schedule = PacerSchedule {
             frozen_bytes: frozen_mib * MIB,
             dirty_bytes_max: 100 * MIB,
             active_bytes: Box::new(move || read.load(Relaxed) * applied_mib_per_s * MIB / 1_000),

@@ -63,7 +63,7 @@ fn packed(key: &[u8]) -> Option<u128> {
 }
 
 #[test]
-fn only_the_last_keys_are_read_once() {
+fn only_recently_read_keys_are_cached() {
     let (cache, reads) = (ReadCache::default(), std::cell::Cell::new(0));
     let get = |len| {
         let value = (len % 2 == 0).then(|| Value::from(bytes::Bytes::from(vec![1; len])));

@@ -1,7 +1,7 @@
 //! The file of one generation's index: a redb database in checksummed blocks (see `blocks`), behind the disk seam.
 //!
 //! ```text
-//! table state    the rows. In format 1 a row is the value; in format 2 see quorate_core::store_index
+//! table state    the rows. Admitted format 1 a row is the value; in format 2 see quorate_core::store_index
 //! table counts   format 2: the least key of each bucket, and the number of its rows (see `counts`)
 //! table meta     "format"      u16, little-endian
 //!                "generation"  u64, little-endian: the one in the file's name
@@ -24,39 +24,39 @@ use quorate_core::disk::{Disk, OpenMode};
 use quorate_core::store_file::StoreFileError;
 
 use super::StoreError;
-use super::blocks::{Backend, Blocks, OpenBlocksError};
-use super::directory::{CURRENT, StoreDirectory, bytes_error};
-use super::removal::Remover;
-use crate::reserve::{PatientFile, Reserve};
+use super::blocks::{BlockFile, OpenBlocksError, RedbBackend};
+use super::directory::{CURRENT, StoreDirectory, decode_error};
+use super::removal::FileRemover;
+use crate::reserve::{DeferrableFile, Reserve};
 
 pub(super) const STATE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("state");
 pub(super) const COUNTS: TableDefinition<'static, &[u8], u64> = TableDefinition::new("counts");
 pub(super) const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 
 /// Names the file in redb's errors.
-pub(super) trait At<T> {
-    fn at(self, place: &StoreFile) -> Result<T, StoreError>;
+pub(super) trait RedbResultExt<T> {
+    fn at(self, backing: &StoreFile) -> Result<T, StoreError>;
 }
 
-impl<T, E: Into<::redb::Error>> At<T> for Result<T, E> {
-    fn at(self, place: &StoreFile) -> Result<T, StoreError> {
-        let path = &place.path;
+impl<T, E: Into<::redb::Error>> RedbResultExt<T> for Result<T, E> {
+    fn at(self, backing: &StoreFile) -> Result<T, StoreError> {
+        let path = &backing.path;
         self.map_err(|error| {
             // After the first error redb only reports that there was an earlier one.
-            if let Some(what) = place.blocks.damage() {
-                return StoreError::damaged(path, what);
+            if let Some(what) = backing.blocks.corruption() {
+                return StoreError::corrupt(path, what);
             }
             match error.into() {
                 ::redb::Error::Io(e)
                     if matches!(e.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
                 {
-                    StoreError::damaged(path, e.to_string())
+                    StoreError::corrupt(path, e.to_string())
                 }
                 ::redb::Error::Io(e) => StoreError::io(path, e),
                 ::redb::Error::PreviousIo => {
                     StoreError::io(path, io::Error::other("an earlier operation on it failed"))
                 }
-                other => StoreError::damaged(path, other.to_string()),
+                other => StoreError::corrupt(path, other.to_string()),
             }
         })
     }
@@ -66,16 +66,16 @@ impl<T, E: Into<::redb::Error>> At<T> for Result<T, E> {
 #[derive(Clone)]
 pub(super) struct StoreFile {
     pub(super) path: PathBuf,
-    pub(super) blocks: Arc<Blocks>,
+    pub(super) blocks: Arc<BlockFile>,
 }
 
 /// A database inside a closing job. If that job is never run, the database must not write as it goes.
-struct Closing {
+struct ClosingDatabase {
     database: Option<Database>,
-    blocks: Arc<Blocks>,
+    blocks: Arc<BlockFile>,
 }
 
-impl Drop for Closing {
+impl Drop for ClosingDatabase {
     fn drop(&mut self) {
         self.blocks.fence();
         self.database = None;
@@ -84,26 +84,26 @@ impl Drop for Closing {
 
 /// An open store file, shared by the views into it. Dropping redb's handle writes to the file, so the last view leaves that
 /// to the disk worker.
-pub(super) struct OpenFile {
-    pub(super) place: StoreFile,
+pub(super) struct IndexFile {
+    pub(super) backing: StoreFile,
     pub(super) generation: u64,
     database: Option<Database>,
     /// The file is durably out of use: it may be removed.
-    doomed: AtomicBool,
+    obsolete: AtomicBool,
     /// Hands the database to the disk worker; the flag says whether to remove the file.
-    close: Box<dyn Fn(Closing, bool) + Send + Sync>,
+    close: Box<dyn Fn(ClosingDatabase, bool) + Send + Sync>,
 }
 
-impl OpenFile {
+impl IndexFile {
     /// A database that is only read. It is dropped behind the fence.
-    pub(super) fn read_only(place: StoreFile, generation: u64, database: Database) -> Self {
-        let close = Box::new(|closing: Closing, _| drop(closing));
-        Self { place, generation, database: Some(database), doomed: AtomicBool::new(false), close }
+    pub(super) fn read_only(backing: StoreFile, generation: u64, database: Database) -> Self {
+        let close = Box::new(|closing: ClosingDatabase, _| drop(closing));
+        Self { backing, generation, database: Some(database), obsolete: AtomicBool::new(false), close }
     }
 
     /// Says whether the file is removed once nothing uses it.
-    pub(super) fn set_doomed(&self, doomed: bool) {
-        self.doomed.store(doomed, Ordering::Release);
+    pub(super) fn set_obsolete(&self, obsolete: bool) {
+        self.obsolete.store(obsolete, Ordering::Release);
     }
 
     pub(super) fn database(&self) -> &Database {
@@ -111,47 +111,47 @@ impl OpenFile {
     }
 }
 
-impl Drop for OpenFile {
+impl Drop for IndexFile {
     fn drop(&mut self) {
-        let closing = Closing { database: self.database.take(), blocks: self.place.blocks.clone() };
-        (self.close)(closing, self.doomed.load(Ordering::Acquire));
+        let closing = ClosingDatabase { database: self.database.take(), blocks: self.backing.blocks.clone() };
+        (self.close)(closing, self.obsolete.load(Ordering::Acquire));
     }
 }
 
 /// Starts redb on blocks; writes, because redb does.
-pub(super) fn start_redb(place: &StoreFile, cache_bytes: usize) -> Result<Database, StoreError> {
-    let _writing = place.blocks.writing();
+pub(super) fn start_redb(backing: &StoreFile, cache_bytes: usize) -> Result<Database, StoreError> {
+    let _writing = backing.blocks.write_guard();
     // redb answers most damage by an error, but some by a panic.
     let started = catch_unwind(AssertUnwindSafe(|| {
         let builder = &mut Database::builder();
-        builder.set_cache_size(cache_bytes).create_with_backend(Backend(place.blocks.clone())).at(place)
+        builder.set_cache_size(cache_bytes).create_with_backend(RedbBackend(backing.blocks.clone())).at(backing)
     }));
-    started.unwrap_or_else(|_| Err(StoreError::damaged(&place.path, "redb cannot read it")))
+    started.unwrap_or_else(|_| Err(StoreError::corrupt(&backing.path, "redb cannot read it")))
 }
 
 /// A database that is closed by the disk worker.
 pub(super) fn open_database<D: Disk>(
-    home: &StoreDirectory<D>,
+    store_dir: &StoreDirectory<D>,
     generation: u64,
-    blocks: Blocks,
-) -> Result<OpenFile, StoreError> {
-    let place = StoreFile { path: home.path(generation), blocks: Arc::new(blocks) };
-    let database = start_redb(&place, home.cache_bytes)?;
-    let (remover, path) = (Remover::new(home), place.path.clone());
-    let close = Box::new(move |mut closing: Closing, remove: bool| {
+    blocks: BlockFile,
+) -> Result<IndexFile, StoreError> {
+    let backing = StoreFile { path: store_dir.path(generation), blocks: Arc::new(blocks) };
+    let database = start_redb(&backing, store_dir.cache_bytes)?;
+    let (remover, path) = (FileRemover::new(store_dir), backing.path.clone());
+    let close = Box::new(move |mut closing: ClosingDatabase, remove: bool| {
         let len = closing.blocks.written_bytes();
         remover.jobs.post(move |_| {
             if remove {
                 closing.blocks.fence();
             }
-            let _writing = closing.blocks.writing();
+            let _writing = closing.blocks.write_guard();
             drop(closing.database.take());
         });
         if remove {
             remover.remove(&path, len);
         }
     });
-    Ok(OpenFile { place, generation, database: Some(database), doomed: AtomicBool::new(false), close })
+    Ok(IndexFile { backing, generation, database: Some(database), obsolete: AtomicBool::new(false), close })
 }
 
 pub(super) fn open_blocks<D: Disk>(
@@ -160,26 +160,26 @@ pub(super) fn open_blocks<D: Disk>(
     generation: u64,
     mode: OpenMode,
     reserve: Option<Reserve<D>>,
-) -> Result<Blocks, StoreError> {
+) -> Result<BlockFile, StoreError> {
     let file = match disk.open(path, mode) {
         Ok(file) => file,
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return Err(StoreError::damaged(path, format!("{CURRENT} names it, and it is missing")));
+            return Err(StoreError::corrupt(path, format!("{CURRENT} names it, and it is missing")));
         }
         Err(e) => return Err(StoreError::io(path, e)),
     };
-    Blocks::open(Box::new(PatientFile::<D>::new(file, reserve)), generation).map_err(|error| match error {
+    BlockFile::open(Box::new(DeferrableFile::<D>::new(file, reserve)), generation).map_err(|error| match error {
         OpenBlocksError::Io(e) => StoreError::io(path, e),
         OpenBlocksError::Header(StoreFileError::Damaged) => {
-            StoreError::damaged(path, "the header at offset 0: neither copy is whole")
+            StoreError::corrupt(path, "the header at offset 0: neither copy is whole")
         }
-        OpenBlocksError::Header(error) => bytes_error(path, error),
+        OpenBlocksError::Header(error) => decode_error(path, error),
     })
 }
 
-pub(super) fn begin_write(file: &OpenFile) -> Result<WriteTransaction, StoreError> {
-    let mut write = file.database().begin_write().at(&file.place)?;
-    write.set_durability(Durability::Immediate).at(&file.place)?;
+pub(super) fn begin_write(file: &IndexFile) -> Result<WriteTransaction, StoreError> {
+    let mut write = file.database().begin_write().at(&file.backing)?;
+    write.set_durability(Durability::Immediate).at(&file.backing)?;
     write.set_two_phase_commit(true);
     write.set_quick_repair(true);
     Ok(write)

@@ -13,16 +13,16 @@ use crate::jobs::{Jobs, Priority};
 const SLICE_STEPS: u64 = 16;
 
 /// See the module.
-pub(super) struct Remover<D: Disk> {
+pub(super) struct FileRemover<D: Disk> {
     /// Has a low priority: a rewrite can free most files at once, so commits go first.
     pub(super) jobs: Jobs<D>,
     slice_bytes: u64,
 }
 
-impl<D: Disk> Remover<D> {
-    pub(super) fn new(home: &StoreDirectory<D>) -> Self {
-        let slice_bytes = home.thresholds.step_bytes.max(BLOCK_BYTES as u64).saturating_mul(SLICE_STEPS);
-        Self { jobs: home.jobs.with_priority(Priority::Low), slice_bytes }
+impl<D: Disk> FileRemover<D> {
+    pub(super) fn new(store_dir: &StoreDirectory<D>) -> Self {
+        let slice_bytes = store_dir.thresholds.step_bytes.max(BLOCK_BYTES as u64).saturating_mul(SLICE_STEPS);
+        Self { jobs: store_dir.jobs.with_priority(Priority::Low), slice_bytes }
     }
 
     /// Queues the jobs that truncate and remove a file of `len` bytes. Each frees less than two slices. If they fail, the file is a leftover,

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use quorate_core::disk::Disk;
 
 use super::StoreError;
-use super::building::Building;
-use super::garbage::Plan;
+use super::builder::GenerationBuilder;
+use super::gc::GcPlan;
 use super::index::{IndexRow, IndexView};
-use super::layer::{Layer, ROW_BYTES};
-use super::values::StoredTail;
+use super::layer::{MemLayer, ROW_BYTES};
+use super::values::ValuePointer;
 
 /// Why a rewrite cannot go on.
 #[derive(Debug)]
@@ -25,14 +25,14 @@ pub(super) enum RewriteError {
     Copy(StoreError),
 }
 
-type Rows = Vec<(Bytes, Option<IndexRow>)>;
+type RowChanges = Vec<(Bytes, Option<IndexRow>)>;
 
 /// See the module.
 pub(super) struct Rewrite<D: Disk> {
-    pub(super) copy: Building<D>,
-    pub(super) plan: Plan,
+    pub(super) copy: GenerationBuilder<D>,
+    pub(super) plan: GcPlan,
     /// Whether there was a commit since it began, which may have made more garbage.
-    pub(super) has_followed: bool,
+    pub(super) has_replayed: bool,
     /// The last key that is copied.
     last: Option<Bytes>,
     step_bytes: u64,
@@ -42,8 +42,8 @@ pub(super) struct Rewrite<D: Disk> {
 }
 
 impl<D: Disk> Rewrite<D> {
-    pub(super) fn new(copy: Building<D>, plan: Plan, step_bytes: u64) -> Self {
-        Self { copy, plan, has_followed: false, last: None, step_bytes, added_bytes: 0 }
+    pub(super) fn new(copy: GenerationBuilder<D>, plan: GcPlan, step_bytes: u64) -> Self {
+        Self { copy, plan, has_replayed: false, last: None, step_bytes, added_bytes: 0 }
     }
 
     /// Copies the next rows of the newest commit. Returns whether the copy is complete.
@@ -68,10 +68,10 @@ impl<D: Disk> Rewrite<D> {
     }
 
     /// Repeats the newest commit, which has written this layer.
-    pub(super) fn follow(&mut self, disk: &D, newest: &IndexView, layer: &Layer) -> Result<(), RewriteError> {
+    pub(super) fn replay(&mut self, disk: &D, newest: &IndexView, layer: &MemLayer) -> Result<(), RewriteError> {
         let added = layer.iter().filter_map(|(key, value)| Some(key.len() + value.as_ref()?.parts().0.len()));
         self.added_bytes += added.map(|bytes| ROW_BYTES + bytes as u64).sum::<u64>();
-        self.has_followed = true;
+        self.has_replayed = true;
         let Some(last) = self.last.clone() else { return Ok(()) };
         let copied = layer.iter().map(|(key, _)| &**key).take_while(|key| **key <= last[..]);
         let mut changes = copied.map(|key| Ok((Bytes::copy_from_slice(key), newest.get(key)?)));
@@ -88,8 +88,8 @@ impl<D: Disk> Rewrite<D> {
     fn take_step(
         &self,
         changes: impl Iterator<Item = Result<(Bytes, Option<IndexRow>), StoreError>>,
-    ) -> Result<(Rows, bool), StoreError> {
-        let (mut rows, mut bytes) = (Rows::new(), 0);
+    ) -> Result<(RowChanges, bool), StoreError> {
+        let (mut rows, mut bytes) = (RowChanges::new(), 0);
         for change in changes {
             let (key, row) = change?;
             bytes += ROW_BYTES + (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
@@ -101,7 +101,7 @@ impl<D: Disk> Rewrite<D> {
                 break;
             }
         }
-        StoredTail::prefetch_all(rows.iter().filter_map(|(_, row)| self.tail_in_victim(row.as_ref()?)));
+        ValuePointer::prefetch_all(rows.iter().filter_map(|(_, row)| self.tail_in_victim(row.as_ref()?)));
         for (_, row) in &mut rows {
             if let Some(moved) = row.take_if(|row| self.tail_in_victim(row).is_some()) {
                 *row = Some(moved.read()?.into());
@@ -110,7 +110,7 @@ impl<D: Disk> Rewrite<D> {
         Ok((rows, bytes < self.step_bytes))
     }
 
-    fn tail_in_victim<'a>(&self, row: &'a IndexRow) -> Option<&'a StoredTail> {
+    fn tail_in_victim<'a>(&self, row: &'a IndexRow) -> Option<&'a ValuePointer> {
         row.tail.as_ref().filter(|tail| self.plan.victims.contains(&tail.extent.file))
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::StoreError;
 use super::base::BaseView;
 use super::index::IndexRow;
-use super::values::StoredTail;
+use super::values::ValuePointer;
 
 /// So many rows, or so many bytes, are prefetched together. At most twice as many are ahead of the reader.
 const BATCH_ROWS: usize = 512;
@@ -16,7 +16,7 @@ const BATCH_BYTES: usize = 2 << 20;
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct Scan {
+pub(crate) struct BaseScan {
     base: BaseView,
     current: VecDeque<(Bytes, IndexRow)>,
     next: VecDeque<(Bytes, IndexRow)>,
@@ -24,7 +24,7 @@ pub(crate) struct Scan {
     after: Option<Bytes>,
 }
 
-impl Scan {
+impl BaseScan {
     /// Begins after a key, or with the first one.
     pub(crate) fn new(base: BaseView, after: Option<Bytes>) -> Self {
         Self { base, current: VecDeque::new(), next: VecDeque::new(), after }
@@ -52,7 +52,7 @@ impl Scan {
                 break;
             }
         }
-        StoredTail::prefetch_all(rows.iter().filter_map(|(_, row)| row.tail.as_ref()));
+        ValuePointer::prefetch_all(rows.iter().filter_map(|(_, row)| row.tail.as_ref()));
         self.after = rows.back().map(|(key, _)| key.clone()).or(self.after.take());
         Ok(rows)
     }

@@ -4,28 +4,28 @@ use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use quorate_core::{Layout, Tail, Value};
+use quorate_core::{Layout, Value, ValueTail};
 
 use super::StoreError;
-use super::fault::Fault;
-use super::values::StoredTail;
+use super::fault::StoreFault;
+use super::values::ValuePointer;
 use crate::platform::RowMeter;
 
 /// What the readers of a store report to.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reporting {
-    pub(crate) fault: Fault,
+pub(crate) struct ReadHooks {
+    pub(crate) fault: StoreFault,
     pub(crate) meter: Option<RowMeter>,
 }
 
 /// Decides where values are split.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Splitter {
+pub(super) struct ValueSplitter {
     pub(super) layout: Layout,
     pub(super) tail_bytes_min: usize,
 }
 
-impl Splitter {
+impl ValueSplitter {
     /// Splits the tail off a value, if it is long enough. `key` is the state machine's; Quorate's own rows stay whole.
     pub(super) fn split(&self, key: Option<&[u8]>, value: &mut Bytes) -> Option<Bytes> {
         let head_len = (self.layout.head_len)(key.filter(|_| value.len() >= self.tail_bytes_min)?, value);
@@ -38,19 +38,19 @@ pub(super) struct StoreTail {
     /// The bytes, if the tail was put and not read from the index.
     memory: Option<Bytes>,
     /// Set by the first commit that has the tail, so that later ones refer to the same bytes.
-    stored: OnceLock<StoredTail>,
+    stored: OnceLock<ValuePointer>,
     crc: u32,
-    reporting: Reporting,
+    hooks: ReadHooks,
 }
 
 impl StoreTail {
-    pub(super) fn in_memory(bytes: Bytes, reporting: &Reporting) -> Arc<dyn Tail> {
-        let (crc, reporting) = (crc32c::crc32c(&bytes), reporting.clone());
-        Arc::new(Self { memory: Some(bytes), stored: OnceLock::new(), crc, reporting })
+    pub(super) fn in_memory(bytes: Bytes, hooks: &ReadHooks) -> Arc<dyn ValueTail> {
+        let (crc, hooks) = (crc32c::crc32c(&bytes), hooks.clone());
+        Arc::new(Self { memory: Some(bytes), stored: OnceLock::new(), crc, hooks })
     }
 
-    pub(super) fn in_file(stored: StoredTail, reporting: &Reporting) -> Arc<dyn Tail> {
-        Arc::new(Self { memory: None, crc: stored.extent.crc, stored: stored.into(), reporting: reporting.clone() })
+    pub(super) fn in_file(stored: ValuePointer, hooks: &ReadHooks) -> Arc<dyn ValueTail> {
+        Arc::new(Self { memory: None, crc: stored.extent.crc, stored: stored.into(), hooks: hooks.clone() })
     }
 
     /// The tail of a value, if a store has made it.
@@ -59,11 +59,11 @@ impl StoreTail {
     }
 
     /// Whether the store that reports there has made it.
-    pub(super) fn belongs_to(&self, reporting: &Reporting) -> bool {
-        self.reporting.fault.is_same(&reporting.fault)
+    pub(super) fn belongs_to(&self, hooks: &ReadHooks) -> bool {
+        self.hooks.fault.is_same(&hooks.fault)
     }
 
-    pub(super) fn stored(&self) -> &OnceLock<StoredTail> {
+    pub(super) fn stored(&self) -> &OnceLock<ValuePointer> {
         &self.stored
     }
 
@@ -79,7 +79,7 @@ impl StoreTail {
     }
 }
 
-impl Tail for StoreTail {
+impl ValueTail for StoreTail {
     fn size(&self) -> usize {
         self.stored.get().map_or(self.memory_bytes(), |stored| stored.extent.len as usize)
     }
@@ -89,12 +89,12 @@ impl Tail for StoreTail {
     }
 
     fn prefetch(&self) -> bool {
-        self.memory.is_none() && self.stored.get().is_some_and(StoredTail::prefetch)
+        self.memory.is_none() && self.stored.get().is_some_and(ValuePointer::prefetch)
     }
 
     fn read(&self) -> Option<Bytes> {
-        let bytes = self.bytes().map_err(|error| self.reporting.fault.set(error)).ok();
-        match self.reporting.meter {
+        let bytes = self.bytes().map_err(|error| self.hooks.fault.set(error)).ok();
+        match self.hooks.meter {
             Some(meter) => meter(None, bytes),
             None => bytes,
         }

@@ -7,95 +7,99 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use ::redb::{ReadableTable, Table, WriteTransaction};
 use quorate_core::snapshot::Manifest;
 use quorate_core::store_file;
-use quorate_core::store_index::{self, FileId, Row};
+use quorate_core::store_index::{self, FileId, StoredRow};
 
 use super::StoreError;
-use super::counts::CountsWriter;
-use super::index::{IndexRow, Summary, TableKeys, UsedFile};
-use super::redb::{At, COUNTS, META, OpenFile, STATE, StoreFile, begin_write};
+use super::counts::RowCountsWriter;
+use super::index::{IndexRow, IndexSummary, TableKeys, UsedFile};
+use super::redb::{COUNTS, IndexFile, META, RedbResultExt, STATE, StoreFile, begin_write};
 
 /// See the module. Its file must be open to writes during every call. After an error it must be dropped.
-pub(super) struct Transaction {
+pub(super) struct IndexTxn {
     write: WriteTransaction,
     /// `None` in format 1.
-    tally: Option<Tally>,
+    stats: Option<IndexStats>,
 }
 
-/// A [`Summary`] that changes.
-struct Tally {
-    counts: CountsWriter,
+/// A [`IndexSummary`] that changes.
+struct IndexStats {
+    counts: RowCountsWriter,
     files: BTreeMap<FileId, UsedFile>,
     index_bytes: u64,
 }
 
-impl Transaction {
+impl IndexTxn {
     /// `summary` is that of the file's newest commit.
-    pub(super) fn begin(file: &OpenFile, summary: Option<&Summary>, bucket_rows: u64) -> Result<Self, StoreError> {
-        let tally = summary.map(|Summary { counts, files, index_bytes }| Tally {
-            counts: CountsWriter::new(counts, bucket_rows),
+    pub(super) fn begin(
+        file: &IndexFile,
+        summary: Option<&IndexSummary>,
+        bucket_rows: u64,
+    ) -> Result<Self, StoreError> {
+        let stats = summary.map(|IndexSummary { counts, files, index_bytes }| IndexStats {
+            counts: RowCountsWriter::new(counts, bucket_rows),
             files: files.clone(),
             index_bytes: *index_bytes,
         });
-        Ok(Self { write: begin_write(file)?, tally })
+        Ok(Self { write: begin_write(file)?, stats })
     }
 
     /// Sets keys, and removes those without a row. The keys must be in ascending order.
     pub(super) fn change<'a>(
         &mut self,
-        file: &OpenFile,
+        file: &IndexFile,
         changes: impl IntoIterator<Item = (&'a [u8], Option<&'a IndexRow>)>,
     ) -> Result<(), StoreError> {
-        let place = &file.place;
-        let mut state = self.write.open_table(STATE).at(place)?;
-        let Some(tally) = &mut self.tally else {
+        let backing = &file.backing;
+        let mut state = self.write.open_table(STATE).at(backing)?;
+        let Some(stats) = &mut self.stats else {
             return changes.into_iter().try_for_each(|(key, row)| match row {
-                Some(row) => state.insert(key, &row.head[..]).map(drop).at(place),
-                None => state.remove(key).map(drop).at(place),
+                Some(row) => state.insert(key, &row.head[..]).map(drop).at(backing),
+                None => state.remove(key).map(drop).at(backing),
             });
         };
         let (mut changes, mut encoded) = (changes.into_iter().peekable(), Vec::new());
-        let last = state.last().at(place)?.map(|(last, _)| last.value().to_vec());
+        let last = state.last().at(backing)?.map(|(last, _)| last.value().to_vec());
         while let Some((key, row)) = changes.next_if(|(key, _)| Some(*key) <= last.as_deref()) {
             let old = match row {
-                Some(row) => state.insert(key, tally.add(key, row, &mut encoded)),
+                Some(row) => state.insert(key, stats.add(key, row, &mut encoded)),
                 None => state.remove(key),
             };
-            tally.replace(place, key, old.at(place)?.as_ref().map(|old| old.value()), row.is_some())?;
+            stats.replace(backing, key, old.at(backing)?.as_ref().map(|old| old.value()), row.is_some())?;
             if row.is_none() {
-                remove_adjacent(&mut state, place, tally, key, &mut changes)?;
+                remove_adjacent(&mut state, backing, stats, key, &mut changes)?;
             }
         }
         // A cursor builds each leaf once, where `insert` would search the tree and change the leaf for every row.
-        let mut end = state.upper_bound_mut(Bound::<&[u8]>::Unbounded).at(place)?;
+        let mut end = state.upper_bound_mut(Bound::<&[u8]>::Unbounded).at(backing)?;
         for (key, row) in changes.filter_map(|(key, row)| Some((key, row?))) {
-            end.insert_before(key, tally.add(key, row, &mut encoded)).at(place)?;
-            tally.counts.note(key, false, true);
+            end.insert_before(key, stats.add(key, row, &mut encoded)).at(backing)?;
+            stats.counts.record(key, false, true);
         }
-        end.close().at(place)?;
-        tally.files.retain(|_, used| used.live_bytes > 0);
-        let mut counts = self.write.open_table(COUNTS).at(place)?;
-        tally.counts.balance(&TableKeys(&state, place))?.into_iter().try_for_each(|(first, rows)| match rows {
-            Some(rows) => counts.insert(&first[..], rows).map(drop).at(place),
-            None => counts.remove(&first[..]).map(drop).at(place),
+        end.close().at(backing)?;
+        stats.files.retain(|_, used| used.live_bytes > 0);
+        let mut counts = self.write.open_table(COUNTS).at(backing)?;
+        stats.counts.balance(&TableKeys(&state, backing))?.into_iter().try_for_each(|(first, rows)| match rows {
+            Some(rows) => counts.insert(&first[..], rows).map(drop).at(backing),
+            None => counts.remove(&first[..]).map(drop).at(backing),
         })
     }
 
     /// The live bytes of all value files.
     pub(super) fn value_bytes(&self) -> u64 {
-        self.tally.iter().flat_map(|tally| tally.files.values()).map(|used| used.live_bytes).sum()
+        self.stats.iter().flat_map(|stats| stats.files.values()).map(|used| used.live_bytes).sum()
     }
 
     /// Commits the rows so far, without a manifest, and continues. It is for a generation that is being built: a crash discards that.
-    pub(super) fn checkpoint(self, file: &OpenFile) -> Result<Self, StoreError> {
-        self.write.commit().at(&file.place)?;
-        Ok(Self { write: begin_write(file)?, tally: self.tally })
+    pub(super) fn checkpoint(self, file: &IndexFile) -> Result<Self, StoreError> {
+        self.write.commit().at(&file.backing)?;
+        Ok(Self { write: begin_write(file)?, stats: self.stats })
     }
 
     /// Every tail that the rows refer to must be durable. The commit is durable unless the file has spilled.
-    pub(super) fn commit(mut self, file: &OpenFile, manifest: &Manifest) -> Result<Option<Summary>, StoreError> {
+    pub(super) fn commit(mut self, file: &IndexFile, manifest: &Manifest) -> Result<Option<IndexSummary>, StoreError> {
         // Creates the tables of an empty index.
         self.change(file, [])?;
-        let summary = self.tally.map(|Tally { counts, files, index_bytes }| Summary {
+        let summary = self.stats.map(|IndexStats { counts, files, index_bytes }| IndexSummary {
             counts: counts.counts(),
             files,
             index_bytes,
@@ -106,12 +110,12 @@ impl Transaction {
             ("generation", file.generation.to_le_bytes().to_vec()),
             ("manifest", manifest.encode().into()),
         ];
-        let mut meta = self.write.open_table(META).at(&file.place)?;
+        let mut meta = self.write.open_table(META).at(&file.backing)?;
         for (key, bytes) in fields.into_iter().chain(summary.as_ref().map(|it| ("usage", it.usage().encode()))) {
-            meta.insert(key, &bytes[..]).at(&file.place)?;
+            meta.insert(key, &bytes[..]).at(&file.backing)?;
         }
         drop(meta);
-        self.write.commit().at(&file.place)?;
+        self.write.commit().at(&file.backing)?;
         Ok(summary)
     }
 }
@@ -120,8 +124,8 @@ impl Transaction {
 /// whole leaves. Compactions and large deletes consist of such runs.
 fn remove_adjacent<'a>(
     state: &mut Table<'_, &'static [u8], &'static [u8]>,
-    place: &StoreFile,
-    tally: &mut Tally,
+    backing: &StoreFile,
+    stats: &mut IndexStats,
     after: &[u8],
     changes: &mut Peekable<impl Iterator<Item = (&'a [u8], Option<&'a IndexRow>)>>,
 ) -> Result<(), StoreError> {
@@ -129,20 +133,20 @@ fn remove_adjacent<'a>(
         return Ok(());
     }
     let mut last = None;
-    for pair in state.range((Excluded(after), Unbounded)).at(place)? {
-        let (next, old) = pair.at(place)?;
+    for pair in state.range((Excluded(after), Unbounded)).at(backing)? {
+        let (next, old) = pair.at(backing)?;
         let Some((key, _)) = changes.next_if(|(key, row)| row.is_none() && *key == next.value()) else { break };
-        tally.replace(place, key, Some(old.value()), false)?;
+        stats.replace(backing, key, Some(old.value()), false)?;
         last = Some(key);
     }
-    last.map_or(Ok(()), |last| state.retain_in((Excluded(after), Included(last)), |_, _| false).at(place))
+    last.map_or(Ok(()), |last| state.retain_in((Excluded(after), Included(last)), |_, _| false).at(backing))
 }
 
-impl Tally {
+impl IndexStats {
     /// Counts the bytes of a new row, and returns its encoding.
     fn add<'a>(&mut self, key: &[u8], row: &IndexRow, encoded: &'a mut Vec<u8>) -> &'a [u8] {
         encoded.clear();
-        Row { head: &row.head, tail: row.tail.as_ref().map(|tail| tail.extent) }.encode(encoded);
+        StoredRow { head: &row.head, tail: row.tail.as_ref().map(|tail| tail.extent) }.encode(encoded);
         self.index_bytes += (key.len() + encoded.len()) as u64;
         if let Some(tail) = &row.tail {
             let unused = || UsedFile { file: tail.file.clone(), live_bytes: 0 };
@@ -152,10 +156,10 @@ impl Tally {
     }
 
     /// Notes that a key no longer has its `old` row, and whether it has another.
-    fn replace(&mut self, place: &StoreFile, key: &[u8], old: Option<&[u8]>, exists: bool) -> Result<(), StoreError> {
-        self.counts.note(key, old.is_some(), exists);
+    fn replace(&mut self, backing: &StoreFile, key: &[u8], old: Option<&[u8]>, exists: bool) -> Result<(), StoreError> {
+        self.counts.record(key, old.is_some(), exists);
         if old.is_some_and(|old| self.subtract(key, old).is_none()) {
-            return Err(StoreError::damaged(&place.path, "its list of value files does not match its rows"));
+            return Err(StoreError::corrupt(&backing.path, "its list of value files does not match its rows"));
         }
         Ok(())
     }
@@ -163,7 +167,7 @@ impl Tally {
     /// `None` if the row was not counted.
     fn subtract(&mut self, key: &[u8], row: &[u8]) -> Option<()> {
         self.index_bytes = self.index_bytes.checked_sub((key.len() + row.len()) as u64)?;
-        if let Some(extent) = Row::decode(row)?.tail {
+        if let Some(extent) = StoredRow::decode(row)?.tail {
             let used = self.files.get_mut(&extent.file)?;
             used.live_bytes = used.live_bytes.checked_sub(extent.len.into())?;
         }

@@ -16,10 +16,10 @@ use quorate_core::store_file::BLOCK_BYTES;
 use quorate_core::store_index::{Extent, FileId};
 
 use super::StoreError;
-use super::directory::{StoreDirectory, remove_if_there};
-use super::removal::Remover;
+use super::directory::{StoreDirectory, remove_if_exists};
+use super::removal::FileRemover;
 use crate::reread::read_checked;
-use crate::reserve::PatientFile;
+use crate::reserve::DeferrableFile;
 
 /// So much is collected for one write.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -30,7 +30,7 @@ const FILE_BYTES_MAX: u64 = 2 << 30;
 /// One of so many tails is probed to find out whether they are cached.
 const PROBE_EVERY: usize = 16;
 
-type Remove = Box<dyn FnOnce(&Path, u64) + Send + Sync>;
+type RemoveFn = Box<dyn FnOnce(&Path, u64) + Send + Sync>;
 
 /// An open value file.
 pub(crate) struct ValueFile {
@@ -39,8 +39,8 @@ pub(crate) struct ValueFile {
     file: Option<Box<dyn File>>,
     len: AtomicU64,
     /// No durable row refers to it.
-    doomed: AtomicBool,
-    remove: Option<Remove>,
+    obsolete: AtomicBool,
+    remove: Option<RemoveFn>,
 }
 
 impl ValueFile {
@@ -50,28 +50,28 @@ impl ValueFile {
         match disk.open(&path, OpenMode::Read).and_then(|file| Ok((file.len()?, file))) {
             Ok((len, file)) => Ok(Self::new(id, path, Box::new(file), len)),
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                Err(StoreError::damaged(&path, "the index refers to it, and it is missing"))
+                Err(StoreError::corrupt(&path, "the index refers to it, and it is missing"))
             }
             Err(e) => Err(StoreError::io(&path, e)),
         }
     }
 
-    fn create<D: Disk>(disk: &D, home: &StoreDirectory<D>, id: FileId) -> Result<Self, StoreError> {
-        let path = home.dir.join(id.name());
-        remove_if_there(disk, &path)?;
+    fn create<D: Disk>(disk: &D, store_dir: &StoreDirectory<D>, id: FileId) -> Result<Self, StoreError> {
+        let path = store_dir.dir.join(id.name());
+        remove_if_exists(disk, &path)?;
         let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
-        let file = Self::new(id, path, Box::new(PatientFile::<D>::new(file, home.reserve.clone())), 0);
-        file.set_doomed(true);
-        Ok(file.removed_by(home))
+        let file = Self::new(id, path, Box::new(DeferrableFile::<D>::new(file, store_dir.reserve.clone())), 0);
+        file.set_obsolete(true);
+        Ok(file.removed_by(store_dir))
     }
 
     fn new(id: FileId, path: PathBuf, file: Box<dyn File>, len: u64) -> Self {
-        Self { id, path, file: Some(file), len: len.into(), doomed: AtomicBool::new(false), remove: None }
+        Self { id, path, file: Some(file), len: len.into(), obsolete: AtomicBool::new(false), remove: None }
     }
 
     /// Leaves its removal to the directory's worker.
-    pub(super) fn removed_by<D: Disk>(mut self, home: &StoreDirectory<D>) -> Self {
-        let remover = Remover::new(home);
+    pub(super) fn removed_by<D: Disk>(mut self, store_dir: &StoreDirectory<D>) -> Self {
+        let remover = FileRemover::new(store_dir);
         self.remove = Some(Box::new(move |path, len| remover.remove(path, len)));
         self
     }
@@ -85,8 +85,8 @@ impl ValueFile {
     }
 
     /// Says whether the file is removed once nothing uses it.
-    pub(super) fn set_doomed(&self, doomed: bool) {
-        self.doomed.store(doomed, Ordering::Release);
+    pub(super) fn set_obsolete(&self, obsolete: bool) {
+        self.obsolete.store(obsolete, Ordering::Release);
     }
 
     fn file(&self) -> &dyn File {
@@ -96,16 +96,16 @@ impl ValueFile {
     /// Reads a tail and checks it.
     pub(super) fn read(&self, Extent { offset, len, crc, .. }: Extent) -> Result<Bytes, StoreError> {
         let mut bytes = vec![0; len as usize];
-        let damaged =
+        let corrupt =
             |what| io::Error::new(io::ErrorKind::InvalidData, format!("the value at offset {offset}: {what}"));
         let check = |read: &[u8]| match () {
-            () if read.len() < len as usize => Err(damaged("the file ends before it")),
-            () if crc32c::crc32c(read) != crc => Err(damaged("its checksum is wrong")),
+            () if read.len() < len as usize => Err(corrupt("the file ends before it")),
+            () if crc32c::crc32c(read) != crc => Err(corrupt("its checksum is wrong")),
             () => Ok(()),
         };
         match read_checked(self.file(), offset.into(), &mut bytes, check) {
             Ok(()) => Ok(bytes.into()),
-            Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(StoreError::damaged(&self.path, e.to_string())),
+            Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(StoreError::corrupt(&self.path, e.to_string())),
             Err(e) => Err(StoreError::io(&self.path, e)),
         }
     }
@@ -115,7 +115,7 @@ impl Drop for ValueFile {
     fn drop(&mut self) {
         // Closed first: whichever comes last frees the blocks.
         self.file = None;
-        if let (true, Some(remove)) = (*self.doomed.get_mut(), self.remove.take()) {
+        if let (true, Some(remove)) = (*self.obsolete.get_mut(), self.remove.take()) {
             remove(&self.path, self.len());
         }
     }
@@ -129,12 +129,12 @@ impl fmt::Debug for ValueFile {
 
 /// A tail in its file.
 #[derive(Clone, Debug)]
-pub(crate) struct StoredTail {
+pub(crate) struct ValuePointer {
     pub(super) file: Arc<ValueFile>,
     pub(super) extent: Extent,
 }
 
-impl StoredTail {
+impl ValuePointer {
     pub(super) fn read(&self) -> Result<Bytes, StoreError> {
         self.file.read(self.extent)
     }
@@ -153,7 +153,7 @@ impl StoredTail {
 
 /// Appends tails to the files of one generation. After a lack of space every call can be repeated; any other error is final.
 #[derive(Debug)]
-pub(super) struct Appender {
+pub(super) struct ValueAppender {
     next: FileId,
     file: Option<Arc<ValueFile>>,
     /// Where in the file `buffer` belongs.
@@ -164,7 +164,7 @@ pub(super) struct Appender {
     created: Vec<Arc<ValueFile>>,
 }
 
-impl Appender {
+impl ValueAppender {
     /// `next` is the first file that it creates.
     pub(super) fn new(next: FileId) -> Self {
         Self { next, file: None, offset: 0, buffer: Vec::new(), unsynced_bytes: 0, created: Vec::new() }
@@ -174,15 +174,15 @@ impl Appender {
     pub(super) fn append<D: Disk>(
         &mut self,
         disk: &D,
-        home: &StoreDirectory<D>,
+        store_dir: &StoreDirectory<D>,
         store_bytes: u64,
         (bytes, crc): (&[u8], u32),
-    ) -> Result<StoredTail, StoreError> {
+    ) -> Result<ValuePointer, StoreError> {
         let len = u32::try_from(bytes.len()).map_err(|_| StoreError::Refused("a value has 4 GiB or more".into()))?;
-        if self.end() >= (store_bytes / FILES).max(home.thresholds.file_bytes).min(FILE_BYTES_MAX) {
+        if self.end() >= (store_bytes / FILES).max(store_dir.thresholds.file_bytes).min(FILE_BYTES_MAX) {
             self.sync()?;
             self.close();
-        } else if self.unsynced_bytes + self.buffer.len() as u64 >= home.thresholds.step_bytes {
+        } else if self.unsynced_bytes + self.buffer.len() as u64 >= store_dir.thresholds.step_bytes {
             // In slices, so that a sync of the log does not wait for all of a commit.
             self.sync()?;
         } else if self.buffer.len() >= BUFFER_BYTES {
@@ -191,7 +191,7 @@ impl Appender {
         let file = match &self.file {
             Some(file) => file.clone(),
             None => {
-                let file = Arc::new(ValueFile::create(disk, home, self.next)?);
+                let file = Arc::new(ValueFile::create(disk, store_dir, self.next)?);
                 self.next = self.next.next();
                 self.created.push(file.clone());
                 self.file.insert(file).clone()
@@ -199,7 +199,7 @@ impl Appender {
         };
         let extent = Extent { file: file.id, offset: self.end() as u32, len, crc };
         self.buffer.extend_from_slice(bytes);
-        Ok(StoredTail { file, extent })
+        Ok(ValuePointer { file, extent })
     }
 
     fn end(&self) -> u64 {

@@ -7,19 +7,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::cluster_time::ClusterTime;
-use quorate_core::state_keys::{OWN_KEYS, shown, stored, stored_bound};
+use quorate_core::state_keys::{INTERNAL_KEYS, machine_key, stored, stored_bound};
 use quorate_core::{Digest, Layout, LogId, StateRef, StoredMembership, Value};
 
 use super::StoreError;
-use super::base::{BaseView, Position};
+use super::base::{ApplyState, BaseView};
 use super::bounds::{is_empty, is_within};
-use super::kept::Kept;
 use super::key::LayerKey;
-use super::layer::{Changes, Direction, Layer, overlay};
-use super::tail::Reporting;
+use super::layer::{MemLayer, ScanDirection, WriteSet, overlay};
+use super::system_state::SystemState;
+use super::tail::ReadHooks;
 use super::thresholds::Thresholds;
 
-type KeyRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// To count so many rows takes as long as to pass over one.
 const COUNTED_PER_ROW: u64 = 8;
@@ -28,8 +28,8 @@ const BYTES_PER_ROW: usize = 512;
 
 /// What a store's views need beside their rows.
 #[derive(Clone, Debug)]
-pub(crate) struct Setup {
-    pub(crate) reporting: Reporting,
+pub(crate) struct StoreSetup {
+    pub(crate) hooks: ReadHooks,
     pub(crate) layout: Layout,
     pub(crate) thresholds: Thresholds,
 }
@@ -40,12 +40,12 @@ pub(crate) struct Setup {
 /// call [`StoreView::check`] after reading and before using what was read.
 #[derive(Clone, Debug)]
 pub struct StoreView {
-    pub(super) active: Layer,
-    pub(super) frozen: Layer,
+    pub(super) active: MemLayer,
+    pub(super) frozen: MemLayer,
     pub(super) base: BaseView,
-    pub(super) position: Position,
-    pub(super) kept: Kept,
-    pub(super) setup: Arc<Setup>,
+    pub(super) position: ApplyState,
+    pub(super) system: SystemState,
+    pub(super) setup: Arc<StoreSetup>,
 }
 
 impl StoreView {
@@ -61,12 +61,12 @@ impl StoreView {
 
     /// The cluster's time at that entry.
     pub fn time(&self) -> ClusterTime {
-        self.kept.time
+        self.system.time
     }
 
     /// See [`Context::restores`](quorate_core::Context::restores).
     pub fn restores(&self) -> u64 {
-        self.kept.restores
+        self.system.restores
     }
 
     /// The digest of all changes of the state up to that entry.
@@ -75,19 +75,19 @@ impl StoreView {
     }
 
     /// The value of a key as it is stored.
-    pub(super) fn look_up(&self, key: &[u8]) -> Option<Value> {
+    pub(super) fn lookup(&self, key: &[u8]) -> Option<Value> {
         if let Some(change) = self.active.get(key).or_else(|| self.frozen.get(key)) {
             return change.clone();
         }
-        let row = self.base.row(key).map_err(|error| self.failed(error)).ok()??;
-        Some(row.into_value(&self.setup.reporting))
+        let row = self.base.row(key).map_err(|error| self.record_fault(error)).ok()??;
+        Some(row.into_value(&self.setup.hooks))
     }
 
     /// Runs a query; `None` if its ranges pass over more removed rows than so many. Those stay in the layers until the next commit.
-    pub(crate) fn query_passing<T>(&self, removed_max: u64, query: impl FnOnce(&dyn StateRef) -> T) -> Option<T> {
-        let passing = Passing { view: self, left: Cell::new(Some(removed_max)) };
-        let found = query(&passing);
-        passing.left.get().map(|_| found)
+    pub(crate) fn query_bounded<T>(&self, removed_max: u64, query: impl FnOnce(&dyn StateRef) -> T) -> Option<T> {
+        let bounded = BoundedView { view: self, left: Cell::new(Some(removed_max)) };
+        let found = query(&bounded);
+        bounded.left.get().map(|_| found)
     }
 
     /// Whether everything that was read from this store so far could be read.
@@ -95,7 +95,7 @@ impl StoreView {
     /// # Errors
     /// The store's first failure.
     pub fn check(&self) -> Result<(), StoreError> {
-        self.setup.reporting.fault.get().map_or(Ok(()), |error| Err(error.clone()))
+        self.setup.hooks.fault.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
     /// A hash of all pairs in order, and of what Quorate keeps beside them, the same wherever they lie: for comparing replicas.
@@ -114,7 +114,7 @@ impl StoreView {
             add(value);
             true
         });
-        for (key, row) in self.kept.changes(&Kept::default()) {
+        for (key, row) in self.system.changes(&SystemState::default()) {
             add(&key);
             add(&row.unwrap_or_default());
         }
@@ -130,33 +130,33 @@ impl StoreView {
         if let BaseView::Disk(index) = &self.base { index.verify() } else { Ok(()) }
     }
 
-    fn failed(&self, error: StoreError) {
-        self.setup.reporting.fault.set(error);
+    fn record_fault(&self, error: StoreError) {
+        self.setup.hooks.fault.set(error);
     }
 
     pub(super) fn metered(&self, key: &[u8], value: Option<Value>) -> Option<Value> {
-        let Some(meter) = self.setup.reporting.meter else { return value };
+        let Some(meter) = self.setup.hooks.meter else { return value };
         let (head, tail) = value.map(Value::into_parts).unzip();
         Some(Value::from_parts(meter(Some(key), head)?, tail.flatten()))
     }
 
     /// Counts the state machine's keys in a range, with the changes of a batch laid over them. It gives up unless `passes` allows the rows that it
     /// visits.
-    pub(super) fn count_with(&self, batch: &Changes, range: KeyRange<'_>, passes: &dyn Fn() -> bool) -> u64 {
+    pub(super) fn count_with(&self, batch: &WriteSet, range: KeyBounds<'_>, charge: &dyn Fn() -> bool) -> u64 {
         let (from, to) = range;
         let is_counted = self.setup.layout.counted.iter().any(|prefix| is_within(prefix, from, to));
         if is_counted && !is_empty(from, to) {
-            match self.count_without_rows(batch, range, passes) {
+            match self.count_without_rows(batch, range, charge) {
                 Ok(Some(count)) => return count,
                 Ok(None) => {}
-                Err(error) => self.failed(error),
+                Err(error) => self.record_fault(error),
             }
         }
         let mut count = 0;
-        self.walk(batch, range, Direction::Up, passes, &mut |_, value| {
+        self.walk(batch, range, ScanDirection::Forward, charge, &mut |_, value| {
             count += 1;
             // In format 1 it has read the whole value.
-            (0..=value.parts().0.len() / BYTES_PER_ROW).all(|_| passes())
+            (0..=value.parts().0.len() / BYTES_PER_ROW).all(|_| charge())
         });
         count
     }
@@ -164,21 +164,21 @@ impl StoreView {
     /// The count of the base, corrected by the keys that were created and removed above it; `None` if the base keeps no counts.
     fn count_without_rows(
         &self,
-        batch: &Changes,
-        (from, to): KeyRange<'_>,
-        passes: &dyn Fn() -> bool,
+        batch: &WriteSet,
+        (from, to): KeyBounds<'_>,
+        charge: &dyn Fn() -> bool,
     ) -> Result<Option<u64>, StoreError> {
         let (from, to) = (stored_bound(from), stored_bound(to));
         let range = (from.as_ref().map(AsRef::as_ref), to.as_ref().map(AsRef::as_ref));
         let Some((mut count, mut visited)) = self.base.count(range.0, range.1)? else { return Ok(None) };
-        if RangeBounds::<[u8]>::contains(&range, &OWN_KEYS.start[..]) {
-            let own = self.base.count(Bound::Included(&OWN_KEYS.start), Bound::Excluded(&OWN_KEYS.end))?;
+        if RangeBounds::<[u8]>::contains(&range, &INTERNAL_KEYS.start[..]) {
+            let own = self.base.count(Bound::Included(&INTERNAL_KEYS.start), Bound::Excluded(&INTERNAL_KEYS.end))?;
             count -= own.map_or(0, |(own, _)| own);
         }
         let layers = [&self.frozen, &self.active].into_iter().flat_map(|layer| layer.created.range::<_, [u8]>(range));
         for (_, change) in layers.chain(batch.created.range::<[u8], _>(range)) {
             (count, visited) = (count.wrapping_add_signed((*change).into()), visited + 1);
-            if visited.is_multiple_of(COUNTED_PER_ROW) && !passes() {
+            if visited.is_multiple_of(COUNTED_PER_ROW) && !charge() {
                 break;
             }
         }
@@ -188,10 +188,10 @@ impl StoreView {
     /// Calls `each` for the state machine's pairs in a range, with `changes` laid over them. It ends at a removed row unless `passes` allows one more.
     pub(super) fn walk(
         &self,
-        changes: &Changes,
-        (from, to): KeyRange<'_>,
-        direction: Direction,
-        passes: &dyn Fn() -> bool,
+        changes: &WriteSet,
+        (from, to): KeyBounds<'_>,
+        direction: ScanDirection,
+        charge: &dyn Fn() -> bool,
         each: &mut dyn FnMut(&Bytes, Value) -> bool,
     ) {
         if is_empty(from, to) {
@@ -202,18 +202,18 @@ impl StoreView {
         let changes =
             changes.rows.range::<[u8], _>((from, to)).map(|(key, value)| Ok((Cow::Borrowed(key), value.clone())));
         let base = self.base.rows(from, to).map(|pair| {
-            pair.map(|(key, row)| (Cow::Owned(LayerKey::Shared(key)), Some(row.into_value(&self.setup.reporting))))
+            pair.map(|(key, row)| (Cow::Owned(LayerKey::Shared(key)), Some(row.into_value(&self.setup.hooks))))
         });
         let (changes, base) = (direction.of(changes), direction.of(base));
         let (active, frozen) = (direction.of(self.active.range(from, to)), direction.of(self.frozen.range(from, to)));
         let layers = overlay(direction, active, overlay(direction, frozen, base));
-        let mut each = only_shown(each);
+        let mut each = only_visible(each);
         for change in overlay(direction, changes, layers) {
             let (key, value) = match change {
                 Ok(change) => change,
-                Err(error) => return self.failed(error),
+                Err(error) => return self.record_fault(error),
             };
-            if !self.metered(&key, value).map_or_else(passes, |value| each(&key, value)) {
+            if !self.metered(&key, value).map_or_else(charge, |value| each(&key, value)) {
                 return;
             }
         }
@@ -221,8 +221,8 @@ impl StoreView {
 }
 
 /// Passes on what the state machine may see.
-fn only_shown(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(&LayerKey, Value) -> bool {
-    |key, value| match shown(key) {
+fn only_visible(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(&LayerKey, Value) -> bool {
+    |key, value| match machine_key(key) {
         Some(Cow::Borrowed(_)) => each(&key.to_bytes(), value),
         Some(Cow::Owned(key)) => each(&key.into(), value),
         None => true,
@@ -230,7 +230,7 @@ fn only_shown(each: &mut dyn FnMut(&Bytes, Value) -> bool) -> impl FnMut(&LayerK
 }
 
 /// For a reader that wants whole values. A value that cannot be read ends the range.
-pub(super) fn reading(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&Bytes, Value) -> bool {
+pub(super) fn with_values(each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) -> impl FnMut(&Bytes, Value) -> bool {
     |key, value| value.read().is_some_and(|value| each(key, &value))
 }
 
@@ -240,51 +240,57 @@ impl StateRef for StoreView {
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.range_values(from, to, &mut reading(each));
+        self.range_values(from, to, &mut with_values(each));
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.walk(&Changes::default(), (from, to), Direction::Down, &|| true, &mut reading(each));
+        self.walk(&WriteSet::default(), (from, to), ScanDirection::Reverse, &|| true, &mut with_values(each));
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
         let key = &*stored(key);
-        self.metered(key, self.look_up(key))
+        self.metered(key, self.lookup(key))
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        self.walk(&Changes::default(), (from, to), Direction::Up, &|| true, each);
+        self.walk(&WriteSet::default(), (from, to), ScanDirection::Forward, &|| true, each);
     }
 
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
-        self.count_with(&Changes::default(), (from, to), &|| true)
+        self.count_with(&WriteSet::default(), (from, to), &|| true)
     }
 }
 
-/// See [`StoreView::query_passing`].
-struct Passing<'a> {
+/// See [`StoreView::query_bounded`].
+struct BoundedView<'a> {
     view: &'a StoreView,
     left: Cell<Option<u64>>,
 }
 
-impl Passing<'_> {
-    fn passes(&self) -> bool {
+impl BoundedView<'_> {
+    fn charge(&self) -> bool {
         self.left.set(self.left.get().and_then(|left| left.checked_sub(1)));
         self.left.get().is_some()
     }
 }
 
-impl StateRef for Passing<'_> {
+impl StateRef for BoundedView<'_> {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         self.get_value(key)?.read()
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.range_values(from, to, &mut reading(each));
+        self.range_values(from, to, &mut with_values(each));
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
-        self.view.walk(&Changes::default(), (from, to), Direction::Down, &|| self.passes(), &mut reading(each));
+        self.view.walk(
+            &WriteSet::default(),
+            (from, to),
+            ScanDirection::Reverse,
+            &|| self.charge(),
+            &mut with_values(each),
+        );
     }
 
     fn get_value(&self, key: &[u8]) -> Option<Value> {
@@ -292,10 +298,10 @@ impl StateRef for Passing<'_> {
     }
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
-        self.view.walk(&Changes::default(), (from, to), Direction::Up, &|| self.passes(), each);
+        self.view.walk(&WriteSet::default(), (from, to), ScanDirection::Forward, &|| self.charge(), each);
     }
 
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
-        self.view.count_with(&Changes::default(), (from, to), &|| self.passes())
+        self.view.count_with(&WriteSet::default(), (from, to), &|| self.charge())
     }
 }

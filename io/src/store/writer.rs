@@ -7,25 +7,25 @@ use std::time::Duration;
 
 use quorate_core::disk::Disk;
 use quorate_core::snapshot::Manifest;
-use quorate_core::state_keys::shown;
+use quorate_core::state_keys::machine_key;
 use quorate_core::store_index::FileId;
-use quorate_core::{Layout, Tail, Value};
+use quorate_core::{Layout, Value, ValueTail};
 
 use super::StoreError;
-use super::building::{Building, Built};
-use super::directory::{StoreDirectory, mark_damaged};
-use super::garbage::{self, Effort, Plan};
+use super::builder::{BuiltGeneration, GenerationBuilder};
+use super::directory::{StoreDirectory, mark_corrupt};
+use super::gc::{self, GcMode, GcPlan};
 use super::index::{IndexRow, IndexView};
-use super::layers::Freeze;
-use super::pacer::Schedule;
+use super::layers::FrozenLayer;
+use super::pacer::PacerSchedule;
 use super::rewrite::{Rewrite, RewriteError};
-use super::tail::{Splitter, StoreTail};
-use super::transaction::Transaction;
-use super::values::{Appender, StoredTail, ValueFile};
+use super::tail::{StoreTail, ValueSplitter};
+use super::transaction::IndexTxn;
+use super::values::{ValueAppender, ValueFile, ValuePointer};
 
 /// How a commit ended.
 #[derive(Debug)]
-pub(crate) enum Committed {
+pub(crate) enum CommitResult {
     /// It is durable, and this is the view of it.
     Done(Arc<IndexView>),
     /// Another commit or an install was faster.
@@ -36,7 +36,7 @@ pub(crate) enum Committed {
 
 /// Why a step of a rewrite is asked for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Goal {
+pub(crate) struct RewriteGoal {
     /// Whether all members can read format 2.
     pub(crate) may_convert: bool,
     /// A thorough rewrite, or a snapshot, with this generation or a later one. Without it only what is due is rewritten.
@@ -45,12 +45,12 @@ pub(crate) struct Goal {
 
 /// How a step of a rewrite ended.
 #[derive(Debug)]
-pub(crate) enum Rewritten {
+pub(crate) enum RewriteResult {
     /// It went well.
     Stepped {
         /// Whether the goal is reached.
         is_done: bool,
-        /// The [`Freeze::epoch`] of `durable`.
+        /// The [`FrozenLayer::epoch`] of `durable`.
         epoch: u64,
         /// The newest commit, in the current generation.
         durable: Arc<IndexView>,
@@ -60,53 +60,53 @@ pub(crate) enum Rewritten {
 }
 
 /// See the module.
-pub(crate) struct Writer<D: Disk> {
-    home: StoreDirectory<D>,
+pub(crate) struct StoreWriter<D: Disk> {
+    store_dir: StoreDirectory<D>,
     layout: Layout,
     /// Number of the next generation. No number is used twice.
     next_generation: Arc<AtomicU64>,
-    /// See [`Freeze::epoch`].
+    /// See [`FrozenLayer::epoch`].
     epoch: u64,
     /// The newest commit. It is durable unless the index has spilled.
     newest: Arc<IndexView>,
     /// Earlier commits of this generation that may still have readers.
     earlier: Vec<Weak<IndexView>>,
-    appender: Appender,
+    appender: ValueAppender,
     /// The first rows of a commit that has found no space for its other tails.
-    placed: Vec<Option<IndexRow>>,
+    staged: Vec<Option<IndexRow>>,
     /// Files that the newest commit no longer refers to. They go once it is durable.
     retired: Vec<Arc<ValueFile>>,
     rewrite: Option<Rewrite<D>>,
     /// The last generation that was built without garbage.
     defragmented: u64,
     /// The room with which a conversion has run out of space. How much it needs is not known beforehand, so it is repeated only with more.
-    too_little_room: Option<u64>,
+    failed_budget: Option<u64>,
 }
 
-impl<D: Disk> Writer<D> {
+impl<D: Disk> StoreWriter<D> {
     pub(crate) fn new(
-        home: StoreDirectory<D>,
+        store_dir: StoreDirectory<D>,
         layout: Layout,
         next_generation: Arc<AtomicU64>,
         opened: Arc<IndexView>,
     ) -> Self {
         let epoch = opened.generation();
         let last_file = opened.files().map(|used| used.file.id()).filter(|id| id.generation() == epoch).max();
-        let appender = Appender::new(last_file.map_or(FileId::first_of(epoch), FileId::next));
-        let (placed, retired) = (Vec::new(), Vec::new());
+        let appender = ValueAppender::new(last_file.map_or(FileId::first_of(epoch), FileId::next));
+        let (staged, retired) = (Vec::new(), Vec::new());
         Self {
-            home,
+            store_dir,
             layout,
             next_generation,
             epoch,
             newest: opened,
             earlier: Vec::new(),
             appender,
-            placed,
+            staged,
             retired,
             rewrite: None,
             defragmented: 0,
-            too_little_room: None,
+            failed_budget: None,
         }
     }
 
@@ -114,29 +114,29 @@ impl<D: Disk> Writer<D> {
     pub(crate) fn commit_paced(
         &mut self,
         disk: &D,
-        freeze: &Freeze,
-        schedule: Schedule,
-    ) -> Result<(Committed, Duration), StoreError> {
-        let is_full = self.home.reserve.as_ref().is_some_and(|reserve| reserve.is_full());
-        if is_full || self.rewrite.as_ref().is_some_and(|rewrite| rewrite.plan.effort == Effort::Thorough) {
+        freeze: &FrozenLayer,
+        schedule: PacerSchedule,
+    ) -> Result<(CommitResult, Duration), StoreError> {
+        let is_full = self.store_dir.reserve.as_ref().is_some_and(|reserve| reserve.is_full());
+        if is_full || self.rewrite.as_ref().is_some_and(|rewrite| rewrite.plan.mode == GcMode::Thorough) {
             return Ok((self.commit(disk, freeze)?, Duration::ZERO));
         }
-        let blocks = self.newest.file.place.blocks.clone();
+        let blocks = self.newest.file.backing.blocks.clone();
         let (committed, paused) = blocks.pacer.pace(schedule, || self.commit(disk, freeze));
         Ok((committed?, paused))
     }
 
     /// Writes a frozen layer and its manifest, durably.
-    pub(crate) fn commit(&mut self, disk: &D, freeze: &Freeze) -> Result<Committed, StoreError> {
+    pub(crate) fn commit(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult, StoreError> {
         let file = self.newest.file.clone();
         if freeze.epoch != self.epoch {
-            return Ok(Committed::Superseded);
+            return Ok(CommitResult::Superseded);
         }
-        let _writing = file.place.blocks.writing().ok_or(StoreError::Stopped)?;
+        let _writing = file.backing.blocks.write_guard().ok_or(StoreError::Stopped)?;
         let committed = self.write(disk, freeze);
         match &committed {
             // Its space is needed, and it cannot follow a commit that is not durable.
-            Ok(Committed::Full) => self.rewrite = None,
+            Ok(CommitResult::Full) => self.rewrite = None,
             // What is in the value files is unknown.
             Err(_) => self.close(),
             Ok(_) => {}
@@ -144,69 +144,71 @@ impl<D: Disk> Writer<D> {
         committed
     }
 
-    fn write(&mut self, disk: &D, freeze: &Freeze) -> Result<Committed, StoreError> {
+    fn write(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<CommitResult, StoreError> {
         // Also what redb wrote when it was opened. No commit begins on top of one that is not durable.
         if !self.flush()? {
-            return Ok(Committed::Full);
+            return Ok(CommitResult::Full);
         }
         let applied = self.newest.manifest().applied;
         if applied != freeze.to.applied {
             if applied != freeze.from {
-                return Ok(Committed::Superseded);
+                return Ok(CommitResult::Superseded);
             }
             match self.write_tails(disk, freeze) {
-                Err(error) if error.is_full() => return Ok(Committed::Full),
+                Err(error) if error.is_full() => return Ok(CommitResult::Full),
                 written => written?,
             }
             self.write_rows(disk, freeze)?;
             if !self.flush()? {
-                return Ok(Committed::Full);
+                return Ok(CommitResult::Full);
             }
             if let Some(Err(error)) =
-                self.rewrite.as_mut().map(|rewrite| rewrite.follow(disk, &self.newest, &freeze.layer))
+                self.rewrite.as_mut().map(|rewrite| rewrite.replay(disk, &self.newest, &freeze.layer))
             {
                 let error = self.abandon(error)?;
                 tracing::warn!(cause = %error.cause(), "the rewrite of the store has failed, and starts again");
             }
         }
-        Ok(Committed::Done(self.newest.clone()))
+        Ok(CommitResult::Done(self.newest.clone()))
     }
 
     /// Makes the tails of a layer durable, and leaves its rows in `placed`. After a lack of space it resumes.
-    fn write_tails(&mut self, disk: &D, freeze: &Freeze) -> Result<(), StoreError> {
+    fn write_tails(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<(), StoreError> {
         let store_bytes = self.newest.file_bytes();
-        for (key, change) in freeze.layer.iter().skip(self.placed.len()) {
-            let row = change.as_ref().map(|value| self.place(disk, store_bytes, key, value)).transpose()?;
-            self.placed.push(row);
+        for (key, change) in freeze.layer.iter().skip(self.staged.len()) {
+            let row = change.as_ref().map(|value| self.stage_row(disk, store_bytes, key, value)).transpose()?;
+            self.staged.push(row);
             if let Some(tail) = change.as_ref().and_then(StoreTail::of) {
-                self.newest.file.place.blocks.pacer.charge(tail.memory_bytes() as u64, || self.appender.sync())?;
+                self.newest.file.backing.blocks.pacer.charge(tail.memory_bytes() as u64, || self.appender.sync())?;
             }
         }
         if self.appender.finish()? {
-            disk.sync_dir(&self.home.dir).map_err(|e| StoreError::io(&self.home.dir, io::Error::other(e)))?;
+            disk.sync_dir(&self.store_dir.dir).map_err(|e| StoreError::io(&self.store_dir.dir, io::Error::other(e)))?;
         }
         Ok(())
     }
 
     /// The row for a value. Its tail is appended, unless a file of this store has it.
-    fn place(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: &Value) -> Result<IndexRow, StoreError> {
+    fn stage_row(&mut self, disk: &D, store_bytes: u64, key: &[u8], value: &Value) -> Result<IndexRow, StoreError> {
         let mut head = value.parts().0.clone();
         let is_split = self.newest.summary.is_some();
         let tail = match StoreTail::of(value) {
             Some(tail) if is_split => Some(match tail.stored().get().filter(|stored| self.has(stored)) {
                 Some(stored) => stored.clone(),
                 None => {
-                    let stored = self.appender.append(disk, &self.home, store_bytes, (&tail.bytes()?, tail.crc()))?;
+                    let stored =
+                        self.appender.append(disk, &self.store_dir, store_bytes, (&tail.bytes()?, tail.crc()))?;
                     let _ = tail.stored().set(stored.clone());
                     stored
                 }
             }),
             Some(tail) => return Ok(IndexRow::from(bytes::Bytes::from([head, tail.bytes()?].concat()))),
             None if is_split => {
-                let splitter = Splitter { layout: self.layout, tail_bytes_min: self.home.thresholds.tail_bytes_min };
-                let bytes = splitter.split(shown(key).as_deref(), &mut head);
+                let splitter =
+                    ValueSplitter { layout: self.layout, tail_bytes_min: self.store_dir.thresholds.tail_bytes_min };
+                let bytes = splitter.split(machine_key(key).as_deref(), &mut head);
                 bytes
-                    .map(|it| self.appender.append(disk, &self.home, store_bytes, (&it, crc32c::crc32c(&it))))
+                    .map(|it| self.appender.append(disk, &self.store_dir, store_bytes, (&it, crc32c::crc32c(&it))))
                     .transpose()?
             }
             None => None,
@@ -215,25 +217,25 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Whether a row of the next commit may refer to this tail. A rewrite may have dropped its file since the value was read.
-    fn has(&self, tail: &StoredTail) -> bool {
+    fn has(&self, tail: &ValuePointer) -> bool {
         let used = self.newest.summary.as_ref().and_then(|summary| summary.files.get(&tail.extent.file));
         used.is_some_and(|used| Arc::ptr_eq(&used.file, &tail.file)) || self.appender.has_created(&tail.file)
     }
 
-    fn write_rows(&mut self, disk: &D, freeze: &Freeze) -> Result<(), StoreError> {
-        let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.placed));
+    fn write_rows(&mut self, disk: &D, freeze: &FrozenLayer) -> Result<(), StoreError> {
+        let (old, rows) = (self.newest.clone(), std::mem::take(&mut self.staged));
         // No reader may end during the commit. redb would then free its pages in a second, non-durable commit, after which readers use the
         // write buffer, and so wait for the pauses of the next commit.
         let readers = Vec::from_iter(self.earlier.iter().filter_map(Weak::upgrade));
         self.earlier = readers.iter().chain([&old]).map(Arc::downgrade).collect();
         // Whatever happens from here on, the index may refer to them.
-        rows.iter().flatten().filter_map(|row| row.tail.as_ref()).for_each(|tail| tail.file.set_doomed(false));
-        let mut transaction = Transaction::begin(&old.file, old.summary.as_ref(), self.home.thresholds.bucket_rows)?;
+        rows.iter().flatten().filter_map(|row| row.tail.as_ref()).for_each(|tail| tail.file.set_obsolete(false));
+        let mut transaction = IndexTxn::begin(&old.file, old.summary.as_ref(), self.store_dir.thresholds.bucket_rows)?;
         transaction.change(&old.file, freeze.layer.iter().zip(&rows).map(|((key, _), row)| (&**key, row.as_ref())))?;
         let manifest = Manifest::from(&freeze.to);
         let summary = transaction.commit(&old.file, &manifest)?;
         let mut newest = IndexView::new(old.file.clone(), manifest, summary)?;
-        newest.free_bytes = disk.free_bytes(&self.home.dir).unwrap_or(u64::MAX);
+        newest.free_bytes = disk.free_bytes(&self.store_dir.dir).unwrap_or(u64::MAX);
         self.newest = Arc::new(newest);
         self.retire(&old);
         Ok(())
@@ -250,19 +252,19 @@ impl<D: Disk> Writer<D> {
 
     /// Makes the newest commit durable, if it has spilled and there is space now. Returns whether it is durable.
     fn flush(&mut self) -> Result<bool, StoreError> {
-        let place = &self.newest.file.place;
-        if place.blocks.is_spilled() {
-            if !place.blocks.flush().map_err(|e| StoreError::io(&place.path, e))? {
+        let backing = &self.newest.file.backing;
+        if backing.blocks.is_spilled() {
+            if !backing.blocks.flush().map_err(|e| StoreError::io(&backing.path, e))? {
                 return Ok(false);
             }
-            tracing::info!(file = %place.path.display(), "there is space again: the store's commit is durable");
+            tracing::info!(file = %backing.path.display(), "there is space again: the store's commit is durable");
         }
-        self.retired.drain(..).for_each(|file| file.set_doomed(true));
+        self.retired.drain(..).for_each(|file| file.set_obsolete(true));
         Ok(true)
     }
 
-    /// Replaces the state by a snapshot. Returns its view; its generation is the new [`Freeze::epoch`].
-    pub(crate) fn install(&mut self, disk: &D, built: Built) -> Result<Arc<IndexView>, StoreError> {
+    /// Replaces the state by a snapshot. Returns its view; its generation is the new [`FrozenLayer::epoch`].
+    pub(crate) fn install(&mut self, disk: &D, built: BuiltGeneration) -> Result<Arc<IndexView>, StoreError> {
         self.switch(disk, built)?;
         self.epoch = self.newest.generation();
         self.defragmented = self.defragmented.max(self.epoch);
@@ -270,31 +272,31 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Makes another generation the current one. A crash at any point leaves one or the other.
-    fn switch(&mut self, disk: &D, built: Built) -> Result<(), StoreError> {
-        let appender = Appender::new(built.next_file);
-        let installed = built.install(disk, &self.home);
+    fn switch(&mut self, disk: &D, built: BuiltGeneration) -> Result<(), StoreError> {
+        let appender = ValueAppender::new(built.next_file);
+        let installed = built.install(disk, &self.store_dir);
         // Also if the switch failed: then it is unknown until the next start which generation is current, so neither may change.
         self.close();
         let old = std::mem::replace(&mut self.newest, Arc::new(installed?));
-        old.file.set_doomed(true);
-        self.newest.file.place.blocks.pacer.inherit(&old.file.place.blocks.pacer);
-        (self.appender, self.placed, self.earlier) = (appender, Vec::new(), Vec::new());
+        old.file.set_obsolete(true);
+        self.newest.file.backing.blocks.pacer.inherit(&old.file.backing.blocks.pacer);
+        (self.appender, self.staged, self.earlier) = (appender, Vec::new(), Vec::new());
         self.retire(&old);
         self.flush().map(drop)
     }
 
     /// Does one step of the rewrite that is under way, or of one that the goal needs.
-    pub(crate) fn rewrite(&mut self, disk: &D, goal: Goal) -> Result<Rewritten, StoreError> {
-        let blocks = &self.newest.file.place.blocks;
+    pub(crate) fn rewrite(&mut self, disk: &D, goal: RewriteGoal) -> Result<RewriteResult, StoreError> {
+        let blocks = &self.newest.file.backing.blocks;
         if blocks.is_fenced() {
             return Err(StoreError::Stopped);
         }
-        if blocks.is_spilled() || !self.placed.is_empty() {
-            return Ok(Rewritten::Abandoned(self.no_space()));
+        if blocks.is_spilled() || !self.staged.is_empty() {
+            return Ok(RewriteResult::Abandoned(self.no_space()));
         }
         let built = match self.step(disk, goal) {
             Ok(built) => built,
-            Err(error) => return self.abandon(error).map(Rewritten::Abandoned),
+            Err(error) => return self.abandon(error).map(RewriteResult::Abandoned),
         };
         if let Some((built, is_thorough)) = built {
             let before = self.newest.file_bytes();
@@ -304,63 +306,67 @@ impl<D: Disk> Writer<D> {
             }
             tracing::info!(bytes_before = before, bytes = self.newest.file_bytes(), "rewrote the store");
         }
-        let is_done = self.rewrite.is_none() && self.effort_for(goal).is_none();
-        Ok(Rewritten::Stepped { is_done, epoch: self.epoch, durable: self.newest.clone() })
+        let is_done = self.rewrite.is_none() && self.gc_mode_for(goal).is_none();
+        Ok(RewriteResult::Stepped { is_done, epoch: self.epoch, durable: self.newest.clone() })
     }
 
     /// The rewrite that a goal needs, if any.
-    fn effort_for(&self, goal: Goal) -> Option<Effort> {
+    fn gc_mode_for(&self, goal: RewriteGoal) -> Option<GcMode> {
         match goal.defragment {
-            Some(generation) if self.defragmented < generation => Some(Effort::Thorough),
-            _ => garbage::is_due(&self.newest, &self.home.thresholds, goal.may_convert).then_some(Effort::Economical),
+            Some(generation) if self.defragmented < generation => Some(GcMode::Thorough),
+            _ => gc::is_due(&self.newest, &self.store_dir.thresholds, goal.may_convert).then_some(GcMode::Economical),
         }
     }
 
     /// Returns the copy once it is complete, and whether it is a whole defragmentation.
-    fn step(&mut self, disk: &D, goal: Goal) -> Result<Option<(Built, bool)>, RewriteError> {
-        let mut rewrite = match (self.rewrite.take(), self.effort_for(goal)) {
+    fn step(&mut self, disk: &D, goal: RewriteGoal) -> Result<Option<(BuiltGeneration, bool)>, RewriteError> {
+        let mut rewrite = match (self.rewrite.take(), self.gc_mode_for(goal)) {
             (Some(rewrite), _) => rewrite,
-            (None, Some(effort)) => self.begin_rewrite(disk, goal, effort).map_err(RewriteError::Copy)?,
+            (None, Some(mode)) => self.start_rewrite(disk, goal, mode).map_err(RewriteError::Copy)?,
             (None, None) => return Ok(None),
         };
-        if let Err(error) = self.room_bytes(disk) {
-            self.too_little_room = Some(rewrite.plan.room_bytes);
+        if let Err(error) = self.budget_bytes(disk) {
+            self.failed_budget = Some(rewrite.plan.budget_bytes);
             return Err(RewriteError::Copy(error));
         }
         if !rewrite.step(disk, &self.newest)? {
             self.rewrite = Some(rewrite);
             return Ok(None);
         }
-        let Plan { effort, has_all, .. } = rewrite.plan;
+        let GcPlan { mode, is_complete, .. } = rewrite.plan;
         let mut built = rewrite.copy.finish(self.newest.manifest()).map_err(RewriteError::Copy)?;
-        built.is_fresh = has_all && !rewrite.has_followed;
-        Ok(Some((built, has_all && effort == Effort::Thorough)))
+        built.is_fresh = is_complete && !rewrite.has_replayed;
+        Ok(Some((built, is_complete && mode == GcMode::Thorough)))
     }
 
-    fn begin_rewrite(&mut self, disk: &D, goal: Goal, effort: Effort) -> Result<Rewrite<D>, StoreError> {
-        let (thresholds, room) = (self.home.thresholds, self.room_bytes(disk)?);
+    fn start_rewrite(&mut self, disk: &D, goal: RewriteGoal, mode: GcMode) -> Result<Rewrite<D>, StoreError> {
+        let (thresholds, budget) = (self.store_dir.thresholds, self.budget_bytes(disk)?);
         let is_format_1 = self.newest.summary.is_none();
-        let is_in_vain = self.too_little_room.is_some_and(|little| room / 9 * 8 <= little);
-        let plan = Plan::new(&self.newest, &thresholds, effort, room);
-        let plan = plan.filter(|_| !(is_format_1 && is_in_vain && effort == Effort::Economical));
+        let is_futile = self.failed_budget.is_some_and(|failed| budget / 9 * 8 <= failed);
+        let plan = GcPlan::new(&self.newest, &thresholds, mode, budget);
+        let plan = plan.filter(|_| !(is_format_1 && is_futile && mode == GcMode::Economical));
         let plan = plan.ok_or_else(|| self.no_space())?;
         if self.appender.file().is_some_and(|file| plan.victims.contains(&file)) {
             self.appender.close();
         }
         let generation = self.next_generation.fetch_add(1, Ordering::Relaxed);
         let layout = (goal.may_convert || !is_format_1).then_some(self.layout);
-        Ok(Rewrite::new(Building::begin(disk, &self.home, generation, layout)?, plan, thresholds.step_bytes))
+        Ok(Rewrite::new(
+            GenerationBuilder::start(disk, &self.store_dir, generation, layout)?,
+            plan,
+            thresholds.step_bytes,
+        ))
     }
 
     /// How much a rewrite may still write. It leaves what the log needs, so that it does not fill the disk itself.
-    fn room_bytes(&self, disk: &D) -> Result<u64, StoreError> {
-        let kept = self.home.reserve.as_ref().map_or(0, |reserve| reserve.bytes_lacking());
-        let free = disk.free_bytes(&self.home.dir).unwrap_or(u64::MAX);
-        free.checked_sub(kept + 2 * self.home.thresholds.step_bytes).ok_or_else(|| self.no_space())
+    fn budget_bytes(&self, disk: &D) -> Result<u64, StoreError> {
+        let reserved = self.store_dir.reserve.as_ref().map_or(0, |reserve| reserve.missing_bytes());
+        let free = disk.free_bytes(&self.store_dir.dir).unwrap_or(u64::MAX);
+        free.checked_sub(reserved + 2 * self.store_dir.thresholds.step_bytes).ok_or_else(|| self.no_space())
     }
 
     fn no_space(&self) -> StoreError {
-        StoreError::io(&self.home.dir, io::ErrorKind::StorageFull.into())
+        StoreError::io(&self.store_dir.dir, io::ErrorKind::StorageFull.into())
     }
 
     /// Discards the rewrite. The error is the store's own if it could not be read.
@@ -373,13 +379,13 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Records durably that the store is damaged.
-    pub(crate) fn mark_damaged(&self, disk: &D, what: &str) -> Result<(), StoreError> {
-        mark_damaged(disk, &self.home, self.newest.generation(), what)
+    pub(crate) fn mark_corrupt(&self, disk: &D, what: &str) -> Result<(), StoreError> {
+        mark_corrupt(disk, &self.store_dir, self.newest.generation(), what)
     }
 
     /// From now on nothing is written to the current generation.
     pub(crate) fn close(&mut self) {
         self.rewrite = None;
-        self.newest.file.place.blocks.fence();
+        self.newest.file.backing.blocks.fence();
     }
 }

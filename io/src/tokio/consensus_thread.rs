@@ -45,7 +45,7 @@ impl ConsensusThread {
         let runtime = runtime.recv().map_err(io::Error::other)??;
         let has_ended = Arc::new(AtomicBool::new(false));
         let ((used, unused), (alive, ended)) = (oneshot::channel::<()>(), oneshot::channel());
-        let guard = Guard { thread: Some(thread), stop: Some(stop), has_ended: has_ended.clone(), _alive: alive };
+        let guard = ThreadGuard { thread: Some(thread), stop: Some(stop), has_ended: has_ended.clone(), _alive: alive };
         drop(host.spawn(async move {
             // Whole: a part of it would not be dropped with the task.
             let mut guard = guard;
@@ -65,7 +65,7 @@ impl ConsensusThread {
 }
 
 /// Lives in a task of the host, and stops the thread when that task ends.
-struct Guard {
+struct ThreadGuard {
     /// `None` if the node is gone. Otherwise the host is ending, and waits until the node's tasks have released their files.
     thread: Option<JoinHandle<()>>,
     stop: Option<oneshot::Sender<()>>,
@@ -73,7 +73,7 @@ struct Guard {
     _alive: oneshot::Sender<()>,
 }
 
-impl Drop for Guard {
+impl Drop for ThreadGuard {
     fn drop(&mut self) {
         self.has_ended.store(true, Ordering::Release);
         self.stop = None;

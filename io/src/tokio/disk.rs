@@ -62,7 +62,7 @@ pub struct RealLock {
 
 /// Writes a new token into the file of a lock, and returns what the file contains then: on a full or read-only disk that is the token
 /// of an earlier process.
-fn sign(file: &fs::File, path: &Path) -> io::Result<Vec<u8>> {
+fn write_token(file: &fs::File, path: &Path) -> io::Result<Vec<u8>> {
     let mut rng = TokioRuntime::thread_rng();
     // All tokens have the same length: to overwrite one, most file systems need no space.
     let token = format!("{:016x}{:016x}\n", rng.next_u64(), rng.next_u64());
@@ -178,7 +178,7 @@ impl File for RealFile {
 
 /// Warns of a data directory that is open to every user of the machine. It is not changed: it may be a mount, or another user's. Rights
 /// of the group are left to the operator: Kubernetes gives them to a volume with `fsGroup`.
-pub(crate) fn warn_if_open(dir: &Path) {
+pub(crate) fn warn_if_accessible(dir: &Path) {
     const OF_OTHERS: u32 = 0o007;
     if let Some(mode) = fs::metadata(dir).ok().map(|found| found.mode() & 0o777).filter(|mode| mode & OF_OTHERS != 0) {
         let dir = dir.display();
@@ -317,7 +317,7 @@ impl Disk for RealDisk {
     }
 
     fn take(&self, lock: &mut RealLock) -> io::Result<()> {
-        lock.token = Some(sign(&lock.file, &lock.path)?);
+        lock.token = Some(write_token(&lock.file, &lock.path)?);
         Ok(())
     }
 

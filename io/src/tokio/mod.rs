@@ -20,7 +20,7 @@ pub use net::{BoundListener, TcpListener, TcpNet, connect, listen};
 pub use runtime::TokioRuntime;
 pub use stream::{PeerRead, PeerWrite};
 
-pub(crate) use disk::warn_if_open;
+pub(crate) use disk::warn_if_accessible;
 pub(crate) use protect::Protection;
 
 use std::io;
@@ -37,7 +37,7 @@ use crate::platform::Platform;
 pub struct TokioPlatform {
     disk: RealDisk,
     net: TcpNet,
-    home: Option<ConsensusThread>,
+    consensus: Option<ConsensusThread>,
 }
 
 impl TokioPlatform {
@@ -52,13 +52,13 @@ impl Platform for TokioPlatform {
     type Disk = RealDisk;
     type Net = TcpNet;
 
-    fn here(self) -> io::Result<Self> {
-        Ok(Self { home: Handle::try_current().ok().map(ConsensusThread::start).transpose()?, ..self })
+    fn with_node_runtime(self) -> io::Result<Self> {
+        Ok(Self { consensus: Handle::try_current().ok().map(ConsensusThread::start).transpose()?, ..self })
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        match &self.home {
-            Some(home) if !self.has_ended() => drop(home.runtime.spawn(task)),
+        match &self.consensus {
+            Some(consensus) if !self.has_ended() => drop(consensus.runtime.spawn(task)),
             _ => {
                 // Without a runtime no task can run, and none waits.
                 if let Ok(here) = Handle::try_current() {
@@ -69,10 +69,10 @@ impl Platform for TokioPlatform {
     }
 
     async fn on_host<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
-        let Some(home) = &self.home else { return Some(task.await) };
+        let Some(consensus) = &self.consensus else { return Some(task.await) };
         // A set cancels its tasks when it is dropped.
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(task, &home.host);
+        tasks.spawn_on(task, &consensus.host);
         tasks.join_next().await?.ok()
     }
 
@@ -81,12 +81,12 @@ impl Platform for TokioPlatform {
     }
 
     fn has_ended(&self) -> bool {
-        self.home.as_ref().is_some_and(ConsensusThread::has_ended)
+        self.consensus.as_ref().is_some_and(ConsensusThread::has_ended)
     }
 
     async fn ended(&self) {
-        match &self.home {
-            Some(home) => home.ended().await,
+        match &self.consensus {
+            Some(consensus) => consensus.ended().await,
             None => std::future::pending().await,
         }
     }

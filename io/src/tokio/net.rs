@@ -21,7 +21,7 @@ use crate::net::{Listener, Net};
 /// After this long another address is tried as well (RFC 8305 §5).
 const STAGGER: Duration = Duration::from_millis(250);
 /// How long an address may still be in use by a process that has just been killed.
-const TAKEN_MAX: Duration = Duration::from_secs(2);
+const BIND_RETRY_MAX: Duration = Duration::from_secs(2);
 /// How many connections may wait to be accepted: as many as Linux allows by default. One more costs its client a second.
 const BACKLOG: i32 = 4096;
 
@@ -37,10 +37,10 @@ impl TcpNet {
         Self { bound, protection }
     }
 
-    fn warn_if_open(&self, listener: &TcpListener) {
+    fn warn_if_insecure(&self, listener: &TcpListener) {
         let mut addrs = listener.0.iter().filter_map(|one| one.local_addr().ok());
         if let Some(addr) = addrs.find(|addr| !addr.ip().to_canonical().is_loopback())
-            && let Some(gap) = self.protection.gap()
+            && let Some(gap) = self.protection.insecure_reason()
         {
             tracing::warn!(
                 "ANYONE WHO REACHES {addr} CAN READ AND CHANGE ALL DATA: this node listens there for peers {gap}"
@@ -106,25 +106,28 @@ impl Net for TcpNet {
     type Write = PeerWrite;
     type Listener = TcpListener;
 
-    async fn look_up(&self, addr: &str) -> io::Result<Vec<String>> {
-        Ok(by_turns(resolve(addr).await.map_err(mark_temporary)?).iter().map(SocketAddr::to_string).collect())
+    async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
+        Ok(interleave_families(resolve(addr).await.map_err(mark_temporary)?)
+            .iter()
+            .map(SocketAddr::to_string)
+            .collect())
     }
 
     async fn connect(&self, addr: &str) -> io::Result<(PeerRead, PeerWrite)> {
         plain_halves(TcpStream::connect(addr).await?)
     }
 
-    fn is_protected(&self) -> bool {
-        self.protection.is_any()
+    fn is_secure(&self) -> bool {
+        self.protection.is_enabled()
     }
 
     // In memory of their own: a handshake of TLS takes kilobytes, which the task would keep for as long as its connection.
-    async fn protect_dialled(&self, name: &str, read: PeerRead, write: PeerWrite) -> io::Result<(PeerRead, PeerWrite)> {
-        Box::pin(self.protection.dialled(name, stream::Socket::join(read, write)?)).await
+    async fn secure_outbound(&self, name: &str, read: PeerRead, write: PeerWrite) -> io::Result<(PeerRead, PeerWrite)> {
+        Box::pin(self.protection.secure_outbound(name, stream::PeerSocket::join(read, write)?)).await
     }
 
-    async fn protect_accepted(&self, read: PeerRead, write: PeerWrite) -> io::Result<(PeerRead, PeerWrite)> {
-        Box::pin(self.protection.accepted(stream::Socket::join(read, write)?)).await
+    async fn secure_inbound(&self, read: PeerRead, write: PeerWrite) -> io::Result<(PeerRead, PeerWrite)> {
+        Box::pin(self.protection.secure_inbound(stream::PeerSocket::join(read, write)?)).await
     }
 
     async fn listen(&self, addr: &str) -> io::Result<TcpListener> {
@@ -132,7 +135,7 @@ impl Net for TcpNet {
             Some(bound) => vec![tokio::net::TcpListener::from_std(bound)?],
             None => try_join_all(addr.split(',').map(listen)).await?,
         });
-        self.warn_if_open(&listener);
+        self.warn_if_insecure(&listener);
         Ok(listener)
     }
 }
@@ -143,15 +146,15 @@ async fn resolve(addr: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(addr) = addr.parse() {
         return Ok(vec![addr]);
     }
-    let (answer, found) = oneshot::channel();
+    let (response, found) = oneshot::channel();
     let addr = addr.to_owned();
     // An error of the channel only says that the caller no longer waits.
-    let look_up = move || drop(answer.send(addr.to_socket_addrs().map(Iterator::collect)));
-    thread::Builder::new().name("name look-up".to_owned()).spawn(look_up)?;
+    let lookup = move || drop(response.send(addr.to_socket_addrs().map(Iterator::collect)));
+    thread::Builder::new().name("name look-up".to_owned()).spawn(lookup)?;
     found.await.unwrap_or_else(|_| Err(io::Error::other("the look-up ended without an answer")))
 }
 
-/// Gives `EAI_AGAIN` the kind that [`Net::look_up`] promises. The standard library keeps only its text: glibc's or musl's.
+/// Gives `EAI_AGAIN` the kind that [`Net::resolve`] promises. The standard library keeps only its text: glibc's or musl's.
 fn mark_temporary(error: io::Error) -> io::Error {
     let text = error.to_string();
     if text.ends_with("Temporary failure in name resolution") || text.ends_with("Try again") {
@@ -165,13 +168,13 @@ fn mark_temporary(error: io::Error) -> io::Error {
 /// # Errors
 /// The name is unknown, or none of its addresses can be reached.
 pub async fn connect(addr: &str) -> io::Result<TcpStream> {
-    let found = by_turns(resolve(addr).await?);
+    let found = interleave_families(resolve(addr).await?);
     if found.is_empty() {
         return Err(io::Error::other("this name has no address"));
     }
-    let attempt = |(turn, addr): (u32, SocketAddr)| {
+    let attempt = |(attempt_no, addr): (u32, SocketAddr)| {
         Box::pin(async move {
-            tokio::time::sleep(STAGGER * turn).await;
+            tokio::time::sleep(STAGGER * attempt_no).await;
             TcpStream::connect(addr).await
         })
     };
@@ -180,7 +183,7 @@ pub async fn connect(addr: &str) -> io::Result<TcpStream> {
 
 /// The addresses of both families in turn, each once, the operating system's preferred one first (RFC 8305 §4): if one family
 /// does not work, the second attempt is with the other.
-fn by_turns(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
+fn interleave_families(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut ordered: Vec<SocketAddr> = Vec::with_capacity(found.len());
     while !found.is_empty() {
         let other = |addr: &SocketAddr| ordered.last().is_none_or(|last| last.is_ipv4() != addr.is_ipv4());
@@ -199,14 +202,14 @@ fn by_turns(mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
 /// # Errors
 /// An error of the operating system.
 pub async fn listen(addr: &str) -> io::Result<tokio::net::TcpListener> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         match listen_once(addr).await {
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)
-                    && begun.elapsed() < TAKEN_MAX =>
+                    && started.elapsed() < BIND_RETRY_MAX =>
             {
-                tokio::time::sleep(TAKEN_MAX / 20).await;
+                tokio::time::sleep(BIND_RETRY_MAX / 20).await;
             }
             Err(error) => return Err(error),
             // tokio allows only 128. A second call changes that.
@@ -220,7 +223,7 @@ async fn listen_once(addr: &str) -> io::Result<tokio::net::TcpListener> {
     else {
         return tokio::net::TcpListener::bind(resolve(addr).await?.as_slice()).await;
     };
-    match listen_everywhere(port) {
+    match listen_dual_stack(port) {
         // Without IPv6 there is no such family, or no such address.
         Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
             tokio::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await
@@ -229,7 +232,7 @@ async fn listen_once(addr: &str) -> io::Result<tokio::net::TcpListener> {
     }
 }
 
-fn listen_everywhere(port: u16) -> io::Result<tokio::net::TcpListener> {
+fn listen_dual_stack(port: u16) -> io::Result<tokio::net::TcpListener> {
     let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
     // Whatever the machine's default is.
     socket.set_only_v6(false)?;
@@ -259,18 +262,18 @@ mod tests {
     }
 
     #[test]
-    fn the_families_take_turns() {
+    fn address_families_are_interleaved() {
         let addrs = |text: &str| text.split(' ').map(|addr| addr.parse().expect(addr)).collect::<Vec<SocketAddr>>();
         for (found, ordered) in [
             ("[2001:db8::1]:1 [2001:db8::2]:1 10.0.0.1:1", "[2001:db8::1]:1 10.0.0.1:1 [2001:db8::2]:1"),
             ("10.0.0.1:1 10.0.0.1:1 10.0.0.2:1", "10.0.0.1:1 10.0.0.2:1"),
         ] {
-            assert_eq!(by_turns(addrs(found)), addrs(ordered));
+            assert_eq!(interleave_families(addrs(found)), addrs(ordered));
         }
     }
 
     #[tokio::test]
-    async fn every_interface_is_that_of_both_families() {
+    async fn wildcard_address_listens_on_both_families() {
         for every in ["0.0.0.0:0", "[::]:0"] {
             let listener = listen(every).await.expect("a port");
             let port = listener.local_addr().expect("it is bound").port();
@@ -284,11 +287,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_is_taken_for_a_moment_is_waited_for() {
+    async fn listen_retries_while_the_address_is_in_use() {
         let before = listen("127.0.0.1:0").await.expect("a port");
         let addr = before.local_addr().expect("it is bound").to_string();
         let (listening, ()) = tokio::join!(listen(&addr), async {
-            tokio::time::sleep(TAKEN_MAX / 10).await;
+            tokio::time::sleep(BIND_RETRY_MAX / 10).await;
             drop(before);
         });
         listening.expect("it is free again");

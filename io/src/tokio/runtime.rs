@@ -70,7 +70,7 @@ impl AsyncRuntime for TokioRuntime {
                 }
             }
             Err(TryRecvError::Empty) => {
-                Yield::default().await;
+                YieldNow::default().await;
                 receiver.try_recv()
             }
             tried => tried,
@@ -107,9 +107,9 @@ impl AsyncRuntime for TokioRuntime {
 
 /// Lets every other ready task run once.
 #[derive(Debug, Default)]
-struct Yield(bool);
+struct YieldNow(bool);
 
-impl Future for Yield {
+impl Future for YieldNow {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {

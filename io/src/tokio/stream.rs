@@ -15,7 +15,7 @@ use tokio_rustls::TlsStream;
 
 use super::tls::{Certificate, PeerTls, host_of};
 use crate::jobs::lock;
-use crate::net::{Credential, ReadHalf, WriteHalf};
+use crate::net::{PeerCredential, ReadHalf, WriteHalf};
 
 /// Pieces are copied together up to this many bytes, so that a burst of small frames is one system call. Also the size of a
 /// buffer to read into.
@@ -24,47 +24,47 @@ const COALESCE_BYTES: usize = 64 << 10;
 /// buffer for each small read would take many times the space of its entries.
 const READ_BYTES_MIN: usize = 4 << 10;
 /// After this many bytes nothing more is read of an end that has not proved who it is. A chain of certificates has a few KiB.
-const UNPROVEN_BYTES_MAX: usize = 64 << 10;
+const PRE_AUTH_BYTES_MAX: usize = 64 << 10;
 
 /// The receiving half of a connection.
 #[derive(Debug)]
-pub struct PeerRead(Read);
+pub struct PeerRead(PeerReadKind);
 
 /// The sending half of a connection.
 #[derive(Debug)]
-pub struct PeerWrite(Write);
+pub struct PeerWrite(PeerWriteKind);
 
 #[derive(Debug)]
-enum Read {
+enum PeerReadKind {
     Plain { put_back: Vec<u8>, half: OwnedReadHalf },
-    Secure { stream: Secure, certificate: Arc<Certificate>, tls: PeerTls },
+    Tls { stream: SharedTlsStream, certificate: Arc<Certificate>, tls: PeerTls },
 }
 
 #[derive(Debug)]
-enum Write {
+enum PeerWriteKind {
     Plain(OwnedWriteHalf),
-    Secure(Sending),
+    Tls(TlsWriteHalf),
 }
 
 #[derive(Debug)]
-struct Sending(Secure);
+struct TlsWriteHalf(SharedTlsStream);
 
 pub(super) fn plain_halves(stream: TcpStream) -> io::Result<(PeerRead, PeerWrite)> {
     stream.set_nodelay(true)?;
     let (read, write) = stream.into_split();
-    Ok(Socket::of(read, write).into_halves())
+    Ok(PeerSocket::of(read, write).into_halves())
 }
 
 /// `certificate` is that of the other end.
-pub(super) fn secure_halves(
-    mut stream: TlsStream<Socket>,
+pub(super) fn tls_halves(
+    mut stream: TlsStream<PeerSocket>,
     certificate: Certificate,
     tls: &PeerTls,
 ) -> (PeerRead, PeerWrite) {
     stream.get_mut().0.bytes_left = None;
-    let stream = Secure(Arc::new(Mutex::new(stream)));
-    let read = Read::Secure { stream: stream.clone(), certificate: Arc::new(certificate), tls: tls.clone() };
-    (PeerRead(read), PeerWrite(Write::Secure(Sending(stream))))
+    let stream = SharedTlsStream(Arc::new(Mutex::new(stream)));
+    let read = PeerReadKind::Tls { stream: stream.clone(), certificate: Arc::new(certificate), tls: tls.clone() };
+    (PeerRead(read), PeerWrite(PeerWriteKind::Tls(TlsWriteHalf(stream))))
 }
 
 impl ReadHalf for PeerRead {
@@ -73,12 +73,12 @@ impl ReadHalf for PeerRead {
             buf.reserve(COALESCE_BYTES);
         }
         match &mut self.0 {
-            Read::Plain { put_back, half } if put_back.is_empty() => half.read_buf(buf).await,
-            Read::Plain { put_back, .. } => {
+            PeerReadKind::Plain { put_back, half } if put_back.is_empty() => half.read_buf(buf).await,
+            PeerReadKind::Plain { put_back, .. } => {
                 buf.extend_from_slice(put_back);
                 Ok(std::mem::take(put_back).len())
             }
-            Read::Secure { stream, tls, .. } => match stream.read_buf(buf).await {
+            PeerReadKind::Tls { stream, tls, .. } => match stream.read_buf(buf).await {
                 // A process that is killed does not end TLS. Frames have lengths, so none is taken for whole that is not.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
                 read => read.map_err(|error| tls.explained(error)),
@@ -86,10 +86,10 @@ impl ReadHalf for PeerRead {
         }
     }
 
-    fn credential(&self) -> Option<Arc<dyn Credential>> {
+    fn credential(&self) -> Option<Arc<dyn PeerCredential>> {
         match &self.0 {
-            Read::Plain { .. } => None,
-            Read::Secure { certificate, .. } => Some(certificate.clone()),
+            PeerReadKind::Plain { .. } => None,
+            PeerReadKind::Tls { certificate, .. } => Some(certificate.clone()),
         }
     }
 }
@@ -97,35 +97,35 @@ impl ReadHalf for PeerRead {
 impl WriteHalf for PeerWrite {
     async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
         match &mut self.0 {
-            Write::Plain(half) => write_together(half, data).await,
-            Write::Secure(Sending(stream)) => {
-                write_together(stream, data).await?;
+            PeerWriteKind::Plain(half) => write_coalesced(half, data).await,
+            PeerWriteKind::Tls(TlsWriteHalf(stream)) => {
+                write_coalesced(stream, data).await?;
                 stream.flush().await
             }
         }
     }
 }
 
-async fn write_together(to: &mut (impl AsyncWrite + Unpin), data: Vec<Bytes>) -> io::Result<()> {
+async fn write_coalesced(to: &mut (impl AsyncWrite + Unpin), data: Vec<Bytes>) -> io::Result<()> {
     if let [single] = data.as_slice() {
         return to.write_all(single).await;
     }
-    let mut together = BytesMut::new();
+    let mut coalesced = BytesMut::new();
     for piece in data {
-        if together.len() + piece.len() > COALESCE_BYTES && !together.is_empty() {
-            to.write_all(&together).await?;
-            together.clear();
+        if coalesced.len() + piece.len() > COALESCE_BYTES && !coalesced.is_empty() {
+            to.write_all(&coalesced).await?;
+            coalesced.clear();
         }
         if piece.len() > COALESCE_BYTES {
             to.write_all(&piece).await?;
         } else {
-            together.extend_from_slice(&piece);
+            coalesced.extend_from_slice(&piece);
         }
     }
-    to.write_all(&together).await
+    to.write_all(&coalesced).await
 }
 
-impl Drop for Sending {
+impl Drop for TlsWriteHalf {
     /// Ends this direction, as dropping a plain half does, although the receiving half keeps the socket.
     fn drop(&mut self) {
         let mut stream = lock(&self.0.0);
@@ -136,7 +136,7 @@ impl Drop for Sending {
     }
 }
 
-impl Credential for Certificate {
+impl PeerCredential for Certificate {
     fn common_name(&self) -> Option<&str> {
         self.common_name.as_deref()
     }
@@ -157,7 +157,7 @@ impl Credential for Certificate {
 
 /// A connection before it is protected, and below TLS.
 #[derive(Debug)]
-pub(super) struct Socket {
+pub(super) struct PeerSocket {
     /// Read already, and to be read again.
     put_back: Vec<u8>,
     read: OwnedReadHalf,
@@ -166,15 +166,17 @@ pub(super) struct Socket {
     bytes_left: Option<usize>,
 }
 
-impl Socket {
+impl PeerSocket {
     fn of(read: OwnedReadHalf, write: OwnedWriteHalf) -> Self {
-        Self { put_back: Vec::new(), read, write, bytes_left: Some(UNPROVEN_BYTES_MAX) }
+        Self { put_back: Vec::new(), read, write, bytes_left: Some(PRE_AUTH_BYTES_MAX) }
     }
 
     /// Of the halves of a new connection.
     pub(super) fn join(read: PeerRead, write: PeerWrite) -> io::Result<Self> {
         match (read.0, write.0) {
-            (Read::Plain { put_back, half }, Write::Plain(write)) => Ok(Self { put_back, ..Self::of(half, write) }),
+            (PeerReadKind::Plain { put_back, half }, PeerWriteKind::Plain(write)) => {
+                Ok(Self { put_back, ..Self::of(half, write) })
+            }
             _ => Err(io::Error::other("this connection is protected already")),
         }
     }
@@ -184,11 +186,14 @@ impl Socket {
     }
 
     pub(super) fn into_halves(self) -> (PeerRead, PeerWrite) {
-        (PeerRead(Read::Plain { put_back: self.put_back, half: self.read }), PeerWrite(Write::Plain(self.write)))
+        (
+            PeerRead(PeerReadKind::Plain { put_back: self.put_back, half: self.read }),
+            PeerWrite(PeerWriteKind::Plain(self.write)),
+        )
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for PeerSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !self.put_back.is_empty() {
             let count = self.put_back.len().min(buf.remaining());
@@ -208,7 +213,7 @@ impl AsyncRead for Socket {
     }
 }
 
-impl AsyncWrite for Socket {
+impl AsyncWrite for PeerSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.write).poll_write(cx, buf)
     }
@@ -236,15 +241,15 @@ impl AsyncWrite for Socket {
 
 /// A TLS stream that its two halves share. Each locks it for one poll.
 #[derive(Clone, Debug)]
-struct Secure(Arc<Mutex<TlsStream<Socket>>>);
+struct SharedTlsStream(Arc<Mutex<TlsStream<PeerSocket>>>);
 
-impl AsyncRead for Secure {
+impl AsyncRead for SharedTlsStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut *lock(&self.0)).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Secure {
+impl AsyncWrite for SharedTlsStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut *lock(&self.0)).poll_write(cx, buf)
     }

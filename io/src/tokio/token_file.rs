@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::tls::read_file;
-use crate::protection::PeerToken;
+use crate::security::PeerToken;
 
 impl PeerToken {
     /// The token in this file: see [`PeerToken::new`].

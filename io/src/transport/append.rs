@@ -12,11 +12,11 @@ use quorate_core::LogId;
 use quorate_core::wire::{AppendRequest, AppendResponse, ENTRIES_MAX, FRAME_BYTES_MAX};
 
 use super::config::{TransportConfig, ms};
-use super::connection::Lane;
-use super::{CallError, Lost};
+use super::connection::OutboundStream;
+use super::{CallError, UnknownReason};
 
 /// How long a follower may wait for the news that its entries are committed: the resolution of a timer.
-const COMMIT_WAITS: Duration = Duration::from_millis(1);
+const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
 /// A pipelined stream of appends: see [`Peers::open_append_stream`](super::Peers::open_append_stream).
 ///
@@ -36,7 +36,7 @@ const COMMIT_WAITS: Duration = Duration::from_millis(1);
 /// expects an answer to the dropped request. So an answer that would match it is not returned before the answer to the request
 /// that replaced it.
 pub struct AppendStream<R: AsyncRuntime, S> {
-    lane: Option<Lane>,
+    outbound: Option<OutboundStream>,
     input: Option<S>,
     /// Pieces of the last request that the window had no room for.
     pieces: VecDeque<AppendRequest>,
@@ -46,7 +46,7 @@ pub struct AppendStream<R: AsyncRuntime, S> {
     dropped: Option<Option<LogId>>,
     /// The last entry that was sent, once something was.
     sent: Option<Option<LogId>>,
-    window: VecDeque<Sent>,
+    window: VecDeque<InFlightAppend>,
     window_bytes: usize,
     /// When the oldest unanswered request began to be the oldest.
     waiting_since: R::Instant,
@@ -58,7 +58,7 @@ pub struct AppendStream<R: AsyncRuntime, S> {
 }
 
 /// What an answer must fit.
-struct Sent {
+struct InFlightAppend {
     prev: Option<LogId>,
     last: Option<LogId>,
     /// Where the first request ends that this answer is for: that may be one that was dropped.
@@ -73,9 +73,9 @@ impl<R: AsyncRuntime, S> fmt::Debug for AppendStream<R, S> {
 }
 
 impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStream<R, S> {
-    pub(super) fn new(lane: Lane, input: S, config: &TransportConfig) -> Self {
+    pub(super) fn new(outbound: OutboundStream, input: S, config: &TransportConfig) -> Self {
         Self {
-            lane: Some(lane),
+            outbound: Some(outbound),
             input: Some(input),
             pieces: VecDeque::new(),
             held: None,
@@ -98,7 +98,7 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
         let result = self.step().await;
         if !matches!(result, Some(Ok(AppendResponse::Success(_)))) {
             // Ends the stream on the peer.
-            self.lane = None;
+            self.outbound = None;
             self.input = None;
         }
         result
@@ -109,7 +109,7 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
         futures_util::stream::unfold(self, |mut this| async move { this.next().await.map(|item| (item, this)) })
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.window.len() < self.requests_max && self.window_bytes < self.bytes_max
     }
 
@@ -118,7 +118,7 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
             if let Err(e) = self.send_pieces() {
                 return Some(Err(e));
             }
-            let lane = self.lane.as_ref()?;
+            let outbound = self.outbound.as_ref()?;
             let mut input = self.input.as_mut().filter(|_| {
                 self.pieces.is_empty() && self.window.len() < self.requests_max && self.window_bytes < self.bytes_max
             });
@@ -139,43 +139,48 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
                     None => pending().await,
                 }
             };
-            match R::select3(lane.recv(), next_request, timeout).await {
-                Select3::First(Ok((_, payload))) => match self.answer(payload) {
-                    Ok(AppendResponse::Success(matching)) if self.next_is_told_by(matching) => {}
-                    answer => return Some(answer),
+            match R::select3(outbound.recv(), next_request, timeout).await {
+                Select3::First(Ok((_, payload))) => match self.on_response(payload) {
+                    Ok(AppendResponse::Success(matching)) if self.covers_next(matching) => {}
+                    response => return Some(response),
                 },
                 Select3::First(Err(e)) => return Some(Err(e)),
-                Select3::Second(Some(request)) if self.may_wait(&request) => self.hold(request),
+                Select3::Second(Some(request)) if self.may_delay(&request) => self.hold(request),
                 Select3::Second(Some(request)) => self.take(request),
                 Select3::Second(None) => {
                     self.input = None;
                     self.send_held();
                 }
                 Select3::Third(()) if held_until.is_some_and(|until| until <= R::Instant::now()) => self.send_held(),
-                Select3::Third(()) => return Some(Err(CallError::Unknown(Lost::Timeout))),
+                Select3::Third(()) => return Some(Err(CallError::Unknown(UnknownReason::Timeout))),
             }
         }
     }
 
     fn send_pieces(&mut self) -> Result<(), CallError> {
-        while self.has_room() {
-            let (Some(piece), Some(lane)) = (self.pieces.pop_front(), &mut self.lane) else { break };
+        while self.has_capacity() {
+            let (Some(piece), Some(outbound)) = (self.pieces.pop_front(), &mut self.outbound) else { break };
             let payload = piece.encode();
             let bytes = payload.iter().map(|part| part.len()).sum();
-            lane.send(0, payload)?;
+            outbound.send(0, payload)?;
             if self.window.is_empty() {
                 self.waiting_since = R::Instant::now();
             }
             let (prev, last) = (piece.prev, piece.last());
             self.sent = Some(last);
-            self.window.push_back(Sent { prev, last, first_last: self.dropped.take().unwrap_or(last), bytes });
+            self.window.push_back(InFlightAppend {
+                prev,
+                last,
+                first_last: self.dropped.take().unwrap_or(last),
+                bytes,
+            });
             self.window_bytes += bytes;
         }
         Ok(())
     }
 
     /// Whether the request has nothing new but a commit index, and no outstanding answer may commit more.
-    fn may_wait(&self, request: &AppendRequest) -> bool {
+    fn may_delay(&self, request: &AppendRequest) -> bool {
         let only_commits = request.entries.is_empty() && self.sent == Some(request.prev);
         only_commits && (self.window.is_empty() || request.leader_commit >= request.prev)
     }
@@ -187,7 +192,7 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
     }
 
     fn hold(&mut self, request: AppendRequest) {
-        let until = self.held.take().map_or_else(|| R::Instant::now() + COMMIT_WAITS, |(_, until)| until);
+        let until = self.held.take().map_or_else(|| R::Instant::now() + COMMIT_DELAY, |(_, until)| until);
         self.held = Some((request, until));
     }
 
@@ -196,26 +201,26 @@ impl<R: AsyncRuntime, S: Stream<Item = AppendRequest> + Send + Unpin> AppendStre
     }
 
     /// Whether the oldest request that is unanswered, not sent yet, or dropped ends at or before `matching`.
-    fn next_is_told_by(&self, matching: Option<LogId>) -> bool {
+    fn covers_next(&self, matching: Option<LogId>) -> bool {
         let unsent = self.pieces.front().or(self.held.as_ref().map(|(held, _)| held)).map(AppendRequest::last);
         let next = self.window.front().map(|sent| sent.first_last).or(self.dropped).or(unsent);
         next.is_some_and(|last| last <= matching)
     }
 
     /// Checks an answer against the request it must belong to.
-    fn answer(&mut self, payload: bytes::Bytes) -> Result<AppendResponse, CallError> {
-        let malformed = |why: String| CallError::Unknown(Lost::Malformed(why));
+    fn on_response(&mut self, payload: bytes::Bytes) -> Result<AppendResponse, CallError> {
+        let malformed = |why: String| CallError::Unknown(UnknownReason::Malformed(why));
         let response = AppendResponse::decode(payload).map_err(|e| malformed(e.to_string()))?;
         let sent = self.window.pop_front().ok_or_else(|| malformed("an answer to no request".to_owned()))?;
         self.window_bytes -= sent.bytes;
         self.waiting_since = R::Instant::now();
-        check_answer(sent.prev, sent.last, &response).map_err(|why| malformed(why.to_owned()))?;
+        check_response(sent.prev, sent.last, &response).map_err(|why| malformed(why.to_owned()))?;
         Ok(response)
     }
 }
 
 /// Whether a response can be the answer to a request with this `prev` and this last entry.
-pub(crate) fn check_answer(
+pub(crate) fn check_response(
     prev: Option<LogId>,
     last: Option<LogId>,
     response: &AppendResponse,
@@ -259,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_request_is_split_into_requests_that_follow_each_other() {
+    fn large_request_is_split_into_consecutive_requests() {
         let entry =
             |index| Entry { log_id: LogId::new(2, index), payload: Payload::Command(Bytes::from(vec![0; 100]).into()) };
         let vote = Vote { term: 2, node: NodeId(1), committed: true };
@@ -285,7 +290,7 @@ mod tests {
 
     /// Answers are handed on only if openraft can take them for nothing that it asked for later.
     #[test]
-    fn an_answer_is_not_taken_for_that_to_a_request_that_was_dropped() {
+    fn response_is_not_credited_to_a_dropped_request() {
         let request = |prev: u64, entries: std::ops::Range<u64>| AppendRequest {
             vote: Vote { term: 1, node: NodeId(1), committed: true },
             prev: Some(LogId::new(1, prev)),
@@ -293,7 +298,7 @@ mod tests {
             entries: entries.map(|index| Entry { log_id: LogId::new(1, index), payload: Payload::Blank }).collect(),
         };
         let at = |index| Some(LogId::new(1, index));
-        let sent = |request: &AppendRequest, first_last| Sent {
+        let sent = |request: &AppendRequest, first_last| InFlightAppend {
             prev: request.prev,
             last: request.last(),
             first_last,
@@ -303,7 +308,7 @@ mod tests {
             let input = None::<futures_util::stream::Empty<AppendRequest>>;
             let (pieces, window) = (VecDeque::new(), VecDeque::from([sent(&request(4, 5..6), at(5))]));
             AppendStream::<crate::tokio::TokioRuntime, _> {
-                lane: None,
+                outbound: None,
                 input,
                 pieces,
                 held: None,
@@ -322,37 +327,37 @@ mod tests {
         // Entry 5 is on its way, is committed meanwhile, and that it is waits to be told.
         let (commit, next) = (request(5, 6..6), request(5, 6..7));
         let mut held = stream();
-        assert!(held.may_wait(&commit));
+        assert!(held.may_delay(&commit));
         held.hold(commit.clone());
         held.window.pop_front();
-        assert!(held.next_is_told_by(at(5)), "what is held is asked for later");
+        assert!(held.covers_next(at(5)), "what is held is asked for later");
 
         let mut dropped = stream();
         dropped.hold(commit);
         dropped.take(next.clone());
         dropped.window.pop_front();
-        assert!(dropped.next_is_told_by(at(5)), "what was dropped was asked for later");
+        assert!(dropped.covers_next(at(5)), "what was dropped was asked for later");
         let first_last = dropped.dropped.take().expect("it was dropped");
         dropped.window.push_back(sent(&next, first_last));
         dropped.pieces.clear();
-        assert!(dropped.next_is_told_by(at(5)), "also when the next is on its way");
+        assert!(dropped.covers_next(at(5)), "also when the next is on its way");
         dropped.window.pop_front();
-        assert!(!dropped.next_is_told_by(at(6)), "the answer to the next is one to both");
+        assert!(!dropped.covers_next(at(6)), "the answer to the next is one to both");
 
         let mut neither = stream();
         neither.take(next.clone());
         neither.window.pop_front();
-        assert!(!neither.next_is_told_by(at(5)));
+        assert!(!neither.covers_next(at(5)));
     }
 
     #[test]
-    fn an_answer_must_fit_its_request() {
+    fn response_must_match_its_request() {
         let (prev, last) = (Some(LogId::new(1, 4)), Some(LogId::new(1, 6)));
-        assert!(check_answer(prev, last, &AppendResponse::Success(last)).is_ok());
-        assert!(check_answer(prev, last, &AppendResponse::Success(prev)).is_ok());
-        assert!(check_answer(prev, last, &AppendResponse::Success(Some(LogId::new(1, 7)))).is_err());
-        assert!(check_answer(prev, last, &AppendResponse::Success(None)).is_err());
-        assert!(check_answer(prev, last, &AppendResponse::Conflict(LogId::new(1, 4))).is_ok());
-        assert!(check_answer(None, last, &AppendResponse::Conflict(LogId::new(0, 0))).is_err());
+        assert!(check_response(prev, last, &AppendResponse::Success(last)).is_ok());
+        assert!(check_response(prev, last, &AppendResponse::Success(prev)).is_ok());
+        assert!(check_response(prev, last, &AppendResponse::Success(Some(LogId::new(1, 7)))).is_err());
+        assert!(check_response(prev, last, &AppendResponse::Success(None)).is_err());
+        assert!(check_response(prev, last, &AppendResponse::Conflict(LogId::new(1, 4))).is_ok());
+        assert!(check_response(None, last, &AppendResponse::Conflict(LogId::new(0, 0))).is_err());
     }
 }

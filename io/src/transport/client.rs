@@ -10,25 +10,25 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::Stream;
 use openraft_rt::{AsyncRuntime, Instant};
-use quorate_core::wire::{Answer, AppendRequest, Begun, Purpose, Request, Response};
+use quorate_core::wire::{AppendRequest, PullProgress, Purpose, Request, Response, ResponseEnvelope};
 use quorate_core::{LogId, NodeId};
 use rand::Rng;
 
 use super::append::AppendStream;
 use super::config::{TransportConfig, ms};
-use super::connection::Connection;
+use super::connection::PeerConnection;
 use super::dial::Dialler;
-use super::handshake::{Identity, PeerIdentity};
-use super::names::Names;
+use super::handshake::{PeerIdentity, SharedIdentity};
+use super::resolver::Resolver;
 use super::snapshot::{PullStream, SnapshotStream};
-use super::{CallError, NotSent};
+use super::{CallError, NotSentReason};
 use crate::jobs::lock;
 use crate::net::Net;
 use crate::platform::{Moment, Platform};
 
 /// A peer to reach, and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct PeerTarget {
     /// The node that must answer; `None` accepts any node at the address.
     pub node: Option<NodeId>,
     /// `host:port` addresses, in order of preference.
@@ -37,7 +37,7 @@ pub struct Target {
 
 /// Identifies a peer: by its id if that is known, whatever its addresses are, else by its addresses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
+enum PeerKey {
     Node(NodeId, Purpose),
     Address(String, Purpose),
 }
@@ -45,9 +45,9 @@ enum Key {
 /// Where peers may be, besides the addresses that a call names. A wrong one does no harm: the node that answers must be the
 /// peer that is meant.
 #[derive(Default)]
-struct Hints {
+struct AddressHints {
     /// Newest first.
-    of: BTreeMap<NodeId, Vec<String>>,
+    by_node: BTreeMap<NodeId, Vec<String>>,
     /// Addresses at which any peer may be.
     anywhere: Vec<String>,
 }
@@ -57,67 +57,67 @@ const HINTS_MAX: usize = 8;
 
 /// The dialling side of the transport: requests and streams to peers. Clones share the connections; the last one that
 /// is dropped closes them.
-pub struct Peers<P: Platform>(Arc<Inner<P>>);
+pub struct PeerClient<P: Platform>(Arc<PeerClientInner<P>>);
 
-struct Inner<P: Platform> {
+struct PeerClientInner<P: Platform> {
     platform: P,
-    names: Names<P>,
-    identity: Identity,
+    resolver: Resolver<P>,
+    identity: SharedIdentity,
     config: TransportConfig,
-    slots: Mutex<BTreeMap<Key, Arc<PeerSlot<P>>>>,
-    hints: Mutex<Hints>,
+    slots: Mutex<BTreeMap<PeerKey, Arc<PeerSlot<P>>>>,
+    hints: Mutex<AddressHints>,
     stopped: Arc<AtomicBool>,
 }
 
 /// The state of the connection to one peer.
 struct PeerSlot<P: Platform> {
-    key: Key,
+    key: PeerKey,
     state: Mutex<SlotState<P>>,
     stopped: Arc<AtomicBool>,
 }
 
 struct SlotState<P: Platform> {
-    phase: Phase<P>,
+    phase: DialState<P>,
     /// Failed dials since the last good one.
     failures: u32,
     /// The address of the last successful dial.
-    at: Option<String>,
+    last_addr: Option<String>,
     /// Addresses where a node answers that is of no use: tried last.
     avoided: BTreeSet<String>,
 }
 
-type Dialling = oneshot::Sender<Result<Arc<Connection>, NotSent>>;
+type DialWaiter = oneshot::Sender<Result<Arc<PeerConnection>, NotSentReason>>;
 
-enum Phase<P: Platform> {
+enum DialState<P: Platform> {
     /// No call has needed a connection yet.
     Idle,
     /// A task dials; these callers wait for it.
-    Dialling(Vec<Dialling>),
+    Dialling(Vec<DialWaiter>),
     /// There is a connection, unless it has broken meanwhile.
-    Up(Arc<Connection>),
+    Up(Arc<PeerConnection>),
     /// The last dial failed: until this time all calls fail at once.
-    Backoff(Moment<P>, NotSent),
+    Backoff(Moment<P>, NotSentReason),
 }
 
-impl<P: Platform> Clone for Peers<P> {
+impl<P: Platform> Clone for PeerClient<P> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<P: Platform> fmt::Debug for Peers<P> {
+impl<P: Platform> fmt::Debug for PeerClient<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Peers").field("slots", &lock(&self.0.slots).len()).finish_non_exhaustive()
+        f.debug_struct("PeerClient").field("slots", &lock(&self.0.slots).len()).finish_non_exhaustive()
     }
 }
 
-impl<P: Platform> Drop for Inner<P> {
+impl<P: Platform> Drop for PeerClientInner<P> {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
-impl<P: Platform> Inner<P> {
+impl<P: Platform> PeerClientInner<P> {
     fn stop(&self) {
         self.stopped.store(true, Ordering::SeqCst);
         let slots = std::mem::take(&mut *lock(&self.slots));
@@ -127,19 +127,19 @@ impl<P: Platform> Inner<P> {
     }
 }
 
-impl<P: Platform> Peers<P> {
+impl<P: Platform> PeerClient<P> {
     /// A new client. Dials no peer yet.
-    pub fn new(platform: P, identity: Identity, config: TransportConfig) -> Self {
+    pub fn new(platform: P, identity: SharedIdentity, config: TransportConfig) -> Self {
         let (names, slots, hints, stopped) =
-            (Names::new(platform.clone()), Mutex::default(), Mutex::default(), Arc::default());
-        Self(Arc::new(Inner { platform, names, identity, config, slots, hints, stopped }))
+            (Resolver::new(platform.clone()), Mutex::default(), Mutex::default(), Arc::default());
+        Self(Arc::new(PeerClientInner { platform, resolver: names, identity, config, slots, hints, stopped }))
     }
 
     /// A peer may be at these addresses, too; without an id, any peer may.
-    pub fn hint(&self, node: Option<NodeId>, addrs: &[String]) {
+    pub fn add_hint(&self, node: Option<NodeId>, addrs: &[String]) {
         let mut hints = lock(&self.0.hints);
         let hints = &mut *hints;
-        let known = node.map_or(&mut hints.anywhere, |node| hints.of.entry(node).or_default());
+        let known = node.map_or(&mut hints.anywhere, |node| hints.by_node.entry(node).or_default());
         let mut merged = addrs.to_vec();
         merged.extend(known.drain(..).filter(|addr| !addrs.contains(addr)));
         merged.truncate(HINTS_MAX.max(addrs.len()));
@@ -147,7 +147,7 @@ impl<P: Platform> Peers<P> {
     }
 
     /// The addresses to dial, in this order.
-    pub(crate) fn addrs(&self, target: &Target) -> Vec<String> {
+    pub(crate) fn addrs(&self, target: &PeerTarget) -> Vec<String> {
         let mut addrs = self.own_addrs(target);
         if target.node.is_some() {
             let hints = lock(&self.0.hints);
@@ -158,10 +158,10 @@ impl<P: Platform> Peers<P> {
     }
 
     /// The same without the addresses at which any member may be.
-    pub(crate) fn own_addrs(&self, target: &Target) -> Vec<String> {
+    pub(crate) fn own_addrs(&self, target: &PeerTarget) -> Vec<String> {
         let mut addrs = target.addrs.clone();
         let hints = lock(&self.0.hints);
-        for addr in target.node.iter().flat_map(|node| hints.of.get(node)).flatten() {
+        for addr in target.node.iter().flat_map(|node| hints.by_node.get(node)).flatten() {
             if !addrs.contains(addr) {
                 addrs.push(addr.clone());
             }
@@ -175,7 +175,7 @@ impl<P: Platform> Peers<P> {
     }
 
     /// This node's identity.
-    pub fn identity(&self) -> &Identity {
+    pub fn identity(&self) -> &SharedIdentity {
         &self.0.identity
     }
 
@@ -183,20 +183,25 @@ impl<P: Platform> Peers<P> {
     ///
     /// # Errors
     /// [`CallError`] says whether the peer may have got the request.
-    pub async fn call(&self, target: &Target, request: &Request, timeout: Duration) -> Result<Response, CallError> {
-        self.ask(target, request, timeout).await.map(|answer| answer.response)
+    pub async fn call(&self, target: &PeerTarget, request: &Request, timeout: Duration) -> Result<Response, CallError> {
+        self.request(target, request, timeout).await.map(|response| response.response)
     }
 
-    /// As [`Peers::call`], with what the peer adds to its response.
+    /// As [`PeerClient::call`], with what the peer adds to its response.
     ///
     /// # Errors
-    /// As [`Peers::call`].
-    pub async fn ask(&self, target: &Target, request: &Request, timeout: Duration) -> Result<Answer, CallError> {
+    /// As [`PeerClient::call`].
+    pub async fn request(
+        &self,
+        target: &PeerTarget,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<ResponseEnvelope, CallError> {
         let start = Moment::<P>::now();
         let connection =
             self.connection(target, Purpose::Control, timeout).await.inspect_err(|_| self.count_failure(target))?;
-        let answer = connection.call::<P::Runtime>(request, timeout.saturating_sub(start.elapsed())).await;
-        answer.inspect_err(|_| self.count_failure(target))
+        let response = connection.call::<P::Runtime>(request, timeout.saturating_sub(start.elapsed())).await;
+        response.inspect_err(|_| self.count_failure(target))
     }
 
     /// Opens a stream of appends over the control connection. `timeout` is for dialling; for the answers see
@@ -206,7 +211,7 @@ impl<P: Platform> Peers<P> {
     /// There is no connection.
     pub async fn open_append_stream<S>(
         &self,
-        target: &Target,
+        target: &PeerTarget,
         input: S,
         timeout: Duration,
     ) -> Result<AppendStream<P::Runtime, S>, CallError>
@@ -215,7 +220,7 @@ impl<P: Platform> Peers<P> {
     {
         let connection =
             self.connection(target, Purpose::Control, timeout).await.inspect_err(|_| self.count_failure(target))?;
-        Ok(AppendStream::new(connection.open_lane()?, input, self.config()))
+        Ok(AppendStream::new(connection.open_stream()?, input, self.config()))
     }
 
     /// Opens a stream for one snapshot over the bulk connection. Dropping it abandons the snapshot on the peer.
@@ -224,12 +229,12 @@ impl<P: Platform> Peers<P> {
     /// There is no connection.
     pub async fn open_snapshot_stream(
         &self,
-        target: &Target,
+        target: &PeerTarget,
         timeout: Duration,
     ) -> Result<SnapshotStream<P::Runtime>, CallError> {
         let connection =
             self.connection(target, Purpose::Bulk, timeout).await.inspect_err(|_| self.count_failure(target))?;
-        Ok(SnapshotStream::new(connection.open_lane()?, self.config()))
+        Ok(SnapshotStream::new(connection.open_stream()?, self.config()))
     }
 
     /// Opens a stream on which the peer sends its newest snapshot, unless that is older than `at_least`, over the bulk
@@ -239,21 +244,21 @@ impl<P: Platform> Peers<P> {
     /// There is no connection.
     pub async fn open_pull_stream(
         &self,
-        target: &Target,
+        target: &PeerTarget,
         at_least: LogId,
-        begun: Option<Begun>,
+        started: Option<PullProgress>,
         timeout: Duration,
     ) -> Result<PullStream<P::Runtime>, CallError> {
         let connection =
             self.connection(target, Purpose::Bulk, timeout).await.inspect_err(|_| self.count_failure(target))?;
-        PullStream::begin(connection.open_lane()?, self.config(), at_least, begun)
+        PullStream::begin(connection.open_stream()?, self.config(), at_least, started)
     }
 
     /// The identity that the peer gave, if a control connection to it is up.
     pub fn peer_identity(&self, node: NodeId) -> Option<PeerIdentity> {
-        let slot = lock(&self.0.slots).get(&Key::Node(node, Purpose::Control)).cloned()?;
+        let slot = lock(&self.0.slots).get(&PeerKey::Node(node, Purpose::Control)).cloned()?;
         match &lock(&slot.state).phase {
-            Phase::Up(connection) if !connection.is_down() => Some(connection.peer.clone()),
+            DialState::Up(connection) if !connection.is_down() => Some(connection.peer.clone()),
             _ => None,
         }
     }
@@ -261,7 +266,7 @@ impl<P: Platform> Peers<P> {
     /// Closes the connections to a node that is no longer a member, and forgets it.
     pub fn forget(&self, node: NodeId) {
         for purpose in [Purpose::Control, Purpose::Bulk] {
-            let slot = lock(&self.0.slots).remove(&Key::Node(node, purpose));
+            let slot = lock(&self.0.slots).remove(&PeerKey::Node(node, purpose));
             if let Some(slot) = slot {
                 slot.close("the peer was forgotten");
             }
@@ -272,7 +277,7 @@ impl<P: Platform> Peers<P> {
     /// Closes the connections to a node: another process runs it now.
     pub fn disconnect(&self, node: NodeId) {
         for purpose in [Purpose::Control, Purpose::Bulk] {
-            let slot = lock(&self.0.slots).get(&Key::Node(node, purpose)).cloned();
+            let slot = lock(&self.0.slots).get(&PeerKey::Node(node, purpose)).cloned();
             if let Some(slot) = slot {
                 slot.close("another process of the peer has started");
             }
@@ -280,13 +285,13 @@ impl<P: Platform> Peers<P> {
     }
 
     /// The node that answers for this name is of no use. If the name has other addresses, the next call tries these first.
-    pub(crate) fn try_elsewhere(&self, target: &Target) {
-        let known = target.addrs.iter().filter_map(|addr| self.0.names.last_good(addr)).map(|known| known.len());
+    pub(crate) fn avoid_last_addr(&self, target: &PeerTarget) {
+        let known = target.addrs.iter().filter_map(|addr| self.0.resolver.cached(addr)).map(|known| known.len());
         let has_others = known.sum::<usize>() > 1;
         if let Some(slot) = self.slot(target, Purpose::Control).ok().filter(|_| has_others) {
             {
                 let mut state = lock(&slot.state);
-                let at = state.at.take();
+                let at = state.last_addr.take();
                 state.avoided.extend(at);
             }
             slot.close("another node may know more");
@@ -294,14 +299,14 @@ impl<P: Platform> Peers<P> {
     }
 
     /// Whether all addresses of a peer refuse connections: the machines are up, and no process listens.
-    pub(crate) async fn is_refused_by(&self, target: &Target) -> bool {
+    pub(crate) async fn refuses_connections(&self, target: &PeerTarget) -> bool {
         let (net, within) = (self.0.platform.net(), ms(self.0.config.connect_ms));
         // Without the addresses at which any member may be: others listen there.
         let names = self.own_addrs(target);
         for name in &names {
-            let known = match self.0.names.last_good(name) {
+            let known = match self.0.resolver.cached(name) {
                 Some(known) => known,
-                None => match P::Runtime::timeout(within, self.0.names.look_up(name)).await {
+                None => match P::Runtime::timeout(within, self.0.resolver.resolve(name)).await {
                     Ok(found) => found.unwrap_or_default(),
                     Err(_) => return false,
                 },
@@ -324,7 +329,7 @@ impl<P: Platform> Peers<P> {
         self.0.stop();
     }
 
-    fn count_failure(&self, target: &Target) {
+    fn count_failure(&self, target: &PeerTarget) {
         if let Some(node) = target.node {
             self.0.identity.traffic().of(node).failures.fetch_add(1, Ordering::Relaxed);
         }
@@ -332,19 +337,19 @@ impl<P: Platform> Peers<P> {
 
     async fn connection(
         &self,
-        target: &Target,
+        target: &PeerTarget,
         purpose: Purpose,
         timeout: Duration,
-    ) -> Result<Arc<Connection>, CallError> {
+    ) -> Result<Arc<PeerConnection>, CallError> {
         let waiting = {
             let slot = self.slot(target, purpose)?;
             let mut state = lock(&slot.state);
             match &mut state.phase {
-                Phase::Up(connection) if !connection.is_down() => {
+                DialState::Up(connection) if !connection.is_down() => {
                     // A member may have been removed from this address since, and whoever is there now is to hear of it.
-                    let has_to_say = || target.node.is_none() && self.0.identity.wanted(None, &target.addrs).is_some();
-                    let is_said = connection.said_wanted || !has_to_say();
-                    if connection.local_cluster == self.0.identity.cluster() && is_said {
+                    let has_wanted = || target.node.is_none() && self.0.identity.wanted(None, &target.addrs).is_some();
+                    let is_current = connection.sent_wanted || !has_wanted();
+                    if connection.local_cluster == self.0.identity.cluster() && is_current {
                         return Ok(connection.clone());
                     }
                     // The peer judges requests by what the handshake said: shake hands again.
@@ -353,10 +358,10 @@ impl<P: Platform> Peers<P> {
                 _ => {}
             }
             match &mut state.phase {
-                Phase::Backoff(until, e) if Moment::<P>::now() < *until => {
+                DialState::Backoff(until, e) if Moment::<P>::now() < *until => {
                     return Err(CallError::NotSent(e.clone()));
                 }
-                Phase::Dialling(waiters) => {
+                DialState::Dialling(waiters) => {
                     let (sender, receiver) = oneshot::channel();
                     waiters.retain(|waiter| !waiter.is_canceled());
                     waiters.push(sender);
@@ -364,15 +369,15 @@ impl<P: Platform> Peers<P> {
                 }
                 phase => {
                     let (sender, receiver) = oneshot::channel();
-                    *phase = Phase::Dialling(vec![sender]);
+                    *phase = DialState::Dialling(vec![sender]);
                     drop(state);
                     let dialler = Dialler {
                         net: self.0.platform.net().clone(),
-                        names: self.0.names.clone(),
+                        resolver: self.0.resolver.clone(),
                         identity: self.0.identity.clone(),
                         config: self.0.config.clone(),
                     };
-                    let to = Target { node: target.node, addrs: self.addrs(target) };
+                    let to = PeerTarget { node: target.node, addrs: self.addrs(target) };
                     self.0.platform.spawn(slot.dial(dialler, to));
                     receiver
                 }
@@ -380,24 +385,26 @@ impl<P: Platform> Peers<P> {
         };
         match P::Runtime::timeout(timeout, waiting).await {
             Ok(Ok(result)) => result.map_err(CallError::NotSent),
-            Ok(Err(oneshot::Canceled)) => Err(CallError::NotSent(NotSent::Stopped)),
-            Err(_) => Err(CallError::NotSent(NotSent::Timeout)),
+            Ok(Err(oneshot::Canceled)) => Err(CallError::NotSent(NotSentReason::Stopped)),
+            Err(_) => Err(CallError::NotSent(NotSentReason::Timeout)),
         }
     }
 
-    fn slot(&self, target: &Target, purpose: Purpose) -> Result<Arc<PeerSlot<P>>, CallError> {
+    fn slot(&self, target: &PeerTarget, purpose: Purpose) -> Result<Arc<PeerSlot<P>>, CallError> {
         let key = match (target.node, target.addrs.first()) {
-            (Some(node), _) => Key::Node(node, purpose),
-            (None, Some(addr)) => Key::Address(addr.clone(), purpose),
-            (None, None) => return Err(CallError::NotSent(NotSent::Unreachable("no address is known".to_owned()))),
+            (Some(node), _) => PeerKey::Node(node, purpose),
+            (None, Some(addr)) => PeerKey::Address(addr.clone(), purpose),
+            (None, None) => {
+                return Err(CallError::NotSent(NotSentReason::Unreachable("no address is known".to_owned())));
+            }
         };
         let mut slots = lock(&self.0.slots);
         if self.0.stopped.load(Ordering::SeqCst) {
-            return Err(CallError::NotSent(NotSent::Stopped));
+            return Err(CallError::NotSent(NotSentReason::Stopped));
         }
         let stopped = &self.0.stopped;
         let slot = slots.entry(key).or_insert_with_key(|key| {
-            let state = SlotState { phase: Phase::Idle, failures: 0, at: None, avoided: BTreeSet::new() };
+            let state = SlotState { phase: DialState::Idle, failures: 0, last_addr: None, avoided: BTreeSet::new() };
             Arc::new(PeerSlot { key: key.clone(), state: Mutex::new(state), stopped: stopped.clone() })
         });
         Ok(slot.clone())
@@ -407,37 +414,37 @@ impl<P: Platform> Peers<P> {
 impl<P: Platform> PeerSlot<P> {
     /// Closes the connection and fails the callers that wait for one.
     fn close(&self, reason: &str) {
-        let phase = std::mem::replace(&mut lock(&self.state).phase, Phase::Idle);
-        if let Phase::Up(connection) = phase {
+        let phase = std::mem::replace(&mut lock(&self.state).phase, DialState::Idle);
+        if let DialState::Up(connection) = phase {
             connection.close(reason);
         }
     }
 
     fn purpose(&self) -> Purpose {
         match self.key {
-            Key::Node(_, purpose) | Key::Address(_, purpose) => purpose,
+            PeerKey::Node(_, purpose) | PeerKey::Address(_, purpose) => purpose,
         }
     }
 
     /// Dials the peer, and gives the result to all callers that wait.
-    async fn dial(self: Arc<Self>, dialler: Dialler<P>, to: Target) {
+    async fn dial(self: Arc<Self>, dialler: Dialler<P>, to: PeerTarget) {
         let avoided = lock(&self.state).avoided.clone();
-        let connection = dialler.reach(&to, self.purpose(), &avoided).await.map(|(addr, dialled)| {
+        let connection = dialler.dial(&to, self.purpose(), &avoided).await.map(|(addr, dialled)| {
             let mut state = lock(&self.state);
             if avoided.contains(&addr) {
                 // No better node was found. The next dial tries all addresses again.
                 state.avoided.clear();
             }
-            state.at = Some(addr);
+            state.last_addr = Some(addr);
             drop(state);
-            Connection::start::<P::Runtime, P::Net>(dialled, &dialler.config)
+            PeerConnection::start::<P::Runtime, P::Net>(dialled, &dialler.config)
         });
-        self.dialled(connection, &dialler.config);
+        self.finish_dial(connection, &dialler.config);
     }
 
-    fn dialled(&self, result: Result<Arc<Connection>, NotSent>, config: &TransportConfig) {
+    fn finish_dial(&self, result: Result<Arc<PeerConnection>, NotSentReason>, config: &TransportConfig) {
         let mut state = lock(&self.state);
-        let Phase::Dialling(waiters) = &mut state.phase else {
+        let DialState::Dialling(waiters) = &mut state.phase else {
             // Closed meanwhile: no caller waits.
             if let Ok(connection) = result {
                 connection.close("no longer needed");
@@ -448,11 +455,11 @@ impl<P: Platform> PeerSlot<P> {
         match &result {
             Ok(connection) if self.stopped.load(Ordering::SeqCst) => {
                 connection.close("transport is shut down");
-                state.phase = Phase::Idle;
+                state.phase = DialState::Idle;
             }
             Ok(connection) => {
                 state.failures = 0;
-                state.phase = Phase::Up(connection.clone());
+                state.phase = DialState::Up(connection.clone());
             }
             Err(e) => {
                 let doubled = config.backoff_min_ms.saturating_mul(1 << state.failures.min(20));
@@ -460,7 +467,7 @@ impl<P: Platform> PeerSlot<P> {
                 let jitter_us = P::Runtime::thread_rng().next_u64() % (delay_us / 2 + 1);
                 let until = Moment::<P>::now() + Duration::from_micros(delay_us - jitter_us);
                 state.failures = state.failures.saturating_add(1);
-                state.phase = Phase::Backoff(until, e.clone());
+                state.phase = DialState::Backoff(until, e.clone());
             }
         }
         drop(state);

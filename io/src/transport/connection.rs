@@ -10,14 +10,14 @@ use futures_channel::oneshot;
 use openraft_rt::{AsyncRuntime, Select2};
 use quorate_core::ClusterId;
 use quorate_core::wire::{
-    Answer, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, Request, SnapshotReply, decode_frame, encode_frame,
+    FRAME_BYTES_MAX, Frame, FrameError, FrameKind, Request, ResponseEnvelope, SnapshotReply, decode_frame, encode_frame,
 };
 
 use super::config::{TransportConfig, ms};
-use super::handshake::{Dialled, PeerIdentity, small_frame};
-use super::known::Presence;
-use super::queue::{PushError, Queue, Signal, detach};
-use super::{CallError, Lost, NotSent};
+use super::handshake::{DialledConnection, PeerIdentity, small_frame};
+use super::known_peers::PresenceGuard;
+use super::queue::{BoundedQueue, Latch, PushError, detach};
+use super::{CallError, NotSentReason, UnknownReason};
 use crate::jobs::lock;
 use crate::net::{Net, ReadHalf, WriteHalf};
 
@@ -25,61 +25,61 @@ use crate::net::{Net, ReadHalf, WriteHalf};
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 /// Frames that wait to be written.
-pub(super) type Outbox = Queue<Vec<Bytes>>;
+pub(super) type Outbox = BoundedQueue<Vec<Bytes>>;
 
 /// One connection to a peer, and what is in flight on it.
-pub(super) struct Connection {
+pub(super) struct PeerConnection {
     pub(super) peer: PeerIdentity,
     /// What this node said of its cluster in the handshake.
     pub(super) local_cluster: ClusterId,
     /// Whether this node said in the handshake whom it wants to reach.
-    pub(super) said_wanted: bool,
+    pub(super) sent_wanted: bool,
     outbox: Outbox,
-    table: Mutex<Table>,
-    closed: Signal,
+    table: Mutex<InFlightTable>,
+    closed: Latch,
     /// Until it is closed.
-    presence: Mutex<Option<Presence>>,
+    presence: Mutex<Option<PresenceGuard>>,
     /// Whether anything was received since the last check.
-    heard: AtomicBool,
+    has_received: AtomicBool,
     /// Whether anything was sent since the last check.
-    spoke: AtomicBool,
+    has_sent: AtomicBool,
     stream_requests_max: usize,
 }
 
 #[derive(Default)]
-struct Table {
+struct InFlightTable {
     /// Requests and streams are numbered together.
     id_last: u64,
-    calls: BTreeMap<u64, Call>,
-    lanes: BTreeMap<u64, Arc<Replies>>,
+    calls: BTreeMap<u64, PendingCall>,
+    streams: BTreeMap<u64, Arc<ReplyQueue>>,
     /// Why the connection is down.
     down: Option<String>,
 }
 
 /// A request that waits for its response.
-struct Call {
-    caller: oneshot::Sender<Result<Answer, CallError>>,
+struct PendingCall {
+    caller: oneshot::Sender<Result<ResponseEnvelope, CallError>>,
     /// The parts that have arrived, if the response comes in parts.
     parts: BytesMut,
 }
 
 /// Received replies of a stream: what and payload.
-type Replies = Queue<(u8, Bytes)>;
+type ReplyQueue = BoundedQueue<(u8, Bytes)>;
 
-impl Connection {
+impl PeerConnection {
     /// Starts the tasks of a connection. They end when it breaks or is [closed](Self::close).
-    pub(super) fn start<R: AsyncRuntime, N: Net>(dialled: Dialled<N>, config: &TransportConfig) -> Arc<Self> {
-        let Dialled { read, write, buf, peer, local_cluster, said_wanted, presence } = dialled;
+    pub(super) fn start<R: AsyncRuntime, N: Net>(dialled: DialledConnection<N>, config: &TransportConfig) -> Arc<Self> {
+        let DialledConnection { read, write, buf, peer, local_cluster, sent_wanted, presence } = dialled;
         let connection = Arc::new(Self {
             peer,
             local_cluster,
-            said_wanted,
-            outbox: Queue::new(config.queue_frames_max, config.queue_bytes_max),
+            sent_wanted,
+            outbox: BoundedQueue::new(config.queue_frames_max, config.queue_bytes_max),
             table: Mutex::default(),
-            closed: Signal::new(),
+            closed: Latch::new(),
             presence: Mutex::new(Some(presence)),
-            heard: AtomicBool::new(true),
-            spoke: AtomicBool::new(false),
+            has_received: AtomicBool::new(true),
+            has_sent: AtomicBool::new(false),
             stream_requests_max: config.stream_requests_max,
         });
         detach::<R>(connection.clone().read_frames::<R>(read, buf));
@@ -100,13 +100,13 @@ impl Connection {
 
     /// Closes the connection: the outcome of everything in flight is unknown.
     pub(super) fn close(&self, reason: &str) {
-        let (calls, lanes) = {
+        let (calls, streams) = {
             let mut table = lock(&self.table);
             if table.down.is_some() {
                 return;
             }
             table.down = Some(reason.to_owned());
-            (std::mem::take(&mut table.calls), std::mem::take(&mut table.lanes))
+            (std::mem::take(&mut table.calls), std::mem::take(&mut table.streams))
         };
         tracing::debug!(peer = %self.peer.node_id, reason, "connection closed");
         self.closed.set();
@@ -114,10 +114,10 @@ impl Connection {
         self.outbox.close();
         for (_, call) in calls {
             // The caller may have given up.
-            let _ = call.caller.send(Err(CallError::Unknown(Lost::Disconnected(reason.to_owned()))));
+            let _ = call.caller.send(Err(CallError::Unknown(UnknownReason::Disconnected(reason.to_owned()))));
         }
-        for (_, lane) in lanes {
-            lane.close();
+        for (_, stream) in streams {
+            stream.close();
         }
     }
 
@@ -132,14 +132,14 @@ impl Connection {
 
     fn queue(&self, frame: Vec<Bytes>) -> Result<(), PushError> {
         let bytes = frame.iter().map(Bytes::len).sum();
-        self.spoke.store(true, Ordering::Relaxed);
+        self.has_sent.store(true, Ordering::Relaxed);
         self.outbox.push(frame, bytes)
     }
 
     fn not_sent(&self, error: PushError) -> CallError {
         CallError::NotSent(match error {
-            PushError::Full => NotSent::Overloaded,
-            PushError::Closed => NotSent::Unreachable(self.down_reason()),
+            PushError::Full => NotSentReason::Overloaded,
+            PushError::Closed => NotSentReason::Unreachable(self.down_reason()),
         })
     }
 
@@ -148,16 +148,16 @@ impl Connection {
         &self,
         request: &Request,
         timeout: Duration,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<ResponseEnvelope, CallError> {
         let (sender, receiver) = oneshot::channel();
         let id = {
             let mut table = lock(&self.table);
             if let Some(reason) = &table.down {
-                return Err(CallError::NotSent(NotSent::Unreachable(reason.clone())));
+                return Err(CallError::NotSent(NotSentReason::Unreachable(reason.clone())));
             }
             table.id_last += 1;
             let id = table.id_last;
-            table.calls.insert(id, Call { caller: sender, parts: BytesMut::new() });
+            table.calls.insert(id, PendingCall { caller: sender, parts: BytesMut::new() });
             id
         };
         // Also when this future is dropped: the response is then ignored.
@@ -166,23 +166,23 @@ impl Connection {
         self.push(encode_frame(FrameKind::Request, what, id, payload))?;
         match R::timeout(timeout, receiver).await {
             Ok(Ok(result)) => result,
-            Ok(Err(oneshot::Canceled)) => Err(CallError::Unknown(Lost::Disconnected(self.down_reason()))),
-            Err(_) => Err(CallError::Unknown(Lost::Timeout)),
+            Ok(Err(oneshot::Canceled)) => Err(CallError::Unknown(UnknownReason::Disconnected(self.down_reason()))),
+            Err(_) => Err(CallError::Unknown(UnknownReason::Timeout)),
         }
     }
 
     /// Opens a stream.
-    pub(super) fn open_lane(self: &Arc<Self>) -> Result<Lane, CallError> {
-        let replies = Arc::new(Queue::new(self.stream_requests_max + 1, usize::MAX));
+    pub(super) fn open_stream(self: &Arc<Self>) -> Result<OutboundStream, CallError> {
+        let replies = Arc::new(BoundedQueue::new(self.stream_requests_max + 1, usize::MAX));
         let mut table = lock(&self.table);
         if let Some(reason) = &table.down {
-            return Err(CallError::NotSent(NotSent::Unreachable(reason.clone())));
+            return Err(CallError::NotSent(NotSentReason::Unreachable(reason.clone())));
         }
         table.id_last += 1;
         let id = table.id_last;
-        table.lanes.insert(id, replies.clone());
+        table.streams.insert(id, replies.clone());
         drop(table);
-        Ok(Lane { connection: self.clone(), id, replies, used: false })
+        Ok(OutboundStream { connection: self.clone(), id, replies, used: false })
     }
 
     async fn read_frames<R: AsyncRuntime>(self: Arc<Self>, mut read: impl ReadHalf, mut buf: BytesMut) {
@@ -199,7 +199,7 @@ impl Connection {
             match R::select2(&mut closed, read.read(&mut buf)).await {
                 Select2::First(_) => return,
                 Select2::Second(Ok(0)) => break "closed by the peer".to_owned(),
-                Select2::Second(Ok(_)) => self.heard.store(true, Ordering::Relaxed),
+                Select2::Second(Ok(_)) => self.has_received.store(true, Ordering::Relaxed),
                 Select2::Second(Err(e)) => break e.to_string(),
             }
         };
@@ -218,10 +218,10 @@ impl Connection {
                         call.parts.freeze()
                     }
                 };
-                let answer =
-                    Answer::decode(frame.what, payload).map_err(|e| CallError::Unknown(Lost::Malformed(e.to_string())));
+                let response = ResponseEnvelope::decode(frame.what, payload)
+                    .map_err(|e| CallError::Unknown(UnknownReason::Malformed(e.to_string())));
                 // The caller may have given up.
-                let _ = call.caller.send(answer);
+                let _ = call.caller.send(response);
             }
             FrameKind::ResponsePart => {
                 if let Some(call) = lock(&self.table).calls.get_mut(&frame.id) {
@@ -232,20 +232,20 @@ impl Connection {
                 }
             }
             FrameKind::StreamReply => {
-                let Some(lane) = lock(&self.table).lanes.get(&frame.id).cloned() else { return Ok(()) };
+                let Some(stream) = lock(&self.table).streams.get(&frame.id).cloned() else { return Ok(()) };
                 if SnapshotReply::is_working(frame.what) {
                     // A peer sends this unasked, also while the receiver is busy: one in the queue is enough.
-                    let _ = lane.push_alone((frame.what, frame.payload), 0);
+                    let _ = stream.push_if_empty((frame.what, frame.payload), 0);
                     return Ok(());
                 }
-                if lane.push((frame.what, frame.payload), 0) == Err(PushError::Full) {
+                if stream.push((frame.what, frame.payload), 0) == Err(PushError::Full) {
                     return Err("more replies than requests".to_owned());
                 }
             }
             FrameKind::StreamEnd => {
-                let lane = lock(&self.table).lanes.remove(&frame.id);
-                if let Some(lane) = lane {
-                    lane.close();
+                let stream = lock(&self.table).streams.remove(&frame.id);
+                if let Some(stream) = stream {
+                    stream.close();
                 }
             }
             FrameKind::Pong => {}
@@ -263,11 +263,11 @@ impl Connection {
                 Select2::First(_) => return,
                 Select2::Second(()) => {}
             }
-            silence = if self.heard.swap(false, Ordering::Relaxed) { Duration::ZERO } else { silence + ping };
+            silence = if self.has_received.swap(false, Ordering::Relaxed) { Duration::ZERO } else { silence + ping };
             if silence >= silence_max {
                 return self.close("the peer is silent");
             }
-            if !self.spoke.swap(false, Ordering::Relaxed) || !silence.is_zero() {
+            if !self.has_sent.swap(false, Ordering::Relaxed) || !silence.is_zero() {
                 let frame = small_frame(FrameKind::Ping, 0, 0, vec![]);
                 // Closed: the loop ends next time.
                 let _ = self.outbox.push_always(frame, 0);
@@ -276,16 +276,16 @@ impl Connection {
     }
 }
 
-fn too_large(e: FrameError) -> NotSent {
+fn too_large(e: FrameError) -> NotSentReason {
     match e {
-        FrameError::TooLarge { bytes, bytes_max } => NotSent::TooLarge { bytes, bytes_max },
-        other => NotSent::Unreachable(other.to_string()),
+        FrameError::TooLarge { bytes, bytes_max } => NotSentReason::TooLarge { bytes, bytes_max },
+        other => NotSentReason::Unreachable(other.to_string()),
     }
 }
 
 /// Removes a call from the table when dropped.
 struct RemoveOnDrop<'a> {
-    connection: &'a Connection,
+    connection: &'a PeerConnection,
     id: u64,
 }
 
@@ -296,30 +296,30 @@ impl Drop for RemoveOnDrop<'_> {
 }
 
 /// The dialling side of one stream. Dropping it ends the stream on the peer.
-pub(super) struct Lane {
-    connection: Arc<Connection>,
+pub(super) struct OutboundStream {
+    connection: Arc<PeerConnection>,
     id: u64,
-    replies: Arc<Replies>,
+    replies: Arc<ReplyQueue>,
     /// Whether the peer knows of this stream.
     used: bool,
 }
 
-impl Lane {
+impl OutboundStream {
     /// Queues the next request of the stream. An error ends the stream, so it is that of all its requests: only the first one can
     /// be [`CallError::NotSent`].
     pub(super) fn send(&mut self, what: u8, payload: Vec<Bytes>) -> Result<(), CallError> {
         if self.used {
             let pushed = self.connection.push(encode_frame(FrameKind::StreamItem, what, self.id, payload));
-            return pushed.map_err(CallError::after_others);
+            return pushed.map_err(CallError::mid_stream);
         }
         // The peer learns of streams in the order of their ids: it takes an older id that it does not know for that of a stream
         // that has ended. So the id is that of the moment of the first request.
         let queued = {
             let mut table = lock(&self.connection.table);
-            if let Some(replies) = table.lanes.remove(&self.id) {
+            if let Some(replies) = table.streams.remove(&self.id) {
                 table.id_last += 1;
                 self.id = table.id_last;
-                table.lanes.insert(self.id, replies);
+                table.streams.insert(self.id, replies);
             }
             let frame = encode_frame(FrameKind::StreamItem, what, self.id, payload);
             self.connection.queue(frame.map_err(|e| CallError::NotSent(too_large(e)))?)
@@ -333,14 +333,14 @@ impl Lane {
     pub(super) async fn recv(&self) -> Result<(u8, Bytes), CallError> {
         match self.replies.pop().await {
             Some(reply) => Ok(reply),
-            None => Err(CallError::Unknown(Lost::Disconnected(self.connection.down_reason()))),
+            None => Err(CallError::Unknown(UnknownReason::Disconnected(self.connection.down_reason()))),
         }
     }
 }
 
-impl Drop for Lane {
+impl Drop for OutboundStream {
     fn drop(&mut self) {
-        let known = lock(&self.connection.table).lanes.remove(&self.id).is_some();
+        let known = lock(&self.connection.table).streams.remove(&self.id).is_some();
         if known && self.used {
             let frame = small_frame(FrameKind::StreamEnd, 0, self.id, vec![]);
             // Closed: the peer knows by then.
@@ -352,7 +352,7 @@ impl Drop for Lane {
 /// Writes what is queued, as much as there is at a time, until `closed`.
 pub(super) async fn write_frames<R: AsyncRuntime>(
     outbox: &Outbox,
-    closed: &Signal,
+    closed: &Latch,
     mut write: impl WriteHalf,
 ) -> Result<(), String> {
     let mut closed = closed.subscribe();

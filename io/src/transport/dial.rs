@@ -10,12 +10,12 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft_rt::{AsyncRuntime, Select3};
-use quorate_core::wire::{Purpose, Refusal, RefusalCode};
+use quorate_core::wire::{HandshakeError, Purpose, RejectCode};
 
 use super::config::{TransportConfig, ms};
-use super::handshake::{Dialled, Identity, shake_hands};
-use super::names::Names;
-use super::{NotSent, Target};
+use super::handshake::{DialledConnection, SharedIdentity, handshake};
+use super::resolver::Resolver;
+use super::{NotSentReason, PeerTarget};
 use crate::net::Net;
 use crate::platform::Platform;
 
@@ -25,16 +25,16 @@ const STAGGER_MS: u64 = 250;
 /// What an attempt needs.
 pub(super) struct Dialler<P: Platform> {
     pub(super) net: P::Net,
-    pub(super) names: Names<P>,
-    pub(super) identity: Identity,
+    pub(super) resolver: Resolver<P>,
+    pub(super) identity: SharedIdentity,
     pub(super) config: TransportConfig,
 }
 
-type DialOutcome<P> = (String, Result<Dialled<<P as Platform>::Net>, NotSent>);
+type DialOutcome<P> = (String, Result<DialledConnection<<P as Platform>::Net>, NotSentReason>);
 
 /// Addresses that are to be tried, the most preferred first.
 #[derive(Default)]
-struct Untried {
+struct DialQueue {
     /// Ordered by whether it is avoided, by the position of its name on the list, and by its position among the addresses of the
     /// name.
     order: BTreeMap<(bool, usize, usize), String>,
@@ -43,11 +43,11 @@ struct Untried {
     is_protected: bool,
 }
 
-impl Untried {
+impl DialQueue {
     fn add(&mut self, name: usize, found: Vec<String>, avoided: &BTreeSet<String>) {
-        for (place, addr) in found.into_iter().enumerate() {
+        for (position, addr) in found.into_iter().enumerate() {
             if self.seen.insert((addr.clone(), self.is_protected.then_some(name))) {
-                self.order.insert((avoided.contains(&addr), name, place), addr);
+                self.order.insert((avoided.contains(&addr), name, position), addr);
             }
         }
     }
@@ -61,31 +61,31 @@ impl Untried {
 impl<P: Platform> Dialler<P> {
     /// Connects to the peer that is meant, and returns the connection and its address. Addresses in `avoided` are tried last. A name
     /// that is still being looked up when everything else has failed is left for the next call.
-    pub(super) async fn reach(
+    pub(super) async fn dial(
         &self,
-        to: &Target,
+        to: &PeerTarget,
         purpose: Purpose,
         avoided: &BTreeSet<String>,
-    ) -> Result<(String, Dialled<P::Net>), NotSent> {
-        let look_up = |(name, addr): (usize, &String)| {
-            let (names, addr) = (self.names.clone(), addr.clone());
-            async move { (name, names.look_up(&addr).await.map_err(|why| format!("{addr}: {why}"))) }.boxed()
+    ) -> Result<(String, DialledConnection<P::Net>), NotSentReason> {
+        let lookup = |(name, addr): (usize, &String)| {
+            let (resolver, addr) = (self.resolver.clone(), addr.clone());
+            async move { (name, resolver.resolve(&addr).await.map_err(|why| format!("{addr}: {why}"))) }.boxed()
         };
-        let mut look_ups: FuturesUnordered<_> = to.addrs.iter().enumerate().map(look_up).collect();
+        let mut lookups: FuturesUnordered<_> = to.addrs.iter().enumerate().map(lookup).collect();
         let mut attempts: FuturesUnordered<BoxFuture<'_, DialOutcome<P>>> = FuturesUnordered::new();
-        let mut waiting = Untried { is_protected: self.net.is_protected(), ..Untried::default() };
-        let mut failed = Failed(None);
+        let mut waiting = DialQueue { is_protected: self.net.is_secure(), ..DialQueue::default() };
+        let mut failed = DialErrors(None);
         let mut is_due = true;
         loop {
             if is_due && let Some((name, addr)) = waiting.next() {
                 attempts.push(self.attempt(&to.addrs[name], addr, to, purpose).boxed());
                 is_due = false;
             }
-            if attempts.is_empty() && look_ups.is_empty() {
-                return Err(failed.why());
+            if attempts.is_empty() && lookups.is_empty() {
+                return Err(failed.into_error());
             }
-            let patience = if attempts.is_empty() { self.config.connect_ms } else { STAGGER_MS };
-            match P::Runtime::select3(next(&mut attempts), next(&mut look_ups), P::Runtime::sleep(ms(patience))).await {
+            let wait_ms = if attempts.is_empty() { self.config.connect_ms } else { STAGGER_MS };
+            match P::Runtime::select3(next(&mut attempts), next(&mut lookups), P::Runtime::sleep(ms(wait_ms))).await {
                 Select3::First((addr, Ok(dialled))) => return Ok((addr, dialled)),
                 Select3::First((addr, Err(error))) => {
                     tracing::debug!(addr, %error, "dial failed");
@@ -93,55 +93,56 @@ impl<P: Platform> Dialler<P> {
                         // The node that is meant has refused: answers of other nodes do not change that.
                         return Err(error);
                     }
-                    failed.note(error);
+                    failed.record(error);
                     is_due = true;
                 }
                 Select3::Second((name, Ok(found))) => waiting.add(name, found, avoided),
-                Select3::Second((_, Err(why))) => failed.note(NotSent::Unreachable(why)),
+                Select3::Second((_, Err(why))) => failed.record(NotSentReason::Unreachable(why)),
                 Select3::Third(()) if attempts.is_empty() => {
-                    failed.note(NotSent::Unreachable(format!("{}: still being looked up", to.addrs.join(", "))));
-                    return Err(failed.why());
+                    failed
+                        .record(NotSentReason::Unreachable(format!("{}: still being looked up", to.addrs.join(", "))));
+                    return Err(failed.into_error());
                 }
                 Select3::Third(()) => is_due = true,
             }
         }
     }
 
-    async fn attempt(&self, name: &str, addr: String, to: &Target, purpose: Purpose) -> DialOutcome<P> {
+    async fn attempt(&self, name: &str, addr: String, to: &PeerTarget, purpose: Purpose) -> DialOutcome<P> {
         let Self { net, identity, config, .. } = self;
-        let whom = (to.node, identity.wanted(to.node, &to.addrs));
-        let dialled = shake_hands::<P::Runtime, P::Net>(net, identity, config, (name, &addr), whom, purpose).await;
+        let expected = (to.node, identity.wanted(to.node, &to.addrs));
+        let dialled = handshake::<P::Runtime, P::Net>(net, identity, config, (name, &addr), expected, purpose).await;
         (addr, dialled)
     }
 }
 
 /// The next result; never returns if nothing is under way.
-async fn next<T>(under_way: &mut FuturesUnordered<BoxFuture<'_, T>>) -> T {
-    match under_way.next().await {
+async fn next<T>(in_flight: &mut FuturesUnordered<BoxFuture<'_, T>>) -> T {
+    match in_flight.next().await {
         Some(result) => result,
         None => std::future::pending().await,
     }
 }
 
 /// Whether the peer that is meant may be at the next address.
-fn is_of_another(refusal: &Refusal) -> bool {
-    matches!(refusal.code, RefusalCode::NotThisNode | RefusalCode::Itself)
+fn is_wrong_node(error: &HandshakeError) -> bool {
+    matches!(error.code, RejectCode::NotThisNode | RejectCode::Itself)
 }
 
 /// Whether no other address has to be tried.
-fn is_final(error: &NotSent, to: &Target) -> bool {
-    let NotSent::Refused(refusal) = error else { return false };
-    refusal.code == RefusalCode::Removed || to.node.is_some() && !is_of_another(refusal)
+fn is_final(error: &NotSentReason, to: &PeerTarget) -> bool {
+    let NotSentReason::Rejected(error) = error else { return false };
+    error.code == RejectCode::Removed || to.node.is_some() && !is_wrong_node(error)
 }
 
 /// The error that says most about the peer that is meant; of equal ones, that of the most preferred address.
-struct Failed(Option<NotSent>);
+struct DialErrors(Option<NotSentReason>);
 
-impl Failed {
-    fn note(&mut self, error: NotSent) {
-        let weight = |error: &NotSent| match error {
-            NotSent::Refused(refusal) if is_of_another(refusal) => 0,
-            NotSent::Refused(_) | NotSent::Distrusted(_) | NotSent::Unproven(_) => 2,
+impl DialErrors {
+    fn record(&mut self, error: NotSentReason) {
+        let weight = |error: &NotSentReason| match error {
+            NotSentReason::Rejected(error) if is_wrong_node(error) => 0,
+            NotSentReason::Rejected(_) | NotSentReason::StaleProcess(_) | NotSentReason::AuthFailed(_) => 2,
             _ => 1,
         };
         if self.0.as_ref().is_none_or(|before| weight(&error) > weight(before)) {
@@ -149,7 +150,7 @@ impl Failed {
         }
     }
 
-    fn why(self) -> NotSent {
-        self.0.unwrap_or_else(|| NotSent::Unreachable("no address is known".to_owned()))
+    fn into_error(self) -> NotSentReason {
+        self.0.unwrap_or_else(|| NotSentReason::Unreachable("no address is known".to_owned()))
     }
 }

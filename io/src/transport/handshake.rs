@@ -8,19 +8,19 @@ use bytes::{Bytes, BytesMut};
 use openraft_rt::AsyncRuntime;
 use quorate_core::process::Process;
 use quorate_core::wire::{
-    Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, Hello, PROTOCOL_VERSION, Purpose, Refusal, RefusalCode, Wanted,
-    Welcome, decode_frame, encode_frame,
+    DialTarget, Frame, FrameError, FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError, Hello, PROTOCOL_VERSION, Purpose,
+    RejectCode, Welcome, decode_frame, encode_frame,
 };
 use quorate_core::{ClusterId, LogId, NodeId};
 
-use super::NotSent;
-use super::binding::Bindings;
+use super::NotSentReason;
+use super::cert_binding::CertBindings;
 use super::config::{TransportConfig, ms};
-use super::known::{KnownPeers, Presence};
-use super::queue::Signal;
-use super::traffic::{Metered, Traffic};
+use super::known_peers::{KnownPeers, PresenceGuard};
+use super::queue::Latch;
+use super::traffic::{MeteredHalf, TrafficStats};
 use crate::jobs::lock;
-use crate::net::{Credential, Net, ReadHalf, WriteHalf};
+use crate::net::{Net, PeerCredential, ReadHalf, WriteHalf};
 
 /// This node's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,54 +39,58 @@ pub struct LocalIdentity {
 
 /// A handle to [`LocalIdentity`], shared by everything that shakes hands: the cluster may be bootstrapped later.
 #[derive(Clone, Debug)]
-pub struct Identity(Arc<Shared>);
+pub struct SharedIdentity(Arc<IdentityState>);
 
 #[derive(Debug)]
-struct Shared {
+struct IdentityState {
     local: Mutex<LocalIdentity>,
     known: KnownPeers,
-    traffic: Traffic,
+    traffic: TrafficStats,
     /// The first refusal that is about this node's disk.
-    refused: Mutex<Option<Refusal>>,
-    is_refused: Signal,
+    rejection: Mutex<Option<HandshakeError>>,
+    rejected: Latch,
     wanted: Mutex<WantedPeers>,
-    bindings: Mutex<Bindings>,
+    bindings: Mutex<CertBindings>,
 }
 
 /// Whom this node looks for.
 #[derive(Debug, Default)]
 struct WantedPeers {
-    members: BTreeMap<NodeId, Wanted>,
+    members: BTreeMap<NodeId, DialTarget>,
     /// By their addresses, those that were removed.
-    removed: BTreeMap<String, Wanted>,
+    removed: BTreeMap<String, DialTarget>,
 }
 
-impl Identity {
+impl SharedIdentity {
     /// A handle to `identity`.
     pub fn new(identity: LocalIdentity) -> Self {
-        let (local, refused) = (Mutex::new(identity), Mutex::default());
-        let (known, is_refused, wanted) = (KnownPeers::default(), Signal::new(), Mutex::default());
-        let (traffic, bindings) = (Traffic::default(), Mutex::default());
-        Self(Arc::new(Shared { local, known, traffic, refused, is_refused, wanted, bindings }))
+        let (local, rejection) = (Mutex::new(identity), Mutex::default());
+        let (known, rejected, wanted) = (KnownPeers::default(), Latch::new(), Mutex::default());
+        let (traffic, bindings) = (TrafficStats::default(), Mutex::default());
+        Self(Arc::new(IdentityState { local, known, traffic, rejection, rejected, wanted, bindings }))
     }
 
     /// Handshakes from now on take these nodes only with their own certificates.
-    pub(crate) fn bind(&self, bindings: Bindings) {
+    pub(crate) fn bind(&self, bindings: CertBindings) {
         *lock(&self.0.bindings) = bindings;
     }
 
     /// Whether the other end of a connection may speak as this peer. Without TLS any may.
-    pub(super) fn check_binding(&self, peer: &PeerIdentity, credential: Option<&dyn Credential>) -> Result<(), String> {
+    pub(super) fn check_binding(
+        &self,
+        peer: &PeerIdentity,
+        credential: Option<&dyn PeerCredential>,
+    ) -> Result<(), String> {
         let Some(credential) = credential else { return Ok(()) };
         lock(&self.0.bindings).check(peer.node_id, &peer.name, peer.cluster_id, credential)
     }
 
     /// What handshakes say from now on about the node that is to be reached: a member, or the removed one that was at an address.
-    pub fn looks_for(&self, members: BTreeMap<NodeId, Wanted>, removed: BTreeMap<String, Wanted>) {
+    pub fn set_wanted(&self, members: BTreeMap<NodeId, DialTarget>, removed: BTreeMap<String, DialTarget>) {
         *lock(&self.0.wanted) = WantedPeers { members, removed };
     }
 
-    pub(super) fn wanted(&self, node: Option<NodeId>, addrs: &[String]) -> Option<Wanted> {
+    pub(super) fn wanted(&self, node: Option<NodeId>, addrs: &[String]) -> Option<DialTarget> {
         let wanted = lock(&self.0.wanted);
         match node {
             Some(id) => wanted.members.get(&id).cloned(),
@@ -105,25 +109,25 @@ impl Identity {
     }
 
     /// What this node has exchanged with its peers.
-    pub(crate) fn traffic(&self) -> &Traffic {
+    pub(crate) fn traffic(&self) -> &TrafficStats {
         &self.0.traffic
     }
 
-    /// Waits until a peer refuses this process because of its disk: see [`Refusal::is_of_disk`].
-    pub async fn refused_for_disk(&self) -> Refusal {
+    /// Waits until a peer refuses this process because of its disk: see [`HandshakeError::is_stale_disk`].
+    pub async fn disk_rejection(&self) -> HandshakeError {
         loop {
             // An error is how a signal says that it has happened.
-            let _ = self.0.is_refused.subscribe().await;
-            if let Some(refusal) = lock(&self.0.refused).clone() {
-                return refusal;
+            let _ = self.0.rejected.subscribe().await;
+            if let Some(error) = lock(&self.0.rejection).clone() {
+                return error;
             }
         }
     }
 
-    fn note_refusal(&self, refusal: &Refusal) {
-        if refusal.is_of_disk() {
-            lock(&self.0.refused).get_or_insert_with(|| refusal.clone());
-            self.0.is_refused.set();
+    fn record_rejection(&self, error: &HandshakeError) {
+        if error.is_stale_disk() {
+            lock(&self.0.rejection).get_or_insert_with(|| error.clone());
+            self.0.rejected.set();
         }
     }
 
@@ -139,7 +143,7 @@ impl Identity {
     }
 
     /// This node knows this committed membership; an older one than before changes nothing. Returns the newest.
-    pub fn know_membership(&self, at: Option<LogId>) -> Option<LogId> {
+    pub fn update_membership(&self, at: Option<LogId>) -> Option<LogId> {
         let mut identity = lock(&self.0.local);
         identity.membership = identity.membership.max(at);
         identity.membership
@@ -178,29 +182,29 @@ pub(super) async fn read_handshake(read: &mut impl ReadHalf, buf: &mut BytesMut)
 }
 
 /// A connection to a peer that has welcomed this node.
-pub(super) struct Dialled<N: Net> {
-    pub(super) read: Metered<N::Read>,
-    pub(super) write: Metered<N::Write>,
+pub(super) struct DialledConnection<N: Net> {
+    pub(super) read: MeteredHalf<N::Read>,
+    pub(super) write: MeteredHalf<N::Write>,
     /// Bytes that came after the welcome.
     pub(super) buf: BytesMut,
     pub(super) peer: PeerIdentity,
     /// The cluster that this node gave in the handshake.
     pub(super) local_cluster: ClusterId,
     /// Whether this node has said whom it wants to reach.
-    pub(super) said_wanted: bool,
-    pub(super) presence: Presence,
+    pub(super) sent_wanted: bool,
+    pub(super) presence: PresenceGuard,
 }
 
 /// Connects to an address that a name stands for, and shakes hands. The node with the id that is expected is `wanted` there.
-pub(super) async fn shake_hands<R: AsyncRuntime, N: Net>(
+pub(super) async fn handshake<R: AsyncRuntime, N: Net>(
     net: &N,
-    identity: &Identity,
+    identity: &SharedIdentity,
     config: &TransportConfig,
     (host, addr): (&str, &str),
-    (expect, wanted): (Option<NodeId>, Option<Wanted>),
+    (expect, wanted): (Option<NodeId>, Option<DialTarget>),
     purpose: Purpose,
-) -> Result<Dialled<N>, NotSent> {
-    let unreachable = |e: &dyn std::fmt::Display| NotSent::Unreachable(format!("{addr}: {e}"));
+) -> Result<DialledConnection<N>, NotSentReason> {
+    let unreachable = |e: &dyn std::fmt::Display| NotSentReason::Unreachable(format!("{addr}: {e}"));
     let (read, write) = R::timeout(ms(config.connect_ms), net.connect(addr))
         .await
         .map_err(|_| unreachable(&"timeout while connecting"))?
@@ -217,28 +221,28 @@ pub(super) async fn shake_hands<R: AsyncRuntime, N: Net>(
         purpose,
         membership: local.membership,
     };
-    let said_wanted = wanted.is_some();
-    let shake = async {
-        let (mut read, mut write) = net.protect_dialled(host, read, write).await?;
+    let sent_wanted = wanted.is_some();
+    let exchange = async {
+        let (mut read, mut write) = net.secure_outbound(host, read, write).await?;
         let payload = hello.encode().into_iter().chain(wanted.map(|wanted| wanted.encode())).collect();
         write.write(small_frame(FrameKind::Hello, 0, 0, payload)).await?;
         let mut buf = BytesMut::new();
         let frame = read_handshake(&mut read, &mut buf).await?;
         io::Result::Ok((read, write, frame, buf))
     };
-    let (read, write, frame, buf) = R::timeout(ms(config.handshake_ms), shake)
+    let (read, write, frame, buf) = R::timeout(ms(config.handshake_ms), exchange)
         .await
         .map_err(|_| unreachable(&"timeout in the handshake"))?
         .map_err(|e| match e.kind() {
-            io::ErrorKind::PermissionDenied => NotSent::Unproven(format!("{host}: {e}")),
+            io::ErrorKind::PermissionDenied => NotSentReason::AuthFailed(format!("{host}: {e}")),
             _ => unreachable(&e),
         })?;
     let welcome = match frame.kind {
         FrameKind::Welcome => Welcome::decode(frame.payload).map_err(|e| unreachable(&e))?,
         FrameKind::Refused => {
-            let refusal = Refusal::decode(frame.payload).map_err(|e| unreachable(&e))?;
-            identity.note_refusal(&refusal);
-            return Err(NotSent::Refused(refusal));
+            let error = HandshakeError::decode(frame.payload).map_err(|e| unreachable(&e))?;
+            identity.record_rejection(&error);
+            return Err(NotSentReason::Rejected(error));
         }
         _ => return Err(unreachable(&"not an answer to a handshake")),
     };
@@ -246,17 +250,17 @@ pub(super) async fn shake_hands<R: AsyncRuntime, N: Net>(
     let peer = PeerIdentity { node_id, cluster_id, process, name };
     if expect.is_some_and(|id| id != peer.node_id) {
         let text = format!("{addr} is now node {}", peer.node_id);
-        return Err(NotSent::Refused(Refusal::new(RefusalCode::NotThisNode, text)));
+        return Err(NotSentReason::Rejected(HandshakeError::new(RejectCode::NotThisNode, text)));
     }
     if clusters_differ(hello.cluster_id, peer.cluster_id) {
         let text = format!("{addr} belongs to cluster {}, this node to {}", peer.cluster_id, hello.cluster_id);
-        return Err(NotSent::Refused(Refusal::new(RefusalCode::OtherCluster, text)));
+        return Err(NotSentReason::Rejected(HandshakeError::new(RejectCode::OtherCluster, text)));
     }
     let bound = identity.check_binding(&peer, read.credential().as_deref());
-    bound.map_err(|why| NotSent::Unproven(format!("{host}: {why}")))?;
-    let presence = identity.known().admit(peer.node_id, &peer.process).map_err(NotSent::Distrusted)?;
+    bound.map_err(|why| NotSentReason::AuthFailed(format!("{host}: {why}")))?;
+    let presence = identity.known().admit(peer.node_id, &peer.process).map_err(NotSentReason::StaleProcess)?;
     let (read, write) = identity.traffic().meter(peer.node_id, read, write);
-    Ok(Dialled { read, write, buf, peer, local_cluster: hello.cluster_id, said_wanted, presence })
+    Ok(DialledConnection { read, write, buf, peer, local_cluster: hello.cluster_id, sent_wanted, presence })
 }
 
 /// Whether both belong to a cluster, and not to the same.

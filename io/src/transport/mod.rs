@@ -1,7 +1,7 @@
 //! Requests and streams between peers, over the streams of [`crate::net`].
 //!
 //! ```text
-//!   Peers ── slot per (peer, purpose) ── Connection ─┐        ┌─ Server ── task per connection ── PeerService
+//!   PeerClient ── slot per (peer, purpose) ── Connection ─┐        ┌─ PeerServer ── task per connection ── PeerService
 //!     call(request) → response           reader      │ frames │            reader
 //!     open_append_stream(requests)       writer      ├────────┤            writer
 //!     open_snapshot_stream()             keepalive   │        │            task per request, task per stream
@@ -17,32 +17,32 @@
 //! that of all its requests that have no answer.
 
 mod append;
-mod binding;
+mod cert_binding;
 mod client;
 mod config;
 mod connection;
 mod dial;
 mod handshake;
-mod known;
-mod names;
+mod handshake_limit;
+mod known_peers;
 mod queue;
+mod resolver;
 mod server;
 mod snapshot;
-mod strangers;
 #[cfg(test)]
 mod tests;
 mod traffic;
 
-use quorate_core::wire::{Refusal, RefusalCode};
+use quorate_core::wire::{HandshakeError, RejectCode};
 
 pub use append::AppendStream;
-pub(crate) use append::check_answer;
-pub(crate) use binding::{Bindings, Known};
-pub use client::{Peers, Target};
+pub(crate) use append::check_response;
+pub(crate) use cert_binding::{CertBindings, NodeNames};
+pub use client::{PeerClient, PeerTarget};
 pub use config::TransportConfig;
-pub use handshake::{Identity, LocalIdentity, PeerIdentity};
-pub use known::KnownPeers;
-pub use server::{PeerService, Server};
+pub use handshake::{LocalIdentity, PeerIdentity, SharedIdentity};
+pub use known_peers::KnownPeers;
+pub use server::{PeerServer, PeerService};
 pub use snapshot::{PullStream, SnapshotStream};
 
 /// Why there is no response.
@@ -50,36 +50,36 @@ pub use snapshot::{PullStream, SnapshotStream};
 pub enum CallError {
     /// The request never entered a send queue: it was not applied.
     #[error("not sent: {0}")]
-    NotSent(NotSent),
+    NotSent(NotSentReason),
     /// The request may have been applied, or may still be.
     #[error("outcome unknown: {0}")]
-    Unknown(Lost),
+    Unknown(UnknownReason),
 }
 
 impl CallError {
     /// The same error for a stream on which other requests have been sent before: these may have arrived.
-    fn after_others(self) -> Self {
+    fn mid_stream(self) -> Self {
         match self {
-            Self::NotSent(NotSent::Unreachable(why)) => Self::Unknown(Lost::Disconnected(why)),
-            Self::NotSent(why) => Self::Unknown(Lost::Disconnected(why.to_string())),
+            Self::NotSent(NotSentReason::Unreachable(why)) => Self::Unknown(UnknownReason::Disconnected(why)),
+            Self::NotSent(why) => Self::Unknown(UnknownReason::Disconnected(why.to_string())),
             unknown => unknown,
         }
     }
 
     /// Whether the peer says that this node was removed from the cluster.
     pub fn is_removal(&self) -> bool {
-        self.refusal().is_some_and(|refusal| refusal.code == RefusalCode::Removed)
+        self.handshake_error().is_some_and(|error| error.code == RejectCode::Removed)
     }
 
     /// Whether the peer is there, and one of the two does not accept the other.
     pub fn is_rejection(&self) -> bool {
-        matches!(self, Self::NotSent(NotSent::Refused(_) | NotSent::Unproven(_)))
+        matches!(self, Self::NotSent(NotSentReason::Rejected(_) | NotSentReason::AuthFailed(_)))
     }
 
     /// Why the peer refuses to talk to this node, if it does.
-    pub fn refusal(&self) -> Option<&Refusal> {
+    pub fn handshake_error(&self) -> Option<&HandshakeError> {
         match self {
-            Self::NotSent(NotSent::Refused(refusal)) => Some(refusal),
+            Self::NotSent(NotSentReason::Rejected(error)) => Some(error),
             _ => None,
         }
     }
@@ -87,19 +87,19 @@ impl CallError {
 
 /// Why a request was not sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotSent {
+pub enum NotSentReason {
     /// The peer cannot be dialled, or the connection had just broken.
     #[error("peer unreachable: {0}")]
     Unreachable(String),
     /// The peer refuses to talk to this node.
     #[error(transparent)]
-    Refused(Refusal),
+    Rejected(HandshakeError),
     /// This node refuses to talk to the process that answers for the peer: see [`quorate_core::process`].
     #[error("the process that answers for the peer is {0}")]
-    Distrusted(Refusal),
+    StaleProcess(HandshakeError),
     /// One of the two does not accept the certificate or the token of the other.
     #[error("{0}")]
-    Unproven(String),
+    AuthFailed(String),
     /// There was no connection within the request's deadline.
     #[error("timeout while connecting")]
     Timeout,
@@ -121,7 +121,7 @@ pub enum NotSent {
 
 /// Why there is no response to a request that was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Lost {
+pub enum UnknownReason {
     /// No response came in time.
     #[error("timeout")]
     Timeout,

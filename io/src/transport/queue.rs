@@ -26,24 +26,24 @@ pub(super) enum PushError {
 
 /// A first-in first-out queue with one consumer, bounded by count and weight.
 #[derive(Debug)]
-pub(super) struct Queue<T> {
+pub(super) struct BoundedQueue<T> {
     count_max: usize,
     weight_max: usize,
-    state: Mutex<State<T>>,
+    state: Mutex<BoundedQueueState<T>>,
 }
 
 #[derive(Debug)]
-struct State<T> {
+struct BoundedQueueState<T> {
     items: VecDeque<(T, usize)>,
     weight: usize,
     closed: bool,
     consumer: Option<Waker>,
 }
 
-impl<T> Queue<T> {
+impl<T> BoundedQueue<T> {
     /// An empty queue of at most `count_max` items. It takes items until their weight has reached `weight_max`.
     pub(super) fn new(count_max: usize, weight_max: usize) -> Self {
-        let state = State { items: VecDeque::new(), weight: 0, closed: false, consumer: None };
+        let state = BoundedQueueState { items: VecDeque::new(), weight: 0, closed: false, consumer: None };
         Self { count_max, weight_max, state: Mutex::new(state) }
     }
 
@@ -58,16 +58,21 @@ impl<T> Queue<T> {
     }
 
     /// Appends an item if the queue is empty: for an item that only matters to a receiver that waits.
-    pub(super) fn push_alone(&self, item: T, weight: usize) -> Result<(), PushError> {
+    pub(super) fn push_if_empty(&self, item: T, weight: usize) -> Result<(), PushError> {
         self.push_if(item, weight, |state| state.items.is_empty())
     }
 
-    fn push_if(&self, item: T, weight: usize, room: impl FnOnce(&State<T>) -> bool) -> Result<(), PushError> {
+    fn push_if(
+        &self,
+        item: T,
+        weight: usize,
+        has_capacity: impl FnOnce(&BoundedQueueState<T>) -> bool,
+    ) -> Result<(), PushError> {
         let mut state = lock(&self.state);
         if state.closed {
             return Err(PushError::Closed);
         }
-        if !room(&state) {
+        if !has_capacity(&state) {
             return Err(PushError::Full);
         }
         state.items.push_back((item, weight));
@@ -96,7 +101,7 @@ impl<T> Queue<T> {
         }
     }
 
-    fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<MutexGuard<'_, State<T>>>> {
+    fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<MutexGuard<'_, BoundedQueueState<T>>>> {
         let mut state = lock(&self.state);
         if !state.items.is_empty() {
             return Poll::Ready(Some(state));
@@ -136,9 +141,9 @@ impl<T> Queue<T> {
 
 /// Something that happens once.
 #[derive(Debug)]
-pub(super) struct Signal(Mutex<Option<Vec<oneshot::Sender<()>>>>);
+pub(super) struct Latch(Mutex<Option<Vec<oneshot::Sender<()>>>>);
 
-impl Signal {
+impl Latch {
     /// A signal that is not set.
     pub(super) fn new() -> Self {
         Self(Mutex::new(Some(Vec::new())))

@@ -13,20 +13,20 @@ use futures_util::stream::{BoxStream, StreamExt, unfold};
 use openraft_rt::{AsyncRuntime, Select2, Select3};
 use quorate_core::snapshot::ResumePoint;
 use quorate_core::wire::{
-    Answer, AppendRequest, AppendResponse, Begun, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, Hello, PullRequest,
-    PulledPart, Reason, Refusal, RefusalCode, Request, Response, SnapshotMeta, SnapshotPart, SnapshotReply, Wanted,
-    Welcome, WriteError, decode_frame, encode_frame,
+    AppendRequest, AppendResponse, DialTarget, FRAME_BYTES_MAX, Frame, FrameError, FrameKind, HandshakeError, Hello,
+    PullProgress, PullRequest, PulledPart, Reason, RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta,
+    SnapshotPart, SnapshotReply, Welcome, WriteError, decode_frame, encode_frame,
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 
 use super::config::{TransportConfig, ms};
 use super::connection::{Outbox, write_frames};
-use super::handshake::{Identity, PeerIdentity, clusters_differ, read_handshake, small_frame};
-use super::known::Presence;
-use super::queue::{PushError, Queue, Signal, detach};
-use super::strangers::{Places, RefusalLog};
+use super::handshake::{PeerIdentity, SharedIdentity, clusters_differ, read_handshake, small_frame};
+use super::handshake_limit::{HandshakeLimit, RejectionLog};
+use super::known_peers::PresenceGuard;
+use super::queue::{BoundedQueue, Latch, PushError, detach};
 use crate::jobs::lock;
-use crate::net::{Credential, Listener, Net, ReadHalf, WriteHalf};
+use crate::net::{Listener, Net, PeerCredential, ReadHalf, WriteHalf};
 use crate::platform::{Moment, Platform};
 
 /// Longer payloads are not copied out of the buffer that they came in, since that is not much larger.
@@ -43,16 +43,16 @@ pub trait PeerService: Send + Sync + 'static {
     ///
     /// # Errors
     /// The reason, which is sent to the peer.
-    fn admit(&self, hello: &Hello) -> Result<(), Refusal>;
+    fn admit(&self, hello: &Hello) -> Result<(), HandshakeError>;
 
     /// A member of another cluster has dialled this node, and looks for a member of its own. An older program does not say which
     /// one is `wanted`.
-    fn is_looked_for(&self, hello: &Hello, wanted: Option<&Wanted>) {
+    fn on_foreign_hello(&self, hello: &Hello, wanted: Option<&DialTarget>) {
         let _ = (hello, wanted);
     }
 
     /// Handles one request. Dropped when the connection breaks.
-    fn call(&self, from: PeerIdentity, request: Request) -> impl Future<Output = Answer> + Send;
+    fn call(&self, from: PeerIdentity, request: Request) -> impl Future<Output = ResponseEnvelope> + Send;
 
     /// Handles one stream of appends: one response per request, in order. The stream may end after a response that
     /// is no success. Dropped when the connection breaks.
@@ -64,7 +64,7 @@ pub trait PeerService: Send + Sync + 'static {
 
     /// How much of a snapshot this node has from an earlier transfer: the peer sends the rest only. Asked when the peer
     /// begins to send it, before [`PeerService::snapshot`] gets its first part.
-    fn begun(&self, from: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint>;
+    fn resume_point(&self, from: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint>;
 
     /// Receives one snapshot and returns this node's vote. A part is acknowledged when it is taken from the stream;
     /// if that ends before [`SnapshotPart::End`], the snapshot was abandoned. Dropped when the connection breaks.
@@ -77,49 +77,50 @@ pub trait PeerService: Send + Sync + 'static {
 
     /// Called when a process connects in the name of a peer whose known process is still connected: the service has to find out
     /// which of them runs.
-    fn doubt(&self, hello: &Hello);
+    fn on_duplicate(&self, hello: &Hello);
 
     /// The last connection that a peer had dialled is closed.
-    fn gone(&self, peer: NodeId);
+    fn on_disconnect(&self, peer: NodeId);
 
     /// The parts of this node's newest snapshot, for a peer that pulls one; [`PulledPart::Failed`] if that is older
     /// than `at_least`. If this node still has the one that the peer has `begun` to pull, its manifest and the rest.
     /// Polled for a part only when the peer has room for it. Dropped when the connection breaks.
-    fn pull(&self, from: PeerIdentity, at_least: LogId, begun: Option<Begun>) -> BoxStream<'static, PulledPart>;
+    fn pull(&self, from: PeerIdentity, at_least: LogId, resume: Option<PullProgress>)
+    -> BoxStream<'static, PulledPart>;
 }
 
 /// Accepts connections until it is shut down or dropped.
-pub struct Server {
+pub struct PeerServer {
     addr: String,
-    shared: Arc<Shared>,
+    shared: Arc<PeerServerState>,
 }
 
-struct Shared {
-    closed: Signal,
-    identity: Identity,
-    handshakes: Places,
-    connections: Mutex<Connections>,
+struct PeerServerState {
+    closed: Latch,
+    identity: SharedIdentity,
+    handshakes: HandshakeLimit,
+    connections: Mutex<ConnectionTable>,
 }
 
 #[derive(Default)]
-struct Connections {
+struct ConnectionTable {
     id_last: u64,
-    open: BTreeMap<u64, (NodeId, Arc<Accepted>)>,
+    open: BTreeMap<u64, (NodeId, Arc<InboundConnection>)>,
 }
 
-impl fmt::Debug for Server {
+impl fmt::Debug for PeerServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Server").field("addr", &self.addr).finish_non_exhaustive()
+        f.debug_struct("PeerServer").field("addr", &self.addr).finish_non_exhaustive()
     }
 }
 
-impl Drop for Server {
+impl Drop for PeerServer {
     fn drop(&mut self) {
         self.shutdown();
     }
 }
 
-impl Server {
+impl PeerServer {
     /// Listens at `addr` and serves every peer that the service admits.
     ///
     /// # Errors
@@ -127,16 +128,17 @@ impl Server {
     pub async fn start<P: Platform, S: PeerService>(
         platform: &P,
         addr: &str,
-        identity: Identity,
+        identity: SharedIdentity,
         config: TransportConfig,
         service: Arc<S>,
     ) -> io::Result<Self> {
         let listener = platform.net().listen(addr).await?;
         let addr = listener.local_addr()?;
         let connections = Mutex::default();
-        let handshakes = Places::new(config.handshakes_max, platform.net().is_protected());
-        let shared = Arc::new(Shared { closed: Signal::new(), identity: identity.clone(), handshakes, connections });
-        let context = Arc::new(Context { identity, config, service, shared: shared.clone() });
+        let handshakes = HandshakeLimit::new(config.handshakes_max, platform.net().is_secure());
+        let shared =
+            Arc::new(PeerServerState { closed: Latch::new(), identity: identity.clone(), handshakes, connections });
+        let context = Arc::new(ServeContext { identity, config, service, shared: shared.clone() });
         detach::<P::Runtime>(accept::<P, S>(platform.net().clone(), listener, context));
         Ok(Self { addr, shared })
     }
@@ -174,17 +176,17 @@ impl Server {
     }
 }
 
-struct Context<S> {
-    identity: Identity,
+struct ServeContext<S> {
+    identity: SharedIdentity,
     config: TransportConfig,
     service: Arc<S>,
-    shared: Arc<Shared>,
+    shared: Arc<PeerServerState>,
 }
 
 /// Counts down when dropped.
-struct Counted<'a>(&'a AtomicUsize);
+struct InFlightGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Counted<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
@@ -193,12 +195,12 @@ impl Drop for Counted<'_> {
 async fn accept<P: Platform, S: PeerService>(
     net: P::Net,
     mut listener: <P::Net as Net>::Listener,
-    context: Arc<Context<S>>,
+    context: Arc<ServeContext<S>>,
 ) {
     /// Time for file descriptors to become free.
     const PAUSE_MS: u64 = 50;
     let mut closed = context.shared.closed.subscribe();
-    let refusals = Arc::new(RefusalLog::<Moment<P>>::new());
+    let rejections = Arc::new(RejectionLog::<Moment<P>>::new());
     loop {
         let (read, write, from) = match P::Runtime::select2(&mut closed, listener.accept()).await {
             Select2::First(_) => return,
@@ -211,68 +213,70 @@ async fn accept<P: Platform, S: PeerService>(
         };
         let shared = &context.shared;
         let full = lock(&shared.connections).open.len() >= context.config.connections_max;
-        let Some(mut place) = (!full).then(|| shared.handshakes.take(&from)).flatten() else {
-            refusals.tell(&from, "too many are open");
+        let Some(mut permit) = (!full).then(|| shared.handshakes.acquire(&from)).flatten() else {
+            rejections.log(&from, "too many are open");
             continue;
         };
-        let (context, net, refusals) = (context.clone(), net.clone(), refusals.clone());
+        let (context, net, rejections) = (context.clone(), net.clone(), rejections.clone());
         detach::<P::Runtime>(async move {
             let mut closed = context.shared.closed.subscribe();
-            let shake = async {
-                let (read, write) = net.protect_accepted(read, write).await?;
-                welcome(&context, read, write).await
+            let handshake = async {
+                let (read, write) = net.secure_inbound(read, write).await?;
+                accept_handshake(&context, read, write).await
             };
-            let shake = P::Runtime::timeout(ms(context.config.handshake_ms), shake);
-            let welcomed = match P::Runtime::select3(&mut closed, place.lost(), shake).await {
+            let handshake = P::Runtime::timeout(ms(context.config.handshake_ms), handshake);
+            let admitted = match P::Runtime::select3(&mut closed, permit.evicted(), handshake).await {
                 Select3::First(_) => return,
-                Select3::Second(()) => return refusals.tell(&from, "too many handshakes are under way"),
-                Select3::Third(Ok(Ok(welcomed))) => welcomed,
+                Select3::Second(()) => return rejections.log(&from, "too many handshakes are under way"),
+                Select3::Third(Ok(Ok(admitted))) => admitted,
                 Select3::Third(Ok(Err(e))) if e.kind() == io::ErrorKind::PermissionDenied => {
-                    return refusals.tell(&from, &e.to_string());
+                    return rejections.log(&from, &e.to_string());
                 }
                 Select3::Third(Ok(Err(e))) => return tracing::debug!(from, error = %e, "connection refused"),
                 Select3::Third(Err(_)) => return tracing::debug!(from, "no handshake in time"),
             };
-            drop(place);
-            serve::<P::Runtime, S>(context, welcomed, from).await;
+            drop(permit);
+            serve::<P::Runtime, S>(context, admitted, from).await;
         });
     }
 }
 
 /// A connection after the handshake.
-struct Welcomed<R, W> {
+struct AdmittedConnection<R, W> {
     read: R,
     write: W,
     buf: BytesMut,
     peer: PeerIdentity,
-    presence: Presence,
+    presence: PresenceGuard,
 }
 
 /// Shakes hands. A certificate that is not the peer's is [`PermissionDenied`](io::ErrorKind::PermissionDenied).
-async fn welcome<S: PeerService, R: ReadHalf, W: WriteHalf>(
-    context: &Context<S>,
+async fn accept_handshake<S: PeerService, R: ReadHalf, W: WriteHalf>(
+    context: &ServeContext<S>,
     mut read: R,
     mut write: W,
-) -> io::Result<Welcomed<R, W>> {
+) -> io::Result<AdmittedConnection<R, W>> {
     let mut buf = BytesMut::new();
     let frame = read_handshake(&mut read, &mut buf).await?;
     if frame.kind != FrameKind::Hello {
         return Err(io::Error::other("not a handshake"));
     }
-    let wanted = Wanted::decode(frame.payload.clone()).map_err(io::Error::other)?;
+    let wanted = DialTarget::decode(frame.payload.clone()).map_err(io::Error::other)?;
     let hello = Hello::decode(frame.payload).map_err(io::Error::other)?;
     let Hello { cluster_id, node_id, process, .. } = hello;
     let peer = PeerIdentity { node_id, cluster_id, process, name: hello.name.clone() };
     // First: judging a hello changes what this node believes of the peer.
     if let Err(why) = context.identity.check_binding(&peer, read.credential().as_deref()) {
-        write.write(small_frame(FrameKind::Refused, 0, 0, Refusal::new(RefusalCode::Other, &why).encode())).await?;
+        write
+            .write(small_frame(FrameKind::Refused, 0, 0, HandshakeError::new(RejectCode::Other, &why).encode()))
+            .await?;
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
-    let (version, presence) = match judge(context, &hello, wanted.as_ref()) {
-        Ok(judged) => judged,
-        Err(refusal) => {
-            write.write(small_frame(FrameKind::Refused, 0, 0, refusal.encode())).await?;
-            return Err(io::Error::other(format!("node {} ({}): {refusal}", hello.node_id, hello.name)));
+    let (version, presence) = match check_hello(context, &hello, wanted.as_ref()) {
+        Ok(checked) => checked,
+        Err(error) => {
+            write.write(small_frame(FrameKind::Refused, 0, 0, error.encode())).await?;
+            return Err(io::Error::other(format!("node {} ({}): {error}", hello.node_id, hello.name)));
         }
     };
     let local = context.identity.get();
@@ -284,54 +288,54 @@ async fn welcome<S: PeerService, R: ReadHalf, W: WriteHalf>(
         name: local.name,
     };
     write.write(small_frame(FrameKind::Welcome, 0, 0, welcome.encode())).await?;
-    Ok(Welcomed { read, write, buf, peer, presence })
+    Ok(AdmittedConnection { read, write, buf, peer, presence })
 }
 
 /// The protocol version to speak with the sender of a hello, and its place among the known peers.
-fn judge<S: PeerService>(
-    context: &Context<S>,
+fn check_hello<S: PeerService>(
+    context: &ServeContext<S>,
     hello: &Hello,
-    wanted: Option<&Wanted>,
-) -> Result<(u32, Presence), Refusal> {
+    wanted: Option<&DialTarget>,
+) -> Result<(u32, PresenceGuard), HandshakeError> {
     let version = hello.version()?;
     let local = context.identity.get();
-    let looks_for_another = hello.expect.map_or(wanted.is_some(), |id| id != local.node_id);
-    if looks_for_another && hello.cluster_id != ClusterId::NONE && hello.cluster_id != local.cluster_id {
-        context.service.is_looked_for(hello, wanted);
+    let expects_other = hello.expect.map_or(wanted.is_some(), |id| id != local.node_id);
+    if expects_other && hello.cluster_id != ClusterId::NONE && hello.cluster_id != local.cluster_id {
+        context.service.on_foreign_hello(hello, wanted);
     }
     let differ = clusters_differ(hello.cluster_id, local.cluster_id);
     let admitted = if differ { Ok(()) } else { context.service.admit(hello) };
     // A node that was removed long ago may expect old ids, and has to learn of its removal all the same.
-    if let Err(refusal) = &admitted
-        && refusal.code == RefusalCode::Removed
+    if let Err(error) = &admitted
+        && error.code == RejectCode::Removed
     {
-        return Err(refusal.clone());
+        return Err(error.clone());
     }
     if hello.expect.is_some_and(|id| id != local.node_id) {
-        return Err(Refusal::new(RefusalCode::NotThisNode, format!("this is node {}", local.node_id)));
+        return Err(HandshakeError::new(RejectCode::NotThisNode, format!("this is node {}", local.node_id)));
     }
     if differ {
         let text = format!("it is in cluster {}, and the node that asks is in {}", local.cluster_id, hello.cluster_id);
-        return Err(Refusal::new(RefusalCode::OtherCluster, text));
+        return Err(HandshakeError::new(RejectCode::OtherCluster, text));
     }
     admitted?;
-    let presence = context.identity.known().admit(hello.node_id, &hello.process).inspect_err(|refusal| {
-        if refusal.code == RefusalCode::Busy {
-            context.service.doubt(hello);
+    let presence = context.identity.known().admit(hello.node_id, &hello.process).inspect_err(|error| {
+        if error.code == RejectCode::Busy {
+            context.service.on_duplicate(hello);
         }
     })?;
     Ok((version, presence))
 }
 
 /// The accepting side of one stream.
-struct LaneIn {
+struct InboundStream {
     /// Received requests: what and payload.
-    items: Queue<(u8, Bytes)>,
+    items: BoundedQueue<(u8, Bytes)>,
     /// Set when the peer wants no more answers.
-    ended: Signal,
+    ended: Latch,
 }
 
-impl LaneIn {
+impl InboundStream {
     fn end(&self) {
         self.items.close();
         self.ended.set();
@@ -339,32 +343,32 @@ impl LaneIn {
 }
 
 /// The accepting side of one connection.
-struct Accepted {
+struct InboundConnection {
     peer: PeerIdentity,
-    credential: Option<Arc<dyn Credential>>,
+    credential: Option<Arc<dyn PeerCredential>>,
     outbox: Outbox,
-    closed: Signal,
+    closed: Latch,
     /// Until it is closed.
-    presence: Mutex<Option<Presence>>,
-    lanes: Mutex<Lanes>,
+    presence: Mutex<Option<PresenceGuard>>,
+    streams: Mutex<InboundStreams>,
     in_flight: AtomicUsize,
 }
 
 #[derive(Default)]
-struct Lanes {
+struct InboundStreams {
     /// Ids rise, so anything up to here that is not open has ended.
     id_last: u64,
-    open: BTreeMap<u64, Arc<LaneIn>>,
+    open: BTreeMap<u64, Arc<InboundStream>>,
 }
 
-impl Accepted {
+impl InboundConnection {
     fn close(&self) {
         self.closed.set();
         drop(lock(&self.presence).take());
         self.outbox.close();
-        let lanes = std::mem::take(&mut lock(&self.lanes).open);
-        for lane in lanes.into_values() {
-            lane.end();
+        let streams = std::mem::take(&mut lock(&self.streams).open);
+        for stream in streams.into_values() {
+            stream.end();
         }
     }
 
@@ -383,8 +387,8 @@ impl Accepted {
     }
 
     /// Answers a request. Other frames of this connection can go between the parts of a large response.
-    async fn respond_in_parts<R: AsyncRuntime>(&self, id: u64, answer: &Answer) {
-        let (what, mut payload) = answer.encode();
+    async fn respond_in_parts<R: AsyncRuntime>(&self, id: u64, response: &ResponseEnvelope) {
+        let (what, mut payload) = response.encode();
         let mut left: usize = payload.iter().map(Bytes::len).sum();
         while left > PART_BYTES_MAX {
             let part = take_front(&mut payload, PART_BYTES_MAX);
@@ -397,10 +401,10 @@ impl Accepted {
         self.push(small_frame(FrameKind::Response, what, id, payload));
     }
 
-    fn end_lane(&self, id: u64) {
-        let lane = lock(&self.lanes).open.remove(&id);
-        if let Some(lane) = lane {
-            lane.end();
+    fn end_stream(&self, id: u64) {
+        let stream = lock(&self.streams).open.remove(&id);
+        if let Some(stream) = stream {
+            stream.end();
             self.push(small_frame(FrameKind::StreamEnd, 0, id, vec![]));
         }
     }
@@ -421,24 +425,24 @@ fn take_front(payload: &mut Vec<Bytes>, bytes: usize) -> Vec<Bytes> {
 }
 
 async fn serve<R: AsyncRuntime, S: PeerService>(
-    context: Arc<Context<S>>,
-    welcomed: Welcomed<impl ReadHalf, impl WriteHalf>,
+    context: Arc<ServeContext<S>>,
+    admitted: AdmittedConnection<impl ReadHalf, impl WriteHalf>,
     from: String,
 ) {
-    let Welcomed { read, write, buf, peer, presence } = welcomed;
+    let AdmittedConnection { read, write, buf, peer, presence } = admitted;
     let credential = read.credential();
     let (read, write) = context.identity.traffic().meter(peer.node_id, read, write);
-    let connection = Arc::new(Accepted {
+    let connection = Arc::new(InboundConnection {
         peer: peer.clone(),
         credential,
         // An answer for each request that is taken, and room for what streams answer.
-        outbox: Queue::new(
+        outbox: BoundedQueue::new(
             context.config.queue_frames_max.saturating_add(context.config.requests_max),
             context.config.queue_bytes_max,
         ),
-        closed: Signal::new(),
+        closed: Latch::new(),
         presence: Mutex::new(Some(presence)),
-        lanes: Mutex::default(),
+        streams: Mutex::default(),
         in_flight: AtomicUsize::new(0),
     });
     let id = {
@@ -467,14 +471,14 @@ async fn serve<R: AsyncRuntime, S: PeerService>(
         connections.open.values().all(|(node, _)| *node != peer.node_id)
     };
     if is_gone && !context.shared.closed.is_set() {
-        context.service.gone(peer.node_id);
+        context.service.on_disconnect(peer.node_id);
     }
 }
 
 /// Reads frames until the connection breaks; the error says why.
 async fn receive<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<Context<S>>,
-    connection: &Arc<Accepted>,
+    context: &Arc<ServeContext<S>>,
+    connection: &Arc<InboundConnection>,
     peer: &PeerIdentity,
     mut read: impl ReadHalf,
     mut buf: BytesMut,
@@ -497,17 +501,17 @@ async fn receive<R: AsyncRuntime, S: PeerService>(
 
 /// Copies a small payload. A command in it may be kept for long, and must not keep the whole buffer that it came in, which
 /// heartbeats fill between two writes.
-fn apart(payload: Bytes) -> Bytes {
+fn copy_if_small(payload: Bytes) -> Bytes {
     if payload.len() <= SMALL_BYTES_MAX { Bytes::copy_from_slice(&payload) } else { payload }
 }
 
 fn handle<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<Context<S>>,
-    connection: &Arc<Accepted>,
+    context: &Arc<ServeContext<S>>,
+    connection: &Arc<InboundConnection>,
     peer: &PeerIdentity,
     frame: Frame,
 ) -> Result<(), String> {
-    let frame = Frame { payload: apart(frame.payload), ..frame };
+    let frame = Frame { payload: copy_if_small(frame.payload), ..frame };
     match frame.kind {
         FrameKind::Ping => connection.push(small_frame(FrameKind::Pong, 0, frame.id, vec![])),
         FrameKind::Request => match Request::decode(frame.what, frame.payload) {
@@ -519,19 +523,19 @@ fn handle<R: AsyncRuntime, S: PeerService>(
             }
         },
         FrameKind::StreamItem => {
-            let lane = match lane::<R, S>(context, connection, peer, &frame) {
-                Some(lane) => lane,
+            let stream = match stream_for::<R, S>(context, connection, peer, &frame) {
+                Some(stream) => stream,
                 None => return Ok(()),
             };
             let bytes = frame.payload.len();
-            if lane.items.push((frame.what, frame.payload), bytes) == Err(PushError::Full) {
+            if stream.items.push((frame.what, frame.payload), bytes) == Err(PushError::Full) {
                 return Err("more unanswered requests in a stream than agreed".to_owned());
             }
         }
         FrameKind::StreamEnd => {
-            let lane = lock(&connection.lanes).open.remove(&frame.id);
-            if let Some(lane) = lane {
-                lane.end();
+            let stream = lock(&connection.streams).open.remove(&frame.id);
+            if let Some(stream) = stream {
+                stream.end();
             }
         }
         kind => return Err(format!("unexpected frame of kind {kind:?}")),
@@ -540,56 +544,56 @@ fn handle<R: AsyncRuntime, S: PeerService>(
 }
 
 fn start_call<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<Context<S>>,
-    connection: &Arc<Accepted>,
+    context: &Arc<ServeContext<S>>,
+    connection: &Arc<InboundConnection>,
     peer: &PeerIdentity,
     id: u64,
     request: Request,
 ) {
     // Raft's own requests are few, and must not starve behind those of clients.
-    let of_raft =
+    let is_raft =
         !matches!(request, Request::Write(_) | Request::ReadIndex | Request::Bootstrap(_) | Request::Member(_));
-    let under_way = connection.in_flight.fetch_add(1, Ordering::SeqCst);
-    if !of_raft && under_way >= context.config.requests_max {
+    let in_flight = connection.in_flight.fetch_add(1, Ordering::SeqCst);
+    if !is_raft && in_flight >= context.config.requests_max {
         connection.in_flight.fetch_sub(1, Ordering::SeqCst);
         return connection.respond(id, &Response::Failed(WriteError::NotApplied(Reason::Overloaded)));
     }
     let (context, connection, peer) = (context.clone(), connection.clone(), peer.clone());
     detach::<R>(async move {
-        let _counted = Counted(&connection.in_flight);
+        let _guard = InFlightGuard(&connection.in_flight);
         let mut closed = connection.closed.subscribe();
         // In memory of its own: it takes kilobytes, which would be moved each time that this task is.
         let call = Box::pin(context.service.call(peer, request));
-        if let Select2::Second(answer) = R::select2(&mut closed, call).await {
-            connection.respond_in_parts::<R>(id, &answer).await;
+        if let Select2::Second(response) = R::select2(&mut closed, call).await {
+            connection.respond_in_parts::<R>(id, &response).await;
         }
     });
 }
 
 /// The stream that a frame belongs to, opened if it is the first; `None` if the stream has ended.
-fn lane<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<Context<S>>,
-    connection: &Arc<Accepted>,
+fn stream_for<R: AsyncRuntime, S: PeerService>(
+    context: &Arc<ServeContext<S>>,
+    connection: &Arc<InboundConnection>,
     peer: &PeerIdentity,
     frame: &Frame,
-) -> Option<Arc<LaneIn>> {
+) -> Option<Arc<InboundStream>> {
     let (id, config) = (frame.id, &context.config);
-    let mut lanes = lock(&connection.lanes);
-    if id <= lanes.id_last {
-        return lanes.open.get(&id).cloned();
+    let mut streams = lock(&connection.streams);
+    if id <= streams.id_last {
+        return streams.open.get(&id).cloned();
     }
-    lanes.id_last = id;
-    if lanes.open.len() >= config.streams_max {
-        drop(lanes);
+    streams.id_last = id;
+    if streams.open.len() >= config.streams_max {
+        drop(streams);
         tracing::warn!(peer = %peer.node_id, "a peer opened too many streams on a connection");
         connection.push(small_frame(FrameKind::StreamEnd, 0, id, vec![]));
         return None;
     }
-    let items = Queue::new(config.stream_requests_max, config.stream_bytes_max + FRAME_BYTES_MAX);
-    let lane = Arc::new(LaneIn { items, ended: Signal::new() });
-    lanes.open.insert(id, lane.clone());
-    drop(lanes);
-    let (context, connection, peer, source) = (context.clone(), connection.clone(), peer.clone(), lane.clone());
+    let items = BoundedQueue::new(config.stream_requests_max, config.stream_bytes_max + FRAME_BYTES_MAX);
+    let stream = Arc::new(InboundStream { items, ended: Latch::new() });
+    streams.open.insert(id, stream.clone());
+    drop(streams);
+    let (context, connection, peer, source) = (context.clone(), connection.clone(), peer.clone(), stream.clone());
     let what = frame.what;
     detach::<R>(async move {
         let (closed, ended) = (connection.closed.subscribe(), source.ended.subscribe());
@@ -601,17 +605,17 @@ fn lane<R: AsyncRuntime, S: PeerService>(
             }
         };
         R::select3(closed, ended, work).await;
-        connection.end_lane(id);
+        connection.end_stream(id);
     });
-    Some(lane)
+    Some(stream)
 }
 
 async fn serve_appends<S: PeerService>(
-    context: &Context<S>,
-    connection: &Accepted,
+    context: &ServeContext<S>,
+    connection: &InboundConnection,
     peer: PeerIdentity,
     id: u64,
-    source: Arc<LaneIn>,
+    source: Arc<InboundStream>,
 ) {
     let node_id = peer.node_id;
     let requests = unfold(source, move |source| async move {
@@ -631,36 +635,36 @@ async fn serve_appends<S: PeerService>(
 }
 
 async fn serve_snapshot<R: AsyncRuntime, S: PeerService>(
-    context: &Arc<Context<S>>,
-    connection: &Arc<Accepted>,
+    context: &Arc<ServeContext<S>>,
+    connection: &Arc<InboundConnection>,
     peer: PeerIdentity,
     id: u64,
-    source: Arc<LaneIn>,
+    source: Arc<InboundStream>,
 ) {
-    let reply = move |connection: &Accepted, reply: SnapshotReply| {
+    let reply = move |connection: &InboundConnection, reply: SnapshotReply| {
         let (what, payload) = reply.encode();
         connection.push(small_frame(FrameKind::StreamReply, what, id, payload));
     };
     let start = (source, context.clone(), connection.clone(), peer.clone(), None);
-    let parts = unfold(start, move |(source, context, connection, peer, answer)| async move {
-        if let Some(answer) = answer {
-            reply(&connection, answer);
+    let parts = unfold(start, move |(source, context, connection, peer, response)| async move {
+        if let Some(response) = response {
+            reply(&connection, response);
         }
         let (what, payload) = source.items.pop().await?;
         let part = SnapshotPart::decode(what, payload);
         let part = part.inspect_err(|e| tracing::warn!(peer = %peer.node_id, error = %e, "invalid part of a snapshot"));
         let part = part.ok()?;
-        let answer = match &part {
+        let response = match &part {
             // It is taken once the service asks for more: if it refuses, that is the first answer.
             SnapshotPart::Begin { meta, .. } => {
-                Some(context.service.begun(&peer, meta).map_or(SnapshotReply::Taken, SnapshotReply::GoOn))
+                Some(context.service.resume_point(&peer, meta).map_or(SnapshotReply::Taken, SnapshotReply::GoOn))
             }
             _ => {
                 reply(&connection, SnapshotReply::Taken);
                 None
             }
         };
-        Some((part, (source, context, connection, peer, answer)))
+        Some((part, (source, context, connection, peer, response)))
     });
     let mut received = Box::pin(context.service.snapshot(peer, parts.boxed()));
     let last = loop {
@@ -675,17 +679,17 @@ async fn serve_snapshot<R: AsyncRuntime, S: PeerService>(
 
 /// Ends with the connection, or when the peer wants no more. A peer that asks for no part is busy with those that it got.
 async fn serve_pull<S: PeerService>(
-    context: &Context<S>,
-    connection: &Accepted,
+    context: &ServeContext<S>,
+    connection: &InboundConnection,
     peer: PeerIdentity,
     id: u64,
-    source: Arc<LaneIn>,
+    source: Arc<InboundStream>,
 ) {
     let mut parts = None;
     while let Some((what, payload)) = source.items.pop().await {
         let parts = match (PullRequest::decode(what, payload), &mut parts) {
-            (Ok(PullRequest::Begin { at_least, begun }), None) => {
-                parts.insert(context.service.pull(peer.clone(), at_least, begun))
+            (Ok(PullRequest::Begin { at_least, begun: resume }), None) => {
+                parts.insert(context.service.pull(peer.clone(), at_least, resume))
             }
             (Ok(PullRequest::Next), Some(parts)) => parts,
             _ => return tracing::warn!(peer = %peer.node_id, "a peer that pulls a snapshot sent an invalid request"),

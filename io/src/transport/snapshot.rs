@@ -4,12 +4,12 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use openraft_rt::AsyncRuntime;
-use quorate_core::wire::{Begun, PullRequest, PulledPart, SnapshotPart, SnapshotReply, WriteError};
+use quorate_core::wire::{PullProgress, PullRequest, PulledPart, SnapshotPart, SnapshotReply, WriteError};
 use quorate_core::{LogId, Vote};
 
 use super::config::{TransportConfig, ms};
-use super::connection::Lane;
-use super::{CallError, Lost};
+use super::connection::OutboundStream;
+use super::{CallError, UnknownReason};
 
 /// Sends one snapshot: see [`Peers::open_snapshot_stream`](super::Peers::open_snapshot_stream). First
 /// [`SnapshotStream::begin`]; then send the chunks and [`SnapshotPart::End`]; then [`SnapshotStream::finish`]. A few
@@ -18,7 +18,7 @@ use super::{CallError, Lost};
 /// There is no time limit: the peer regularly reports that it is at work. Every wait ends with an error when
 /// nothing was heard for [`TransportConfig::snapshot_silence_ms`], or when the connection breaks.
 pub struct SnapshotStream<R: AsyncRuntime> {
-    lane: Lane,
+    outbound: OutboundStream,
     unacknowledged: usize,
     config: TransportConfig,
     runtime: PhantomData<fn() -> R>,
@@ -31,8 +31,8 @@ impl<R: AsyncRuntime> fmt::Debug for SnapshotStream<R> {
 }
 
 impl<R: AsyncRuntime> SnapshotStream<R> {
-    pub(super) fn new(lane: Lane, config: &TransportConfig) -> Self {
-        Self { lane, unacknowledged: 0, config: config.clone(), runtime: PhantomData }
+    pub(super) fn new(outbound: OutboundStream, config: &TransportConfig) -> Self {
+        Self { outbound, unacknowledged: 0, config: config.clone(), runtime: PhantomData }
     }
 
     /// Sends [`SnapshotPart::Begin`], and waits for the answer. After [`SnapshotReply::Taken`] send all chunks; after
@@ -62,7 +62,7 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
 
     fn push(&mut self, part: &SnapshotPart) -> Result<(), CallError> {
         let (what, payload) = part.encode();
-        self.lane.send(what, payload)?;
+        self.outbound.send(what, payload)?;
         self.unacknowledged += 1;
         Ok(())
     }
@@ -83,10 +83,10 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
 
     /// The next answer that is not only a sign of life.
     async fn reply(&mut self) -> Result<SnapshotReply, CallError> {
-        let malformed = |why: String| CallError::Unknown(Lost::Malformed(why));
+        let malformed = |why: String| CallError::Unknown(UnknownReason::Malformed(why));
         loop {
-            let received = R::timeout(ms(self.config.snapshot_silence_ms), self.lane.recv()).await;
-            let (what, payload) = received.map_err(|_| CallError::Unknown(Lost::Timeout))??;
+            let received = R::timeout(ms(self.config.snapshot_silence_ms), self.outbound.recv()).await;
+            let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;
             let reply = SnapshotReply::decode(what, payload).map_err(|e| malformed(e.to_string()))?;
             match &reply {
                 SnapshotReply::Working => continue,
@@ -105,7 +105,7 @@ impl<R: AsyncRuntime> SnapshotStream<R> {
 /// Pulls one snapshot: see [`Peers::open_pull_stream`](super::Peers::open_pull_stream). A few parts are under way at a
 /// time.
 pub struct PullStream<R: AsyncRuntime> {
-    lane: Lane,
+    outbound: OutboundStream,
     part_ms: u64,
     runtime: PhantomData<fn() -> R>,
 }
@@ -118,13 +118,13 @@ impl<R: AsyncRuntime> fmt::Debug for PullStream<R> {
 
 impl<R: AsyncRuntime> PullStream<R> {
     pub(super) fn begin(
-        lane: Lane,
+        outbound: OutboundStream,
         config: &TransportConfig,
         at_least: LogId,
-        begun: Option<Begun>,
+        resume: Option<PullProgress>,
     ) -> Result<Self, CallError> {
-        let mut stream = Self { lane, part_ms: config.snapshot_silence_ms, runtime: PhantomData };
-        stream.send(PullRequest::Begin { at_least, begun })?;
+        let mut stream = Self { outbound, part_ms: config.snapshot_silence_ms, runtime: PhantomData };
+        stream.send(PullRequest::Begin { at_least, begun: resume })?;
         for _ in 1..config.chunks_max {
             stream.send(PullRequest::Next)?;
         }
@@ -133,7 +133,7 @@ impl<R: AsyncRuntime> PullStream<R> {
 
     fn send(&mut self, request: PullRequest) -> Result<(), CallError> {
         let (what, payload) = request.encode();
-        self.lane.send(what, payload)
+        self.outbound.send(what, payload)
     }
 
     /// The next part.
@@ -141,10 +141,10 @@ impl<R: AsyncRuntime> PullStream<R> {
     /// # Errors
     /// It did not come within [`TransportConfig::snapshot_silence_ms`], or the connection broke.
     pub async fn next(&mut self) -> Result<PulledPart, CallError> {
-        let received = R::timeout(ms(self.part_ms), self.lane.recv()).await;
-        let (what, payload) = received.map_err(|_| CallError::Unknown(Lost::Timeout))??;
+        let received = R::timeout(ms(self.part_ms), self.outbound.recv()).await;
+        let (what, payload) = received.map_err(|_| CallError::Unknown(UnknownReason::Timeout))??;
         let part = PulledPart::decode(what, payload);
-        let part = part.map_err(|e| CallError::Unknown(Lost::Malformed(e.to_string())))?;
+        let part = part.map_err(|e| CallError::Unknown(UnknownReason::Malformed(e.to_string())))?;
         if !part.is_last() {
             self.send(PullRequest::Next)?;
         }

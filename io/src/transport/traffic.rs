@@ -15,7 +15,7 @@ use crate::timings::Histogram;
 
 /// See the [module](self).
 #[derive(Debug, Default)]
-pub(crate) struct Traffic(Mutex<BTreeMap<NodeId, Arc<PeerTraffic>>>);
+pub(crate) struct TrafficStats(Mutex<BTreeMap<NodeId, Arc<PeerTraffic>>>);
 
 /// That of one peer: see [`PeerMetrics`](crate::PeerMetrics).
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(crate) struct PeerTraffic {
     pub(crate) round_trips: Histogram,
 }
 
-impl Traffic {
+impl TrafficStats {
     pub(crate) fn of(&self, peer: NodeId) -> Arc<PeerTraffic> {
         lock(&self.0).entry(peer).or_default().clone()
     }
@@ -38,19 +38,19 @@ impl Traffic {
     }
 
     /// The halves of a connection with a peer, which count their bytes from now on.
-    pub(super) fn meter<R, W>(&self, peer: NodeId, read: R, write: W) -> (Metered<R>, Metered<W>) {
+    pub(super) fn meter<R, W>(&self, peer: NodeId, read: R, write: W) -> (MeteredHalf<R>, MeteredHalf<W>) {
         let traffic = self.of(peer);
-        (Metered { half: read, traffic: traffic.clone() }, Metered { half: write, traffic })
+        (MeteredHalf { half: read, traffic: traffic.clone() }, MeteredHalf { half: write, traffic })
     }
 }
 
 /// A half of a stream that counts its bytes.
-pub(super) struct Metered<H> {
+pub(super) struct MeteredHalf<H> {
     half: H,
     traffic: Arc<PeerTraffic>,
 }
 
-impl<H: ReadHalf> ReadHalf for Metered<H> {
+impl<H: ReadHalf> ReadHalf for MeteredHalf<H> {
     async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
         let bytes = self.half.read(buf).await?;
         self.traffic.received_bytes.fetch_add(bytes as u64, Relaxed);
@@ -58,7 +58,7 @@ impl<H: ReadHalf> ReadHalf for Metered<H> {
     }
 }
 
-impl<H: WriteHalf> WriteHalf for Metered<H> {
+impl<H: WriteHalf> WriteHalf for MeteredHalf<H> {
     async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
         let bytes: usize = data.iter().map(Bytes::len).sum();
         self.half.write(data).await?;

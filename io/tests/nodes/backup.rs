@@ -27,7 +27,7 @@ fn config_at(dir: &Path, addrs: &[String]) -> NodeConfig {
 }
 
 #[test]
-fn a_backup_of_a_cluster_under_load_makes_a_new_one() {
+fn backup_under_load_restores_to_a_new_cluster() {
     run(async {
         let (dir, addresses) = (Dir::new("backup"), addrs(3));
         let mut nodes = Vec::new();
@@ -43,8 +43,8 @@ fn a_backup_of_a_cluster_under_load_makes_a_new_one() {
         let ids: Vec<NodeId> = nodes.iter().map(quorate::Node::node_id).collect();
         let cluster = nodes[0].cluster().cluster_id;
 
-        let alone = addrs(1);
-        let config = config_at(&dir.0.join("restored"), &alone);
+        let single = addrs(1);
+        let config = config_at(&dir.0.join("restored"), &single);
         let made = restored(&config, bytes.iter().cloned().map(Ok).collect()).await.unwrap();
         assert_eq!(made.pairs, u64::from(PAIRS) + 1);
         assert!(made.cluster_id != cluster && !ids.contains(&made.node_id));
@@ -81,7 +81,7 @@ async fn start_at(config: &NodeConfig) -> TestNode {
 }
 
 #[test]
-fn what_is_no_whole_backup_makes_no_node() {
+fn corrupt_or_incomplete_backup_is_not_restored() {
     run(async {
         let (dir, addresses) = (Dir::new("no-backup"), addrs(1));
         let node = start(0, &addresses, &dir.0).await.unwrap();

@@ -20,7 +20,7 @@ fn voters(node: &TestNode) -> BTreeSet<NodeId> {
     node.cluster().nodes.iter().filter(|member| member.voter).map(|member| member.id).collect()
 }
 
-async fn are_the_voters(nodes: &[TestNode]) {
+async fn wait_for_voters(nodes: &[TestNode]) {
     let all: BTreeSet<_> = nodes.iter().map(Node::node_id).collect();
     let cluster = || nodes.iter().map(|node| node.cluster().cluster_id).collect::<BTreeSet<_>>();
     until("the voters", async || nodes.iter().all(|node| node.health().ready.is_ok() && voters(node) == all)).await;
@@ -28,22 +28,22 @@ async fn are_the_voters(nodes: &[TestNode]) {
 }
 
 #[test]
-fn two_of_three_bootstrap_after_the_grace_and_the_third_joins_as_a_voter_by_itself() {
+fn two_of_three_bootstrap_after_the_grace_period_and_the_third_joins() {
     run(async {
         let (dir, addrs) = (Dir::new("two-of-three"), addrs(3));
         // Not the first by name.
         let mut nodes = vec![start(2, &addrs, &dir, 1000).await, start(1, &addrs, &dir, 1000).await];
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         nodes[0].write(b"key1value".as_slice().into()).await.unwrap();
         nodes.push(start(0, &addrs, &dir, 1000).await);
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         assert!(nodes[2].read(Consistency::Linearizable).await.is_ok());
         assert!(dir.0.join("n0/admission").exists() && !dir.0.join("n0/bootstrap").exists());
         // It is a cluster like any other: it works without one member, and every member can come back.
         nodes.remove(0).stop().await.unwrap();
         nodes[0].write(b"key2value".as_slice().into()).await.unwrap();
         nodes.push(start(2, &addrs, &dir, 1000).await);
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         for node in nodes {
             node.stop().await.unwrap();
         }
@@ -51,7 +51,7 @@ fn two_of_three_bootstrap_after_the_grace_and_the_third_joins_as_a_voter_by_itse
 }
 
 #[test]
-fn all_that_are_there_are_waited_for() {
+fn bootstrap_waits_for_all_members_during_the_grace_period() {
     run(async {
         let (dir, addrs) = (Dir::new("all-of-three"), addrs(3));
         // Long enough for a machine that is busy.
@@ -62,7 +62,7 @@ fn all_that_are_there_are_waited_for() {
         nodes.remove(0).stop().await.unwrap();
         nodes.push(start(2, &addrs, &dir, 60_000).await);
         nodes.push(start(0, &addrs, &dir, 60_000).await);
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         assert!((0..3).all(|n| dir.0.join(format!("n{n}/bootstrap")).exists()));
         for node in nodes {
             node.stop().await.unwrap();
@@ -71,7 +71,7 @@ fn all_that_are_there_are_waited_for() {
 }
 
 #[test]
-fn of_five_two_bootstrap_nothing_and_four_do() {
+fn four_of_five_nodes_bootstrap_but_two_do_not() {
     run(async {
         let (dir, addrs) = (Dir::new("of-five"), addrs(5));
         let mut nodes = vec![start(4, &addrs, &dir, 200).await, start(1, &addrs, &dir, 200).await];
@@ -82,9 +82,9 @@ fn of_five_two_bootstrap_nothing_and_four_do() {
         }
         nodes.push(start(3, &addrs, &dir, 200).await);
         nodes.push(start(2, &addrs, &dir, 200).await);
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         nodes.push(start(0, &addrs, &dir, 200).await);
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         for node in nodes {
             node.stop().await.unwrap();
         }
@@ -92,7 +92,7 @@ fn of_five_two_bootstrap_nothing_and_four_do() {
 }
 
 #[test]
-fn in_memory_two_of_three_bootstrap_nothing() {
+fn in_memory_bootstrap_requires_all_members() {
     run(async {
         let (dir, addrs) = (Dir::new("memory-of-three"), addrs(3));
         let in_memory = async |n| {
@@ -107,7 +107,7 @@ fn in_memory_two_of_three_bootstrap_nothing() {
         TokioRuntime::sleep(Duration::from_secs(4)).await;
         assert!(nodes.iter().all(|node| node.cluster().cluster_id == ClusterId::NONE));
         nodes.push(in_memory(2).await);
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         for node in nodes {
             node.stop().await.unwrap();
         }
@@ -125,19 +125,19 @@ fn a_single_node_that_crashed_during_its_bootstrap_restarts_on_another_port() {
         node.stop().await.unwrap();
         let mut crashed = Bootstrap::new(waiting.initial_cluster, own, None, Duration::ZERO).unwrap();
         while let Decision::Keep(promise) = crashed.decide() {
-            crashed.kept(promise);
+            crashed.on_persisted(promise);
         }
         std::fs::write(dir.0.join("n0").join(PROMISE_FILE_NAME), crashed.promise().to_file()).unwrap();
 
         let node = start(0, new, &dir, 200).await;
-        are_the_voters(std::slice::from_ref(&node)).await;
+        wait_for_voters(std::slice::from_ref(&node)).await;
         until("the new address", async || node.cluster().nodes[0].member.peer_addrs == new).await;
         node.stop().await.unwrap();
     });
 }
 
 #[test]
-fn a_promise_of_another_node_or_a_damaged_one_is_refused_until_there_is_a_cluster() {
+fn foreign_or_corrupt_promise_file_fails_the_start() {
     run(async {
         let (dir, addrs) = (Dir::new("promises"), addrs(1));
         let config = with(config(0, &addrs, &dir.0), |config| config.initial_state = InitialState::Existing);
@@ -155,6 +155,6 @@ fn a_promise_of_another_node_or_a_damaged_one_is_refused_until_there_is_a_cluste
         assert!(matches!(error, StartError::Record { .. }), "{error}");
         assert_eq!(error.exit_code(), exit_code::DAMAGED);
         std::fs::remove_file(&path).unwrap();
-        are_the_voters(&[start(0, &addrs, &dir, 200).await]).await;
+        wait_for_voters(&[start(0, &addrs, &dir, 200).await]).await;
     });
 }

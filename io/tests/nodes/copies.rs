@@ -24,7 +24,7 @@ async fn write(node: &TestNode, key: &str) {
     node.write(format!("{key:4} is written").into()).await.unwrap();
 }
 
-async fn three(addrs: &[String], dir: &Path) -> Vec<TestNode> {
+async fn start_three(addrs: &[String], dir: &Path) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for n in 0..3 {
         nodes.push(start(n, addrs, dir).await.unwrap());
@@ -39,12 +39,12 @@ fn leads(node: &TestNode) -> bool {
 }
 
 /// The last entry that all have applied.
-async fn agree(nodes: &[&TestNode]) {
+async fn wait_for_same_state(nodes: &[&TestNode]) {
     until("the same state", async || nodes.iter().all(|node| node.store().applied() == nodes[0].store().applied()))
         .await;
 }
 
-async fn why_stopped(node: &TestNode) -> StopError {
+async fn stop_error(node: &TestNode) -> StopError {
     TokioRuntime::timeout(Duration::from_secs(30), node.stopped()).await.expect("it stops by itself").unwrap_err()
 }
 
@@ -61,7 +61,7 @@ async fn start_copy(n: usize, addrs: &[String], dir: &Path) -> TestNode {
 
 /// The copy has stopped, and nothing else has happened.
 async fn only_the_copy_stops(copy: &TestNode, nodes: &[TestNode]) {
-    let error = why_stopped(copy).await;
+    let error = stop_error(copy).await;
     assert!(matches!(error, StopError::Copied(_)), "{error}");
     assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);
     write(&nodes[0], "new").await;
@@ -74,10 +74,10 @@ async fn only_the_copy_stops(copy: &TestNode, nodes: &[TestNode]) {
 }
 
 #[test]
-fn a_member_and_a_copy_of_its_stopped_disk_do_not_both_run() {
+fn copy_of_a_stopped_members_disk_is_rejected() {
     run(async {
         let (dir, addrs) = (Dir::new("copied"), addrs(3));
-        let mut nodes = three(&addrs, &dir.0).await;
+        let mut nodes = start_three(&addrs, &dir.0).await;
         nodes.pop().unwrap().stop().await.unwrap();
         copy(&dir.0.join("n2"), &dir.0.join("copy"));
         nodes.push(start(2, &addrs, &dir.0).await.unwrap());
@@ -89,10 +89,10 @@ fn a_member_and_a_copy_of_its_stopped_disk_do_not_both_run() {
 
 /// Its boot epoch is later than the member's, and it may have all that the member has.
 #[test]
-fn a_member_and_a_copy_of_its_running_disk_do_not_both_run() {
+fn copy_of_a_running_members_disk_is_rejected() {
     run(async {
         let (dir, addrs) = (Dir::new("copied-running"), addrs(3));
-        let nodes = three(&addrs, &dir.0).await;
+        let nodes = start_three(&addrs, &dir.0).await;
         copy(&dir.0.join("n2"), &dir.0.join("copy"));
         let copied = start_copy(2, &addrs, &dir.0).await;
         only_the_copy_stops(&copied, &nodes).await;
@@ -101,7 +101,7 @@ fn a_member_and_a_copy_of_its_running_disk_do_not_both_run() {
 
 /// As when three machines were made from an image of one that had run the node before.
 #[test]
-fn copies_of_a_lone_node_are_not_ready_until_one_is_left() {
+fn copies_of_a_single_node_are_not_ready_until_one_is_left() {
     run(async {
         let (dir, all) = (Dir::new("copied-lone"), addrs(3));
         let first = start(0, &all[..1], &dir.0).await.unwrap();
@@ -132,15 +132,15 @@ fn copies_of_a_lone_node_are_not_ready_until_one_is_left() {
     });
 }
 
-async fn a_restored_disk_is_refused(leader: bool) {
+async fn check_rollback_is_rejected(leader: bool) {
     let (dir, addrs) = (Dir::new(if leader { "restored-leader" } else { "restored-follower" }), addrs(3));
-    let mut nodes = three(&addrs, &dir.0).await;
+    let mut nodes = start_three(&addrs, &dir.0).await;
     let n = (0..3).find(|n| leads(&nodes[*n]) == leader).unwrap();
     copy(&dir.0.join(format!("n{n}")), &dir.0.join("image"));
     for key in 0..20 {
         write(&nodes[0], &format!("{key:04}")).await;
     }
-    agree(&nodes.iter().collect::<Vec<_>>()).await;
+    wait_for_same_state(&nodes.iter().collect::<Vec<_>>()).await;
     // What a leader has is told by pings.
     TokioRuntime::sleep(Duration::from_millis(2_100)).await;
     let id = nodes[n].node_id();
@@ -150,7 +150,7 @@ async fn a_restored_disk_is_refused(leader: bool) {
 
     let restored = start(n, &addrs, &dir.0).await.unwrap();
     assert_eq!(restored.node_id(), id);
-    let error = why_stopped(&restored).await;
+    let error = stop_error(&restored).await;
     assert!(matches!(error, StopError::RolledBack(_)), "{error}");
     assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);
     assert!(restored.stop().await.is_err());
@@ -158,28 +158,28 @@ async fn a_restored_disk_is_refused(leader: bool) {
 }
 
 #[test]
-fn a_follower_whose_disk_is_an_older_state_of_itself_is_refused() {
-    run(a_restored_disk_is_refused(false));
+fn follower_with_rolled_back_disk_is_rejected() {
+    run(check_rollback_is_rejected(false));
 }
 
 #[test]
-fn a_leader_whose_disk_was_an_older_state_of_itself_is_refused() {
-    run(a_restored_disk_is_refused(true));
+fn leader_with_rolled_back_disk_is_rejected() {
+    run(check_rollback_is_rejected(true));
 }
 
 /// All nodes are stopped, and a majority of them is started that lacks what was committed. The third has it.
 #[test]
-fn a_node_with_more_than_a_restored_majority_stops_and_keeps_its_data() {
+fn node_ahead_of_a_rolled_back_majority_stops_and_keeps_its_data() {
     run(async {
         let (dir, addrs) = (Dir::new("restored-majority"), addrs(3));
-        let mut nodes = three(&addrs, &dir.0).await;
-        agree(&nodes.iter().collect::<Vec<_>>()).await;
+        let mut nodes = start_three(&addrs, &dir.0).await;
+        wait_for_same_state(&nodes.iter().collect::<Vec<_>>()).await;
         nodes.pop().unwrap().stop().await.unwrap();
         copy(&dir.0.join("n1"), &dir.0.join("image"));
         for key in 0..20 {
             write(&nodes[0], &format!("{key:04}")).await;
         }
-        agree(&nodes.iter().collect::<Vec<_>>()).await;
+        wait_for_same_state(&nodes.iter().collect::<Vec<_>>()).await;
         let had = nodes[0].store().applied();
         for node in nodes.drain(..).rev() {
             node.stop().await.unwrap();
@@ -192,7 +192,7 @@ fn a_node_with_more_than_a_restored_majority_stops_and_keeps_its_data() {
         write(&nodes[0], "later").await;
 
         let longest = start(0, &addrs, &dir.0).await.unwrap();
-        let error = why_stopped(&longest).await;
+        let error = stop_error(&longest).await;
         assert!(matches!(error, StopError::Contradicted { .. }), "{error}");
         assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);
         assert!(longest.store().applied() >= had, "it has lost what it had");

@@ -7,7 +7,7 @@ use quorate::{Consistency, Context, NodeConfig};
 
 use crate::common::{run, until};
 
-const LASTS: Duration = Duration::from_millis(500);
+const TTL: Duration = Duration::from_millis(500);
 /// When the lock ends.
 const LOCK: Cell<Duration> = Cell::new("lock");
 
@@ -21,7 +21,7 @@ impl StateMachine for Lock {
     fn apply(&self, context: &Context, (): (), state: &mut State<'_>) -> bool {
         let is_free = LOCK.get(state).is_none();
         if is_free {
-            LOCK.set(state, &(context.time + LASTS));
+            LOCK.set(state, &(context.time + TTL));
         }
         is_free
     }
@@ -38,7 +38,7 @@ impl StateMachine for Lock {
 }
 
 #[test]
-fn a_lock_ends_by_itself_and_never_early_and_then_nothing_is_written() {
+fn lock_expires_on_time_and_the_idle_cluster_writes_nothing() {
     run(async {
         let mut nodes = Vec::new();
         for config in NodeConfig::local_cluster(3).unwrap() {
@@ -47,25 +47,25 @@ fn a_lock_ends_by_itself_and_never_early_and_then_nothing_is_written() {
         for node in &nodes {
             node.ready().await.unwrap();
         }
-        let asked = Instant::now();
+        let started = Instant::now();
         assert!(nodes[0].write(&()).await.unwrap());
         assert!(!nodes[1].write(&()).await.unwrap(), "it is held");
         let left = nodes[2].read_at(|state, now| LOCK.get(state).map(|ends| ends.saturating_sub(now))).await.unwrap();
-        assert!(left.unwrap_or_default() <= LASTS, "{left:?}");
+        assert!(left.unwrap_or_default() <= TTL, "{left:?}");
         for node in &nodes {
             until("the lock has ended", async || node.read_stale(|state| LOCK.get(state)).await.unwrap().is_none())
                 .await;
         }
         // By clocks that are wrong by a twentieth at most.
-        assert!(asked.elapsed() >= LASTS * 95 / 100, "after {:?}", asked.elapsed());
+        assert!(started.elapsed() >= TTL * 95 / 100, "after {:?}", started.elapsed());
         let view = async |n: usize| quorate::Node::read(&nodes[n], Consistency::Linearizable).await.unwrap();
-        let asked = Instant::now();
+        let started = Instant::now();
         let before = view(2).await;
-        assert!(before.time() >= LASTS, "{:?}", before.time());
+        assert!(before.time() >= TTL, "{:?}", before.time());
         for n in 0..nodes.len() {
-            until("time has passed", async || view(n).await.now() >= before.now() + LASTS).await;
+            until("time has passed", async || view(n).await.now() >= before.now() + TTL).await;
             let after = view(n).await;
-            assert!(after.now() - before.now() <= asked.elapsed() * 105 / 100, "{after:?}");
+            assert!(after.now() - before.now() <= started.elapsed() * 105 / 100, "{after:?}");
             let entries = [&before, &after].map(|view| (view.applied(), view.time()));
             assert_eq!(entries[0], entries[1], "nobody waits for anything, so no entry is written");
         }

@@ -44,7 +44,7 @@ async fn cluster(addrs: &[String], dir: &Dir) -> Vec<TestNode> {
     nodes
 }
 
-async fn why_it_stops(node: TestNode) -> StopError {
+async fn stop_error(node: TestNode) -> StopError {
     TokioRuntime::timeout(Duration::from_secs(30), node.stopped()).await.expect("it stops").unwrap_err()
 }
 
@@ -53,12 +53,12 @@ async fn has_the_value(node: &TestNode) -> bool {
     view.is_ok_and(|view| view.get(KEY).unwrap().as_deref() == Some(b"value"))
 }
 
-fn is_taken(error: &StopError) -> bool {
+fn is_already_bootstrapped(error: &StopError) -> bool {
     matches!(error, StopError::Bootstrap(BootstrapError::AlreadyBootstrapped { .. }))
 }
 
 #[test]
-fn a_first_node_that_lost_its_data_asks_its_cluster_for_its_place() {
+fn wiped_first_node_rejoins_once_its_old_member_is_removed() {
     run(async {
         let (dir, addrs) = (Dir::new("first-wiped"), addrs(3));
         let mut nodes = cluster(&addrs, &dir).await;
@@ -67,10 +67,10 @@ fn a_first_node_that_lost_its_data_asks_its_cluster_for_its_place() {
         std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
         // A supervisor starts it again and again.
         for _ in 0..2 {
-            let blank = start(0, &addrs, &dir).await;
-            let error = why_it_stops(blank.clone()).await;
-            assert!(is_taken(&error) && blank.cluster_id() == ClusterId::NONE, "{error}");
-            assert!(blank.stop().await.is_err());
+            let wiped = start(0, &addrs, &dir).await;
+            let error = stop_error(wiped.clone()).await;
+            assert!(is_already_bootstrapped(&error) && wiped.cluster_id() == ClusterId::NONE, "{error}");
+            assert!(wiped.stop().await.is_err());
         }
         // The command that it names helps, though nobody looks for the old member any more.
         nodes[0].remove_member("n0", false).await.unwrap();
@@ -85,21 +85,21 @@ fn a_first_node_that_lost_its_data_asks_its_cluster_for_its_place() {
 
 /// Whoever removes a machine and wipes it may want to use it for something else.
 #[test]
-fn a_first_node_that_was_removed_first_stops_and_names_both_ways_out() {
+fn removed_and_wiped_first_node_stops_with_recovery_advice() {
     run(async {
         let (dir, addrs) = (Dir::new("first-removed"), addrs(3));
         let mut nodes = cluster(&addrs, &dir).await;
         let old = nodes[1].cluster().cluster_id;
         nodes[1].remove_member("n0", false).await.unwrap();
-        let error = why_it_stops(nodes.remove(0)).await;
+        let error = stop_error(nodes.remove(0)).await;
         assert!(matches!(error, StopError::Removed(_)), "{error}");
         std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
-        let blank = start(0, &addrs, &dir).await;
-        let error = why_it_stops(blank.clone()).await;
+        let wiped = start(0, &addrs, &dir).await;
+        let error = stop_error(wiped.clone()).await;
         assert!(matches!(error, StopError::Bootstrap(BootstrapError::InPlaceOfAnother { .. })), "{error}");
         let text = error.to_string();
         assert!(text.contains("address of a member to join") && text.contains("names only this node"), "{text}");
-        assert!(blank.stop().await.is_err());
+        assert!(wiped.stop().await.is_err());
         let back = Node::start(config(0, &addrs, &dir.0).join([&addrs[1]]), Pairs).await.unwrap();
         until("ready", async || back.health().ready.is_ok()).await;
         assert!(back.cluster_id() == old && has_the_value(&back).await);
@@ -111,18 +111,18 @@ fn a_first_node_that_was_removed_first_stops_and_names_both_ways_out() {
 
 /// A script that replaces it pauses nowhere: the others dial the blank node before they know all of the removal.
 #[test]
-fn a_first_node_that_is_removed_wiped_and_started_at_once_begins_no_second_cluster() {
+fn immediately_replaced_first_node_serves_no_second_cluster() {
     run(async {
         let (dir, addrs) = (Dir::new("first-at-once"), addrs(3));
         let mut nodes = cluster(&addrs, &dir).await;
         nodes.remove(0).stop().await.unwrap();
         nodes[0].remove_member("n0", false).await.unwrap();
         std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
-        let blank = start(0, &addrs, &dir).await;
-        let refuses = async || blank.health().ready.is_err_and(|why| why.contains("looks for"));
-        until("it serves nothing", async || blank.health().live.is_err() || refuses().await).await;
-        assert!(blank.read(quorate::Consistency::Linearizable).await.is_err());
-        let _ = blank.stop().await;
+        let wiped = start(0, &addrs, &dir).await;
+        let rejects = async || wiped.health().ready.is_err_and(|why| why.contains("looks for"));
+        until("it serves nothing", async || wiped.health().live.is_err() || rejects().await).await;
+        assert!(wiped.read(quorate::Consistency::Linearizable).await.is_err());
+        let _ = wiped.stop().await;
         for node in nodes {
             node.stop().await.unwrap();
         }
@@ -139,17 +139,17 @@ async fn start_others_without_data(addrs: &[String], dir: &Dir) -> [TestNode; 2]
 
 /// "Stop, delete, start", one node after the other.
 #[test]
-fn a_cluster_that_is_wiped_node_by_node_begins_again() {
+fn cluster_wiped_node_by_node_bootstraps_again() {
     run(async {
         let (dir, addrs) = (Dir::new("first-reset"), addrs(3));
         let mut nodes = cluster(&addrs, &dir).await;
         let old = nodes[1].cluster().cluster_id;
         nodes.remove(0).stop().await.unwrap();
         std::fs::remove_dir_all(dir.0.join("n0")).unwrap();
-        let blank = start(0, &addrs, &dir).await;
-        let error = why_it_stops(blank.clone()).await;
-        assert!(is_taken(&error), "{error}");
-        assert!(blank.stop().await.is_err());
+        let wiped = start(0, &addrs, &dir).await;
+        let error = stop_error(wiped.clone()).await;
+        assert!(is_already_bootstrapped(&error), "{error}");
+        assert!(wiped.stop().await.is_err());
         let text = quorate::inspect(&dir.0.join("n0"), false).unwrap().text;
         assert!(text.contains("looks for this node") && text.contains(&old.to_string()), "{text}");
         assert!(text.contains(&addrs[1]) && text.contains(&addrs[2]), "{text}");
@@ -192,7 +192,7 @@ async fn two_clusters(addrs: &[String], dir: &Dir) -> (TestNode, [TestNode; 2]) 
 }
 
 #[test]
-fn a_node_that_refuses_requests_serves_again_when_the_old_cluster_is_wiped() {
+fn fenced_node_serves_again_when_the_old_cluster_is_wiped() {
     run(async {
         let (dir, addrs) = (Dir::new("first-only"), addrs(3));
         let (second, others) = two_clusters(&addrs, &dir).await;
@@ -211,7 +211,7 @@ fn a_node_that_refuses_requests_serves_again_when_the_old_cluster_is_wiped() {
 }
 
 #[test]
-fn an_empty_cluster_that_was_begun_while_the_old_one_was_down_stops_serving() {
+fn second_cluster_stops_serving_when_the_old_cluster_returns() {
     run(async {
         let (dir, addrs) = (Dir::new("first-alone"), addrs(3));
         let (mut second, others) = two_clusters(&addrs, &dir).await;
@@ -248,7 +248,7 @@ fn an_empty_cluster_that_was_begun_while_the_old_one_was_down_stops_serving() {
 /// Staging was set up with production's settings, its address for peers included: staging looks for its own first node at
 /// production's address.
 #[test]
-fn a_lone_node_serves_though_another_cluster_looks_for_a_living_member_at_its_address() {
+fn single_node_ignores_foreign_probes_for_a_live_member() {
     run(async {
         let (dir, addrs) = (Dir::new("first-foreign"), addrs(3));
         let staging = with(config(0, &addrs, &dir.0.join("staging")), |config| {
@@ -275,7 +275,7 @@ fn a_lone_node_serves_though_another_cluster_looks_for_a_living_member_at_its_ad
 }
 
 /// Dials as a member with a program from before the field that says whom it looks for. Returns whether that was refused.
-async fn dials_as_an_old_member(addr: &str) -> bool {
+async fn is_old_hello_rejected(addr: &str) -> bool {
     let hello = Hello {
         version_min: PROTOCOL_VERSION,
         version_max: PROTOCOL_VERSION,
@@ -289,31 +289,31 @@ async fn dials_as_an_old_member(addr: &str) -> bool {
     };
     let Ok(mut stream) = TcpStream::connect(addr).await else { return false };
     let frame = encode_frame(FrameKind::Hello, 0, 0, hello.encode()).unwrap().concat();
-    let mut answer = BytesMut::new();
-    if stream.write_all(&frame).await.is_err() || stream.read_buf(&mut answer).await.is_err() {
+    let mut response = BytesMut::new();
+    if stream.write_all(&frame).await.is_err() || stream.read_buf(&mut response).await.is_err() {
         return false;
     }
-    decode_frame(&mut answer, FRAME_BYTES_MAX).unwrap().is_some_and(|frame| frame.kind == FrameKind::Refused)
+    decode_frame(&mut response, FRAME_BYTES_MAX).unwrap().is_some_and(|frame| frame.kind == FrameKind::Refused)
 }
 
 #[test]
-fn an_old_member_that_looks_for_another_node_keeps_a_blank_one_from_beginning_and_a_lone_one_serves_on() {
+fn old_version_probe_blocks_bootstrap_but_not_a_running_single_node() {
     run(async {
         let (dir, addrs) = (Dir::new("first-old"), addrs(1));
-        let blank = start(0, &addrs, &dir).await;
-        until("it listens", async || dials_as_an_old_member(&addrs[0]).await).await;
-        let error = why_it_stops(blank.clone()).await;
+        let wiped = start(0, &addrs, &dir).await;
+        until("it listens", async || is_old_hello_rejected(&addrs[0]).await).await;
+        let error = stop_error(wiped.clone()).await;
         assert!(matches!(error, StopError::Bootstrap(BootstrapError::InPlaceOfAnother { .. })), "{error}");
-        assert!(blank.stop().await.is_err());
+        assert!(wiped.stop().await.is_err());
         let error = Node::start(config(0, &addrs, &dir.0), Pairs).await.unwrap_err();
         assert!(matches!(error, StartError::Bootstrap(BootstrapError::InPlaceOfAnother { .. })), "{error}");
 
         let listed = config(0, &addrs, &dir.0).bootstrap([("n0", &addrs[0])]);
         Node::start(listed, Pairs).await.unwrap().ready().await.unwrap();
         until("the port is free", async || TcpListener::bind(&addrs[0]).await.is_ok()).await;
-        let alone = Node::start(config(0, &addrs, &dir.0.join("fresh")), Pairs).await.unwrap();
-        until("ready", async || alone.health().ready.is_ok()).await;
-        assert!(dials_as_an_old_member(&addrs[0]).await && alone.health().ready.is_ok());
-        alone.stop().await.unwrap();
+        let single = Node::start(config(0, &addrs, &dir.0.join("fresh")), Pairs).await.unwrap();
+        until("ready", async || single.health().ready.is_ok()).await;
+        assert!(is_old_hello_rejected(&addrs[0]).await && single.health().ready.is_ok());
+        single.stop().await.unwrap();
     });
 }

@@ -7,14 +7,14 @@ use std::time::Duration;
 use crate::common::{
     Dir, PAIRS, Pairs, TestNode, addrs, config, run, snapshot_and_purge, start, until, with, write_all,
 };
-use crate::rebuild::damage;
+use crate::rebuild::corrupt_store;
 use quorate::exit_code;
 use quorate::inside::tokio::TokioPlatform;
-use quorate::inside::transport::{Identity, LocalIdentity, Peers, Target, TransportConfig};
+use quorate::inside::transport::{LocalIdentity, PeerClient, PeerTarget, SharedIdentity, TransportConfig};
 use quorate::{Consistency, Node, NodeConfig, StartError, Storage};
 use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME};
 use quorate_core::process::Process;
-use quorate_core::wire::{RefusalCode, Request};
+use quorate_core::wire::{RejectCode, Request};
 use quorate_core::{ClusterId, LogId, NodeId};
 
 async fn forced(config: &NodeConfig) -> Result<TestNode, StartError> {
@@ -27,11 +27,11 @@ async fn forced(config: &NodeConfig) -> Result<TestNode, StartError> {
     Node::start(config, Pairs).await
 }
 
-async fn is_ready(node: &TestNode) {
+async fn wait_ready(node: &TestNode) {
     until("ready", async || node.health().ready.is_ok()).await;
 }
 
-async fn has(node: &TestNode, tags: &[&'static str]) {
+async fn assert_has(node: &TestNode, tags: &[&'static str]) {
     let view = node.read(Consistency::Linearizable).await.unwrap();
     assert!((0..PAIRS).all(|n| view.get(n.to_be_bytes()).unwrap().is_some_and(|value| value.len() == 5000)));
     let missing: Vec<_> = tags.iter().filter(|tag| view.get(tag).unwrap().is_none()).collect();
@@ -51,27 +51,27 @@ fn members(node: &TestNode) -> BTreeSet<(String, NodeId, bool)> {
     node.cluster().nodes.into_iter().map(|member| (member.member.name, member.id, member.voter)).collect()
 }
 
-async fn are_voters(nodes: &[&TestNode], names: &[&str]) {
+async fn wait_for_voters(nodes: &[&TestNode], names: &[&str]) {
     let expected: BTreeSet<_> =
         names.iter().zip(nodes).map(|(name, node)| ((*name).to_owned(), node.node_id(), true)).collect();
     until("the voters", async || nodes.iter().all(|node| members(node) == expected)).await;
 }
 
 /// What a node of this identity hears at the address.
-async fn refusal(addr: &str, node_id: NodeId, cluster_id: ClusterId) -> (RefusalCode, String) {
+async fn handshake_error(addr: &str, node_id: NodeId, cluster_id: ClusterId) -> (RejectCode, String) {
     let process = Process { boot_epoch: 100, run: 1, term: 1_000, last: Some(LogId::new(1_000, 1_000_000)) };
     let identity = LocalIdentity { cluster_id, node_id, process, name: "n1".to_owned(), membership: None };
-    let peers = Peers::new(TokioPlatform::default(), Identity::new(identity), TransportConfig::default());
-    let target = Target { node: None, addrs: vec![addr.to_owned()] };
+    let peers = PeerClient::new(TokioPlatform::default(), SharedIdentity::new(identity), TransportConfig::default());
+    let target = PeerTarget { node: None, addrs: vec![addr.to_owned()] };
     let request = Request::Bootstrap(Default::default());
     let error = peers.call(&target, &request, Duration::from_secs(5)).await.unwrap_err();
     peers.shutdown();
-    let refusal = error.refusal().unwrap_or_else(|| panic!("{error}"));
-    (refusal.code, refusal.text.clone())
+    let error = error.handshake_error().unwrap_or_else(|| panic!("{error}"));
+    (error.code, error.text.clone())
 }
 
 #[test]
-fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out() {
+fn forced_cluster_keeps_its_data_and_rejects_old_members() {
     run(async {
         let (dir, addrs) = (Dir::new("force"), addrs(3));
         let mut nodes = Vec::new();
@@ -80,10 +80,10 @@ fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out
         }
         write_all(&nodes[0], 1).await;
         // Some of it in the store, some in the log only.
-        let upto = snapshot_and_purge(&nodes[0], true).await;
+        let up_to = snapshot_and_purge(&nodes[0], true).await;
         write(&nodes[1], "tail").await;
         nodes[0].read(Consistency::Linearizable).await.unwrap();
-        assert!(nodes[0].store().applied() > Some(upto));
+        assert!(nodes[0].store().applied() > Some(up_to));
         let (old, ids) = (nodes[0].cluster().cluster_id, nodes.iter().map(Node::node_id).collect::<Vec<_>>());
         for node in nodes {
             node.stop().await.unwrap();
@@ -99,8 +99,8 @@ fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out
         node.stop().await.unwrap();
 
         let node = forced(&survivor).await.unwrap();
-        is_ready(&node).await;
-        has(&node, &["tail"]).await;
+        wait_ready(&node).await;
+        assert_has(&node, &["tail"]).await;
         let new = node.cluster().cluster_id;
         assert!(new != old && new != ClusterId::NONE);
         assert_eq!(members(&node), [("n0".to_owned(), ids[0], true)].into());
@@ -109,8 +109,8 @@ fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out
 
         // One of the old ones: it is refused with the reason, and has no quorum.
         let gone = start(1, &addrs, &dir.0).await.unwrap();
-        let (code, text) = refusal(&addrs[0], ids[1], old).await;
-        assert_eq!(code, RefusalCode::OtherCluster);
+        let (code, text) = handshake_error(&addrs[0], ids[1], old).await;
+        assert_eq!(code, RejectCode::OtherCluster);
         assert!(text.contains(&old.to_string()) && text.contains(&new.to_string()), "{text}");
         assert!(gone.health().ready.is_err() && gone.node_id() == ids[1]);
         gone.stop().await.unwrap();
@@ -118,7 +118,7 @@ fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out
         // Left on by mistake, at first alone, then with others: nothing happens.
         node.stop().await.unwrap();
         let node = forced(&survivor).await.unwrap();
-        is_ready(&node).await;
+        wait_ready(&node).await;
         assert_eq!(node.cluster().cluster_id, new);
         for n in [1, 2] {
             std::fs::remove_dir_all(dir.0.join(format!("n{n}"))).unwrap();
@@ -127,13 +127,13 @@ fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out
         let joining = with(config(1, &addrs, &dir.0), |config| config.join = vec![addrs[0].clone()]);
         let second = Node::start(joining, Pairs).await.unwrap();
         let third = start(2, &addrs, &dir.0).await.unwrap();
-        are_voters(&[&node, &second, &third], &["n0", "n1", "n2"]).await;
+        wait_for_voters(&[&node, &second, &third], &["n0", "n1", "n2"]).await;
         node.stop().await.unwrap();
         let node = forced(&survivor).await.unwrap();
-        are_voters(&[&node, &second, &third], &["n0", "n1", "n2"]).await;
-        is_ready(&node).await;
+        wait_for_voters(&[&node, &second, &third], &["n0", "n1", "n2"]).await;
+        wait_ready(&node).await;
         assert_eq!(node.cluster().cluster_id, new);
-        has(&third, &["tail", "next"]).await;
+        assert_has(&third, &["tail", "next"]).await;
         assert_eq!((restores(&node), restores(&third)), (1, 1));
 
         // The majority is lost once more: one start without it makes it work again. An admitted node does it, too.
@@ -145,8 +145,8 @@ fn the_survivor_of_three_goes_on_with_all_it_has_and_the_old_cluster_is_kept_out
         let mut clusters = BTreeSet::from([old, new]);
         for n in [0, 2] {
             let node = forced(&config(n, &addrs, &dir.0)).await.unwrap();
-            is_ready(&node).await;
-            has(&node, &["tail", "next"]).await;
+            wait_ready(&node).await;
+            assert_has(&node, &["tail", "next"]).await;
             assert_eq!((members(&node).len(), restores(&node)), (1, 2));
             assert!(clusters.insert(node.cluster().cluster_id));
             assert!(!dir.0.join(format!("n{n}/admission")).exists());
@@ -160,7 +160,7 @@ fn bootstrap(dir: &Path) -> BootstrapRecord {
 }
 
 #[test]
-fn what_a_crash_leaves_half_done_is_finished_by_any_start() {
+fn interrupted_force_is_completed_by_the_next_start() {
     run(async {
         let (dir, addrs) = (Dir::new("force-crash"), addrs(3));
         let mut nodes = Vec::new();
@@ -176,26 +176,26 @@ fn what_a_crash_leaves_half_done_is_finished_by_any_start() {
             node.stop().await.unwrap();
         }
         // The record is durable, the log is as it was; later: the log is changed, and that is not written down.
-        let (config, home) = (config(0, &addrs, &dir.0), dir.0.join("n0"));
-        let begun = BootstrapRecord::forced(old, 77, "test", "n0", id, &addrs[..1]);
+        let (config, data_dir) = (config(0, &addrs, &dir.0), dir.0.join("n0"));
+        let pending = BootstrapRecord::forced(old, 77, "test", "n0", id, &addrs[..1]);
         for round in 0..3 {
-            std::fs::write(home.join(FILE_NAME), begun.to_file()).unwrap();
+            std::fs::write(data_dir.join(FILE_NAME), pending.to_file()).unwrap();
             let node = match round {
                 1 => forced(&config).await.unwrap(),
                 _ => start(0, &addrs, &dir.0).await.unwrap(),
             };
-            is_ready(&node).await;
-            has(&node, &[]).await;
-            assert_eq!(node.cluster().cluster_id, begun.cluster_id());
+            wait_ready(&node).await;
+            assert_has(&node, &[]).await;
+            assert_eq!(node.cluster().cluster_id, pending.cluster_id());
             assert_eq!(members(&node), [("n0".to_owned(), id, true)].into());
-            assert_eq!(bootstrap(&home), begun.done());
+            assert_eq!(bootstrap(&data_dir), pending.done());
             node.stop().await.unwrap();
         }
     });
 }
 
 #[test]
-fn without_data_or_in_memory_it_is_refused() {
+fn force_without_data_or_in_memory_is_rejected() {
     run(async {
         let (dir, addrs) = (Dir::new("force-empty"), addrs(1));
         let config = config(0, &addrs, &dir.0);
@@ -207,7 +207,7 @@ fn without_data_or_in_memory_it_is_refused() {
         assert!(matches!(error, StartError::Config(_)), "{error}");
         // The directory is as good as empty.
         let node = start(0, &addrs, &dir.0).await.unwrap();
-        is_ready(&node).await;
+        wait_ready(&node).await;
         node.stop().await.unwrap();
         // The store is damaged, and the log does not reach back: no node has the state, and nothing is forced.
         let node = start(0, &addrs, &dir.0).await.unwrap();
@@ -215,7 +215,7 @@ fn without_data_or_in_memory_it_is_refused() {
         snapshot_and_purge(&node, true).await;
         let old = node.cluster().cluster_id;
         node.stop().await.unwrap();
-        damage(&dir.0, 0);
+        corrupt_store(&dir.0, 0);
         let error = forced(&config).await.unwrap_err();
         assert!(matches!(error, StartError::StateLost { .. }), "{error}");
         assert_eq!(bootstrap(&dir.0.join("n0")).cluster_id(), old);

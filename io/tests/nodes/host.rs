@@ -37,7 +37,7 @@ async fn start(dir: &Dir, is_corrected: bool) -> Result<Hosted, StartError> {
     Node::start(config(dir), Words { is_corrected }).await
 }
 
-fn several_threads() -> Runtime {
+fn multi_thread_runtime() -> Runtime {
     Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }
 
@@ -47,8 +47,8 @@ async fn has(node: &Hosted, word: &str) -> bool {
 }
 
 #[test]
-fn a_machine_that_panics_stops_its_node_and_a_corrected_one_goes_on() {
-    several_threads().block_on(async {
+fn state_machine_panic_stops_the_node_and_a_fixed_version_recovers() {
+    multi_thread_runtime().block_on(async {
         let dir = Dir::new("host-panic");
         let node = start(&dir, false).await.unwrap();
         node.write("a".into()).await.unwrap();
@@ -61,8 +61,8 @@ fn a_machine_that_panics_stops_its_node_and_a_corrected_one_goes_on() {
         drop(node);
 
         // The same program would panic permanently, and says so.
-        let refused = start(&dir, false).await.map(drop);
-        assert!(matches!(&refused, Err(StartError::Consensus(StopError::Machine { .. }))), "{refused:?}");
+        let rejected = start(&dir, false).await.map(drop);
+        assert!(matches!(&rejected, Err(StartError::Consensus(StopError::Machine { .. }))), "{rejected:?}");
         let node = start(&dir, true).await.unwrap();
         assert!(has(&node, "a").await && has(&node, "fatal").await);
         node.stop().await.unwrap();
@@ -70,7 +70,7 @@ fn a_machine_that_panics_stops_its_node_and_a_corrected_one_goes_on() {
 }
 
 #[test]
-fn a_machine_that_panics_while_its_node_stops_is_the_error_of_the_stop() {
+fn stop_returns_a_state_machine_panic_during_shutdown() {
     /// Meets the test twice, and panics.
     struct Late(Arc<Barrier>);
     impl StateMachine for Late {
@@ -80,23 +80,23 @@ fn a_machine_that_panics_while_its_node_stops_is_the_error_of_the_stop() {
             panic!("a bug")
         }
     }
-    several_threads().block_on(async {
-        let (dir, meeting) = (Dir::new("host-late-panic"), Arc::new(Barrier::new(2)));
-        let node = Node::start(config(&dir), Late(meeting.clone())).await.unwrap();
+    multi_thread_runtime().block_on(async {
+        let (dir, barrier) = (Dir::new("host-late-panic"), Arc::new(Barrier::new(2)));
+        let node = Node::start(config(&dir), Late(barrier.clone())).await.unwrap();
         let writer = node.clone();
         tokio::spawn(async move { writer.write("fatal".into()).await });
-        meeting.wait();
+        barrier.wait();
         let mut stop = pin!(node.stop());
         assert!(timeout(Duration::from_millis(50), stop.as_mut()).await.is_err(), "it waits for the write");
-        meeting.wait();
+        barrier.wait();
         let stopped = stop.await;
         assert!(matches!(stopped, Err(StopError::Machine { .. })), "{stopped:?}");
     });
 }
 
 #[test]
-fn a_start_that_is_given_up_leaves_a_directory_that_can_be_started() {
-    several_threads().block_on(async {
+fn cancelled_start_leaves_a_usable_directory() {
+    multi_thread_runtime().block_on(async {
         let dir = Dir::new("host-gives-up");
         for micros in (0..4_000).step_by(100) {
             let _ = timeout(Duration::from_micros(micros), start(&dir, false)).await;
@@ -117,9 +117,9 @@ fn a_start_that_is_given_up_leaves_a_directory_that_can_be_started() {
 }
 
 #[test]
-fn a_node_outlives_the_runtimes_of_those_who_use_it() {
+fn node_outlives_the_runtimes_of_its_callers() {
     let dir = Dir::new("host-runtimes");
-    let main = several_threads();
+    let main = multi_thread_runtime();
     let node = main.block_on(start(&dir, false)).unwrap();
     for word in ["a", "b", "c"] {
         // Each of them ends in the middle of a read.
@@ -138,9 +138,9 @@ fn a_node_outlives_the_runtimes_of_those_who_use_it() {
 }
 
 #[test]
-fn a_node_whose_runtime_has_ended_says_so_and_can_be_stopped() {
+fn node_is_unhealthy_but_stoppable_after_its_runtime_ends() {
     let dir = Dir::new("host-runtime-ends");
-    let first = several_threads();
+    let first = multi_thread_runtime();
     let node = first.block_on(async {
         let node = start(&dir, false).await.unwrap();
         node.write("a".into()).await.unwrap();
@@ -150,9 +150,9 @@ fn a_node_whose_runtime_has_ended_says_so_and_can_be_stopped() {
     drop(first);
     let why = node.health().live.unwrap_err();
     assert!(why.contains("runtime") && node.health().ready.is_err(), "{why}");
-    several_threads().block_on(async {
-        let refused = timeout(Duration::from_secs(2), node.write("b".into())).await.unwrap();
-        assert_eq!(refused, Err(WriteError::NotApplied(Reason::Stopping)));
+    multi_thread_runtime().block_on(async {
+        let rejected = timeout(Duration::from_secs(2), node.write("b".into())).await.unwrap();
+        assert_eq!(rejected, Err(WriteError::NotApplied(Reason::Stopping)));
         let _ = timeout(Duration::from_secs(40), node.stop()).await.unwrap();
         drop(node);
         let node = start(&dir, false).await.unwrap();
@@ -162,13 +162,13 @@ fn a_node_whose_runtime_has_ended_says_so_and_can_be_stopped() {
 }
 
 #[test]
-fn a_stop_that_the_end_of_a_runtime_cuts_short_is_done_by_the_next_one() {
+fn stop_interrupted_by_runtime_shutdown_completes_on_the_next_call() {
     let dir = Dir::new("host-cut-short");
-    let first = several_threads();
+    let first = multi_thread_runtime();
     let node = first.block_on(start(&dir, false)).unwrap();
     first.block_on(async { node.stop().now_or_never() });
     drop(first);
-    several_threads().block_on(async {
+    multi_thread_runtime().block_on(async {
         let _ = timeout(Duration::from_secs(40), node.stop()).await.unwrap();
         drop(node);
         start(&dir, false).await.unwrap().stop().await.unwrap();
@@ -176,20 +176,20 @@ fn a_stop_that_the_end_of_a_runtime_cuts_short_is_done_by_the_next_one() {
 }
 
 #[test]
-fn those_who_wait_for_the_end_of_a_node_are_told_of_an_orderly_one_too() {
-    several_threads().block_on(async {
+fn stopped_resolves_on_graceful_shutdown() {
+    multi_thread_runtime().block_on(async {
         let dir = Dir::new("host-stopped");
         let node = start(&dir, false).await.unwrap();
         let waiting = node.clone();
-        let told = tokio::spawn(async move { waiting.stopped().await });
+        let waiter = tokio::spawn(async move { waiting.stopped().await });
         node.stop().await.unwrap();
-        timeout(Duration::from_secs(5), told).await.unwrap().unwrap().unwrap();
+        timeout(Duration::from_secs(5), waiter).await.unwrap().unwrap().unwrap();
     });
 }
 
 #[test]
-fn a_flood_of_writes_waits_for_the_log_to_be_cut_in_memory_too() {
-    several_threads().block_on(async {
+fn in_memory_writes_wait_for_log_compaction() {
+    multi_thread_runtime().block_on(async {
         let mut config = NodeConfig::in_memory("n1");
         config.compaction.log_bytes_max = 2 << 20;
         let node = Node::start(config, Words { is_corrected: false }).await.unwrap();
@@ -217,21 +217,21 @@ fn a_flood_of_writes_waits_for_the_log_to_be_cut_in_memory_too() {
 }
 
 /// Answers with as many bytes as a command says.
-struct Talkative;
+struct SizedResponder;
 
-impl StateMachine for Talkative {
+impl StateMachine for SizedResponder {
     fn apply(&self, _: &Context, command: &Bytes, _: &mut dyn StateMut) -> Bytes {
         vec![7; String::from_utf8_lossy(command).parse().unwrap()].into()
     }
 }
 
 #[test]
-fn a_response_of_any_length_comes_through_every_node() {
-    several_threads().block_on(async {
+fn large_response_is_returned_through_every_node() {
+    multi_thread_runtime().block_on(async {
         // Dropping one stops it.
         let mut nodes = Vec::new();
         for config in NodeConfig::local_cluster(3).unwrap() {
-            nodes.push(Node::start(config, Talkative).await.unwrap());
+            nodes.push(Node::start(config, SizedResponder).await.unwrap());
         }
         for node in &nodes {
             node.ready().await.unwrap();
@@ -242,7 +242,7 @@ fn a_response_of_any_length_comes_through_every_node() {
 
 #[test]
 fn a_node_that_has_stopped_leaves_no_file_open() {
-    several_threads().block_on(async {
+    multi_thread_runtime().block_on(async {
         let dir = Dir::new("host-again-and-again");
         for _ in 0..20 {
             let node = start(&dir, false).await.unwrap();

@@ -40,7 +40,7 @@ fn keeps_its_leader() -> bool {
 }
 
 #[test]
-fn a_leader_whose_host_blocks_its_runtime_stays_and_commits() {
+fn leader_keeps_committing_while_the_host_runtime_is_blocked() {
     // A busy machine causes an election now and then.
     assert!((0..5).any(|_| keeps_its_leader()));
 }
@@ -62,7 +62,7 @@ fn number(bytes: &[u8]) -> u32 {
 }
 
 /// The number of rows, which must all be of one command.
-fn whole(state: &dyn StateRef) -> u32 {
+fn consistent_row_count(state: &dyn StateRef) -> u32 {
     let mut values = Vec::new();
     state.range(Unbounded, Unbounded, &mut |_, value| {
         values.push(number(value));
@@ -74,14 +74,14 @@ fn whole(state: &dyn StateRef) -> u32 {
 }
 
 #[test]
-fn a_batch_of_many_rows_is_published_whole_while_snapshots_are_made() {
+fn large_batch_is_published_atomically_during_snapshots() {
     run(async {
         let node = Node::start(NodeConfig::in_memory("n1"), Rows).await.unwrap();
         node.ready().await.unwrap();
         let view = async || node.read(Consistency::Stale).await.unwrap();
         let reading = async {
             loop {
-                view().await.query(whole).unwrap();
+                view().await.query(consistent_row_count).unwrap();
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
@@ -103,7 +103,7 @@ fn a_batch_of_many_rows_is_published_whole_while_snapshots_are_made() {
             () = reading => unreachable!(),
         };
         for (rows, view) in views {
-            assert_eq!(view.query(whole).unwrap(), rows);
+            assert_eq!(view.query(consistent_row_count).unwrap(), rows);
         }
         node.stop().await.unwrap();
     });
@@ -116,8 +116,8 @@ fn a_command_may_have_four_mebibytes() {
         node.ready().await.unwrap();
         let bytes_max = 4 << 20;
         node.write(vec![1; bytes_max as usize].into()).await.unwrap();
-        let refused = node.write(vec![1; bytes_max as usize + 1].into()).await;
-        assert_eq!(refused, Err(WriteError::NotApplied(Reason::TooLarge { bytes: bytes_max + 1, bytes_max })));
+        let rejected = node.write(vec![1; bytes_max as usize + 1].into()).await;
+        assert_eq!(rejected, Err(WriteError::NotApplied(Reason::TooLarge { bytes: bytes_max + 1, bytes_max })));
         node.stop().await.unwrap();
     });
 }

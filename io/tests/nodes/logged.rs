@@ -11,32 +11,32 @@ use tracing::{Event, Level, Metadata, Subscriber};
 static LINES: Mutex<Vec<(Option<ThreadId>, String)>> = Mutex::new(Vec::new());
 
 /// From now on they are kept.
-pub fn begin() {
-    static BEGUN: Once = Once::new();
-    BEGUN.call_once(|| {
-        tracing::subscriber::set_global_default(Keeper(None)).unwrap();
+pub fn capture() {
+    static INIT: Once = Once::new();
+    INIT.call_once(|| {
+        tracing::subscriber::set_global_default(LogCapture(None)).unwrap();
     });
     // A node passes the subscriber of this thread on to its own.
-    std::mem::forget(tracing::subscriber::set_default(Keeper(Some(thread::current().id()))));
+    std::mem::forget(tracing::subscriber::set_default(LogCapture(Some(thread::current().id()))));
     tracing::callsite::rebuild_interest_cache();
 }
 
 /// Those with this text that the tasks of this test's nodes have logged.
-pub fn here(text: &str) -> Vec<String> {
+pub fn in_this_test(text: &str) -> Vec<String> {
     let lines = LINES.lock().unwrap();
     let own = lines.iter().filter(|(thread, line)| *thread == Some(thread::current().id()) && line.contains(text));
     own.map(|(_, line)| line.clone()).collect()
 }
 
 /// How many have this text, of any thread.
-pub fn anywhere(text: &str) -> usize {
+pub fn count_all(text: &str) -> usize {
     LINES.lock().unwrap().iter().filter(|(_, line)| line.contains(text)).count()
 }
 
 /// For the test on this thread, or for all other threads.
-struct Keeper(Option<ThreadId>);
+struct LogCapture(Option<ThreadId>);
 
-impl Subscriber for Keeper {
+impl Subscriber for LogCapture {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && *metadata.level() <= Level::WARN && metadata.target().starts_with("quorate")
     }

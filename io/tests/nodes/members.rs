@@ -63,7 +63,7 @@ fn ids(nodes: &[&TestNode]) -> BTreeSet<NodeId> {
 }
 
 /// All of them are the voters, as each of them knows, and each is ready.
-async fn are_the_voters(nodes: &[&TestNode]) {
+async fn wait_for_voters(nodes: &[&TestNode]) {
     let expected = ids(nodes);
     until("the voters", async || {
         nodes.iter().all(|node| voters(node) == expected && node.health().ready.is_ok() && !is_joint(node))
@@ -75,7 +75,7 @@ fn is_joint(node: &TestNode) -> bool {
     node.raft().metrics().borrow_watched().membership_config.membership().get_joint_config().len() > 1
 }
 
-async fn removed(node: &TestNode) {
+async fn assert_removed(node: &TestNode) {
     let error = TokioRuntime::timeout(Duration::from_secs(20), node.stopped()).await.unwrap().unwrap_err();
     assert!(matches!(error, StopError::Removed(_)), "{error}");
     assert_eq!(error.exit_code(), exit_code::NOT_A_MEMBER);
@@ -129,7 +129,7 @@ fn member(name: &str, addr: &str) -> NewMember {
 }
 
 #[test]
-fn one_becomes_three_becomes_five_becomes_three_while_it_writes() {
+fn cluster_grows_to_five_and_shrinks_to_three_under_writes() {
     run(async {
         let (dir, addrs) = (Dir::new("grow"), addrs(5));
         let one = start(dir.config("n0", &addrs[0])).await;
@@ -142,13 +142,13 @@ fn one_becomes_three_becomes_five_becomes_three_while_it_writes() {
         assert!(three.health().ready.unwrap_err().contains("waits to be admitted"));
         // From any node: this one may not even be a member yet.
         until("added", async || two.add_member(member("n2", &addrs[2])).await.is_ok()).await;
-        are_the_voters(&[&one, &two, &three]).await;
+        wait_for_voters(&[&one, &two, &three]).await;
         // Asked again, it says that it is done.
         assert!(matches!(one.add_member(member("n2", &addrs[2])).await, Err(MemberError::Conflict(_))));
 
         let four = start(dir.joining("n3", &addrs[3], &[&addrs[1]])).await;
         let five = start(dir.joining("n4", &addrs[4], &[&addrs[2]])).await;
-        are_the_voters(&[&one, &two, &three, &four, &five]).await;
+        wait_for_voters(&[&one, &two, &three, &four, &five]).await;
 
         // The leader goes first, by itself; then another one, by id.
         let all = [&one, &two, &three, &four, &five];
@@ -157,9 +157,9 @@ fn one_becomes_three_becomes_five_becomes_three_while_it_writes() {
         let name = one.cluster().nodes.iter().find(|m| m.id == leader.node_id()).unwrap().member.name.clone();
         let removed_id = leader.remove_member(&name, false).await.unwrap();
         assert_eq!(removed_id, leader.node_id(), "it answers first");
-        removed(leader).await;
+        assert_removed(leader).await;
         let mut left: Vec<_> = all.into_iter().filter(|node| node.node_id() != removed_id).collect();
-        are_the_voters(&left).await;
+        wait_for_voters(&left).await;
         // The writer writes through the first node, as long as that is a member.
         let gone = left.pop().unwrap();
         let by = left.iter().copied().find(|node| node.node_id() != gone.node_id()).unwrap();
@@ -168,8 +168,8 @@ fn one_becomes_three_becomes_five_becomes_three_while_it_writes() {
             Err(error) => panic!("{error}"),
         })
         .await;
-        removed(gone).await;
-        are_the_voters(&left).await;
+        assert_removed(gone).await;
+        wait_for_voters(&left).await;
         let written = if leader.node_id() == one.node_id() {
             writer.ends.store(true, Ordering::Relaxed);
             writer.task.await.unwrap();
@@ -193,7 +193,7 @@ async fn bootstrapped(dir: &Dir, names: &[&str], addrs: &[String]) -> Vec<TestNo
     for (name, addr) in names.iter().zip(addrs) {
         nodes.push(start(with(dir.config(name, addr), |config| config.initial_cluster = list(names, addrs))).await);
     }
-    are_the_voters(&nodes.iter().collect::<Vec<_>>()).await;
+    wait_for_voters(&nodes.iter().collect::<Vec<_>>()).await;
     nodes
 }
 
@@ -212,13 +212,13 @@ fn name_of(node: &TestNode) -> String {
 /// More is written while a snapshot is sent than the log keeps for followers that are behind: its receiver must be able to go
 /// on from there, and not need another one.
 #[test]
-fn a_node_catches_up_however_much_is_written_meanwhile() {
+fn new_member_catches_up_from_one_snapshot_under_writes() {
     run(async {
         let (dir, addrs) = (Dir::new("behind"), addrs(2));
         let mut config = with(dir.config("a", &addrs[0]), |config| config.initial_cluster = list(&["a"], &addrs[..1]));
         (config.compaction.snapshot_every_entries, config.compaction.keep_entries) = (20, 2);
         let one = start(config).await;
-        are_the_voters(&[&one]).await;
+        wait_for_voters(&[&one]).await;
         for number in 0..60_u64 {
             let key = |part: u64| [(1 << 32 | number << 16 | part).to_be_bytes().as_slice(), &[0; 5_000]].concat();
             let writes = (0..100).map(|part| one.write(key(part).into()));
@@ -233,7 +233,7 @@ fn a_node_catches_up_however_much_is_written_meanwhile() {
         let snapshot = || other.raft().metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
         until("a snapshot", async || snapshot().is_some()).await;
         let first = snapshot();
-        are_the_voters(&[&one, &other]).await;
+        wait_for_voters(&[&one, &other]).await;
         for writer in writers {
             let written = writer.end().await;
             has_all(&other, written).await;
@@ -245,7 +245,7 @@ fn a_node_catches_up_however_much_is_written_meanwhile() {
 }
 
 #[test]
-fn a_node_that_was_removed_while_it_was_down_says_so_at_every_start() {
+fn node_removed_while_down_reports_removal_at_every_start() {
     run(async {
         let (dir, addrs, names) = (Dir::new("removed"), addrs(3), ["a", "b", "c"]);
         let mut nodes = bootstrapped(&dir, &names, &addrs).await;
@@ -253,10 +253,10 @@ fn a_node_that_was_removed_while_it_was_down_says_so_at_every_start() {
         let down = nodes.pop().unwrap();
         down.stop().await.unwrap();
         nodes[1].remove_member("c", false).await.unwrap();
-        are_the_voters(&[&nodes[0], &nodes[1]]).await;
+        wait_for_voters(&[&nodes[0], &nodes[1]]).await;
         let term = nodes[0].cluster().term;
         for _ in 0..2 {
-            removed(
+            assert_removed(
                 &start(with(dir.config("c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs))).await,
             )
             .await;
@@ -267,13 +267,13 @@ fn a_node_that_was_removed_while_it_was_down_says_so_at_every_start() {
         std::fs::remove_dir_all(dir.0.join("c")).unwrap();
         let again =
             start(with(dir.config("c", &addrs[2]), |config| config.initial_cluster = list(&names, &addrs))).await;
-        are_the_voters(&[&nodes[0], &nodes[1], &again]).await;
+        wait_for_voters(&[&nodes[0], &nodes[1], &again]).await;
         assert!(again.node_id() != down.node_id());
         has_all(&again, 0).await;
         // And without: it knows where it belongs, whatever it is told to join.
         again.stop().await.unwrap();
         let again = start(dir.joining("c", &addrs[2], &[&addrs[0]])).await;
-        are_the_voters(&[&nodes[0], &nodes[1], &again]).await;
+        wait_for_voters(&[&nodes[0], &nodes[1], &again]).await;
 
         // One that loses its disk while it is a member is not let in under its name.
         again.stop().await.unwrap();
@@ -297,7 +297,7 @@ fn a_node_that_was_removed_while_it_was_down_says_so_at_every_start() {
 }
 
 #[test]
-fn a_joint_configuration_that_a_crash_of_the_leader_leaves_is_finished() {
+fn joint_configuration_is_completed_after_a_leader_crash() {
     run(async {
         let (dir, addrs) = (Dir::new("joint"), addrs(4));
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c", "d"], &addrs).await).await;
@@ -317,7 +317,7 @@ fn a_joint_configuration_that_a_crash_of_the_leader_leaves_is_finished() {
         let expected = ids(&[leader, other, &nodes[2]]);
         let left = [other, &nodes[2]];
         until("the end of it", async || left.iter().all(|node| !is_joint(node) && voters(node) == expected)).await;
-        removed(&nodes[3]).await;
+        assert_removed(&nodes[3]).await;
         for node in &nodes {
             let _ = node.stop().await;
         }
@@ -331,7 +331,7 @@ fn all_addresses_change_at_once() {
         let (old, new) = (addrs(4), addrs(4));
         let mut nodes = bootstrapped(&dir, &names, &old).await;
         nodes.push(start(dir.joining("d", &old[3], &[&old[0]])).await);
-        are_the_voters(&nodes.iter().collect::<Vec<_>>()).await;
+        wait_for_voters(&nodes.iter().collect::<Vec<_>>()).await;
         let before = ids(&nodes.iter().collect::<Vec<_>>());
         for node in nodes.drain(..) {
             node.stop().await.unwrap();
@@ -344,14 +344,14 @@ fn all_addresses_change_at_once() {
         let nodes: Vec<_> = nodes.iter().collect();
         assert_eq!(ids(&nodes), before);
         until("the new addresses", async || {
-            let told = |node: &TestNode| {
+            let known_addrs = |node: &TestNode| {
                 let addrs = node.cluster().nodes.into_iter().flat_map(|member| member.member.peer_addrs);
                 addrs.collect::<BTreeSet<_>>()
             };
-            nodes.iter().all(|node| told(node) == new.iter().cloned().collect())
+            nodes.iter().all(|node| known_addrs(node) == new.iter().cloned().collect())
         })
         .await;
-        are_the_voters(&nodes).await;
+        wait_for_voters(&nodes).await;
         nodes[3].write(1_u64.to_be_bytes().to_vec().into()).await.unwrap();
         for node in nodes {
             node.stop().await.unwrap();
@@ -369,7 +369,7 @@ async fn three_in_memory(list: &InitialCluster) -> Vec<TestNode> {
     for (name, addrs) in &list.members {
         nodes.push(start(in_memory(name, &addrs[0], list)).await);
     }
-    are_the_voters(&nodes.iter().collect::<Vec<_>>()).await;
+    wait_for_voters(&nodes.iter().collect::<Vec<_>>()).await;
     leader_first(nodes).await
 }
 
@@ -380,11 +380,11 @@ fn a_node_in_memory_that_restarts_is_replaced() {
         let mut nodes = three_in_memory(&list).await;
         let writer = Writer::start(&nodes[1]);
         // A follower, then a leader.
-        for turn in [2, 0] {
+        for index in [2, 0] {
             nodes = leader_first(nodes).await;
             // The writer's own node stays.
-            let turn = if nodes[turn].node_id() == nodes[1].node_id() { 1 } else { turn };
-            let victim = nodes.remove(turn);
+            let index = if nodes[index].node_id() == nodes[1].node_id() { 1 } else { index };
+            let victim = nodes.remove(index);
             let (name, old) = (name_of(&victim), victim.node_id());
             let _ = victim.raft().shutdown().await;
             let _ = victim.stop().await;
@@ -392,7 +392,7 @@ fn a_node_in_memory_that_restarts_is_replaced() {
             assert!(again.health().ready.is_err(), "not before it has caught up");
             nodes.push(again);
             let all: Vec<_> = nodes.iter().collect();
-            are_the_voters(&all).await;
+            wait_for_voters(&all).await;
             assert!(!ids(&all).contains(&old) && names(&nodes[0]).len() == 3);
         }
         until("some are written", async || writer.written.load(Ordering::Relaxed) > 20).await;
@@ -409,25 +409,25 @@ fn a_node_in_memory_that_restarts_is_replaced() {
 }
 
 #[test]
-fn of_three_nodes_in_memory_two_that_are_lost_are_not_replaced() {
+fn lost_in_memory_majority_is_not_replaced() {
     run(async {
         let list = list(&["a", "b", "c"], &addrs(3));
         let mut nodes = three_in_memory(&list).await;
         nodes[0].write(1_u64.to_be_bytes().to_vec().into()).await.unwrap();
         let survivor = nodes.remove(1);
         survivor.read(Consistency::Linearizable).await.unwrap();
-        let mut blank = Vec::new();
+        let mut restarted = Vec::new();
         for node in nodes {
             let name = name_of(&node);
             let _ = node.raft().shutdown().await;
             let _ = node.stop().await;
-            blank.push(start(in_memory(&name, &list.members[&name][0], &list)).await);
+            restarted.push(start(in_memory(&name, &list.members[&name][0], &list)).await);
         }
         // Long enough for elections, and for bootstrapping a cluster if they were to.
         TokioRuntime::sleep(Duration::from_secs(4)).await;
         let three = voters(&survivor);
         assert!(three.len() == 3 && three.contains(&survivor.node_id()));
-        for node in &blank {
+        for node in &restarted {
             assert!(node.health().ready.is_err());
             assert!(node.store().applied().is_none() && voters(node).is_empty(), "there is no second cluster");
             assert!(!three.contains(&node.node_id()));
@@ -447,14 +447,14 @@ fn of_three_nodes_in_memory_two_that_are_lost_are_not_replaced() {
         has_all(&restored, 0).await;
         assert!(restored.read(Consistency::Stale).await.unwrap().get(key).unwrap().is_some());
         restored.stop().await.unwrap();
-        for node in blank.into_iter().chain([survivor]) {
+        for node in restarted.into_iter().chain([survivor]) {
             let _ = node.stop().await;
         }
     });
 }
 
 #[test]
-fn a_change_that_would_lose_the_quorum_and_a_second_one_at_once_are_refused() {
+fn quorum_losing_and_concurrent_member_changes_are_rejected() {
     run(async {
         let (dir, addrs) = (Dir::new("refused"), addrs(5));
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c"], &addrs).await).await;
@@ -471,7 +471,7 @@ fn a_change_that_would_lose_the_quorum_and_a_second_one_at_once_are_refused() {
         assert!(matches!(unreachable, Err(MemberError::Unreachable(_))), "{unreachable:?}");
         // The one that is lost may go.
         leader.remove_member(&names[2], false).await.unwrap();
-        are_the_voters(&[leader, follower]).await;
+        wait_for_voters(&[leader, follower]).await;
 
         let waiting = |name: &str, addr: &str| {
             with(dir.config(name, addr), |config| config.initial_state = InitialState::Existing)
@@ -495,7 +495,7 @@ fn a_change_that_would_lose_the_quorum_and_a_second_one_at_once_are_refused() {
 }
 
 #[test]
-fn a_learner_stays_one_until_it_is_promoted_and_leadership_goes_where_it_is_sent() {
+fn learner_can_take_leadership_only_after_promotion() {
     run(async {
         let (dir, addrs) = (Dir::new("learner"), addrs(3));
         let one = start(dir.config("a", &addrs[0])).await;
@@ -518,7 +518,7 @@ fn a_learner_stays_one_until_it_is_promoted_and_leadership_goes_where_it_is_sent
             Err(error) => panic!("{error}"),
         })
         .await;
-        are_the_voters(&[&one, &two]).await;
+        wait_for_voters(&[&one, &two]).await;
         let again = two.promote_member("b").await;
         assert!(matches!(again, Err(MemberError::Conflict(_))), "{again:?}");
 
@@ -531,7 +531,7 @@ fn a_learner_stays_one_until_it_is_promoted_and_leadership_goes_where_it_is_sent
         // Restarted it is still a member, whatever it is told to join.
         two.stop().await.unwrap();
         let two = start(dir.joining("b", &addrs[1], &[&addrs[2]])).await;
-        are_the_voters(&[&one, &two]).await;
+        wait_for_voters(&[&one, &two]).await;
         for node in [one, two] {
             node.stop().await.unwrap();
         }
@@ -539,7 +539,7 @@ fn a_learner_stays_one_until_it_is_promoted_and_leadership_goes_where_it_is_sent
 }
 
 #[test]
-fn leadership_is_not_handed_to_a_member_that_is_being_removed() {
+fn leadership_is_not_transferred_to_a_member_being_removed() {
     run(async {
         let (dir, addrs) = (Dir::new("successor"), addrs(3));
         let nodes = leader_first(bootstrapped(&dir, &["a", "b", "c"], &addrs).await).await;
@@ -551,8 +551,8 @@ fn leadership_is_not_handed_to_a_member_that_is_being_removed() {
         assert!(matches!(led, Err(MemberError::NotFound(_))), "{led:?}");
         let now = leader.leadership().current();
         assert!(now.is_local && now.term == term, "{now:?}");
-        are_the_voters(&[leader, third]).await;
-        removed(successor).await;
+        wait_for_voters(&[leader, third]).await;
+        assert_removed(successor).await;
         for node in [leader, third] {
             node.stop().await.unwrap();
         }

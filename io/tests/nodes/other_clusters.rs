@@ -19,7 +19,7 @@ fn names(node: &TestNode) -> Vec<String> {
 
 /// A production node that knows no other node, and a node whose list was copied from production's.
 #[test]
-fn a_node_joins_no_cluster_whose_members_do_not_list_it_unless_it_is_added() {
+fn unlisted_node_joins_only_when_added() {
     run(async {
         let (dir, addrs) = (Dir::new("unlisted"), addrs(2));
         let production = start(0, &addrs[..1], &dir.0).await.unwrap();
@@ -39,7 +39,7 @@ fn a_node_joins_no_cluster_whose_members_do_not_list_it_unless_it_is_added() {
 }
 
 #[test]
-fn another_token_keeps_a_node_out_on_every_way_in() {
+fn different_cluster_token_blocks_join_and_add() {
     run(async {
         let (dir, addrs) = (Dir::new("token"), addrs(3));
         let member = start(0, &addrs[..1], &dir.0).await.unwrap();
@@ -69,7 +69,7 @@ fn another_token_keeps_a_node_out_on_every_way_in() {
 
 /// As it happens when the flag stays in the environment of all nodes.
 #[test]
-fn a_healthy_cluster_that_is_to_be_forced_stays_one_cluster() {
+fn force_new_cluster_has_no_effect_on_a_healthy_cluster() {
     run(async {
         let (dir, addrs) = (Dir::new("force-healthy"), addrs(3));
         let mut nodes = Vec::new();

@@ -19,7 +19,7 @@ async fn start_api(n: usize, addrs: &[String], dir: &Dir) -> TestNode {
     start_with(with(config(n, addrs, &dir.0), |config| config.api_addrs = vec![format!("api-{n}:8080")])).await
 }
 
-async fn three(addrs: &[String], dir: &Dir) -> Vec<TestNode> {
+async fn start_three(addrs: &[String], dir: &Dir) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for n in 0..3 {
         nodes.push(start_api(n, addrs, dir).await);
@@ -44,32 +44,32 @@ async fn stop(nodes: Vec<TestNode>) {
 
 /// Moved with its old list: the others look for it where it was.
 #[test]
-fn a_node_that_nobody_reaches_is_not_ready_and_is_reached_if_it_can_say_where_it_listens() {
+fn unreachable_node_is_not_ready_until_it_reports_its_listen_address() {
     run(async {
         let (dir, addrs) = (Dir::new("deaf"), addrs(4));
-        let mut nodes = three(&addrs[..3], &dir).await;
+        let mut nodes = start_three(&addrs[..3], &dir).await;
         nodes.remove(0).stop().await.unwrap();
         let moved = |listen: String| with(config(0, &addrs[..3], &dir.0), |config| config.peer_listen = Some(listen));
 
-        let deaf = start_with(moved(format!("0.0.0.0:{}", port(&addrs[3])))).await;
+        let unreachable = start_with(moved(format!("0.0.0.0:{}", port(&addrs[3])))).await;
         nodes[0].write("deafnews".into()).await.unwrap();
         for _ in 0..40 {
-            assert!(deaf.health().ready.is_err() && deaf.health().live.is_ok());
+            assert!(unreachable.health().ready.is_err() && unreachable.health().live.is_ok());
             TokioRuntime::sleep(Duration::from_millis(100)).await;
         }
-        assert!(!deaf.is_led() && !holds(&deaf, b"deaf"), "it was to be out of reach");
-        deaf.stop().await.unwrap();
+        assert!(!unreachable.has_leader() && !holds(&unreachable, b"deaf"), "it was to be out of reach");
+        unreachable.stop().await.unwrap();
 
-        let heard = start_with(moved(addrs[3].clone())).await;
-        until("ready", async || heard.health().ready.is_ok()).await;
-        until("it has what it missed", async || holds(&heard, b"deaf")).await;
-        nodes.push(heard);
+        let reachable = start_with(moved(addrs[3].clone())).await;
+        until("ready", async || reachable.health().ready.is_ok()).await;
+        until("it has what it missed", async || holds(&reachable, b"deaf")).await;
+        nodes.push(reachable);
         stop(nodes).await;
     });
 }
 
 /// What connects to the one address reaches the other, until the task is given up: a firewall that can be closed.
-async fn gate(from: &str, to: String) -> tokio::task::JoinHandle<()> {
+async fn tcp_proxy(from: &str, to: String) -> tokio::task::JoinHandle<()> {
     let listener = tokio::net::TcpListener::bind(from).await.unwrap();
     tokio::spawn(async move {
         let mut open = tokio::task::JoinSet::new();
@@ -86,18 +86,18 @@ async fn gate(from: &str, to: String) -> tokio::task::JoinHandle<()> {
 
 /// It goes on sending heartbeats, but the others can pass nothing on to it.
 #[test]
-fn a_leader_that_nobody_can_connect_to_hands_over() {
+fn leader_without_inbound_connections_transfers_leadership() {
     run(async {
         let (dir, addrs) = (Dir::new("walled"), addrs(6));
-        let (mut nodes, mut gates) = (Vec::new(), Vec::new());
+        let (mut nodes, mut proxies) = (Vec::new(), Vec::new());
         for n in 0..3 {
-            gates.push(gate(&addrs[n], addrs[n + 3].clone()).await);
+            proxies.push(tcp_proxy(&addrs[n], addrs[n + 3].clone()).await);
             let config = with(config(n, &addrs[..3], &dir.0), |config| config.peer_listen = Some(addrs[n + 3].clone()));
             nodes.push(start_with(config).await);
         }
         until("ready", async || nodes.iter().all(|node| node.health().ready.is_ok())).await;
         let leader = nodes.iter().position(|node| node.leadership().current().is_local).unwrap();
-        gates[leader].abort();
+        proxies[leader].abort();
         until("all but one serve", async || {
             let others = (0..3).filter(|n| *n != leader);
             let written = others.map(|n| nodes[n].write("walled is written".into()));
@@ -114,7 +114,7 @@ fn a_leader_that_nobody_can_connect_to_hands_over() {
 fn a_leader_without_a_quorum_is_not_ready() {
     run(async {
         let (dir, addrs) = (Dir::new("no-quorum"), addrs(3));
-        let mut nodes = three(&addrs, &dir).await;
+        let mut nodes = start_three(&addrs, &dir).await;
         let leader = nodes.iter().position(|node| node.leadership().current().is_local).unwrap();
         let leader = nodes.remove(leader);
         // They do not hand anything over, and are no less gone.
@@ -126,10 +126,10 @@ fn a_leader_without_a_quorum_is_not_ready() {
 }
 
 #[test]
-fn a_ready_node_knows_where_the_clients_of_its_leader_go() {
+fn ready_node_knows_the_leaders_api_address() {
     run(async {
         let (dir, addrs) = (Dir::new("api-addrs"), addrs(3));
-        let mut nodes = three(&addrs, &dir).await;
+        let mut nodes = start_three(&addrs, &dir).await;
         for round in 0..6 {
             let n = round % 3;
             nodes[n].stop().await.unwrap();
@@ -144,53 +144,53 @@ fn a_ready_node_knows_where_the_clients_of_its_leader_go() {
 }
 
 #[test]
-fn it_is_said_why_a_listed_peer_is_missing() {
+fn status_reports_why_a_listed_peer_is_missing() {
     run(async {
         let (dir, addrs) = (Dir::new("missing"), addrs(2));
-        let alone = start(0, &addrs, &dir.0).await.unwrap();
-        until("a reason", async || !alone.cluster().missing.is_empty()).await;
-        let missing = &alone.cluster().missing[0];
+        let first = start(0, &addrs, &dir.0).await.unwrap();
+        until("a reason", async || !first.cluster().missing.is_empty()).await;
+        let missing = &first.cluster().missing[0];
         assert_eq!((missing.name.as_str(), &missing.peer_addrs), ("n1", &addrs[1..].to_vec()));
         assert!(missing.why.contains("refused"), "{missing:?}");
-        let why = alone.health().ready.unwrap_err();
+        let why = first.health().ready.unwrap_err();
         assert!(why.contains("n1") && why.contains(&missing.why), "{why}");
 
         let other = start(1, &addrs, &dir.0).await.unwrap();
-        until("ready", async || alone.health().ready.is_ok()).await;
-        assert_eq!(alone.cluster().missing, []);
+        until("ready", async || first.health().ready.is_ok()).await;
+        assert_eq!(first.cluster().missing, []);
         let id = other.node_id();
         other.stop().await.unwrap();
-        until("a reason", async || alone.cluster().unreachable.get(&id).is_some_and(|why| why.contains("refused")))
+        until("a reason", async || first.cluster().unreachable.get(&id).is_some_and(|why| why.contains("refused")))
             .await;
-        alone.stop().await.unwrap();
+        first.stop().await.unwrap();
     });
 }
 
 /// As on a signal: its clients are to go elsewhere, and nothing has failed.
 #[test]
-fn a_node_that_is_removed_finishes_what_is_under_way_and_says_that_it_goes() {
+fn removed_node_drains_in_flight_requests_and_reports_its_removal() {
     run(async {
         let (dir, addrs) = (Dir::new("drains"), addrs(3));
-        let mut nodes = three(&addrs, &dir).await;
+        let mut nodes = start_three(&addrs, &dir).await;
         let follower = nodes.iter().position(|node| !node.leadership().current().is_local).unwrap();
         let gone = nodes.remove(follower);
         let clients = (0..8u8).map(|client| {
             let node = gone.clone();
             tokio::spawn(async move {
-                let (mut refused, mut number) = (Vec::new(), 0u32);
-                while refused.len() < 50 {
+                let (mut rejected, mut number) = (Vec::new(), 0u32);
+                while rejected.len() < 50 {
                     number += 1;
                     let key = [&[client; 4], number.to_be_bytes().as_slice()].concat();
                     match node.write(key.into()).await {
-                        Ok(_) => assert!(refused.is_empty(), "it took writes again"),
-                        Err(error) => refused.push(error),
+                        Ok(_) => assert!(rejected.is_empty(), "it took writes again"),
+                        Err(error) => rejected.push(error),
                     }
                     if let Err(error) = node.read(Consistency::Linearizable).await {
-                        refused.push(WriteError::NotApplied(error.0));
+                        rejected.push(WriteError::NotApplied(error.0));
                     }
                     TokioRuntime::sleep(Duration::from_millis(20)).await;
                 }
-                refused
+                rejected
             })
         });
         let clients: Vec<_> = clients.collect();

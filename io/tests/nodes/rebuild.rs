@@ -19,7 +19,7 @@ fn store_file(dir: &Path, n: usize) -> PathBuf {
 }
 
 /// A byte of every block, the header's excepted.
-pub fn damage(dir: &Path, n: usize) {
+pub fn corrupt_store(dir: &Path, n: usize) {
     use std::os::unix::fs::FileExt;
     let file = std::fs::File::options().read(true).write(true).open(store_file(dir, n)).unwrap();
     for at in (20_480..file.metadata().unwrap().len()).step_by(4096) {
@@ -43,7 +43,7 @@ async fn same_state(one: &TestNode, other: &TestNode) {
 }
 
 #[test]
-fn a_member_rebuilds_its_damaged_store_from_a_peer_and_stays_who_it_is() {
+fn member_rebuilds_a_corrupt_store_from_a_peer_and_keeps_its_id() {
     run(async {
         let (dir, addrs) = (Dir::new("three"), addrs(3));
         let mut nodes = Vec::new();
@@ -64,7 +64,7 @@ fn a_member_rebuilds_its_damaged_store_from_a_peer_and_stays_who_it_is() {
         let victim = nodes.pop().unwrap();
         let (id, term_before, last) = (victim.node_id(), term(&victim), victim.store().applied());
         victim.stop().await.unwrap();
-        damage(&dir.0, 2);
+        corrupt_store(&dir.0, 2);
         let victim = start(2, &addrs, &dir.0).await.unwrap();
         assert_eq!(victim.node_id(), id);
         assert!(term(&victim) >= term_before);
@@ -79,7 +79,7 @@ fn a_member_rebuilds_its_damaged_store_from_a_peer_and_stays_who_it_is() {
         // While it runs: a restart, so that no page is in the cache, then damage, then a read.
         victim.stop().await.unwrap();
         let victim = start(2, &addrs, &dir.0).await.unwrap();
-        damage(&dir.0, 2);
+        corrupt_store(&dir.0, 2);
         let reader = victim.clone();
         let view = reader.read(Consistency::Stale).await.unwrap();
         let unread = (0..PAIRS).filter(|n| view.get(n.to_be_bytes()).is_err()).count();
@@ -104,7 +104,7 @@ fn a_member_rebuilds_its_damaged_store_from_a_peer_and_stays_who_it_is() {
 }
 
 #[test]
-fn a_lone_node_replays_its_log_or_says_what_to_do() {
+fn single_node_replays_its_log_or_fails_with_recovery_advice() {
     run(async {
         let (dir, addrs) = (Dir::new("lone"), addrs(1));
         let node = start(0, &addrs, &dir.0).await.unwrap();
@@ -112,14 +112,14 @@ fn a_lone_node_replays_its_log_or_says_what_to_do() {
         let applied = snapshot_and_purge(&node, false).await;
         let (id, hash) = (node.node_id(), node.store().state_hash().unwrap());
         node.stop().await.unwrap();
-        damage(&dir.0, 0);
+        corrupt_store(&dir.0, 0);
         let node = start(0, &addrs, &dir.0).await.unwrap();
         assert_eq!(node.node_id(), id);
         until("the log is replayed", async || node.store().applied() >= Some(applied)).await;
         assert_eq!(node.store().state_hash().unwrap(), hash);
         snapshot_and_purge(&node, true).await;
         node.stop().await.unwrap();
-        damage(&dir.0, 0);
+        corrupt_store(&dir.0, 0);
         let before = std::fs::read(store_file(&dir.0, 0)).unwrap();
         for _ in 0..2 {
             let error = start(0, &addrs, &dir.0).await.unwrap_err();
@@ -137,7 +137,7 @@ fn a_lone_node_replays_its_log_or_says_what_to_do() {
 
 /// One wrong read may have been all there was to it.
 #[test]
-fn a_marker_whose_damage_is_not_there_does_not_condemn_a_store() {
+fn corruption_marker_is_cleared_if_the_store_is_intact() {
     run(async {
         let (dir, addrs) = (Dir::new("marker"), addrs(1));
         let node = start(0, &addrs, &dir.0).await.unwrap();
@@ -154,7 +154,7 @@ fn a_marker_whose_damage_is_not_there_does_not_condemn_a_store() {
         node.stop().await.unwrap();
 
         // If it is there, nothing has changed: the log has let go of what the store had.
-        damage(&dir.0, 0);
+        corrupt_store(&dir.0, 0);
         std::fs::write(&marker, "the block at offset 20480: its checksum is wrong").unwrap();
         let error = start(0, &addrs, &dir.0).await.unwrap_err();
         assert!(matches!(error, StartError::StateLost { .. }), "{error}");

@@ -34,18 +34,18 @@ fn a_request_at_a_node_whose_consensus_has_ended_fails_at_once() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         assert!(!reading.is_finished());
         node.raft().shutdown().await.unwrap();
-        let told = |reason: &Reason| matches!(reason, Reason::Stopping | Reason::Failed(_));
+        let is_stop = |reason: &Reason| matches!(reason, Reason::Stopping | Reason::Failed(_));
         let read = reading.await.unwrap().unwrap_err();
-        assert!(told(&read.0), "{read}");
+        assert!(is_stop(&read.0), "{read}");
         let write = node.write(Bytes::from_static(b"command")).await.unwrap_err();
-        assert!(matches!(&write, WriteError::NotApplied(reason) if told(reason)), "{write}");
+        assert!(matches!(&write, WriteError::NotApplied(reason) if is_stop(reason)), "{write}");
         let _ = node.stop().await;
     });
 }
 
 /// An import: the next document comes as soon as the last one is answered.
 #[test]
-fn a_client_that_is_faster_than_the_store_waits_for_it() {
+fn writer_faster_than_the_store_gets_backpressure() {
     run(async {
         let (dir, addrs) = (Dir::new("import"), addrs(1));
         let mut config = config(0, &addrs, &dir.0);

@@ -17,14 +17,14 @@ use crate::common::{run, until, with};
 struct Busy(Arc<AtomicBool>);
 
 impl Busy {
-    fn go_on(&self) {
+    fn release(&self) {
         self.0.store(true, Ordering::Release);
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.go_on();
+        self.release();
     }
 }
 
@@ -42,7 +42,7 @@ impl StateMachine for Machine {
 }
 
 /// Three nodes, and what keeps each of them busy.
-async fn three(change: impl Fn(&mut NodeConfig)) -> Vec<(Node, Busy)> {
+async fn start_three(change: impl Fn(&mut NodeConfig)) -> Vec<(Node, Busy)> {
     let mut nodes = Vec::new();
     for config in NodeConfig::local_cluster(3).unwrap() {
         let busy = Busy::default();
@@ -61,7 +61,7 @@ fn command(number: u32) -> Bytes {
 /// One command after the other is committed while the first is applied, more than openraft's channel to the state machine has room for by
 /// default. Returns whether the leader has stayed.
 async fn keeps_its_leader() -> bool {
-    let nodes = three(|config| config.request_timeout = Duration::from_secs(60)).await;
+    let nodes = start_three(|config| config.request_timeout = Duration::from_secs(60)).await;
     let (leader, _) = nodes.iter().find(|(node, _)| node.leadership().current().is_local).unwrap();
     let before = leader.leadership().current();
     let mut metrics = leader.raft().metrics();
@@ -77,7 +77,7 @@ async fn keeps_its_leader() -> bool {
     // Long enough for the others to elect another one.
     sleep(Duration::from_secs(1)).await;
     let stays = nodes.iter().all(|(node, _)| node.leadership().current().term == before.term);
-    nodes.iter().for_each(|(_, busy)| busy.go_on());
+    nodes.iter().for_each(|(_, busy)| busy.release());
     for written in join_all(writes).await {
         written.unwrap().unwrap();
     }
@@ -99,7 +99,7 @@ fn slow_commands_depose_no_leader() {
 }
 
 #[test]
-fn behind_a_slow_command_only_so_many_writes_wait_and_reads_end() {
+fn slow_command_bounds_queued_writes_and_times_out_reads() {
     run(async {
         let config = with(NodeConfig::in_memory("n1"), |config| {
             (config.writes_in_flight_max, config.request_timeout) = (10, Duration::from_millis(300));
@@ -110,19 +110,19 @@ fn behind_a_slow_command_only_so_many_writes_wait_and_reads_end() {
         let before = node.log().last_index().unwrap();
         assert!(matches!(node.write("wait".into()).await, Err(WriteError::Unknown(Reason::Timeout))));
         // Their clients give up, one crowd after the other.
-        let mut ends = Vec::new();
-        for crowd in 0..4 {
-            ends = join_all((0..30).map(|client| node.write(command(crowd * 30 + client)))).await;
+        let mut results = Vec::new();
+        for wave in 0..4 {
+            results = join_all((0..30).map(|client| node.write(command(wave * 30 + client)))).await;
         }
-        let refused = Err(WriteError::NotApplied(Reason::Overloaded));
-        assert!(ends.iter().all(|end| *end == refused), "{ends:?}");
+        let rejected = Err(WriteError::NotApplied(Reason::Overloaded));
+        assert!(results.iter().all(|end| *end == rejected), "{results:?}");
         let waiting = node.log().last_index().unwrap() - before;
         assert!((10..=22).contains(&waiting), "{waiting} entries wait");
         let read = node.read(Consistency::Linearizable).await.map(drop).unwrap_err();
         assert_eq!(read.0, Reason::Timeout);
         node.read(Consistency::Stale).await.unwrap();
 
-        busy.go_on();
+        busy.release();
         until("writes are taken again", async || node.write("last".into()).await.is_ok()).await;
         let view = node.read(Consistency::Linearizable).await.unwrap();
         assert!(view.get("wait").unwrap().is_some() && view.get("last").unwrap().is_some());
@@ -131,13 +131,13 @@ fn behind_a_slow_command_only_so_many_writes_wait_and_reads_end() {
 }
 
 #[test]
-fn a_follower_takes_no_more_than_it_can_apply_and_follows() {
+fn slow_follower_bounds_its_apply_backlog_and_keeps_its_leader() {
     run(async {
-        let nodes = three(|config| config.writes_in_flight_max = 20).await;
+        let nodes = start_three(|config| config.writes_in_flight_max = 20).await;
         let is_leader = |node: &Node| node.leadership().current().is_local;
         let (leader, _) = nodes.iter().find(|(node, _)| is_leader(node)).unwrap();
         let (slow, busy) = nodes.iter().find(|(node, _)| !is_leader(node)).unwrap();
-        nodes.iter().filter(|(node, _)| node.node_id() != slow.node_id()).for_each(|(_, busy)| busy.go_on());
+        nodes.iter().filter(|(node, _)| node.node_id() != slow.node_id()).for_each(|(_, busy)| busy.release());
         leader.write("wait".into()).await.unwrap();
         let before = (slow.leadership().current(), slow.log().last_index().unwrap());
         for number in 0..400 {
@@ -149,7 +149,7 @@ fn a_follower_takes_no_more_than_it_can_apply_and_follows() {
         assert!((80..200).contains(&taken), "{taken} of 400 entries");
         assert_eq!(slow.leadership().current(), before.0);
 
-        busy.go_on();
+        busy.release();
         until("it has caught up", async || slow.store().applied() == leader.store().applied()).await;
     });
 }
@@ -167,7 +167,7 @@ fn a_stuck_command_makes_a_node_not_ready_then_not_live_until_it_ends() {
         until("not live", async || is_stuck(node.health().live)).await;
         assert!(node.health().ready.is_err());
 
-        busy.go_on();
+        busy.release();
         until("it recovers", async || node.health().ready.is_ok() && node.health().live.is_ok()).await;
         until("it takes writes", async || node.write("next".into()).await.is_ok()).await;
         node.stop().await.unwrap();

@@ -19,7 +19,7 @@ async fn slow_link(listener: TcpListener, to: String) {
     while let Ok((mut dialled, _)) = listener.accept().await {
         let Ok(mut node) = TcpStream::connect(&to).await else { continue };
         tokio::spawn(async move {
-            let ((mut from, mut back), (mut answers, mut into)) = (dialled.split(), node.split());
+            let ((mut from, mut back), (mut responses, mut into)) = (dialled.split(), node.split());
             let slowly = async {
                 let mut buf = vec![0; 16 << 10];
                 while let Ok(len @ 1..) = from.read(&mut buf).await {
@@ -32,7 +32,7 @@ async fn slow_link(listener: TcpListener, to: String) {
             // Whichever ends first ends the connection.
             tokio::select! {
                 () = slowly => {}
-                _ = tokio::io::copy(&mut answers, &mut back) => {}
+                _ = tokio::io::copy(&mut responses, &mut back) => {}
             }
         });
     }
@@ -65,7 +65,7 @@ async fn write_much(leader: &TestNode) -> usize {
 }
 
 #[test]
-fn a_follower_that_cannot_keep_up_does_not_hold_the_log_of_its_leader() {
+fn slow_follower_does_not_block_log_compaction() {
     run(async {
         let (dir, listed) = (Dir::new("slow-follower"), addrs(3));
         let own = addrs(1).remove(0);
@@ -94,7 +94,7 @@ fn a_follower_that_cannot_keep_up_does_not_hold_the_log_of_its_leader() {
 }
 
 #[test]
-fn the_log_does_not_overtake_a_long_transfer_that_is_faster_than_the_writes() {
+fn log_is_retained_for_a_snapshot_transfer_that_outpaces_writes() {
     const LOG_BYTES: usize = 400 << 10;
     run(async {
         let (dir, listed) = (Dir::new("long-transfer"), addrs(3));

@@ -38,7 +38,7 @@ impl StateMachine for Counter {
     }
 }
 
-async fn three() -> Vec<Node<Counter>> {
+async fn start_three() -> Vec<Node<Counter>> {
     let mut nodes = Vec::new();
     for config in NodeConfig::local_cluster(3).unwrap() {
         nodes.push(Node::start(config, Counter).await.unwrap());
@@ -50,9 +50,9 @@ async fn three() -> Vec<Node<Counter>> {
 }
 
 #[test]
-fn three_nodes_count_in_their_own_types() {
+fn typed_counter_replicates_across_three_nodes() {
     run(async {
-        let nodes = three().await;
+        let nodes = start_three().await;
         for (step, sum) in [(40_i64, 40), (2, 42), (-2, 40)] {
             let node = &nodes[step.unsigned_abs() as usize % 3];
             assert_eq!(node.write(&Command::Add(step)).await.unwrap(), sum);
@@ -68,7 +68,7 @@ fn three_nodes_count_in_their_own_types() {
 }
 
 #[test]
-fn a_command_of_a_later_program_stops_this_one_and_that_one_goes_on() {
+fn unknown_command_stops_the_old_version_and_the_new_one_applies_it() {
     struct Later;
     impl StateMachine for Later {
         type Command = LaterCommand;
@@ -100,9 +100,9 @@ fn a_command_of_a_later_program_stops_this_one_and_that_one_goes_on() {
 }
 
 #[test]
-fn a_task_runs_on_the_leader_only_and_moves_with_it() {
+fn leader_task_runs_only_on_the_leader_and_follows_transfers() {
     run(async {
-        let nodes = three().await;
+        let nodes = start_three().await;
         let (running, newest) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
         /// Counts down when the task is dropped.
         struct Runs(Arc<AtomicUsize>);
@@ -139,7 +139,7 @@ fn a_task_runs_on_the_leader_only_and_moves_with_it() {
 }
 
 #[test]
-fn a_node_that_nobody_holds_any_more_stops_and_lets_its_directory_go() {
+fn dropping_the_last_handle_stops_the_node_and_unlocks_its_directory() {
     run(async {
         let dir = Dir::new("typed-dropped");
         let config = NodeConfig::durable("n1", &dir.0);
@@ -154,7 +154,7 @@ fn a_node_that_nobody_holds_any_more_stops_and_lets_its_directory_go() {
 }
 
 #[test]
-fn settings_that_make_no_sense_are_named() {
+fn invalid_settings_are_named_in_the_error() {
     run(async {
         let twice = [("n1", "127.0.0.1:1"), ("n1", "127.0.0.1:2")];
         let same = [("n1", "127.0.0.1:1"), ("n2", "127.0.0.1:1")];
@@ -168,16 +168,16 @@ fn settings_that_make_no_sense_are_named() {
             let error = Node::start(config, Counter).await.map(drop).unwrap_err();
             assert!(error.to_string().contains(says), "{error}");
         }
-        let mut patient = config();
-        (patient.request_timeout, patient.bootstrap_grace) = (Duration::MAX, Duration::MAX);
-        let node = Node::start(patient, Counter).await.unwrap();
+        let mut no_timeouts = config();
+        (no_timeouts.request_timeout, no_timeouts.bootstrap_grace) = (Duration::MAX, Duration::MAX);
+        let node = Node::start(no_timeouts, Counter).await.unwrap();
         assert_eq!(node.write(&Command::Add(3)).await.unwrap(), 3);
         assert!(!node.cluster().nodes[0].member.peer_addrs[0].ends_with(":0"), "others can dial it");
     });
 }
 
 #[test]
-fn writes_wait_for_room() {
+fn writes_wait_at_the_in_flight_limit() {
     run(async {
         let mut config = NodeConfig::in_memory("n1");
         config.writes_in_flight_max = 10;

@@ -11,18 +11,18 @@ const SUM: Cell<u64> = Cell::new("sum");
 
 /// A step counts once, and twice since version 1. The careless program has forgotten to say that it is another one.
 #[derive(Clone, Copy, PartialEq)]
-enum Program {
+enum Binary {
     Old,
     New,
-    Careless,
+    Unversioned,
 }
 
-impl StateMachine for Program {
+impl StateMachine for Binary {
     type Command = u64;
     type Response = u64;
 
     fn apply(&self, context: &Context, step: u64, state: &mut State<'_>) -> u64 {
-        let is_new = context.version >= 1 || *self == Self::Careless;
+        let is_new = context.version >= 1 || *self == Self::Unversioned;
         SUM.update(state, |sum| sum.unwrap_or(0) + if is_new { 2 * step } else { step })
     }
 
@@ -31,14 +31,14 @@ impl StateMachine for Program {
     }
 }
 
-async fn start(n: usize, addrs: &[String], dir: &Path, program: Program) -> Result<Node<Program>, StartError> {
-    Node::start(config(n, addrs, dir), program).await
+async fn start(n: usize, addrs: &[String], dir: &Path, binary: Binary) -> Result<Node<Binary>, StartError> {
+    Node::start(config(n, addrs, dir), binary).await
 }
 
-async fn three(addrs: &[String], dir: &Path) -> Vec<Node<Program>> {
+async fn start_three(addrs: &[String], dir: &Path) -> Vec<Node<Binary>> {
     let mut nodes = Vec::new();
     for n in 0..3 {
-        nodes.push(start(n, addrs, dir, Program::Old).await.unwrap());
+        nodes.push(start(n, addrs, dir, Binary::Old).await.unwrap());
     }
     for node in &nodes {
         node.ready().await.unwrap();
@@ -47,17 +47,17 @@ async fn three(addrs: &[String], dir: &Path) -> Vec<Node<Program>> {
 }
 
 /// Stops a node and starts it with another program.
-async fn replace(nodes: &mut Vec<Node<Program>>, n: usize, addrs: &[String], dir: &Path, program: Program) {
+async fn replace(nodes: &mut Vec<Node<Binary>>, n: usize, addrs: &[String], dir: &Path, binary: Binary) {
     nodes.remove(n).stop().await.unwrap();
-    let node = start(n, addrs, dir, program).await.unwrap();
+    let node = start(n, addrs, dir, binary).await.unwrap();
     // The careless one may never be: it replays what was applied, and differs at once.
-    if program != Program::Careless {
+    if binary != Binary::Unversioned {
         node.ready().await.unwrap();
     }
     nodes.insert(n, node);
 }
 
-async fn sums(nodes: &[Node<Program>]) -> Vec<Option<u64>> {
+async fn sums(nodes: &[Node<Binary>]) -> Vec<Option<u64>> {
     let mut sums = Vec::new();
     for node in nodes {
         sums.push(node.read(|state| SUM.get(state)).await.unwrap());
@@ -69,10 +69,10 @@ async fn sums(nodes: &[Node<Program>]) -> Vec<Option<u64>> {
 fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
     run(async {
         let (dir, addrs) = (Dir::new("versions-upgrade"), addrs(3));
-        let mut nodes = three(&addrs, &dir.0).await;
+        let mut nodes = start_three(&addrs, &dir.0).await;
         for n in 0..3 {
             assert_eq!(nodes[2].write(&100).await.unwrap(), 100 * (n as u64 + 1), "not all have the new program");
-            replace(&mut nodes, n, &addrs, &dir.0, Program::New).await;
+            replace(&mut nodes, n, &addrs, &dir.0, Binary::New).await;
         }
         for node in &nodes {
             until("the new version", async || node.machine_version() == 1).await;
@@ -80,31 +80,31 @@ fn a_new_version_takes_effect_everywhere_at_once_and_permanently() {
         assert_eq!(nodes[0].write(&100).await.unwrap(), 500);
         // What is applied again is applied as it was.
         for n in 0..3 {
-            replace(&mut nodes, n, &addrs, &dir.0, Program::New).await;
+            replace(&mut nodes, n, &addrs, &dir.0, Binary::New).await;
         }
         assert_eq!(sums(&nodes).await, [Some(500); 3]);
         assert!(nodes.iter().all(|node| node.cluster().differ.is_empty()));
 
         nodes.remove(1).stop().await.unwrap();
-        let refused = start(1, &addrs, &dir.0, Program::Old).await.map(drop).unwrap_err();
+        let rejected = start(1, &addrs, &dir.0, Binary::Old).await.map(drop).unwrap_err();
         let is_old = |error: &StartError| error.to_string().contains("start this node with a newer program");
-        assert!(is_old(&refused) && !matches!(refused, StartError::Store(StoreError::Damaged { .. })), "{refused}");
-        let again = start(1, &addrs, &dir.0, Program::New).await.unwrap();
+        assert!(is_old(&rejected) && !matches!(rejected, StartError::Store(StoreError::Damaged { .. })), "{rejected}");
+        let again = start(1, &addrs, &dir.0, Binary::New).await.unwrap();
         assert_eq!(again.write(&1).await.unwrap(), 502);
     });
 }
 
 #[test]
-fn replicas_that_do_not_do_the_same_are_told_of_it() {
+fn replica_divergence_is_detected_and_reported() {
     run(async {
         let (dir, addrs) = (Dir::new("versions-differ"), addrs(3));
-        let mut nodes = three(&addrs, &dir.0).await;
+        let mut nodes = start_three(&addrs, &dir.0).await;
         nodes[0].write(&100).await.unwrap();
-        replace(&mut nodes, 1, &addrs, &dir.0, Program::Careless).await;
-        let odd = nodes[1].node_id();
+        replace(&mut nodes, 1, &addrs, &dir.0, Binary::Unversioned).await;
+        let diverged = nodes[1].node_id();
         nodes[0].write(&100).await.unwrap();
         for node in [&nodes[0], &nodes[2]] {
-            until("it is told", async || node.cluster().differ.contains(&odd)).await;
+            until("it is told", async || node.cluster().differ.contains(&diverged)).await;
             assert_eq!(node.cluster().differ.len(), 1);
             assert!(node.health().ready.is_ok(), "{:?}", node.health());
         }

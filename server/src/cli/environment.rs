@@ -5,8 +5,8 @@
 
 use clap::{Arg, Command};
 
+use crate::comma_list::LIST_SUFFIX;
 use crate::config::ConfigError;
-use crate::list::ENDS_NAME;
 
 const PREFIX: &str = "QUORATE_";
 
@@ -14,22 +14,22 @@ const PREFIX: &str = "QUORATE_";
 ///
 /// # Errors
 /// The value of a variable that is used has quotes or blanks around it, which would become part of a path or a name.
-pub(crate) fn heed(command: Command, task: Option<&str>) -> Result<Command, ConfigError> {
-    let read = task.map_or(Some(&command), |task| command.find_subcommand(task));
+pub(crate) fn apply(command: Command, subcommand: Option<&str>) -> Result<Command, ConfigError> {
+    let read = subcommand.map_or(Some(&command), |subcommand| command.find_subcommand(subcommand));
     for arg in read.into_iter().flat_map(Command::get_arguments) {
         let Some((name, value)) = variable(arg) else { continue };
-        let is_list = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with(ENDS_NAME)));
+        let is_list = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with(LIST_SUFFIX)));
         check(&name, if is_list { value.trim() } else { &value })?;
     }
-    let command = if task.is_some() { command.mut_args(|arg| arg.env(None::<&'static str>)) } else { command };
+    let command = if subcommand.is_some() { command.mut_args(|arg| arg.env(None::<&'static str>)) } else { command };
     Ok(without_empty(command))
 }
 
 fn without_empty(command: Command) -> Command {
     let is_empty = |arg: &Arg| variable(arg).is_some_and(|(_, value)| value.is_empty());
     let command = command.mut_args(|arg| if is_empty(&arg) { arg.env(None::<&'static str>) } else { arg });
-    let under: Vec<_> = command.get_subcommands().map(|under| under.get_name().to_owned()).collect();
-    under.into_iter().fold(command, |command, name| command.mut_subcommand(name, without_empty))
+    let sub: Vec<_> = command.get_subcommands().map(|sub| sub.get_name().to_owned()).collect();
+    sub.into_iter().fold(command, |command, name| command.mut_subcommand(name, without_empty))
 }
 
 /// The variable of a flag, and its value if it is set.
@@ -51,7 +51,7 @@ fn check(name: &str, value: &str) -> Result<(), ConfigError> {
 }
 
 /// Adds the name of the variable to an error about a flag that was set by a variable, and not on the command line.
-pub(crate) fn name_source(command: &Command, error: ConfigError, args: &[String]) -> ConfigError {
+pub(crate) fn annotate_error(command: &Command, error: ConfigError, args: &[String]) -> ConfigError {
     let ConfigError::Usage(line) = &error else { return error };
     let words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     let Some(flag) = words.filter_map(|word| word.strip_prefix("--")).find(|flag| !flag.is_empty()) else {
@@ -68,18 +68,22 @@ pub(crate) fn name_source(command: &Command, error: ConfigError, args: &[String]
 /// The variables in `set` that have our prefix and are unknown, each with the known variable that is spelt most like it.
 pub(crate) fn unknown(set: impl IntoIterator<Item = String>, known: &[String]) -> Vec<(String, String)> {
     // `quorate lock` and `quorate watch` set these for their commands.
-    let is_given = |name: &str| name.starts_with("QUORATE_LOCK_") || name.starts_with("QUORATE_EVENT_");
-    let is_strange = |name: &String| {
-        name.starts_with(PREFIX) && !is_given(name) && !known.contains(name) && !is_service_link(&name[PREFIX.len()..])
+    let is_exported = |name: &str| name.starts_with("QUORATE_LOCK_") || name.starts_with("QUORATE_EVENT_");
+    let is_unknown = |name: &String| {
+        name.starts_with(PREFIX)
+            && !is_exported(name)
+            && !known.contains(name)
+            && !is_service_link(&name[PREFIX.len()..])
     };
-    let nearest = |name: &String| known.iter().min_by_key(|known| distance(name, known)).cloned().unwrap_or_default();
-    set.into_iter().filter(is_strange).map(|name| (name.clone(), nearest(&name))).collect()
+    let nearest =
+        |name: &String| known.iter().min_by_key(|known| edit_distance(name, known)).cloned().unwrap_or_default();
+    set.into_iter().filter(is_unknown).map(|name| (name.clone(), nearest(&name))).collect()
 }
 
 /// Every variable of a command and of its subcommands.
-pub(crate) fn known_to(command: &Command) -> Vec<String> {
+pub(crate) fn known_variables(command: &Command) -> Vec<String> {
     let own = command.get_arguments().filter_map(|arg| Some(arg.get_env()?.to_string_lossy().into_owned()));
-    own.chain(command.get_subcommands().flat_map(known_to)).collect()
+    own.chain(command.get_subcommands().flat_map(known_variables)).collect()
 }
 
 /// Whether Kubernetes or Docker has set the variable. They describe every service to each container, in variables named after
@@ -92,7 +96,7 @@ pub(super) fn is_service_link(rest: &str) -> bool {
 }
 
 /// How many letters have to be put in, taken out or changed (Levenshtein).
-fn distance(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], i + 1);
@@ -129,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_around_a_value_is_refused() {
+    fn quoted_or_padded_values_are_rejected() {
         for value in ["\"/data\"", "'a'", "/data ", "a\n"] {
             assert!(check("QUORATE_DATA_DIR", value).is_err(), "{value:?}");
         }
@@ -139,10 +143,10 @@ mod tests {
     }
 
     #[test]
-    fn distances() {
+    fn edit_distance_is_levenshtein() {
         for (a, b, letters) in [("", "abc", 3), ("abc", "abc", 0), ("kitten", "sitting", 3), ("DATADIR", "DATA_DIR", 1)]
         {
-            assert_eq!(distance(a, b), letters, "{a} {b}");
+            assert_eq!(edit_distance(a, b), letters, "{a} {b}");
         }
     }
 }

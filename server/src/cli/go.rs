@@ -41,7 +41,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
     }
     loop {
         // Go has nanoseconds in 63 bits. A clock can add that much.
-        let more = take_time(&mut rest).and_then(|part| sum.checked_add(part));
+        let more = take_duration(&mut rest).and_then(|part| sum.checked_add(part));
         sum = more
             .filter(|sum| i64::try_from(sum.as_nanos()).is_ok())
             .ok_or("write a time such as 500ms, 5s or 1h30m")?;
@@ -52,7 +52,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Takes a number and its unit from the beginning of `text`.
-fn take_time(text: &mut &str) -> Option<Duration> {
+fn take_duration(text: &mut &str) -> Option<Duration> {
     let is_of_number = |c: char| c.is_ascii_digit() || c == '.';
     let (number, rest) = text.split_at(text.find(|c| !is_of_number(c))?);
     let (unit, rest) = rest.split_at(rest.find(is_of_number).unwrap_or(rest.len()));
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers() {
+    fn integers_parse_as_in_go() {
         for text in ["16", "+16", "0x10", "0X10", "0o20", "020", "0b10000", "1_6"] {
             assert_eq!(integer(text), Ok(16_u8), "{text}");
         }
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn times() {
+    fn durations_parse_as_in_go() {
         for (text, ms) in [("0", 0), ("0s", 0), ("200ms", 200), ("1.5s", 1500), ("1h1m0s", 3_660_000), ("2000µs", 2)] {
             assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }

@@ -2,13 +2,13 @@
 //!
 //! A long flag may be written with one dash, as Go programs do: `-name n1` is `--name n1`.
 
+mod auth;
 mod dialect;
 mod environment;
 mod go;
 mod node;
 mod parser;
 mod security;
-mod users;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
@@ -17,19 +17,19 @@ use std::path::PathBuf;
 use clap::{CommandFactory, Parser, Subcommand};
 
 use self::node::{DialectName, NodeArgs};
-use self::parser::{parse, two_dashes, with_two_dashes};
+use self::parser::{normalize_flag, normalize_flags, parse};
 use crate::client::Endpoints;
+use crate::commands::backup_rotation::BackupRotation;
+use crate::commands::bench::Bench;
+use crate::commands::common::{ApiFlag, PASSWORD_VARIABLE};
+use crate::commands::request::{AdminCmd, Request};
 use crate::config::{ConfigError, ServerConfig};
-use crate::task::backup_series::Series;
-use crate::task::bench::Bench;
-use crate::task::frame::{ApiFlag, PASSWORD_VARIABLE};
-use crate::task::request::{Operation, Request};
 
 /// What the program can do besides running a node.
 #[derive(Debug, Subcommand)]
-enum Task {
+enum CliCommand {
     #[command(flatten)]
-    Operation(Operation),
+    Operation(AdminCmd),
     /// Write a backup of a running cluster to a new file
     #[command(after_help = "Examples:\n  quorate backup monday.backup\n  quorate backup - | zstd > monday.backup.zst")]
     Backup {
@@ -87,7 +87,7 @@ enum Task {
   quorate lock --help")]
 struct Cli {
     #[command(subcommand)]
-    task: Option<Task>,
+    task: Option<CliCommand>,
 
     #[command(flatten)]
     node: NodeArgs,
@@ -139,14 +139,14 @@ impl Command {
     /// See [`ConfigError`].
     pub fn parse(args: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, ConfigError> {
         let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
-        let words: Vec<_> = args.iter().map(|arg| two_dashes(arg.clone()).to_string_lossy().into_owned()).collect();
+        let words: Vec<_> = args.iter().map(|arg| normalize_flag(arg.clone()).to_string_lossy().into_owned()).collect();
         let dialect = dialect_of(&args);
         let flags = || dialect.map_or_else(Cli::command, dialect::flags);
-        Self::parse_words(args).map_err(|error| environment::name_source(&flags(), error, &words))
+        Self::parse_args(args).map_err(|error| environment::annotate_error(&flags(), error, &words))
     }
 
-    fn parse_words(args: Vec<OsString>) -> Result<Self, ConfigError> {
-        let task = task_of(&args);
+    fn parse_args(args: Vec<OsString>) -> Result<Self, ConfigError> {
+        let task = subcommand_of(&args);
         if let Some(dialect) = dialect_of(&args) {
             return match (task, args.get(2)) {
                 (Some("restore"), Some(file)) if !file.as_encoded_bytes().starts_with(b"-") => {
@@ -159,20 +159,22 @@ impl Command {
                 _ => Ok(Self::Serve(Box::new(dialect::config(dialect, &args)?))),
             };
         }
-        let cli: Cli = parse(Cli::command(), with_two_dashes(&args), task)?;
+        let cli: Cli = parse(Cli::command(), normalize_flags(&args), task)?;
         match cli.task {
-            Some(Task::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
-            Some(Task::Operation(operation)) => {
-                Ok(Self::Admin(Request { operation: Box::new(operation), program: Cli::command }))
+            Some(CliCommand::Inspect { dir, records }) => Ok(Self::Inspect { dir, records }),
+            Some(CliCommand::Operation(operation)) => {
+                Ok(Self::Admin(Request { operation: Box::new(operation), cli: Cli::command }))
             }
-            Some(Task::Backup { file: dir, stale, keep: Some(keep), api }) => {
-                let operation = Operation::Series(Series { dir, keep, api: api.into(), stale });
-                Ok(Self::Admin(Request { operation: Box::new(operation), program: Cli::command }))
+            Some(CliCommand::Backup { file: dir, stale, keep: Some(keep), api }) => {
+                let operation = AdminCmd::BackupRotation(BackupRotation { dir, keep, api: api.into(), stale });
+                Ok(Self::Admin(Request { operation: Box::new(operation), cli: Cli::command }))
             }
-            Some(Task::Backup { file, stale, keep: None, api }) => Ok(Self::Backup { file, api: api.into(), stale }),
-            Some(Task::Ready { api }) => Ok(Self::Ready { api: api.into() }),
-            Some(Task::Bench(bench)) => Ok(Self::Bench(bench)),
-            Some(Task::Restore { file, node }) => Ok(Self::Restore { file, config: Box::new(node.config()?) }),
+            Some(CliCommand::Backup { file, stale, keep: None, api }) => {
+                Ok(Self::Backup { file, api: api.into(), stale })
+            }
+            Some(CliCommand::Ready { api }) => Ok(Self::Ready { api: api.into() }),
+            Some(CliCommand::Bench(bench)) => Ok(Self::Bench(bench)),
+            Some(CliCommand::Restore { file, node }) => Ok(Self::Restore { file, config: Box::new(node.config()?) }),
             None => Ok(Self::Serve(Box::new(cli.node.config()?))),
         }
     }
@@ -192,21 +194,21 @@ impl ServerConfig {
 }
 
 /// The task that the command line asks for, if any. The variables of a node do not apply to a task.
-fn task_of(args: &[OsString]) -> Option<&str> {
-    args.get(1).and_then(|word| word.to_str()).filter(|word| Task::has_subcommand(word))
+fn subcommand_of(args: &[OsString]) -> Option<&str> {
+    args.get(1).and_then(|word| word.to_str()).filter(|word| CliCommand::has_subcommand(word))
 }
 
 /// The words behind `--` belong to another program.
 fn dialect_of(args: &[OsString]) -> Option<DialectName> {
-    let is_task = task_of(args).is_some();
-    let own = args.iter().position(|word| is_task && word == "--").map_or(args, |end| &args[..end]);
-    dialect::named_in(own, is_task)
+    let is_subcommand = subcommand_of(args).is_some();
+    let own = args.iter().position(|word| is_subcommand && word == "--").map_or(args, |end| &args[..end]);
+    dialect::detect(own, is_subcommand)
 }
 
 /// Logs a warning for every environment variable that begins with `QUORATE_` and is unknown.
 pub fn warn_of_unknown_variables() {
     let set = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
-    let known = [environment::known_to(&Cli::command()), vec![PASSWORD_VARIABLE.to_owned()]].concat();
+    let known = [environment::known_variables(&Cli::command()), vec![PASSWORD_VARIABLE.to_owned()]].concat();
     for (name, nearest) in environment::unknown(set, &known) {
         tracing::warn!(name, nearest, "this environment variable is unknown and has no effect: is it misspelt?");
     }
@@ -227,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_has_a_variable() {
+    fn every_flag_has_an_environment_variable() {
         for flag in Cli::command().get_arguments() {
             let Some(long) = flag.get_long().filter(|long| !["help", "version"].contains(long)) else { continue };
             let variable = format!("QUORATE_{}", long.replace('-', "_").to_uppercase());
@@ -236,7 +238,7 @@ mod tests {
     }
 
     /// The words of an example up to the first one that a shell would take for itself.
-    fn words_of(example: &str) -> Vec<String> {
+    fn split_example(example: &str) -> Vec<String> {
         let (mut words, mut quote) = (vec![String::new()], None);
         for c in example.chars() {
             match (quote, c) {
@@ -252,21 +254,21 @@ mod tests {
     }
 
     #[test]
-    fn every_command_has_examples_and_they_are_taken() {
+    fn every_command_has_examples_that_parse() {
         let mut commands = vec![Cli::command()];
         while let Some(command) = commands.pop() {
             let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             let examples = help.split("\n\n").find(|part| part.starts_with("Examples:\n"));
             let examples = examples.unwrap_or_else(|| panic!("{} has no examples", command.get_name()));
             for example in examples.lines().filter_map(|line| Some(&line[line.find("quorate ")?..])) {
-                assert!(!matches!(Command::parse(words_of(example)), Err(ConfigError::Usage(_))), "{example}");
+                assert!(!matches!(Command::parse(split_example(example)), Err(ConfigError::Usage(_))), "{example}");
             }
             commands.extend(command.get_subcommands().filter(|below| !below.is_hide_set()).cloned());
         }
     }
 
     #[test]
-    fn the_words_of_another_program_stay_as_they_are() {
+    fn arguments_after_double_dash_are_unchanged() {
         let parsed = Command::parse("quorate lock a -ojson -ttl 5 -- ls -la --dialect etcd".split(' '));
         let Ok(Command::Admin(request)) = parsed else { panic!("{parsed:?}") };
         assert!(format!("{request:?}").contains(r#"["ls", "-la", "--dialect", "etcd"]"#), "{request:?}");
@@ -275,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_task_is_one_line() {
+    fn invalid_subcommands_give_one_line_errors() {
         for (args, part) in [
             ("member", "subcommand"),
             ("member drop", "drop"),

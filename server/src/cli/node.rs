@@ -11,12 +11,12 @@ use quorate::{InitialState, Storage};
 use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::{Timing, TimingError};
 
+use super::auth::UserArgs;
 use super::security::{SecurityArgs, check_distinct, check_listeners};
-use super::users::UserArgs;
 use crate::address::{Address, is_host};
+use crate::comma_list::{CommaList, items};
 use crate::config::{ConfigError, DialectListener, LogFormat, LogLevel, LogOutput, NAME_RULE, ServerConfig, is_name};
-use crate::list::{List, items};
-use crate::service::Options;
+use crate::service::StoreOptions;
 use crate::url::Url;
 
 /// What `--dialect` takes. All but etcd have routes of their own, and are a [`Dialect`](crate::config::Dialect).
@@ -33,7 +33,7 @@ pub(super) enum DialectName {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum ClusterState {
+enum ClusterStateArg {
     New,
     Existing,
 }
@@ -70,11 +70,11 @@ pub(crate) struct NodeArgs {
 
     /// `new` may bootstrap a cluster; `existing` only joins one, or restarts in one
     #[arg(long, env = "QUORATE_INITIAL_CLUSTER_STATE", value_name = "STATE", default_value = "new")]
-    initial_cluster_state: ClusterState,
+    initial_cluster_state: ClusterStateArg,
 
     /// Join the cluster that has a member at one of these peer addresses, instead of bootstrapping one
     #[arg(long, env = "QUORATE_JOIN", value_name = "ADDR,…", conflicts_with = "initial_cluster")]
-    join: Vec<List<Url>>,
+    join: Vec<CommaList<Url>>,
 
     /// For a node that is left after a majority was lost permanently: continue as the only member of a new cluster, with the
     /// data of this node. Writes that only the lost nodes have are lost. Takes effect once: remove the flag afterwards
@@ -114,7 +114,7 @@ pub(crate) struct CommonArgs {
 
     /// More host names for this node, for browsers and for HTTP on loopback without authentication. Pages of these hosts may also write
     #[arg(long, env = "QUORATE_ALLOWED_HOSTS", value_name = "HOST,…")]
-    allowed_hosts: Vec<List<String>>,
+    allowed_hosts: Vec<CommaList<String>>,
 
     /// Distinguishes clusters that are bootstrapped from the same list of nodes
     #[arg(long, env = "QUORATE_INITIAL_CLUSTER_TOKEN", value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
@@ -178,47 +178,47 @@ pub(crate) struct NodeSettings {
     pub(crate) initial_state: InitialState,
     pub(crate) join: Vec<Address>,
     pub(crate) force_new_cluster: bool,
-    pub(crate) front: Option<DialectListener>,
+    pub(crate) dialect: Option<DialectListener>,
 }
 
 impl CommonArgs {
     /// The configuration of a node with these settings.
-    pub(crate) fn at(self, place: NodeSettings) -> Result<ServerConfig, ConfigError> {
-        let config = self.begin(place)?;
+    pub(crate) fn into_config(self, node: NodeSettings) -> Result<ServerConfig, ConfigError> {
+        let config = self.base_config(node)?;
         check_listeners(&config)?;
         Ok(config)
     }
 
     /// The same for a dialect that adds addresses for clients, and has its own rules for them.
-    pub(super) fn begin(self, place: NodeSettings) -> Result<ServerConfig, ConfigError> {
-        self.advertise_client_url.as_ref().map_or(Ok(()), |url| dialable("--advertise-client-url", &url.address))?;
+    pub(super) fn base_config(self, node: NodeSettings) -> Result<ServerConfig, ConfigError> {
+        self.advertise_client_url
+            .as_ref()
+            .map_or(Ok(()), |url| check_dialable("--advertise-client-url", &url.address))?;
         let timing = timing(&self)?;
         let allowed_hosts = items(self.allowed_hosts);
         if let Some(host) = allowed_hosts.iter().find(|host| !is_host(host)) {
-            return Err(bad(
+            return Err(invalid_flag(
                 "--allowed-hosts",
                 host,
                 "this is not a host; write a name such as kv.example.com, without a port",
             ));
         }
-        let mut security = self.security.security(&place.name)?;
+        let mut security = self.security.security(&node.name)?;
         check_distinct(self.api_addr.iter().chain(&self.client_url))?;
         let mut api_listen = Vec::new();
         for (flag, url) in [("--api-addr", self.api_addr), ("--client-url", self.client_url)] {
             api_listen.extend(url.map(|url| security.listen_at(flag, url)).transpose()?);
         }
         api_listen.dedup();
-        let joins = place.initial_state == InitialState::Existing || !place.join.is_empty();
-        let begins_alone = place.initial_cluster.is_empty() && !joins;
-        let initial_cluster = match place.initial_cluster {
-            list if list.is_empty() => {
-                place.peer_advertise.iter().map(|own| (place.name.clone(), own.clone())).collect()
-            }
+        let joins = node.initial_state == InitialState::Existing || !node.join.is_empty();
+        let is_single_node = node.initial_cluster.is_empty() && !joins;
+        let initial_cluster = match node.initial_cluster {
+            list if list.is_empty() => node.peer_advertise.iter().map(|own| (node.name.clone(), own.clone())).collect(),
             list => list,
         };
         Ok(ServerConfig {
-            name: place.name,
-            storage: place.storage,
+            name: node.name,
+            storage: node.storage,
             api_listen,
             api_advertise: self.advertise_client_url.into_iter().collect(),
             metrics_listen: self.metrics_addr.into_iter().map(|address| Url { address, is_tls: None }).collect(),
@@ -226,14 +226,14 @@ impl CommonArgs {
             root_password: self.users.root_password()?,
             audit_log: self.users.audit_log,
             allowed_hosts,
-            peer_listen: place.peer_listen,
-            peer_advertise: place.peer_advertise,
+            peer_listen: node.peer_listen,
+            peer_advertise: node.peer_advertise,
             initial_cluster,
-            begins_alone,
-            initial_cluster_state: place.initial_state,
+            is_single_node,
+            initial_cluster_state: node.initial_state,
             initial_cluster_token: self.initial_cluster_token,
-            join: place.join,
-            force_new_cluster: place.force_new_cluster,
+            join: node.join,
+            force_new_cluster: node.force_new_cluster,
             unused_dir: None,
             reserve_bytes: self.reserve_mib << 20,
             memory_limit_bytes: self.memory_limit_mib.map(|mib| mib << 20),
@@ -241,11 +241,11 @@ impl CommonArgs {
             log_level: self.log_level,
             log_format: self.log_format,
             log_outputs: [LogOutput::Stderr].into(),
-            slow_after: Duration::from_millis(self.slow_request_ms),
-            front: place.front,
+            slow_threshold: Duration::from_millis(self.slow_request_ms),
+            dialect: node.dialect,
             etcd: None,
-            options: Options::default(),
-            unused: Vec::new(),
+            options: StoreOptions::default(),
+            ignored: Vec::new(),
         })
     }
 }
@@ -253,7 +253,7 @@ impl CommonArgs {
 impl NodeArgs {
     pub(crate) fn config(mut self) -> Result<ServerConfig, ConfigError> {
         if !is_name(&self.name) {
-            return Err(bad("--name", &self.name, NAME_RULE));
+            return Err(invalid_flag("--name", &self.name, NAME_RULE));
         }
         let join = items(self.join);
         let text = |urls: &[Url]| urls.iter().map(Url::to_string).collect::<String>();
@@ -268,36 +268,36 @@ impl NodeArgs {
         let initial_cluster = self.initial_cluster.as_deref().map_or(Ok(Vec::new()), members)?;
         let own_entry = initial_cluster.iter().find(|(name, _)| *name == self.name).map(|(_, address)| address);
         if peer_url.port() == 0 {
-            return Err(bad(
+            return Err(invalid_flag(
                 "--peer-url",
                 &peer_url,
                 "peers need a port that is known in advance; write one other than 0",
             ));
         }
-        advertise_peer_url.as_ref().map_or(Ok(()), |address| dialable("--advertise-peer-url", address))?;
+        advertise_peer_url.as_ref().map_or(Ok(()), |address| check_dialable("--advertise-peer-url", address))?;
         let join: Vec<_> = join.into_iter().map(|url| url.address).collect();
-        join.iter().try_for_each(|address| dialable("--join", address))?;
-        let new = matches!(self.initial_cluster_state, ClusterState::New) && join.is_empty();
+        join.iter().try_for_each(|address| check_dialable("--join", address))?;
+        let new = matches!(self.initial_cluster_state, ClusterStateArg::New) && join.is_empty();
         if new && !initial_cluster.is_empty() && own_entry.is_none() {
             let list = self.initial_cluster.as_deref().unwrap_or_default();
             let why = format!("this node, {:?}, is not in the list; add it, or set --name", self.name);
-            return Err(bad("--initial-cluster", list, &why));
+            return Err(invalid_flag("--initial-cluster", list, &why));
         }
         let peer_advertise = match (&advertise_peer_url, own_entry) {
-            (Some(told), Some(listed)) if new && told != listed => {
+            (Some(explicit), Some(listed)) if new && explicit != listed => {
                 let why = format!("--initial-cluster lists {} at {listed}; write the same address in both", self.name);
-                return Err(bad("--advertise-peer-url", told, &why));
+                return Err(invalid_flag("--advertise-peer-url", explicit, &why));
             }
-            (Some(told), _) => told.clone(),
+            (Some(explicit), _) => explicit.clone(),
             (None, Some(listed)) => listed.clone(),
             (None, None) if !peer_url.is_wildcard() => peer_url.clone(),
             (None, None) if new => Address::of_this_host(peer_url.port()).unwrap_or_else(|| peer_url.at_loopback()),
             (None, None) => {
                 let why = format!(
                     "this means every interface, and peers need one address; set --advertise-peer-url to one that they can reach{}",
-                    perhaps_here(peer_url.port())
+                    address_hint(peer_url.port())
                 );
-                return Err(bad("--peer-url", &peer_url, &why));
+                return Err(invalid_flag("--peer-url", &peer_url, &why));
             }
         };
         if let Some(member) = join.iter().find(|member| member.is_ip() && !member.is_loopback())
@@ -306,13 +306,13 @@ impl NodeArgs {
             let why = format!(
                 "the member at {member} could not dial this node, which has a loopback address for peers; set --peer-url to an \
                  address that other hosts can reach{}",
-                perhaps_here(peer_advertise.port())
+                address_hint(peer_advertise.port())
             );
-            return Err(bad("--join", member, &why));
+            return Err(invalid_flag("--join", member, &why));
         }
         let unused_dir = matches!(self.store, StoreKind::Memory).then(|| self.data_dir.clone());
         self.common.api_addr.get_or_insert_with(|| Url { address: Address::loopback(8080), is_tls: None });
-        let config = self.common.at(NodeSettings {
+        let config = self.common.into_config(NodeSettings {
             name: self.name,
             storage: match self.store {
                 StoreKind::Redb => Storage::Dir(self.data_dir),
@@ -322,12 +322,12 @@ impl NodeArgs {
             peer_advertise: vec![peer_advertise],
             initial_cluster,
             initial_state: match self.initial_cluster_state {
-                ClusterState::New => InitialState::New,
-                ClusterState::Existing => InitialState::Existing,
+                ClusterStateArg::New => InitialState::New,
+                ClusterStateArg::Existing => InitialState::Existing,
             },
             join,
             force_new_cluster: self.force_new_cluster,
-            front: None,
+            dialect: None,
         })?;
         for_peers.iter().try_for_each(|(flag, value)| config.security.check_peers(flag, value))?;
         Ok(ServerConfig { unused_dir, ..config })
@@ -335,37 +335,41 @@ impl NodeArgs {
 }
 
 /// What to write instead of an address that others cannot dial, if this host knows its own address.
-fn perhaps_here(port: u16) -> String {
+fn address_hint(port: u16) -> String {
     Address::of_this_host(port).map_or_else(String::new, |here| format!(", perhaps {here}"))
 }
 
-pub(crate) fn bad(flag: &str, value: &(impl ToString + ?Sized), why: &str) -> ConfigError {
+pub(crate) fn invalid_flag(flag: &str, value: &(impl ToString + ?Sized), why: &str) -> ConfigError {
     ConfigError::Usage(format!("{flag} {:?}: {why}", value.to_string()))
 }
 
-pub(crate) fn dialable(flag: &str, address: &Address) -> Result<(), ConfigError> {
+pub(crate) fn check_dialable(flag: &str, address: &Address) -> Result<(), ConfigError> {
     if !address.is_dialable() {
-        return Err(bad(flag, address, "others cannot dial this address; write a host and a port that they can reach"));
+        return Err(invalid_flag(
+            flag,
+            address,
+            "others cannot dial this address; write a host and a port that they can reach",
+        ));
     }
     Ok(())
 }
 
 /// The members in a list of `name=address`. `between` is the character between name and address.
-pub(crate) fn initial_members(flag: &str, list: &str, between: char) -> Result<Vec<(String, Address)>, ConfigError> {
+pub(crate) fn initial_members(flag: &str, list: &str, separator: char) -> Result<Vec<(String, Address)>, ConfigError> {
     let mut members: Vec<(String, Address)> = Vec::new();
-    let List::<String>(entries) = list.parse().map_err(|why: String| bad(flag, list, &why))?;
+    let CommaList::<String>(entries) = list.parse().map_err(|why: String| invalid_flag(flag, list, &why))?;
     for entry in &entries {
-        let Some((name, address)) = entry.split_once(between).filter(|(name, _)| is_name(name.trim())) else {
+        let Some((name, address)) = entry.split_once(separator).filter(|(name, _)| is_name(name.trim())) else {
             let why = format!(
-                "an entry must be name{between}address; write n1{between}10.0.0.1:2380,n2{between}10.0.0.2:2380,…"
+                "an entry must be name{separator}address; write n1{separator}10.0.0.1:2380,n2{separator}10.0.0.2:2380,…"
             );
-            return Err(bad(flag, entry, &why));
+            return Err(invalid_flag(flag, entry, &why));
         };
         let (name, address) = (name.trim(), address);
-        let Url { address, .. } = address.parse().map_err(|error| bad(flag, entry, &format!("{error}")))?;
-        dialable(flag, &address)?;
+        let Url { address, .. } = address.parse().map_err(|error| invalid_flag(flag, entry, &format!("{error}")))?;
+        check_dialable(flag, &address)?;
         if members.iter().any(|(n, a)| n == name || *a == address) {
-            return Err(bad(flag, entry, "the name or the address is in the list twice; remove one of them"));
+            return Err(invalid_flag(flag, entry, "the name or the address is in the list twice; remove one of them"));
         }
         members.push((name.to_owned(), address));
     }
@@ -380,7 +384,7 @@ fn timing(args: &CommonArgs) -> Result<Timing, ConfigError> {
             TimingError::ElectionTooShort { .. } => ("--election-timeout-min-ms", min),
             TimingError::NoSpread { .. } | TimingError::TooLong => ("--election-timeout-max-ms", max),
         };
-        bad(flag, &value, &format!("{error}; change it or --heartbeat-ms and the other timeout"))
+        invalid_flag(flag, &value, &format!("{error}; change it or --heartbeat-ms and the other timeout"))
     })
 }
 
@@ -400,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flag_is_a_durable_single_node_on_loopback() {
+    fn default_is_a_durable_single_node_on_loopback() {
         let config = node("");
         assert_eq!(config.name, "default");
         assert_eq!(config.peer_listen.as_deref(), Some("127.0.0.1:2380"));
@@ -412,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_command_line_works() {
+    fn single_dash_flags_configure_a_cluster() {
         let config = node(
             "-name n2 -data-dir ./data/n2 -client-url http://127.0.0.1:2381 -peer-url=http://127.0.0.1:2382 \
              -api-addr :8081 -initial-cluster n1=http://127.0.0.1:2380,n2=http://127.0.0.1:2382 \
@@ -426,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_advertised() {
+    fn advertised_addresses_are_derived_from_flags() {
         let listed =
             node("--name a --peer-url :2380 --api-addr :80 --initial-cluster a=a.example:2380,b=b.example:2380");
         assert_eq!(listed.peer_addrs, ["a.example:2380"]);
@@ -434,8 +438,8 @@ mod tests {
         let alone = node("--peer-url :2380").peer_addrs;
         let here = Address::of_this_host(2380).unwrap_or_else(|| Address::loopback(2380));
         assert_eq!(alone, [here.to_string()]);
-        let told = node("--advertise-peer-url p:1 --advertise-client-url c:2");
-        assert_eq!((told.peer_addrs, told.api_addrs), (vec!["p:1".to_owned()], vec!["c:2".to_owned()]));
+        let explicit = node("--advertise-peer-url p:1 --advertise-client-url c:2");
+        assert_eq!((explicit.peer_addrs, explicit.api_addrs), (vec!["p:1".to_owned()], vec!["c:2".to_owned()]));
         let joining = "--initial-cluster-state existing --initial-cluster a=a:1 --name b --peer-url b:2";
         assert_eq!(node(joining).peer_addrs, ["b:2"]);
         assert_eq!(node(joining).initial_cluster.members.len(), 1);
@@ -498,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_that_mean_the_same_are_the_same() {
+    fn equivalent_lists_are_normalized() {
         let list = |list: &str| {
             let config =
                 ServerConfig::parse(["quorate", "--name", "n2", "--peer-url", "n2:2", "--initial-cluster", list]);
@@ -515,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_joins() {
+    fn join_flag_sets_seed_addresses() {
         let config = node("--name n4 --join n1:2380,http://n2:2380 --peer-url n4:2380");
         assert_eq!(config.join, ["n1:2380", "n2:2380"]);
         assert_eq!(config.peer_addrs, ["n4:2380"]);

@@ -12,20 +12,21 @@ use crate::config::ConfigError;
 pub(super) fn parse<A: FromArgMatches>(
     command: Command,
     args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
-    task: Option<&str>,
+    subcommand: Option<&str>,
 ) -> Result<A, ConfigError> {
-    let program = task.map_or_else(|| command.get_name().to_owned(), |task| format!("{} {task}", command.get_name()));
+    let program = subcommand
+        .map_or_else(|| command.get_name().to_owned(), |subcommand| format!("{} {subcommand}", command.get_name()));
     let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
-    let is_late = |word: &&str| task.is_none() && command.find_subcommand(word).is_some();
-    let late_task = args.iter().skip(2).filter_map(|word| word.to_str()).find(is_late);
-    let matches = environment::heed(command, task)?.try_get_matches_from(&args);
+    let is_late = |word: &&str| subcommand.is_none() && command.find_subcommand(word).is_some();
+    let late_subcommand = args.iter().skip(2).filter_map(|word| word.to_str()).find(is_late);
+    let matches = environment::apply(command, subcommand)?.try_get_matches_from(&args);
     let parsed = matches.and_then(|matches| A::from_arg_matches(&matches));
-    parsed.map_err(|error| one_line(&error, &program, tip(&error, &program, late_task)))
+    parsed.map_err(|error| to_config_error(&error, &program, tip(&error, &program, late_subcommand)))
 }
 
 /// `-name` and `-name=x` become `--name` and `--name=x`. So does everything else that begins with one dash and a letter
 /// and is longer than a short flag, so that an error shows the whole name of the flag.
-pub(super) fn two_dashes(arg: OsString) -> OsString {
+pub(super) fn normalize_flag(arg: OsString) -> OsString {
     match arg.to_str().and_then(|text| text.strip_prefix('-')) {
         Some(text) if text.len() > 1 && text.starts_with(|c: char| c.is_ascii_alphabetic()) => {
             format!("--{text}").into()
@@ -34,17 +35,17 @@ pub(super) fn two_dashes(arg: OsString) -> OsString {
     }
 }
 
-/// [`two_dashes`] for all words before `--`, but not for the one short flag that has a value.
-pub(super) fn with_two_dashes(args: &[OsString]) -> Vec<OsString> {
+/// [`normalize_flag`] for all words before `--`, but not for the one short flag that has a value.
+pub(super) fn normalize_flags(args: &[OsString]) -> Vec<OsString> {
     let (own, rest) = args.split_at(args.iter().position(|word| word == "--").unwrap_or(args.len()));
     let is_format = |word: &str| ["text", "json", "raw"].contains(&word.trim_start_matches('='));
     let is_short = |word: &OsString| word.to_str().and_then(|word| word.strip_prefix("-o")).is_some_and(is_format);
-    let own = own.iter().cloned().map(|word| if is_short(&word) { word } else { two_dashes(word) });
+    let own = own.iter().cloned().map(|word| if is_short(&word) { word } else { normalize_flag(word) });
     own.chain(rest.iter().cloned()).collect()
 }
 
 /// The way out of a common mistake, for which clap would name a word that is merely spelt alike. `late_task` is a command behind other words.
-fn tip(error: &clap::Error, program: &str, late_task: Option<&str>) -> Option<String> {
+fn tip(error: &clap::Error, program: &str, late_subcommand: Option<&str>) -> Option<String> {
     let word = match error.kind() {
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg)?.to_string(),
         ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?.to_string(),
@@ -59,7 +60,8 @@ fn tip(error: &clap::Error, program: &str, late_task: Option<&str>) -> Option<St
         ("quorate lock", word) if !word.starts_with('-') => "put -- before the command: `quorate lock NAME -- COMMAND`",
         (_, "--password") => "others can read a command line: use --password-file, or the variable QUORATE_PASSWORD",
         (_, flag) if flag.starts_with('-') => {
-            return late_task.map(|task| format!("flags follow the command: `quorate {task} {flag} ...`"));
+            return late_subcommand
+                .map(|subcommand| format!("flags follow the command: `quorate {subcommand} {flag} ...`"));
         }
         _ => return None,
     };
@@ -67,7 +69,7 @@ fn tip(error: &clap::Error, program: &str, late_task: Option<&str>) -> Option<St
 }
 
 /// clap's error message on one line, without the usage. A `tip` replaces those of clap.
-fn one_line(error: &clap::Error, program: &str, tip: Option<String>) -> ConfigError {
+fn to_config_error(error: &clap::Error, program: &str, tip: Option<String>) -> ConfigError {
     let text = error.to_string();
     if !error.use_stderr() {
         return ConfigError::Information(text);

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use quorate::inside::tls::{Choice, ClientCerts};
+use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, PeerToken, TlsFiles};
 
 use crate::address::Address;
@@ -95,9 +95,9 @@ impl SecurityArgs {
             files,
             is_self_signed: false,
             certificates,
-            names_users: true,
+            cn_is_user: true,
             allowed_hosts: Vec::new(),
-            choice: Choice::default(),
+            policy: TlsPolicy::default(),
         });
         Ok(Security { clients, peer_tls, peer_token, peer_mode: self.peer_tls, ..Security::default() })
     }
@@ -140,15 +140,15 @@ pub(super) fn check_distinct<'a>(urls: impl IntoIterator<Item = &'a Url> + Clone
 pub(super) fn check_listeners(config: &ServerConfig) -> Result<(), ConfigError> {
     let Some(tls) = &config.security.clients else { return Ok(()) };
     let Some(plain) = config.security.plain.first() else { return Ok(()) };
-    let way = "write https:// or no scheme in --api-addr and --client-url";
+    let advice = "write https:// or no scheme in --api-addr and --client-url";
     if tls.certificates == ClientCerts::Required {
         return Err(ConfigError::Usage(format!(
-            "--client-cert-auth would not hold at http://{plain}; {way}. --metrics-addr serves probes without TLS"
+            "--client-cert-auth would not hold at http://{plain}; {advice}. --metrics-addr serves probes without TLS"
         )));
     }
-    if config.front.is_none() && !config.api_listen.iter().any(|address| config.security.has_tls_at(address)) {
+    if config.dialect.is_none() && !config.api_listen.iter().any(|address| config.security.has_tls_at(address)) {
         return Err(ConfigError::Usage(format!(
-            "there is a certificate for clients, but http://{plain} is without TLS; {way}, or give only --peer-cert-file and its like"
+            "there is a certificate for clients, but http://{plain} is without TLS; {advice}, or give only --peer-cert-file and its like"
         )));
     }
     Ok(())
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_stands_for_all_files_and_flags_replace_them() {
+    fn tls_dir_supplies_files_and_flags_override_them() {
         let config = parse("--name n1 --tls-dir d --cert-file c --key-file k --peer-url https://a:1").expect("valid");
         let node = config.node_config(config.api_listen());
         assert_eq!(node.peer_tls, Some(TlsFiles::new("d/n1.pem", "d/n1-key.pem").trust("d/ca.pem")));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_reported_says_where_tls_is() {
+    fn advertised_urls_show_tls_in_their_scheme() {
         for (args, reported) in [
             ("--tls-dir d --api-addr http://a:1 --client-url a:2", &["a:1", "https://a:2"][..]),
             ("--tls-dir d --advertise-client-url b:1", &["https://b:1"]),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused() {
+    fn conflicting_tls_flags_are_rejected() {
         for (args, part) in [
             ("--cert-file c", "--cert-file needs --key-file"),
             ("--tls-dir d --peer-key-file k", "--peer-key-file needs --peer-cert-file"),

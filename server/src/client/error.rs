@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use crate::address::Address;
 
-/// Only after `Lost`, `Timeout` and `Taken` may the request have been carried out.
+/// Only after `Disconnected`, `Timeout` and `Sink` may the request have been carried out.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientError {
     /// No other node would get it either.
     #[error("the request cannot be sent: {0}; a key can have {max} bytes at most", max = quorate_kv::KEY_BYTES_MAX)]
-    Unsendable(axum::http::Error),
+    InvalidRequest(axum::http::Error),
     /// A password or a token cannot be read.
     #[error("{0}")]
     Credentials(String),
@@ -20,12 +20,12 @@ pub(crate) enum ClientError {
     #[error("{0}: {1}")]
     Tls(Address, String),
     #[error("no answer from {0}: {1}")]
-    Lost(Address, String),
+    Disconnected(Address, String),
     #[error("no answer from {0} within {seconds} s", seconds = tenths(.1))]
     Timeout(Address, Duration),
     /// The caller failed to take the body of the answer, for instance to write it to a file.
     #[error("{0}")]
-    Taken(io::Error),
+    Sink(io::Error),
 }
 
 fn tenths(time: &Duration) -> f64 {

@@ -21,24 +21,24 @@ use tower::{Service, service_fn};
 use super::endpoint::Endpoint;
 use super::error::ClientError;
 
-const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// See the module. Clones share the connection.
 #[derive(Clone)]
-pub(crate) struct Channel {
+pub(crate) struct GrpcChannel {
     origin: Uri,
     sender: SendRequest<Body>,
     /// A longer message is refused before it is in memory.
     message_bytes_max: usize,
 }
 
-impl Channel {
+impl GrpcChannel {
     pub(crate) async fn open(to: &Endpoint, message_bytes_max: usize) -> Result<Self, ClientError> {
         let failed = |error| ClientError::Connect(to.address().clone(), error);
         let origin = format!("{}://{}", if to.is_tls() { "https" } else { "http" }, to.address().dialled());
         let origin = origin.parse::<Uri>().map_err(io::Error::other).map_err(failed)?;
-        let shaken = http2::handshake(TokioExecutor::new(), TokioIo::new(to.open(b"h2").await?)).await;
-        let (sender, connection) = shaken.map_err(io::Error::other).map_err(failed)?;
+        let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(to.open(b"h2").await?)).await;
+        let (sender, connection) = handshake.map_err(io::Error::other).map_err(failed)?;
         // It ends when the sender is dropped. The requests get its errors.
         tokio::spawn(connection);
         Ok(Self { origin, sender, message_bytes_max })
@@ -50,8 +50,8 @@ impl Channel {
         A: Message + Default + 'static,
     {
         let (mut client, path) = (self.client(), PathAndQuery::from_static(method));
-        let response = client.unary(with(metadata, request), path, ProstCodec::<Q, A>::default());
-        timeout(RESPONSE_WITHIN, response).await.map_err(|_| silent()).flatten().map(tonic::Response::into_inner)
+        let response = client.unary(with_metadata(metadata, request), path, ProstCodec::<Q, A>::default());
+        timeout(RESPONSE_TIMEOUT, response).await.map_err(|_| timed_out()).flatten().map(tonic::Response::into_inner)
     }
 
     /// Sends one request on a stream that stays open.
@@ -66,9 +66,9 @@ impl Channel {
         A: Message + Default + 'static,
     {
         let (mut client, path) = (self.client(), PathAndQuery::from_static(method));
-        let requests = with(metadata, stream::iter([request]).chain(stream::pending()));
+        let requests = with_metadata(metadata, stream::iter([request]).chain(stream::pending()));
         let responses = client.streaming(requests, path, ProstCodec::<Q, A>::default());
-        timeout(RESPONSE_WITHIN, responses).await.map_err(|_| silent()).flatten().map(tonic::Response::into_inner)
+        timeout(RESPONSE_TIMEOUT, responses).await.map_err(|_| timed_out()).flatten().map(tonic::Response::into_inner)
     }
 
     fn client(
@@ -82,10 +82,10 @@ impl Channel {
     }
 }
 
-fn with<T>(metadata: HeaderMap, message: T) -> Request<T> {
+fn with_metadata<T>(metadata: HeaderMap, message: T) -> Request<T> {
     Request::from_parts(MetadataMap::from_headers(metadata), Extensions::new(), message)
 }
 
-fn silent() -> Status {
-    Status::deadline_exceeded(format!("silent for {} s", RESPONSE_WITHIN.as_secs()))
+fn timed_out() -> Status {
+    Status::deadline_exceeded(format!("silent for {} s", RESPONSE_TIMEOUT.as_secs()))
 }

@@ -7,11 +7,11 @@ use quorate::inside::tls::{TlsError, date};
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription as Alert, CertificateError as Bad, Error as Tls};
 
-use super::access::Credentials;
+use super::auth::Credentials;
 
-pub(super) const SPEAKS_TLS: &str =
+pub(super) const TLS_REQUIRED: &str =
     "this port speaks TLS; write https:// before the address, and add --cacert or --tls-dir";
-pub(super) const SPEAKS_NO_TLS: &str =
+pub(super) const TLS_UNSUPPORTED: &str =
     "this port speaks no TLS; write http:// before the address, or give the node a certificate";
 
 /// The error of TLS that has caused this one, if any.
@@ -21,7 +21,7 @@ pub(super) fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Tls> {
 }
 
 /// Whether the node refuses our certificate, or the lack of one. In TLS 1.3 a client learns this in place of the first answer.
-pub(super) fn is_refusal(error: &Tls) -> bool {
+pub(super) fn is_cert_rejected(error: &Tls) -> bool {
     use Alert::*;
     matches!(
         error,
@@ -43,8 +43,8 @@ pub(super) fn is_refusal(error: &Tls) -> bool {
 pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
     let own = credentials.certificate.as_ref().map(|pair| pair.cert.display());
     match (error, own) {
-        (Tls::InvalidCertificate(bad), _) => of_theirs(bad, credentials),
-        (Tls::InvalidMessage(_), _) => SPEAKS_NO_TLS.to_owned(),
+        (Tls::InvalidCertificate(bad), _) => explain_server_cert(bad, credentials),
+        (Tls::InvalidMessage(_), _) => TLS_UNSUPPORTED.to_owned(),
         (Tls::AlertReceived(Alert::CertificateRequired | Alert::BadCertificate), None) => {
             "it demands a client certificate; add --cert and --key, or --tls-dir".to_owned()
         }
@@ -59,14 +59,14 @@ pub(super) fn explain(error: &Tls, credentials: &Credentials) -> String {
         (Tls::AlertReceived(Alert::CertificateUnknown), Some(own)) => {
             format!("it refuses the certificate {own}, or its CA; the log of the node has the cause")
         }
-        (Tls::AlertReceived(alert), Some(own)) if is_refusal(error) => {
+        (Tls::AlertReceived(alert), Some(own)) if is_cert_rejected(error) => {
             format!("it refuses the certificate {own} ({alert:?}); `quorate tls show {own}` says what that is good for")
         }
         _ => format!("TLS has failed: {error}; the log of the node may tell more"),
     }
 }
 
-fn of_theirs(bad: &Bad, credentials: &Credentials) -> String {
+fn explain_server_cert(bad: &Bad, credentials: &Credentials) -> String {
     let when = |time: &UnixTime| date(time.as_secs().try_into().unwrap_or(i64::MAX));
     match (bad, &credentials.cacert) {
         (Bad::UnknownIssuer | Bad::BadSignature, Some(cacert)) => format!(

@@ -1,6 +1,6 @@
 //! A client for the REST API of running nodes.
 
-mod access;
+mod auth;
 mod endpoint;
 mod error;
 mod grpc;
@@ -20,10 +20,10 @@ use hyper_util::rt::TokioIo;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-pub(crate) use self::access::{Access, Credentials, Login, Pair, Password};
+pub(crate) use self::auth::{AuthMethod, CertFiles, ClientAuth, Credentials, PasswordSource};
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
-pub(crate) use self::grpc::Channel;
+pub(crate) use self::grpc::GrpcChannel;
 pub(crate) use self::secret::Secret;
 use crate::address::Address;
 pub(crate) use crate::url::Url;
@@ -33,14 +33,14 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the start of a snapshot. The node has to make its state durable before.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long the task of a connection that has failed may take to end.
-const ENDS_WITHIN: Duration = Duration::from_millis(100);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// How long a node has to answer before the next one is tried.
-const REACH_WITHIN: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// For an address that takes connections, and ends them without an answer.
-pub(crate) const PERHAPS_PEER_PORT: &str = "is this the peer port? --api needs the port of --api-addr";
+pub(crate) const PEER_PORT_HINT: &str = "is this the peer port? --api needs the port of --api-addr";
 
 /// The addresses of the REST API of some nodes of one cluster, at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl From<Address> for Endpoints {
 
 impl Endpoints {
     pub(crate) fn new(urls: Vec<Url>, credentials: Credentials) -> Option<Self> {
-        let access = Access::new(credentials);
+        let access = ClientAuth::new(credentials);
         (!urls.is_empty()).then(|| Self(urls.into_iter().map(|url| Endpoint::new(url, access.clone())).collect()))
     }
 
@@ -67,9 +67,9 @@ impl Endpoints {
     }
 
     /// The first address that answers. If none does, the first of all: a request to it then returns the error.
-    pub(crate) async fn reach(&self) -> Endpoint {
+    pub(crate) async fn first_reachable(&self) -> Endpoint {
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
-            if answers(address).await {
+            if is_live(address).await {
                 return address.clone();
             }
         }
@@ -80,7 +80,7 @@ impl Endpoints {
     pub(crate) async fn reachable(&self) -> Vec<Endpoint> {
         let mut reached = Vec::new();
         for address in self.0.iter().filter(|_| self.0.len() > 1) {
-            if answers(address).await {
+            if is_live(address).await {
                 reached.push(address.clone());
             }
         }
@@ -89,13 +89,13 @@ impl Endpoints {
 }
 
 /// Whether a node answers. A connection is not enough: a node that hangs still accepts them.
-async fn answers(address: &Endpoint) -> bool {
-    ask(address, &Question::get("/livez").anonymous(), REACH_WITHIN).await.is_ok()
+async fn is_live(address: &Endpoint) -> bool {
+    send(address, &RestRequest::get("/livez").anonymous(), PROBE_TIMEOUT).await.is_ok()
 }
 
 /// A request that can be sent several times. It has no `Debug`: its body may be a password.
 #[derive(Clone)]
-pub(crate) struct Question {
+pub(crate) struct RestRequest {
     method: Method,
     target: String,
     headers: Vec<(&'static str, String)>,
@@ -106,7 +106,7 @@ pub(crate) struct Question {
     is_write: bool,
 }
 
-impl Question {
+impl RestRequest {
     pub(crate) fn new(method: Method, target: impl Into<String>) -> Self {
         let (headers, body, is_write) = (Vec::new(), Bytes::new(), !method.is_safe());
         Self { method, target: target.into(), headers, body, is_streamed: false, is_anonymous: false, is_write }
@@ -117,7 +117,7 @@ impl Question {
     }
 
     /// A write that is applied once, at however many nodes it arrives: it has an `Idempotency-Key`.
-    pub(crate) fn once(method: Method, target: impl Into<String>) -> Self {
+    pub(crate) fn idempotent(method: Method, target: impl Into<String>) -> Self {
         Self::new(method, target).header("idempotency-key", format!("{:032x}", rand::random::<u128>()))
     }
 
@@ -144,7 +144,7 @@ impl Question {
     }
 
     /// For a POST after which nobody needs to know whether it has arrived.
-    pub(crate) fn harmless(self) -> Self {
+    pub(crate) fn read_only(self) -> Self {
         Self { is_write: false, ..self }
     }
 
@@ -159,7 +159,7 @@ impl Question {
 }
 
 /// The answer of a node.
-pub(crate) struct Answer {
+pub(crate) struct RestResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     /// Empty if it is streamed.
@@ -167,7 +167,7 @@ pub(crate) struct Answer {
     stream: Option<(Address, Incoming)>,
 }
 
-impl Answer {
+impl RestResponse {
     pub(crate) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
@@ -178,7 +178,7 @@ impl Answer {
     }
 
     /// Whether the change may have been made, although the answer is an error.
-    pub(crate) fn is_unknown(&self) -> bool {
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
         self.problem()["outcome"] == "unknown"
     }
 
@@ -188,7 +188,7 @@ impl Answer {
     }
 
     /// Whether the node has not looked at the request, because of failed logins. They may be those of others.
-    pub(crate) fn is_slowed(&self) -> bool {
+    pub(crate) fn is_throttled(&self) -> bool {
         self.kind() == "too-many-logins"
     }
 
@@ -204,16 +204,16 @@ impl Answer {
     }
 
     /// What went wrong, for people: the detail of a problem, or the whole body.
-    pub(crate) fn complaint(&self) -> String {
+    pub(crate) fn detail(&self) -> String {
         let text = String::from_utf8_lossy(&self.body);
         self.problem()["detail"].as_str().unwrap_or_else(|| text.trim()).to_owned()
     }
 
     /// The next piece of a body that is streamed, or `None` at its end.
-    pub(crate) async fn piece(&mut self, within: Duration) -> Result<Option<Bytes>, ClientError> {
+    pub(crate) async fn next_chunk(&mut self, limit: Duration) -> Result<Option<Bytes>, ClientError> {
         let Some((from, stream)) = &mut self.stream else { return Ok(None) };
-        let frame = timeout(within, stream.frame()).await.map_err(|_| ClientError::Timeout(from.clone(), within))?;
-        let frame = frame.transpose().map_err(|error| lost(from, &error))?;
+        let frame = timeout(limit, stream.frame()).await.map_err(|_| ClientError::Timeout(from.clone(), limit))?;
+        let frame = frame.transpose().map_err(|error| disconnected(from, &error))?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
@@ -224,54 +224,60 @@ impl Answer {
 }
 
 /// Sends one request with a JSON body, or with none, on a connection of its own.
-pub(crate) async fn send(
+pub(crate) async fn send_json(
     to: &Endpoint,
     method: Method,
     target: &str,
     body: Option<Vec<u8>>,
-) -> Result<Answer, ClientError> {
-    ask(to, &Question::new(method, target).json(body.unwrap_or_default()), TIMEOUT).await
+) -> Result<RestResponse, ClientError> {
+    send(to, &RestRequest::new(method, target).json(body.unwrap_or_default()), TIMEOUT).await
 }
 
 /// Sends one request on a connection of its own. The time is for all of the answer that is not streamed.
-pub(crate) async fn ask(to: &Endpoint, question: &Question, within: Duration) -> Result<Answer, ClientError> {
-    let head = Request::builder().method(&question.method).uri(&question.target).header(header::HOST, to.to_string());
+pub(crate) async fn send(to: &Endpoint, spec: &RestRequest, limit: Duration) -> Result<RestResponse, ClientError> {
+    let head = Request::builder().method(&spec.method).uri(&spec.target).header(header::HOST, to.to_string());
     let head = head.header(header::USER_AGENT, concat!("quorate/", env!("CARGO_PKG_VERSION")));
-    let head = question.headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
-    let authorization = question.authorization(to).await?;
+    let head = spec.headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
+    let authorization = spec.authorization(to).await?;
     let head = authorization.into_iter().fold(head, |head, value| head.header(header::AUTHORIZATION, value));
-    let request = head.body(Body::from(question.body.clone())).map_err(ClientError::Unsendable)?;
-    let deadline = Instant::now() + within;
+    let request = head.body(Body::from(spec.body.clone())).map_err(ClientError::InvalidRequest)?;
+    let deadline = Instant::now() + limit;
     let unconnected = |_| ClientError::Connect(to.address().clone(), io::ErrorKind::TimedOut.into());
     let mut connection = timeout_at(deadline, Connection::open(to)).await.map_err(unconnected)??;
-    let answered = connection.exchange(request, question.is_streamed);
-    timeout_at(deadline, answered).await.map_err(|_| ClientError::Timeout(to.address().clone(), within))?
+    let responded = connection.exchange(request, spec.is_streamed);
+    timeout_at(deadline, responded).await.map_err(|_| ClientError::Timeout(to.address().clone(), limit))?
 }
 
 /// Gets a large body, and calls `take` with each piece of it. Returns `Some` if the node answers with an error.
 pub(crate) async fn download(
     to: &Endpoint,
     target: &str,
-    mut take: impl FnMut(&[u8]) -> io::Result<()>,
-) -> Result<Option<Answer>, ClientError> {
-    let mut answer = ask(to, &Question::get(target).streamed(), SNAPSHOT_TIMEOUT).await?;
-    while let Some(piece) = answer.piece(TIMEOUT).await? {
-        take(&piece).map_err(ClientError::Taken)?;
+    mut sink: impl FnMut(&[u8]) -> io::Result<()>,
+) -> Result<Option<RestResponse>, ClientError> {
+    let mut response = send(to, &RestRequest::get(target).streamed(), SNAPSHOT_TIMEOUT).await?;
+    while let Some(chunk) = response.next_chunk(TIMEOUT).await? {
+        sink(&chunk).map_err(ClientError::Sink)?;
     }
-    Ok((!answer.is_success()).then_some(answer))
+    Ok((!response.is_success()).then_some(response))
 }
 
-fn lost(to: &Address, error: &dyn std::fmt::Display) -> ClientError {
-    ClientError::Lost(to.clone(), error.to_string())
+fn disconnected(to: &Address, error: &dyn std::fmt::Display) -> ClientError {
+    ClientError::Disconnected(to.clone(), error.to_string())
 }
 
-async fn read(from: &Address, response: Response<Incoming>, is_streamed: bool) -> Result<Answer, ClientError> {
+async fn read_response(
+    from: &Address,
+    response: Response<Incoming>,
+    is_streamed: bool,
+) -> Result<RestResponse, ClientError> {
     let (head, body) = response.into_parts();
     let (body, stream) = match is_streamed && head.status.is_success() {
         true => (Bytes::new(), Some((from.clone(), body))),
-        false => (Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|e| lost(from, &e))?.to_bytes(), None),
+        false => {
+            (Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|e| disconnected(from, &e))?.to_bytes(), None)
+        }
     };
-    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body, stream })
+    Ok(RestResponse { status: head.status.as_u16(), headers: head.headers, body, stream })
 }
 
 /// A connection for one request after another. It ends when this is dropped, and the last answer is read or dropped.
@@ -286,34 +292,39 @@ impl Connection {
     pub(crate) async fn open(to: &Endpoint) -> Result<Self, ClientError> {
         let stream = timeout(TIMEOUT, to.open(b"http/1.1")).await;
         let stream = stream.map_err(|_| ClientError::Timeout(to.address().clone(), TIMEOUT))??;
-        let (sender, work) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| lost(to.address(), &e))?;
+        let (sender, work) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|e| disconnected(to.address(), &e))?;
         Ok(Self { to: to.clone(), sender, task: Some(tokio::spawn(work)) })
     }
 
-    pub(crate) async fn exchange(&mut self, request: Request<Body>, is_streamed: bool) -> Result<Answer, ClientError> {
+    pub(crate) async fn exchange(
+        &mut self,
+        request: Request<Body>,
+        is_streamed: bool,
+    ) -> Result<RestResponse, ClientError> {
         let sent = async {
             self.sender.ready().await?;
             self.sender.send_request(request).await
         };
-        let answer = match sent.await {
-            Ok(response) => read(self.to.address(), response, is_streamed).await?,
+        let response = match sent.await {
+            Ok(response) => read_response(self.to.address(), response, is_streamed).await?,
             Err(error) => return Err(self.explain(&error).await),
         };
         // So a node answers a request without TLS, and so do Go's server and nginx.
-        let asks_for_tls = || answer.status == 400 && answer.complaint().to_ascii_lowercase().contains("https");
-        match !self.to.is_tls() && answer.kind().is_empty() && asks_for_tls() {
-            true => Err(self.to.without_tls(handshake::SPEAKS_TLS)),
-            false => Ok(answer),
+        let asks_for_tls = || response.status == 400 && response.detail().to_ascii_lowercase().contains("https");
+        match !self.to.is_tls() && response.kind().is_empty() && asks_for_tls() {
+            true => Err(self.to.tls_error(handshake::TLS_REQUIRED)),
+            false => Ok(response),
         }
     }
 
     /// What has ended the connection before the request was written is an error of the task, and not of the request.
     async fn explain(&mut self, error: &hyper::Error) -> ClientError {
         let ended = match self.task.take() {
-            Some(task) => timeout(ENDS_WITHIN, task).await.ok().and_then(|ended| ended.ok()?.err()),
+            Some(task) => timeout(CLOSE_TIMEOUT, task).await.ok().and_then(|ended| ended.ok()?.err()),
             None => None,
         };
-        let refusal = std::iter::once(error).chain(&ended).find_map(|error| self.to.refusal(error));
-        refusal.unwrap_or_else(|| lost(self.to.address(), error))
+        let tls_error = std::iter::once(error).chain(&ended).find_map(|error| self.to.tls_rejection(error));
+        tls_error.unwrap_or_else(|| disconnected(self.to.address(), error))
     }
 }

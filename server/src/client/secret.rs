@@ -26,42 +26,43 @@ impl Secret {
     }
 
     /// A variable that is empty counts as not set.
-    pub(crate) fn of_variable(name: &str) -> Option<Self> {
+    pub(crate) fn from_env(name: &str) -> Option<Self> {
         std::env::var(name).ok().filter(|text| !text.is_empty()).map(Self)
     }
 
     /// The first line of a file; `-` is the standard input. `what` it is goes into the error.
     pub(crate) async fn read(what: &str, path: &Path) -> Result<Self, String> {
         let (is_input, file) = (path == Path::new("-"), path.to_owned());
-        let read =
-            blocking(move || if is_input { line(io::stdin().lock()) } else { line(BufReader::new(File::open(file)?)) })
-                .await;
+        let read = blocking(move || {
+            if is_input { first_line(io::stdin().lock()) } else { first_line(BufReader::new(File::open(file)?)) }
+        })
+        .await;
         let name = if is_input { "the standard input".to_owned() } else { path.display().to_string() };
         read.map_err(|error| format!("cannot read the {what} from {name}: {error}"))
     }
 
     /// Asks at the terminal, which does not show what is typed. `None` if nobody is there to ask.
-    pub(crate) async fn prompt(question: &str) -> Result<Option<Self>, String> {
+    pub(crate) async fn prompt(prompt: &str) -> Result<Option<Self>, String> {
         let terminal = io::stderr().is_terminal().then(|| OpenOptions::new().read(true).write(true).open("/dev/tty"));
         let Some(Ok(terminal)) = terminal else { return Ok(None) };
         let asked = async {
-            let mut quiet = Quiet::begin(terminal)?;
-            write!(quiet.terminal, "{question}: ")?;
+            let mut quiet = EchoGuard::new(terminal)?;
+            write!(quiet.terminal, "{prompt}: ")?;
             let terminal = quiet.terminal.try_clone()?;
-            blocking(move || line(BufReader::new(terminal))).await
+            blocking(move || first_line(BufReader::new(terminal))).await
         };
         asked.await.map(Some).map_err(|error| format!("cannot read the password: {error}"))
     }
 }
 
 /// A terminal without its echo. Dropping this gives it back, also when a signal ends the command.
-struct Quiet {
+struct EchoGuard {
     terminal: File,
     before: Termios,
 }
 
-impl Quiet {
-    fn begin(terminal: File) -> io::Result<Self> {
+impl EchoGuard {
+    fn new(terminal: File) -> io::Result<Self> {
         let before = tcgetattr(&terminal)?;
         let mut quiet = before.clone();
         quiet.local_modes.remove(LocalModes::ECHO);
@@ -70,7 +71,7 @@ impl Quiet {
     }
 }
 
-impl Drop for Quiet {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.before);
         let _ = writeln!(self.terminal);
@@ -83,7 +84,7 @@ async fn blocking(read: impl FnOnce() -> io::Result<Secret> + Send + 'static) ->
 }
 
 /// Blanks are part of a password. The end of the line is not.
-fn line(from: impl BufRead) -> io::Result<Secret> {
+fn first_line(from: impl BufRead) -> io::Result<Secret> {
     let mut line = String::new();
     if from.take(BYTES_MAX).read_line(&mut line)? as u64 == BYTES_MAX {
         return Err(io::Error::other("its first line has 16 KiB or more; is this the right file?"));
@@ -99,15 +100,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_the_first_line_and_is_not_shown() {
+    fn secret_is_the_first_line_and_redacted_in_debug() {
         for text in [" a b ", " a b \n", " a b \r\nnotes\n"] {
-            let secret = line(text.as_bytes()).expect("a line");
+            let secret = first_line(text.as_bytes()).expect("a line");
             assert_eq!((secret.text(), format!("{secret:?}").as_str()), (" a b ", "Secret"));
         }
         assert!(
-            line(&b"\nx"[..]).is_err()
-                && line(&b"\xff"[..]).is_err()
-                && line(BufReader::new(io::repeat(b'x'))).is_err()
+            first_line(&b"\nx"[..]).is_err()
+                && first_line(&b"\xff"[..]).is_err()
+                && first_line(BufReader::new(io::repeat(b'x'))).is_err()
         );
     }
 }

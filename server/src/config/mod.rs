@@ -1,6 +1,6 @@
 //! The configuration of the server.
 
-mod dialect;
+mod dialect_settings;
 mod etcd;
 mod security;
 
@@ -13,13 +13,13 @@ use quorate::{InitialState, NodeConfig, Storage};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::config::Timing;
 
-pub(crate) use self::dialect::DialectListener;
-pub use self::dialect::{Dialect, Settings};
+pub(crate) use self::dialect_settings::DialectListener;
+pub use self::dialect_settings::{Dialect, FlagNames};
 pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
 pub(crate) use self::security::{ListenerTls, Security};
 use crate::address::Address;
 use crate::memory;
-use crate::service::{Options, RootPassword};
+use crate::service::{RootPassword, StoreOptions};
 use crate::url::Url;
 
 /// A command is not this much longer than the request that it is made of.
@@ -59,13 +59,13 @@ pub(crate) enum LogOutput {
 
 /// A setting that was given and has no effect. The log says so.
 #[derive(Clone, Debug)]
-pub(crate) struct Unused {
+pub(crate) struct IgnoredSetting {
     /// As the user wrote it.
     pub(crate) setting: String,
     pub(crate) why: String,
 }
 
-impl Unused {
+impl IgnoredSetting {
     pub(crate) fn new(setting: impl Into<String>, why: impl Into<String>) -> Self {
         Self { setting: setting.into(), why: why.into() }
     }
@@ -93,7 +93,7 @@ pub struct ServerConfig {
     /// A member is in it once for each of its addresses.
     pub(crate) initial_cluster: Vec<(String, Address)>,
     /// Whether that list was not given: it names this node alone.
-    pub(crate) begins_alone: bool,
+    pub(crate) is_single_node: bool,
     pub(crate) initial_cluster_state: InitialState,
     pub(crate) initial_cluster_token: String,
     pub(crate) join: Vec<Address>,
@@ -108,11 +108,11 @@ pub struct ServerConfig {
     pub(crate) log_format: LogFormat,
     pub(crate) log_outputs: BTreeSet<LogOutput>,
     /// From this time on a request is slow; zero if none is.
-    pub(crate) slow_after: Duration,
-    pub(crate) front: Option<DialectListener>,
+    pub(crate) slow_threshold: Duration,
+    pub(crate) dialect: Option<DialectListener>,
     pub(crate) etcd: Option<EtcdConfig>,
-    pub(crate) options: Options,
-    pub(crate) unused: Vec<Unused>,
+    pub(crate) options: StoreOptions,
+    pub(crate) ignored: Vec<IgnoredSetting>,
 }
 
 impl ServerConfig {
@@ -122,7 +122,7 @@ impl ServerConfig {
     }
 
     /// The address that this node reports to its peers, if other hosts cannot dial it although the node listens for them.
-    pub(crate) fn tells_loopback(&self) -> Option<&Address> {
+    pub(crate) fn advertised_loopback(&self) -> Option<&Address> {
         let is_hidden = self.peer_advertise.iter().all(Address::is_loopback);
         self.peer_advertise.first().filter(|_| is_hidden && self.peer_listen.iter().any(Address::is_wildcard))
     }
@@ -133,10 +133,10 @@ impl ServerConfig {
     }
 
     /// What messages call the settings of this node.
-    pub(crate) fn settings(&self) -> Settings {
+    pub(crate) fn flag_names(&self) -> FlagNames {
         match self.etcd {
-            Some(_) => Settings::ETCD,
-            None => Settings::of(self.front.as_ref().map(|front| front.dialect)),
+            Some(_) => FlagNames::ETCD,
+            None => FlagNames::of(self.dialect.as_ref().map(|listener| listener.dialect)),
         }
     }
 
@@ -144,7 +144,7 @@ impl ServerConfig {
     pub(crate) fn own_hosts(&self) -> Vec<String> {
         let own =
             self.api_listen.iter().chain(self.api_advertise.iter().map(|url| &url.address)).chain(&self.peer_advertise);
-        let own = own.chain(self.front.iter().map(|front| &front.listen));
+        let own = own.chain(self.dialect.iter().map(|listener| &listener.listen));
         let own = own.chain(self.metrics_listen.iter().map(|url| &url.address));
         let own = own.chain(self.etcd.iter().flat_map(|etcd| &etcd.http_listen));
         let listed = self.etcd.iter().flat_map(|etcd| etcd.hosts.iter().cloned());
@@ -171,12 +171,12 @@ impl ServerConfig {
         };
         let texts = |addresses: &[Address]| addresses.iter().map(Address::to_string).collect::<Vec<_>>();
         // Port 0 has become another one, so the place in the list tells which address it is.
-        let has_tls = |place: usize| self.api_listen.get(place).map(|listen| self.security.has_tls_at(listen));
-        let bound = |(place, address): (usize, &Address)| Url { address: address.clone(), is_tls: has_tls(place) };
-        let told = |url: &Url| Url { address: url.address.clone(), is_tls: url.is_tls.or(has_tls(0)) };
+        let has_tls = |index: usize| self.api_listen.get(index).map(|listen| self.security.has_tls_at(listen));
+        let bound = |(index, address): (usize, &Address)| Url { address: address.clone(), is_tls: has_tls(index) };
+        let explicit = |url: &Url| Url { address: url.address.clone(), is_tls: url.is_tls.or(has_tls(0)) };
         let api: Vec<_> = match self.api_advertise.is_empty() {
             true => api_bound.iter().enumerate().map(bound).collect(),
-            false => self.api_advertise.iter().map(told).collect(),
+            false => self.api_advertise.iter().map(explicit).collect(),
         };
         let mut members = BTreeMap::<_, Vec<_>>::new();
         for (name, address) in &self.initial_cluster {
@@ -192,13 +192,13 @@ impl ServerConfig {
         config.initial_cluster = InitialCluster { token: self.initial_cluster_token.clone(), members };
         config.command_bytes_max =
             config.command_bytes_max.max(self.options.request_bytes_max + COMMAND_OVERHEAD_BYTES);
-        config.begins_alone = self.begins_alone;
+        config.begins_alone = self.is_single_node;
         config.initial_state = self.initial_cluster_state;
         config.join = texts(&self.join);
         config.force_new_cluster = self.force_new_cluster;
         config.reserve_bytes = self.reserve_bytes;
         config.timing = self.timing;
-        memory::Shares::of(self.memory_limit()).fit(&mut config);
+        memory::MemoryShares::of(self.memory_limit()).apply_to(&mut config);
         config
     }
 }

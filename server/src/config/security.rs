@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate::inside::tls::{Choice, ClientCerts};
+use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, PeerToken, TlsFiles};
 
 use crate::address::Address;
@@ -27,10 +27,10 @@ pub(crate) struct ListenerTls {
     pub(crate) is_self_signed: bool,
     pub(crate) certificates: ClientCerts,
     /// Whether the common name of a client's certificate is its user.
-    pub(crate) names_users: bool,
+    pub(crate) cn_is_user: bool,
     /// If there are any, a client's certificate must be valid for one of them.
     pub(crate) allowed_hosts: Vec<String>,
-    pub(crate) choice: Choice,
+    pub(crate) policy: TlsPolicy,
 }
 
 impl Security {

@@ -12,16 +12,16 @@ use hyper::body::Frame;
 use tonic::Status;
 use tower::Service;
 
-use crate::grpc::{gateway, panicked};
-use crate::rest::problem::{Kind, Outcome, Problem, Unread};
-use crate::rest::watch::Format;
+use crate::etcd::{gateway, panicked};
+use crate::rest::problem::{BodyReadError, Kind, Outcome, Problem};
+use crate::rest::watch::WatchFormat;
 
-const UNSENT: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
+const RESPONSE_DROPPED: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
                       read again later, or at another node";
 
 /// The interface that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Interface {
+pub(super) enum ApiKind {
     Rest,
     Grpc,
     /// etcd's JSON gateway.
@@ -30,42 +30,42 @@ pub(super) enum Interface {
 
 /// See the [module](self).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Call {
-    pub(super) interface: Interface,
+pub(crate) struct CallInfo {
+    pub(super) api: ApiKind,
     /// Whether it lasts as long as its client wants. A server that stops does not wait for it.
-    pub(super) lasts: bool,
+    pub(super) is_long_lived: bool,
     /// Whether its body is a series of messages, which may stay open while answers flow.
     pub(super) is_duplex: bool,
     /// Whether it renews leases. It must go on while memory for responses is short.
-    pub(super) renews: bool,
+    pub(super) is_keep_alive: bool,
     /// Whether its method says that it changes nothing.
-    pub(super) reads: bool,
+    pub(super) is_read: bool,
     /// For a watch of the REST API: how its answer is written.
-    pub(super) watch: Option<Format>,
+    pub(super) watch: Option<WatchFormat>,
 }
 
-impl Call {
+impl CallInfo {
     pub(crate) fn of<B>(request: &Request<B>) -> Self {
         if request.method() != Method::POST {
-            let reads = matches!(*request.method(), Method::GET | Method::HEAD);
-            let watch = (reads && request.uri().path() == "/watch").then(|| Format::of(request.headers()));
+            let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+            let watch = (is_read && request.uri().path() == "/watch").then(|| WatchFormat::of(request.headers()));
             return Self {
-                interface: Interface::Rest,
-                lasts: watch.is_some(),
+                api: ApiKind::Rest,
+                is_long_lived: watch.is_some(),
                 is_duplex: false,
-                renews: false,
-                reads,
+                is_keep_alive: false,
+                is_read,
                 watch,
             };
         }
         let (path, headers) = (request.uri().path(), request.headers());
         let method = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
-        let interface = match headers.get(header::CONTENT_TYPE) {
-            _ if method.is_some() => Interface::Gateway,
-            Some(kind) if kind.as_bytes().starts_with(b"application/grpc") => Interface::Grpc,
-            _ => Interface::Rest,
+        let api = match headers.get(header::CONTENT_TYPE) {
+            _ if method.is_some() => ApiKind::Gateway,
+            Some(kind) if kind.as_bytes().starts_with(b"application/grpc") => ApiKind::Grpc,
+            _ => ApiKind::Rest,
         };
-        let (lasts, is_duplex) = match method.unwrap_or(path) {
+        let (is_long_lived, is_duplex) = match method.unwrap_or(path) {
             // These renewals are all that will come.
             "lease/keepalive" if headers.contains_key(header::CONTENT_LENGTH) => (false, true),
             "watch" | "/etcdserverpb.Watch/Watch" => (true, true),
@@ -76,35 +76,35 @@ impl Call {
             "/grpc.health.v1.Health/Watch" => (true, false),
             _ => (path.starts_with("/locks/"), false),
         };
-        let renews = matches!(method.unwrap_or(path), "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive");
-        Self { interface, lasts, is_duplex, renews, reads: false, watch: None }
+        let is_keep_alive = matches!(method.unwrap_or(path), "lease/keepalive" | "/etcdserverpb.Lease/LeaseKeepAlive");
+        Self { api, is_long_lived, is_duplex, is_keep_alive, is_read: false, watch: None }
     }
 
     /// The answer after which a client of etcd tries again, or at another node; `None` for other clients.
     pub(crate) fn unavailable(self, message: &str) -> Option<Response> {
-        match self.interface {
-            Interface::Rest => None,
-            Interface::Grpc => Some(Status::unavailable(message).into_http()),
-            Interface::Gateway => Some(gateway::refusal(&Status::unavailable(message))),
+        match self.api {
+            ApiKind::Rest => None,
+            ApiKind::Grpc => Some(Status::unavailable(message).into_http()),
+            ApiKind::Gateway => Some(gateway::error_response(&Status::unavailable(message))),
         }
     }
 
     /// The router's response. If a handler panics, the client gets an error: it would take a reset for a request that never arrived, and retry.
     pub(super) fn route(self, router: &mut Router, request: Request<Body>) -> impl Future<Output = Response> + use<> {
-        AssertUnwindSafe(router.call(request)).catch_unwind().map(move |response| match (response, self.interface) {
+        AssertUnwindSafe(router.call(request)).catch_unwind().map(move |response| match (response, self.api) {
             (Ok(Ok(response)), _) => response,
-            (Err(_), Interface::Grpc) => panicked().into_http(),
-            (Err(_), Interface::Gateway) => gateway::refusal(&panicked()),
-            (Err(_), Interface::Rest) => {
+            (Err(_), ApiKind::Grpc) => panicked().into_http(),
+            (Err(_), ApiKind::Gateway) => gateway::error_response(&panicked()),
+            (Err(_), ApiKind::Rest) => {
                 let problem = Problem::new(Kind::Internal, panicked().message().trim_start_matches("etcdserver: "));
-                if self.reads { problem } else { problem.with_outcome(Outcome::Unknown) }.into_response()
+                if self.is_read { problem } else { problem.with_outcome(Outcome::Unknown) }.into_response()
             }
         })
     }
 
     /// An answer in the place of the router's.
-    pub(super) fn refusal(self, why: Unread) -> Response {
-        self.unavailable(message(why)).unwrap_or_else(|| match self.lasts && !self.reads {
+    pub(super) fn reject(self, why: BodyReadError) -> Response {
+        self.unavailable(message(why)).unwrap_or_else(|| match self.is_long_lived && !self.is_read {
             // A request for a lock may have its place in the queue.
             true => Problem::from(why).with_outcome(Outcome::Unknown).into_response(),
             false => self.problem(why.into()),
@@ -112,10 +112,10 @@ impl Call {
     }
 
     /// An answer in the place of one for which there is no room.
-    pub(super) fn unsent(self) -> Response {
-        self.unavailable(UNSENT).unwrap_or_else(|| match self.reads {
-            true => self.problem(Unread::Overloaded.into()),
-            false => Problem::new(Kind::OutcomeUnknown, UNSENT.trim_start_matches("etcdserver: "))
+    pub(super) fn response_dropped(self) -> Response {
+        self.unavailable(RESPONSE_DROPPED).unwrap_or_else(|| match self.is_read {
+            true => self.problem(BodyReadError::Overloaded.into()),
+            false => Problem::new(Kind::OutcomeUnknown, RESPONSE_DROPPED.trim_start_matches("etcdserver: "))
                 .with_outcome(Outcome::Unknown)
                 .into_response(),
         })
@@ -123,39 +123,40 @@ impl Call {
 
     /// The answer of the REST API to a request that has changed nothing.
     pub(super) fn problem(self, problem: Problem) -> Response {
-        if self.reads { problem } else { problem.with_outcome(Outcome::NotApplied) }.into_response()
+        if self.is_read { problem } else { problem.with_outcome(Outcome::NotApplied) }.into_response()
     }
 
     /// The end of an answer that has begun and cannot go on; `None` if the interface cannot say that.
-    pub(super) fn last_frame(self, why: Unread) -> Option<Frame<Bytes>> {
-        let status = Status::unavailable(if matches!(why, Unread::Overloaded) { UNSENT } else { message(why) });
-        match self.interface {
-            Interface::Rest => self.watch.map(|format| Frame::data(format.failure(&why.into()).into())),
-            Interface::Grpc => {
+    pub(super) fn last_frame(self, why: BodyReadError) -> Option<Frame<Bytes>> {
+        let status =
+            Status::unavailable(if matches!(why, BodyReadError::Overloaded) { RESPONSE_DROPPED } else { message(why) });
+        match self.api {
+            ApiKind::Rest => self.watch.map(|format| Frame::data(format.failure(&why.into()).into())),
+            ApiKind::Grpc => {
                 let mut trailers = header::HeaderMap::new();
                 status.add_header(&mut trailers).ok()?;
                 Some(Frame::trailers(trailers))
             }
-            Interface::Gateway => Some(Frame::data(gateway::last_line(&status).into())),
+            ApiKind::Gateway => Some(Frame::data(gateway::error_line(&status).into())),
         }
     }
 
     /// The error of a body, in the form that its reader passes on to the client.
-    pub(super) fn body_error(self, why: Unread) -> BoxError {
-        match self.interface {
-            Interface::Grpc | Interface::Gateway => Status::unavailable(message(why)).into(),
-            Interface::Rest => why.into(),
+    pub(super) fn body_error(self, why: BodyReadError) -> BoxError {
+        match self.api {
+            ApiKind::Grpc | ApiKind::Gateway => Status::unavailable(message(why)).into(),
+            ApiKind::Rest => why.into(),
         }
     }
 }
 
-fn message(why: Unread) -> &'static str {
+fn message(why: BodyReadError) -> &'static str {
     match why {
-        Unread::Overloaded => {
+        BodyReadError::Overloaded => {
             "etcdserver: the node is busy: requests and answers under way use all the memory that it allows them; \
              try again later, or at another node"
         }
         // Clients compare this text.
-        Unread::Stopping => "etcdserver: server stopped",
+        BodyReadError::Stopping => "etcdserver: server stopped",
     }
 }

@@ -14,98 +14,98 @@ use futures_util::task::AtomicWaker;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
-use super::account::{Account, Totals};
-use super::socket::Socket;
-use super::source::Source;
-use crate::recorder::Visitor;
+use super::memory_budget::{GlobalBudget, MemoryBudget};
+use super::per_ip::IpState;
+use super::socket::ClientSocket;
+use crate::request_log::ConnectionCounters;
 
 /// Memory that a request and its answer may use without the budget: about as much as the buffers of each connection.
-const BYTES_FREE: usize = 16 << 10;
+const UNMETERED_BYTES: usize = 16 << 10;
 /// At least this much is taken from the budget at once, so that a body that arrives in small pieces takes from it rarely.
-const BYTES_STEP: usize = 64 << 10;
+const RESERVE_STEP_BYTES: usize = 64 << 10;
 /// A client that has kept the node waiting for this many seconds in the middle of a request may lose its place to others.
-const STALLED: u32 = 5;
-/// For how many [last looks](Connection::look_last) a connection stays open without a request, or after its last answer. A client
+const STALL_TIMEOUT_S: u32 = 5;
+/// For how many [last looks](ConnState::drain_tick) a connection stays open without a request, or after its last answer. A client
 /// that is busy sends its next request within this time.
-const LAST_LOOKS_MAX: u32 = 50;
+const DRAIN_TICKS_MAX: u32 = 50;
 /// The same if the client had been quiet for more than a second: long enough for a request that is on its way.
-const LAST_LOOKS_QUIET: u32 = 5;
+const DRAIN_TICKS_IDLE: u32 = 5;
 /// While a request lasts, the system asks so often whether the host of a silent client is still there.
-const PROBES_EVERY: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// What happens on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum ConnPhase {
     /// Nothing of the next request has arrived.
     Idle,
     /// A request is arriving.
     Receiving,
     /// The request has arrived, and the answer is not ready.
-    Working,
+    Processing,
     /// An answer that is complete in memory is being sent.
-    Answering,
+    Responding,
     /// An answer is generated while it is sent: a snapshot, for which the store keeps its old state.
     Streaming,
     /// An answer has no end, and may be silent for hours: a watch.
-    Following,
+    Watching,
     /// The answer is sent. What the client still sends is discarded. If the node closed the socket now, the client's system could
     /// discard the answer.
     Lingering,
 }
 
-impl Phase {
+impl ConnPhase {
     const ALL: [Self; 7] = [
         Self::Idle,
         Self::Receiving,
-        Self::Working,
-        Self::Answering,
+        Self::Processing,
+        Self::Responding,
         Self::Streaming,
-        Self::Following,
+        Self::Watching,
         Self::Lingering,
     ];
 
     /// How many seconds the node waits for the client. After this many bytes were transferred, it waits as long again.
-    const fn patience(self) -> (u32, usize) {
+    const fn timeout(self) -> (u32, usize) {
         match self {
             Self::Idle => (120, usize::MAX),
-            Self::Receiving | Self::Answering => (30, 512 << 10),
+            Self::Receiving | Self::Responding => (30, 512 << 10),
             Self::Streaming => (30, 8 << 20),
-            Self::Following => (30, 64 << 10),
+            Self::Watching => (30, 64 << 10),
             Self::Lingering => (30, usize::MAX),
-            Self::Working => (u32::MAX, usize::MAX),
+            Self::Processing => (u32::MAX, usize::MAX),
         }
     }
 }
 
 /// What the server wants a connection to do. Each instruction goes further than the one before, and none is taken back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Instruction {
-    Stay,
+pub(super) enum CloseMode {
+    KeepOpen,
     /// Close after the next answer, which says so.
-    Last,
+    Drain,
     /// The same, and wait no longer for the body of a request.
-    Refuse,
+    Reject,
     /// Close after the answer to the request under way, or now if there is none.
-    Finish,
+    Graceful,
     /// Close now.
-    Cut,
+    Abort,
 }
 
-impl Instruction {
-    const ALL: [Self; 5] = [Self::Stay, Self::Last, Self::Refuse, Self::Finish, Self::Cut];
+impl CloseMode {
+    const ALL: [Self; 5] = [Self::KeepOpen, Self::Drain, Self::Reject, Self::Graceful, Self::Abort];
 }
 
 /// The state of a connection, for the task that checks all of them. The connection's own task writes nearly all of it. The
 /// numbers need not be exact or consistent with each other, so they are independent and relaxed.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct ConnState {
     phase: AtomicU8,
     /// How many seconds the node has waited for the client in this phase.
-    waited: AtomicU32,
+    waited_s: AtomicU32,
     /// Bytes that were transferred in this time.
-    moved: AtomicUsize,
+    transferred: AtomicUsize,
     /// How many last looks there were in this phase.
-    last_looks: AtomicU32,
+    drain_ticks: AtomicU32,
     /// Whether the client does not read what is written.
     blocked: AtomicBool,
     /// Whether there was a request on this connection.
@@ -115,82 +115,82 @@ pub(super) struct Connection {
     /// Whether the request was answered without its whole body.
     unread: AtomicBool,
     /// Whether the request lasts until its client goes.
-    lasts: AtomicBool,
+    is_long_lived: AtomicBool,
     /// Whether the socket will not wake the task when that client goes.
-    must_look: AtomicBool,
-    account: Arc<Account>,
-    source: Arc<Source>,
-    instruction: AtomicU8,
+    needs_wake: AtomicBool,
+    budget: Arc<MemoryBudget>,
+    per_ip: Arc<IpState>,
+    close_mode: AtomicU8,
     task: AtomicWaker,
 }
 
-impl Connection {
-    pub(super) fn new(all: Arc<Totals>, source: Arc<Source>) -> Self {
+impl ConnState {
+    pub(super) fn new(global: Arc<GlobalBudget>, per_ip: Arc<IpState>) -> Self {
         Self {
-            phase: AtomicU8::new(Phase::Idle as u8),
-            waited: AtomicU32::default(),
-            moved: AtomicUsize::default(),
-            last_looks: AtomicU32::default(),
+            phase: AtomicU8::new(ConnPhase::Idle as u8),
+            waited_s: AtomicU32::default(),
+            transferred: AtomicUsize::default(),
+            drain_ticks: AtomicU32::default(),
             blocked: AtomicBool::default(),
             used: AtomicBool::default(),
             unread: AtomicBool::default(),
             is_in_head: AtomicBool::default(),
-            lasts: AtomicBool::default(),
-            must_look: AtomicBool::default(),
-            account: Account::new(all, source.held.clone()),
-            source,
-            instruction: AtomicU8::new(Instruction::Stay as u8),
+            is_long_lived: AtomicBool::default(),
+            needs_wake: AtomicBool::default(),
+            budget: MemoryBudget::new(global, per_ip.used.clone()),
+            per_ip,
+            close_mode: AtomicU8::new(CloseMode::KeepOpen as u8),
             task: AtomicWaker::new(),
         }
     }
 
-    pub(super) fn account(&self) -> &Arc<Account> {
-        &self.account
+    pub(super) fn budget(&self) -> &Arc<MemoryBudget> {
+        &self.budget
     }
 
-    pub(super) fn source(&self) -> &Source {
-        &self.source
+    pub(super) fn per_ip(&self) -> &IpState {
+        &self.per_ip
     }
 
-    pub(super) fn set_lasting(&self, lasts: bool) {
-        self.lasts.store(lasts, Relaxed);
+    pub(super) fn set_long_lived(&self, is_long_lived: bool) {
+        self.is_long_lived.store(is_long_lived, Relaxed);
     }
 
     /// Whether only the client's going would end what the node does for it.
-    fn is_lasting(&self) -> bool {
-        self.lasts.load(Relaxed) && matches!(self.phase(), Phase::Working | Phase::Following)
+    fn is_long_lived(&self) -> bool {
+        self.is_long_lived.load(Relaxed) && matches!(self.phase(), ConnPhase::Processing | ConnPhase::Watching)
     }
 
-    pub(super) fn phase(&self) -> Phase {
-        Phase::ALL[usize::from(self.phase.load(Relaxed))]
+    pub(super) fn phase(&self) -> ConnPhase {
+        ConnPhase::ALL[usize::from(self.phase.load(Relaxed))]
     }
 
-    pub(super) fn enter(&self, phase: Phase) {
+    pub(super) fn enter(&self, phase: ConnPhase) {
         self.phase.store(phase as u8, Relaxed);
-        self.waited.store(0, Relaxed);
-        self.moved.store(0, Relaxed);
-        self.last_looks.store(0, Relaxed);
+        self.waited_s.store(0, Relaxed);
+        self.transferred.store(0, Relaxed);
+        self.drain_ticks.store(0, Relaxed);
         self.blocked.store(false, Relaxed);
     }
 
     /// The head of a request has arrived.
-    pub(super) fn request(&self, has_body: bool) {
+    pub(super) fn start_request(&self, has_body: bool) {
         self.used.store(true, Relaxed);
         self.is_in_head.store(false, Relaxed);
         self.unread.store(false, Relaxed);
-        self.enter(if has_body { Phase::Receiving } else { Phase::Working });
+        self.enter(if has_body { ConnPhase::Receiving } else { ConnPhase::Processing });
     }
 
     /// The rest of the request's body will not be read.
     pub(super) fn leave_unread(&self) {
         self.unread.store(true, Relaxed);
-        self.arrived();
+        self.end_request_body();
     }
 
     /// No more of the request is waited for. Its answer may have begun before.
-    pub(super) fn arrived(&self) {
-        if self.phase() == Phase::Receiving {
-            self.enter(Phase::Working);
+    pub(super) fn end_request_body(&self) {
+        if self.phase() == ConnPhase::Receiving {
+            self.enter(ConnPhase::Processing);
         }
     }
 
@@ -198,55 +198,55 @@ impl Connection {
         self.unread.load(Relaxed)
     }
 
-    /// Whether the node may hold this many bytes for this connection. They are reserved until [`Connection::release`].
-    pub(super) fn hold(&self, bytes: usize) -> bool {
-        let held = self.account.reserved();
-        bytes <= held.max(BYTES_FREE) || self.account.reserve((bytes - held).saturating_add(BYTES_STEP))
+    /// Whether the node may hold this many bytes for this connection. They are reserved until [`ConnState::release`].
+    pub(super) fn reserve(&self, bytes: usize) -> bool {
+        let held = self.budget.reserved();
+        bytes <= held.max(UNMETERED_BYTES) || self.budget.reserve((bytes - held).saturating_add(RESERVE_STEP_BYTES))
     }
 
     pub(super) fn release(&self) {
-        self.account.release();
+        self.budget.release();
     }
 
     /// Called once a second: ends the connection if the node has waited too long for its client.
-    pub(super) fn look(&self) {
-        if self.must_look.swap(false, Relaxed) {
+    pub(super) fn tick(&self) {
+        if self.needs_wake.swap(false, Relaxed) {
             self.task.wake();
         }
         let phase = self.phase();
-        let (seconds, bytes) = phase.patience();
-        if self.moved.load(Relaxed) >= bytes {
-            self.moved.store(0, Relaxed);
-            self.waited.store(0, Relaxed);
+        let (seconds, bytes) = phase.timeout();
+        if self.transferred.load(Relaxed) >= bytes {
+            self.transferred.store(0, Relaxed);
+            self.waited_s.store(0, Relaxed);
         }
         let waits = match phase {
-            Phase::Idle | Phase::Receiving | Phase::Lingering => true,
-            Phase::Working => false,
-            Phase::Answering | Phase::Streaming | Phase::Following => self.blocked.load(Relaxed),
+            ConnPhase::Idle | ConnPhase::Receiving | ConnPhase::Lingering => true,
+            ConnPhase::Processing => false,
+            ConnPhase::Responding | ConnPhase::Streaming | ConnPhase::Watching => self.blocked.load(Relaxed),
         };
         // If the connection was asked to finish, other clients wait for its end.
-        let seconds = if self.instruction() == Instruction::Stay { seconds } else { seconds.min(STALLED) };
-        if waits && self.waited.fetch_add(1, Relaxed) >= seconds {
-            match self.instruction() {
+        let seconds = if self.close_mode() == CloseMode::KeepOpen { seconds } else { seconds.min(STALL_TIMEOUT_S) };
+        if waits && self.waited_s.fetch_add(1, Relaxed) >= seconds {
+            match self.close_mode() {
                 // The client gets an answer first.
-                Instruction::Last if phase == Phase::Receiving => self.ask(Instruction::Refuse),
-                _ => self.leave(),
+                CloseMode::Drain if phase == ConnPhase::Receiving => self.close(CloseMode::Reject),
+                _ => self.evict(),
             }
         }
     }
 
     /// Called every few milliseconds while the server stops. Each client gets the answers to what it has sent and to what it is
-    /// about to send. If `is_late`, requests that are still arriving are refused.
-    pub(super) fn look_last(&self, is_late: bool) {
-        self.ask(if is_late { Instruction::Refuse } else { Instruction::Last });
-        let looks_max = match self.phase() {
-            Phase::Idle if self.waited.load(Relaxed) > 1 => LAST_LOOKS_QUIET,
-            Phase::Idle | Phase::Lingering => LAST_LOOKS_MAX,
-            Phase::Following if self.blocked.load(Relaxed) => return self.ask(Instruction::Cut),
+    /// about to send. If `check_overdue`, requests that are still arriving are refused.
+    pub(super) fn drain_tick(&self, is_late: bool) {
+        self.close(if is_late { CloseMode::Reject } else { CloseMode::Drain });
+        let ticks_max = match self.phase() {
+            ConnPhase::Idle if self.waited_s.load(Relaxed) > 1 => DRAIN_TICKS_IDLE,
+            ConnPhase::Idle | ConnPhase::Lingering => DRAIN_TICKS_MAX,
+            ConnPhase::Watching if self.blocked.load(Relaxed) => return self.close(CloseMode::Abort),
             _ => return,
         };
-        if self.last_looks.fetch_add(1, Relaxed) >= looks_max {
-            self.ask(Instruction::Finish);
+        if self.drain_ticks.fetch_add(1, Relaxed) >= ticks_max {
+            self.close(CloseMode::Graceful);
         }
     }
 
@@ -254,45 +254,45 @@ impl Connection {
     /// there is none, one that never had a request, and then one whose request has arrived, since the answer will say that the
     /// connection closes.
     pub(super) fn idleness(&self) -> (u32, bool, bool) {
-        (self.waited.load(Relaxed), !self.used.load(Relaxed), self.phase() == Phase::Working)
+        (self.waited_s.load(Relaxed), !self.used.load(Relaxed), self.phase() == ConnPhase::Processing)
     }
 
     /// Closes the connection: at once if its client has stalled, else between two requests.
-    pub(super) fn leave(&self) {
-        let is_busy = self.phase() != Phase::Idle || self.blocked.load(Relaxed);
-        let stalled = is_busy && self.waited.load(Relaxed) >= STALLED;
-        self.ask(if stalled { Instruction::Cut } else { Instruction::Finish });
+    pub(super) fn evict(&self) {
+        let is_busy = self.phase() != ConnPhase::Idle || self.blocked.load(Relaxed);
+        let stalled = is_busy && self.waited_s.load(Relaxed) >= STALL_TIMEOUT_S;
+        self.close(if stalled { CloseMode::Abort } else { CloseMode::Graceful });
     }
 
     /// Others wait for the place of a connection that was asked to finish: closes it, unless the node is about to answer.
-    pub(super) fn hurry(&self) {
-        if self.instruction() == Instruction::Finish && (self.phase() != Phase::Working || self.is_lasting()) {
-            self.ask(Instruction::Cut);
+    pub(super) fn force_evict(&self) {
+        if self.close_mode() == CloseMode::Graceful && (self.phase() != ConnPhase::Processing || self.is_long_lived()) {
+            self.close(CloseMode::Abort);
         }
     }
 
-    pub(super) fn ask(&self, instruction: Instruction) {
-        if self.instruction.fetch_max(instruction as u8, Relaxed) < instruction as u8 {
+    pub(super) fn close(&self, mode: CloseMode) {
+        if self.close_mode.fetch_max(mode as u8, Relaxed) < mode as u8 {
             // The wake-up orders the store before all that the task does next.
             self.task.wake();
         }
     }
 
-    pub(super) fn instruction(&self) -> Instruction {
-        Instruction::ALL[usize::from(self.instruction.load(Relaxed))]
+    pub(super) fn close_mode(&self) -> CloseMode {
+        CloseMode::ALL[usize::from(self.close_mode.load(Relaxed))]
     }
 
     /// Whether to close now: no request is under way, and none is waited for.
-    pub(super) fn is_over(&self) -> bool {
-        self.instruction() == Instruction::Finish && self.phase() == Phase::Idle
+    pub(super) fn should_close(&self) -> bool {
+        self.close_mode() == CloseMode::Graceful && self.phase() == ConnPhase::Idle
     }
 
     /// The result of `work`, which comes before the first request; `None` if the connection is to end first.
-    pub(super) async fn unless_over<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn unless_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         let polled = poll_fn(|cx| {
             self.register(cx.waker());
-            if self.instruction() >= Instruction::Finish {
+            if self.close_mode() >= CloseMode::Graceful {
                 return Poll::Ready(None);
             }
             work.as_mut().poll(cx).map(Some)
@@ -300,100 +300,100 @@ impl Connection {
         polled.await
     }
 
-    /// Sets the task that is woken by [`Connection::ask`].
+    /// Sets the task that is woken by [`ConnState::close`].
     pub(super) fn register(&self, task: &Waker) {
         self.task.register(task);
     }
 
     /// Whether more may be read. A long head needs room in the budget, as a body does.
     fn may_receive(&self) -> bool {
-        !self.is_in_head.load(Relaxed) || self.hold(self.moved.load(Relaxed))
+        !self.is_in_head.load(Relaxed) || self.reserve(self.transferred.load(Relaxed))
     }
 
     fn received(&self, bytes: usize) {
-        if bytes > 0 && self.phase() == Phase::Idle {
-            self.enter(Phase::Receiving);
+        if bytes > 0 && self.phase() == ConnPhase::Idle {
+            self.enter(ConnPhase::Receiving);
             self.is_in_head.store(true, Relaxed);
         }
-        self.moved.fetch_add(bytes, Relaxed);
+        self.transferred.fetch_add(bytes, Relaxed);
     }
 
     /// Whether to discard what the client still sends after the last answer. If the node closed the socket at once, the client's
     /// system could discard the answer. A client that did not know that the connection ends may have sent more requests.
-    fn lingers(&self) -> bool {
+    fn should_linger(&self) -> bool {
         self.is_unread()
-            || self.phase() == Phase::Receiving
-            || matches!(self.instruction(), Instruction::Last | Instruction::Refuse)
+            || self.phase() == ConnPhase::Receiving
+            || matches!(self.close_mode(), CloseMode::Drain | CloseMode::Reject)
     }
 
     fn sent(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.blocked.store(polled.is_pending(), Relaxed);
         if let Poll::Ready(Ok(bytes)) = polled {
-            self.moved.fetch_add(bytes, Relaxed);
+            self.transferred.fetch_add(bytes, Relaxed);
         }
         polled
     }
 
     /// Everything is written.
     fn flushed(&self) {
-        if self.phase() == Phase::Answering {
+        if self.phase() == ConnPhase::Responding {
             self.release();
-            self.enter(Phase::Idle);
+            self.enter(ConnPhase::Idle);
         }
     }
 }
 
-/// A client's socket, which reports to its [`Connection`] what is transferred.
+/// A client's socket, which reports to its [`ConnState`] what is transferred.
 #[derive(Debug)]
-pub(super) struct Stream {
-    socket: Socket,
-    connection: Arc<Connection>,
-    visitor: Arc<Visitor>,
-    is_probed: bool,
+pub(super) struct TrackedSocket {
+    socket: ClientSocket,
+    connection: Arc<ConnState>,
+    stats: Arc<ConnectionCounters>,
+    has_keepalive: bool,
     /// Whether hyper has written an answer of its own, which was not sent.
-    withholds: bool,
+    is_suppressing: bool,
 }
 
-impl Stream {
-    pub(super) fn new(socket: Socket, connection: Arc<Connection>, visitor: Arc<Visitor>) -> Self {
-        Self { socket, connection, visitor, is_probed: false, withholds: false }
+impl TrackedSocket {
+    pub(super) fn new(socket: ClientSocket, connection: Arc<ConnState>, stats: Arc<ConnectionCounters>) -> Self {
+        Self { socket, connection, stats, has_keepalive: false, is_suppressing: false }
     }
 
     fn sent(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = polled {
-            self.visitor.moved(bytes);
+            self.stats.record_bytes(bytes);
         }
         self.connection.sent(polled)
     }
 
     /// Sends what TLS still has.
-    fn poll_unsent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush_tls(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.socket).poll_flush(cx);
         self.connection.blocked.store(polled.is_pending(), Relaxed);
         polled
     }
 
     /// Whether an answer was withheld. If so, the caller sends another one, while the client may still be sending.
-    pub(super) fn end_withholding(&mut self) -> bool {
-        if self.withholds {
+    pub(super) fn take_suppressed(&mut self) -> bool {
+        if self.is_suppressing {
             self.connection.leave_unread();
-            self.connection.enter(Phase::Streaming);
+            self.connection.enter(ConnPhase::Streaming);
         }
-        std::mem::take(&mut self.withholds)
+        std::mem::take(&mut self.is_suppressing)
     }
 
     /// Whether these bytes are hyper's answer to a head that it cannot parse. Every error of the router has a body.
-    fn withhold(&mut self, bytes: &[u8]) -> bool {
-        self.withholds = matches!(self.connection.phase(), Phase::Idle | Phase::Receiving)
+    fn suppress(&mut self, bytes: &[u8]) -> bool {
+        self.is_suppressing = matches!(self.connection.phase(), ConnPhase::Idle | ConnPhase::Receiving)
             && matches!(bytes, [b'H', b'T', b'T', b'P', b'/', _, _, _, b' ', b'4', .., b'\r', b'\n', b'\r', b'\n'])
             && String::from_utf8_lossy(bytes).contains("\r\ncontent-length: 0\r\n");
-        self.withholds
+        self.is_suppressing
     }
 
     /// Whether the client has closed its side; if not, the task is woken when it does. hyper does not read while it answers.
-    fn is_deserted(&mut self, cx: &mut Context<'_>) -> bool {
-        if !std::mem::replace(&mut self.is_probed, true) {
-            let probes = TcpKeepalive::new().with_time(PROBES_EVERY).with_interval(PROBES_EVERY);
+    fn is_peer_closed(&mut self, cx: &mut Context<'_>) -> bool {
+        if !std::mem::replace(&mut self.has_keepalive, true) {
+            let probes = TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
             // If this fails, a host that has vanished is noticed at the next write.
             let _ = SockRef::from(&*self.socket.tcp()).set_tcp_keepalive(&probes);
         }
@@ -402,23 +402,23 @@ impl Stream {
             Poll::Ready(Ok(0) | Err(_)) => true,
             // The end would be behind bytes that are not read yet.
             Poll::Ready(Ok(_)) => {
-                self.connection.must_look.store(true, Relaxed);
+                self.connection.needs_wake.store(true, Relaxed);
                 matches!(self.socket.tcp().ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
             }
         }
     }
 }
 
-impl Drop for Stream {
+impl Drop for TrackedSocket {
     fn drop(&mut self) {
-        if self.connection.instruction() == Instruction::Cut {
+        if self.connection.close_mode() == CloseMode::Abort {
             // Otherwise the system would keep trying to send what the client does not read. An error is harmless.
             let _ = self.socket.tcp().set_zero_linger();
         }
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for TrackedSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !self.connection.may_receive() {
             return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
@@ -427,12 +427,12 @@ impl AsyncRead for Stream {
         let polled = Pin::new(&mut self.socket).poll_read(cx, buf);
         let bytes = buf.filled().len() - before;
         self.connection.received(bytes);
-        self.visitor.moved(bytes);
+        self.stats.record_bytes(bytes);
         polled
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for TrackedSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.socket).poll_write(cx, buf);
         self.sent(polled)
@@ -444,7 +444,7 @@ impl AsyncWrite for Stream {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         if let [only] = bufs
-            && self.withhold(only)
+            && self.suppress(only)
         {
             return Poll::Ready(Ok(only.len()));
         }
@@ -457,12 +457,12 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = self.poll_unsent(cx)?;
+        let flushed = self.poll_flush_tls(cx)?;
         if flushed.is_ready() {
             self.connection.flushed();
         }
         // hyper flushes whenever its task runs.
-        if self.connection.is_lasting() && self.is_deserted(cx) {
+        if self.connection.is_long_lived() && self.is_peer_closed(cx) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         flushed.map(Ok)
@@ -470,19 +470,19 @@ impl AsyncWrite for Stream {
 
     /// Shuts down the sending side. If the client is still sending, reads until it has finished, so that it gets its answer.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.withholds {
+        if self.is_suppressing {
             return Poll::Ready(Ok(()));
         }
-        if self.connection.phase() != Phase::Lingering {
-            ready!(self.poll_unsent(cx))?;
+        if self.connection.phase() != ConnPhase::Lingering {
+            ready!(self.poll_flush_tls(cx))?;
             ready!(Pin::new(&mut self.socket).poll_shutdown(cx))?;
-            if !self.connection.lingers() {
+            if !self.connection.should_linger() {
                 return Poll::Ready(Ok(()));
             }
-            self.connection.enter(Phase::Lingering);
+            self.connection.enter(ConnPhase::Lingering);
         }
-        let mut space = [MaybeUninit::uninit(); BYTES_FREE];
-        while self.connection.instruction() < Instruction::Finish {
+        let mut space = [MaybeUninit::uninit(); UNMETERED_BYTES];
+        while self.connection.close_mode() < CloseMode::Graceful {
             let mut scrap = ReadBuf::uninit(&mut space);
             ready!(Pin::new(self.socket.tcp()).poll_read(cx, &mut scrap))?;
             if scrap.filled().is_empty() {
@@ -498,22 +498,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_client_stays_if_it_moves_enough_in_30_seconds() {
+    fn slow_client_is_kept_above_the_minimum_transfer_rate() {
         for (phase, enough) in [
-            (Phase::Receiving, 512 << 10),
-            (Phase::Answering, 512 << 10),
-            (Phase::Streaming, 8 << 20),
-            (Phase::Following, 64 << 10),
+            (ConnPhase::Receiving, 512 << 10),
+            (ConnPhase::Responding, 512 << 10),
+            (ConnPhase::Streaming, 8 << 20),
+            (ConnPhase::Watching, 64 << 10),
         ] {
-            for (bytes, instruction) in [(enough, Instruction::Stay), (enough - 1, Instruction::Cut)] {
-                let connection = Connection::new(Arc::default(), Arc::default());
+            for (bytes, mode) in [(enough, CloseMode::KeepOpen), (enough - 1, CloseMode::Abort)] {
+                let connection = ConnState::new(Arc::default(), Arc::default());
                 connection.enter(phase);
                 connection.blocked.store(true, Relaxed);
-                (0..30).for_each(|_| connection.look());
-                assert_eq!(connection.instruction(), Instruction::Stay, "{phase:?}");
-                connection.moved.store(bytes, Relaxed);
-                connection.look();
-                assert_eq!(connection.instruction(), instruction, "{phase:?}, {bytes} bytes");
+                (0..30).for_each(|_| connection.tick());
+                assert_eq!(connection.close_mode(), CloseMode::KeepOpen, "{phase:?}");
+                connection.transferred.store(bytes, Relaxed);
+                connection.tick();
+                assert_eq!(connection.close_mode(), mode, "{phase:?}, {bytes} bytes");
             }
         }
     }

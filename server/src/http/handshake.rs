@@ -22,97 +22,111 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::socket::Socket;
-use super::source::Source;
+use super::per_ip::IpState;
+use super::socket::ClientSocket;
 
 /// Most handshakes under way, beside those that each address is granted.
 const HANDSHAKES_MAX: usize = 1024;
 /// Most handshakes that are computed before other tasks run.
-const TURNS_MAX: usize = 4;
+const CPU_PERMITS: usize = 4;
 /// From the accept on.
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client that is refused may go on sending. If the node closed the socket at once, the client might not learn the reason.
-const LINGERS_FOR: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most encrypted bytes that wait for a client, beside those in its socket.
 const UNSENT_BYTES_MAX: usize = 32 << 10;
 /// The first byte of every client of TLS.
 const HANDSHAKE_RECORD: u8 = 0x16;
-const NOT_PLAIN: &str = "this port speaks TLS: use https://\n";
+const TLS_REQUIRED: &str = "this port speaks TLS: use https://\n";
 /// In this time each reason for a failure is logged once, and no more than [`REASONS_MAX`] of them.
-const LOGS_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const REASONS_MAX: usize = 10;
 
 /// The TLS of a listener.
 #[derive(Clone, Debug)]
-pub(crate) struct Tls {
+pub(crate) struct AcceptorTls {
     pub(crate) files: ServerTls,
     /// If there are any, a client's certificate must be valid for one of them.
     pub(crate) allowed_hosts: Arc<[String]>,
     /// Whether the common name of a client's certificate is its user.
-    pub(crate) names_users: bool,
+    pub(crate) cn_is_user: bool,
 }
 
 /// The handshakes of all listeners.
 #[derive(Debug)]
-pub(super) struct Handshakes {
-    pub(super) room: Semaphore,
-    turns: Semaphore,
-    failures: Mutex<Failures>,
+pub(super) struct HandshakeLimiter {
+    pub(super) permits: Semaphore,
+    cpu_permits: Semaphore,
+    failures: Mutex<FailureLog>,
 }
 
 #[derive(Debug)]
-struct Failures {
+struct FailureLog {
     since: Instant,
     reasons: BTreeSet<String>,
     unlogged: u64,
 }
 
 /// A client after its handshake.
-pub(super) struct Greeted {
-    pub(super) socket: Socket,
+pub(super) struct AcceptedSocket {
+    pub(super) socket: ClientSocket,
     pub(super) certificate_name: Option<Arc<str>>,
 }
 
 /// Why a handshake has failed, and the socket if the client may still read that.
-struct Failure(String, Option<TcpStream>);
+struct HandshakeFailure(String, Option<TcpStream>);
 
-impl Handshakes {
+impl HandshakeLimiter {
     pub(super) fn new() -> Self {
-        let failures = Mutex::new(Failures { since: Instant::now(), reasons: BTreeSet::new(), unlogged: 0 });
-        Self { room: Semaphore::new(HANDSHAKES_MAX), turns: Semaphore::new(TURNS_MAX), failures }
+        let failures = Mutex::new(FailureLog { since: Instant::now(), reasons: BTreeSet::new(), unlogged: 0 });
+        Self { permits: Semaphore::new(HANDSHAKES_MAX), cpu_permits: Semaphore::new(CPU_PERMITS), failures }
     }
 
     /// `None` if the handshake fails.
-    pub(super) async fn greet(&self, tls: &Tls, tcp: TcpStream, from: SocketAddr, source: &Source) -> Option<Greeted> {
-        let (begun, mut first) = (Instant::now(), [0]);
+    pub(super) async fn accept(
+        &self,
+        tls: &AcceptorTls,
+        tcp: TcpStream,
+        from: SocketAddr,
+        per_ip: &IpState,
+    ) -> Option<AcceptedSocket> {
+        let (start, mut first) = (Instant::now(), [0]);
         // Checks of load balancers only connect. That is no failure.
-        timeout(ENDS_WITHIN, tcp.peek(&mut first)).await.ok()?.ok().filter(|len| *len > 0)?;
-        let shaken = match first {
+        timeout(HANDSHAKE_TIMEOUT, tcp.peek(&mut first)).await.ok()?.ok().filter(|len| *len > 0)?;
+        let result = match first {
             // In a box, so that a client that waits, or has got through, needs no memory for it.
             [HANDSHAKE_RECORD] => {
-                timeout(ENDS_WITHIN.saturating_sub(begun.elapsed()), Box::pin(self.shake(tls, tcp, source))).await
+                timeout(HANDSHAKE_TIMEOUT.saturating_sub(start.elapsed()), Box::pin(self.handshake(tls, tcp, per_ip)))
+                    .await
             }
-            _ => Ok(Err(refuse_plain(tcp).await)),
+            _ => Ok(Err(reject_plaintext(tcp).await)),
         };
-        let late = |_| Err(Failure(format!("the handshake has not ended within {} s", ENDS_WITHIN.as_secs()), None));
-        let Failure(why, tcp) = match shaken.unwrap_or_else(late) {
-            Ok(greeted) => return Some(greeted),
+        let late = |_| {
+            Err(HandshakeFailure(format!("the handshake has not ended within {} s", HANDSHAKE_TIMEOUT.as_secs()), None))
+        };
+        let HandshakeFailure(why, tcp) = match result.unwrap_or_else(late) {
+            Ok(accepted) => return Some(accepted),
             Err(failure) => failure,
         };
         self.log(from, why);
         let mut tcp = tcp?;
         tcp.shutdown().await.ok()?;
         // Whatever happens, the connection ends.
-        let _ = timeout(LINGERS_FOR, copy(&mut tcp, &mut sink())).await;
+        let _ = timeout(LINGER_TIMEOUT, copy(&mut tcp, &mut sink())).await;
         None
     }
 
-    async fn shake(&self, tls: &Tls, tcp: TcpStream, source: &Source) -> Result<Greeted, Failure> {
+    async fn handshake(
+        &self,
+        tls: &AcceptorTls,
+        tcp: TcpStream,
+        per_ip: &IpState,
+    ) -> Result<AcceptedSocket, HandshakeFailure> {
         // No semaphore is ever closed.
-        let _room = tokio::select! {
+        let _permit = tokio::select! {
             biased;
-            granted = source.handshakes.acquire() => granted,
-            common = self.room.acquire() => common,
+            granted = per_ip.handshakes.acquire() => granted,
+            common = self.permits.acquire() => common,
         };
         let explain = |error: std::io::Error| match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
@@ -121,23 +135,23 @@ impl Handshakes {
             _ => tls.files.explain(&error),
         };
         let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await;
-        let hello = hello.map_err(|error| Failure(explain(error), None))?;
+        let hello = hello.map_err(|error| HandshakeFailure(explain(error), None))?;
         let rest = {
-            let _turn = (source.turns.acquire().await, self.turns.acquire().await);
+            let _cpu_permits = (per_ip.cpu_permits.acquire().await, self.cpu_permits.acquire().await);
             tokio::task::yield_now().await;
             // This exchanges the keys, and signs.
             hello.into_stream_with(tls.files.config(), |session| session.set_buffer_limit(Some(UNSENT_BYTES_MAX)))
         };
-        let stream = rest.into_fallible().await.map_err(|(error, tcp)| Failure(explain(error), Some(tcp)))?;
-        match tls.name_of(&stream) {
-            Ok(certificate_name) => Ok(Greeted { socket: Socket::tls(stream), certificate_name }),
-            Err(why) => Err(Failure(why, None)),
+        let stream = rest.into_fallible().await.map_err(|(error, tcp)| HandshakeFailure(explain(error), Some(tcp)))?;
+        match tls.client_name(&stream) {
+            Ok(certificate_name) => Ok(AcceptedSocket { socket: ClientSocket::tls(stream), certificate_name }),
+            Err(why) => Err(HandshakeFailure(why, None)),
         }
     }
 
     fn log(&self, client: SocketAddr, why: String) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        if failures.since.elapsed() >= LOGS_EVERY {
+        if failures.since.elapsed() >= LOG_INTERVAL {
             (failures.since, failures.reasons) = (Instant::now(), BTreeSet::new());
         }
         if failures.reasons.len() >= REASONS_MAX || failures.reasons.contains(&why) {
@@ -150,25 +164,25 @@ impl Handshakes {
     }
 }
 
-impl Tls {
+impl AcceptorTls {
     /// The user that the client's certificate names. The error says why the client is not allowed.
-    fn name_of(&self, stream: &TlsStream<TcpStream>) -> Result<Option<Arc<str>>, String> {
-        let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let shown = shown.map(|der| Certificate::parse(der)).transpose().map_err(|error| error.to_string())?;
-        let is_for = |host: &String| shown.as_ref().is_some_and(|certificate| certificate.is_valid_for(host));
+    fn client_name(&self, stream: &TlsStream<TcpStream>) -> Result<Option<Arc<str>>, String> {
+        let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let presented = presented.map(|der| Certificate::parse(der)).transpose().map_err(|error| error.to_string())?;
+        let is_for = |host: &String| presented.as_ref().is_some_and(|certificate| certificate.is_valid_for(host));
         if !self.allowed_hosts.is_empty() && !self.allowed_hosts.iter().any(is_for) {
             return Err("its certificate is for no host of --client-cert-allowed-hostname".to_owned());
         }
-        Ok(shown.and_then(|certificate| certificate.common_name).filter(|_| self.names_users).map(Arc::from))
+        Ok(presented.and_then(|certificate| certificate.common_name).filter(|_| self.cn_is_user).map(Arc::from))
     }
 }
 
-async fn refuse_plain(mut tcp: TcpStream) -> Failure {
-    let length = NOT_PLAIN.len();
-    let answer = format!(
-        "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\n\r\n{NOT_PLAIN}"
+async fn reject_plaintext(mut tcp: TcpStream) -> HandshakeFailure {
+    let length = TLS_REQUIRED.len();
+    let response = format!(
+        "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\n\r\n{TLS_REQUIRED}"
     );
     // It fits into the empty socket.
-    let sent = tcp.write_all(answer.as_bytes()).await;
-    Failure("the client does not speak TLS; let it use https://".to_owned(), sent.ok().map(|()| tcp))
+    let sent = tcp.write_all(response.as_bytes()).await;
+    HandshakeFailure("the client does not speak TLS; let it use https://".to_owned(), sent.ok().map(|()| tcp))
 }

@@ -16,19 +16,19 @@ use axum::http::{HeaderMap, HeaderName, Method, Request, Version, header};
 use quorate::inside::tls::ServerTls;
 
 use super::malformed::check_host;
-use crate::origin::Origin;
+use crate::origin::ClientOrigin;
 use crate::rest::problem::{Kind, Problem};
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// The names that clients may use for this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hosts {
+pub(crate) struct HostPolicy {
     /// The hosts in the node's own configuration.
     own: Vec<String>,
     /// The hosts of `--allowed-hosts`. Pages of these hosts may also change data.
     allowed: Vec<String>,
-    authentication: Authentication,
+    auth: AuthRequired,
     is_loopback: bool,
     /// The names in the listener's certificate are the node's own, too.
     tls: Option<ServerTls>,
@@ -36,9 +36,9 @@ pub(crate) struct Hosts {
 
 /// Tells whether the store requires authentication. It does not until it has a source. Clones share the source.
 #[derive(Clone, Default)]
-pub(crate) struct Authentication(Arc<OnceLock<Box<dyn Fn() -> bool + Send + Sync>>>);
+pub(crate) struct AuthRequired(Arc<OnceLock<Box<dyn Fn() -> bool + Send + Sync>>>);
 
-impl Authentication {
+impl AuthRequired {
     pub(crate) fn set_source(&self, is_required: impl Fn() -> bool + Send + Sync + 'static) {
         assert!(self.0.set(Box::new(is_required)).is_ok(), "a node starts once");
     }
@@ -48,21 +48,21 @@ impl Authentication {
     }
 }
 
-impl fmt::Debug for Authentication {
+impl fmt::Debug for AuthRequired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authentication").finish_non_exhaustive()
+        f.debug_struct("AuthRequired").finish_non_exhaustive()
     }
 }
 
-impl Hosts {
-    pub(crate) fn new(own: Vec<String>, allowed: Vec<String>, authentication: Authentication) -> Self {
-        Self { own, allowed, authentication, is_loopback: false, tls: None }
+impl HostPolicy {
+    pub(crate) fn new(own: Vec<String>, allowed: Vec<String>, auth: AuthRequired) -> Self {
+        Self { own, allowed, auth, is_loopback: false, tls: None }
     }
 
     /// The rules for one listener. One for monitoring never requires authentication.
     pub(super) fn for_listener(&self, is_loopback: bool, tls: Option<ServerTls>, is_monitoring: bool) -> Self {
-        let authentication = if is_monitoring { Authentication::default() } else { self.authentication.clone() };
-        Self { authentication, is_loopback, tls, ..self.clone() }
+        let auth = if is_monitoring { AuthRequired::default() } else { self.auth.clone() };
+        Self { auth, is_loopback, tls, ..self.clone() }
     }
 
     /// Returns an error for a request that another site may have made a browser send, or whose host is not clear.
@@ -78,7 +78,7 @@ impl Hosts {
         let authority = request.uri().authority().map(|authority| Cow::Borrowed(authority.as_str()));
         let authority = authority.or_else(|| text(header::HOST)).unwrap_or_default();
         let host = host_of(&authority);
-        if !self.knows(&host) && (is_browser || !self.authenticates(request)) {
+        if !self.is_known(&host) && (is_browser || !self.authenticates(request)) {
             let why = if is_browser { "from a browser" } else { "on loopback without authentication" };
             let detail = format!(
                 "this node does not know the host name {host:?}, and accepts only known names {why}; if the name is yours, \
@@ -93,7 +93,7 @@ impl Hosts {
         let (origin, is_own) = match origin.as_deref() {
             Some(origin) => {
                 let page = origin.split_once("://").map_or("", |(_, page)| page);
-                let vouched_for = lists(&self.allowed, &host_of(page));
+                let vouched_for = contains_host(&self.allowed, &host_of(page));
                 (origin, page.eq_ignore_ascii_case(&authority) || vouched_for)
             }
             None => ("another site", headers.get(SEC_FETCH_SITE).is_none_or(|site| site != "cross-site")),
@@ -110,24 +110,25 @@ impl Hosts {
 
     /// Whether no attacker can let this name point to the node: it is an IP address, a name that public name servers do not
     /// resolve, or a name in the configuration or the certificate.
-    fn knows(&self, host: &str) -> bool {
+    fn is_known(&self, host: &str) -> bool {
         let is_address = host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok();
         let is_local = !host.contains('.') || host.ends_with(".localhost");
         let is_certified = || {
             let certificate = self.tls.as_ref().and_then(|tls| tls.loaded().certificate);
             certificate.is_some_and(|certificate| certificate.is_valid_for(host))
         };
-        is_address || is_local || lists(&self.own, host) || lists(&self.allowed, host) || is_certified()
+        is_address || is_local || contains_host(&self.own, host) || contains_host(&self.allowed, host) || is_certified()
     }
 
     /// Whether the client has presented a certificate, or the store will ask it for credentials.
     fn authenticates<B>(&self, request: &Request<B>) -> bool {
-        let has_certificate = request.extensions().get::<Origin>().is_some_and(|it| it.certificate_name.is_some());
-        has_certificate || self.authentication.is_required()
+        let has_certificate =
+            request.extensions().get::<ClientOrigin>().is_some_and(|it| it.certificate_name.is_some());
+        has_certificate || self.auth.is_required()
     }
 }
 
-fn lists(names: &[String], host: &str) -> bool {
+fn contains_host(names: &[String], host: &str) -> bool {
     names.iter().any(|name| name.trim_end_matches('.').eq_ignore_ascii_case(host))
 }
 
@@ -140,7 +141,7 @@ fn is_probe<B>(request: &Request<B>) -> bool {
     is_safe(request) && matches!(request.uri().path(), "/livez" | "/readyz" | "/healthz" | "/health")
 }
 
-/// A page can set the content type. But browsers speak HTTP/2 only over TLS, and send `Origin` with every `POST`.
+/// A page can set the content type. But browsers speak HTTP/2 only over TLS, and send `ClientOrigin` with every `POST`.
 fn is_grpc<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(header::CONTENT_TYPE);
     let rest = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
@@ -171,8 +172,8 @@ mod tests {
     const BROWSER: (&str, &str) =
         ("User-Agent", "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0");
 
-    fn hosts() -> Hosts {
-        Hosts::new(vec!["n1.internal.example.".into()], vec!["kv.example.com".into()], Authentication::default())
+    fn hosts() -> HostPolicy {
+        HostPolicy::new(vec!["n1.internal.example.".into()], vec!["kv.example.com".into()], AuthRequired::default())
     }
 
     fn check(method: &str, host: &str, headers: &[(&str, &str)]) -> bool {
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_accepts_only_known_names_from_any_client() {
+    fn loopback_listener_accepts_only_known_hosts() {
         let hosts = hosts().for_listener(true, None, false);
         for (method, path, host, is_served) in [
             ("GET", "/kv/a", "evil.example:8080", false),
@@ -234,13 +235,13 @@ mod tests {
         let (api, metrics) = (all.for_listener(true, None, false), all.for_listener(true, None, true));
         let foreign = |headers: &[(&str, &str)]| request("GET", "/metrics", "lb.example.org", headers);
         assert!(api.check(&foreign(&[])).is_err(), "the node has not started");
-        all.authentication.set_source(|| true);
+        all.auth.set_source(|| true);
         assert!(api.check(&foreign(&[])).is_ok());
         assert!(api.check(&foreign(&[BROWSER])).is_err() && metrics.check(&foreign(&[])).is_err());
     }
 
     #[test]
-    fn programs_may_use_any_name_beyond_loopback() {
+    fn non_browsers_may_use_any_host_beyond_loopback() {
         let shell = "Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0.19045; en-US) PowerShell/7.4.0";
         for agent in ["curl/8.5.0", "Go-http-client/1.1", "python-requests/2.32", "node", shell] {
             // Like browsers, the fetch of Node.js sends this header.
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn browsers_may_use_names_that_nobody_else_can_give() {
+    fn browsers_may_use_only_hosts_safe_from_dns_rebinding() {
         for (host, known) in [
             ("localhost:8080", true),
             ("LOCALHOST", true),
@@ -275,14 +276,14 @@ mod tests {
     }
 
     #[test]
-    fn monitors_may_be_anybody() {
+    fn health_probes_skip_the_host_check() {
         let request = Request::builder().uri("/readyz").header("Host", "lb.example.org");
         let request = request.header("User-Agent", "Mozilla/5.0+(compatible; UptimeRobot/2.0)").body(());
-        assert!(Hosts::default().check(&request.expect("a request")).is_ok());
+        assert!(HostPolicy::default().check(&request.expect("a request")).is_ok());
     }
 
     #[test]
-    fn pages_of_others_change_nothing() {
+    fn cross_origin_writes_are_rejected() {
         for (name, value, may) in [
             ("Origin", "http://localhost:8080", true),
             ("Origin", "https://kv.example.com", true),

@@ -1,6 +1,6 @@
 //! Requests that are not valid HTTP/1.1.
 //!
-//! hyper answers a head that it cannot parse by itself, without a body, and has no hook for that. So the [`Stream`] withholds that
+//! hyper answers a head that it cannot parse by itself, without a body, and has no hook for that. So the [`TrackedSocket`] withholds that
 //! answer. When hyper has ended with its error, a problem that names the cause is sent in its place.
 
 use std::io;
@@ -11,8 +11,8 @@ use axum::response::IntoResponse;
 use http_body_util::BodyExt;
 use tokio::io::AsyncWriteExt;
 
-use super::connection::Stream;
-use crate::rest::problem::{Kind, Outcome, Problem, Type};
+use super::connection::TrackedSocket;
+use crate::rest::problem::{Kind, Outcome, Problem, ProblemType};
 
 /// Longest head of a request, and most bytes of a body that are read at once.
 pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;
@@ -59,8 +59,8 @@ fn is_probe<B>(request: &Request<B>) -> bool {
 }
 
 /// Answers in the place of hyper, which has ended with `error`, and has left `unread` in its buffer. Then closes the connection.
-pub(super) async fn answer(stream: &mut Stream, error: &hyper::Error, unread: &[u8]) -> io::Result<()> {
-    if !stream.end_withholding() {
+pub(super) async fn respond(stream: &mut TrackedSocket, error: &hyper::Error, unread: &[u8]) -> io::Result<()> {
+    if !stream.take_suppressed() {
         return Ok(());
     }
     // The method is not known any more.
@@ -85,10 +85,10 @@ fn problem(error: &hyper::Error, unread: &[u8]) -> Problem {
     if text.contains("URI") || (unread.len() >= BUFFER_BYTES_MAX && !unread[..BUFFER_BYTES_MAX].contains(&b'\n')) {
         let detail =
             format!("the path and the query are longer than {kib} KiB; use a shorter key, and send data in the body");
-        return Problem::typed(Type::URI_TOO_LONG, detail);
+        return Problem::typed(ProblemType::URI_TOO_LONG, detail);
     }
     let detail = format!(
         "the request has more than 100 headers, or more than {kib} KiB before its body; send fewer or shorter ones"
     );
-    Problem::typed(Type::HEADERS_TOO_LARGE, detail)
+    Problem::typed(ProblemType::HEADERS_TOO_LARGE, detail)
 }

@@ -1,35 +1,35 @@
 //! The HTTP server. It limits the number of clients, the memory that they use, and the time that they keep the node waiting.
 //!
 //! ```text
-//! accept ─► a place, perhaps that of another client ─► TLS ─► hyper over a Stream ─► answer ─► Router
+//! accept ─► a place, perhaps that of another client ─► TLS ─► hyper over a TrackedSocket ─► answer ─► Router
 //!           (places.rs)                      (handshake.rs)   (connection.rs)        (answer.rs)
 //! ```
 //!
-//! Every connection keeps its state in a few atomic numbers ([`Connection`]). Once a second all connections are checked: one
+//! Every connection keeps its state in a few atomic numbers ([`ConnState`]). Once a second all connections are checked: one
 //! whose client neither sends nor reads when it should is closed. No request has a timer of its own.
 //!
 //! A node that can open no more files cannot write its log, and stops. So some files are kept from clients. Memory is limited,
 //! too: requests that are not complete yet, and answers that are not read yet, count in [accounts](account). Places, handshakes and
 //! memory are shared so that one [address](source) may use what nobody else needs, and cannot take what others do.
 //!
-//! Watches and locks [last](Call) as long as their clients want. They end when the client goes, and at once when the server stops.
+//! Watches and locks [last](CallInfo) as long as their clients want. They end when the client goes, and at once when the server stops.
 //!
 //! A server that stops answers every client that believes to be connected. Each answer says that the connection closes then. A
 //! connection without a request stays open for a moment: its client may be sending one.
 
-mod account;
-mod answer;
 mod call;
 mod connection;
+mod connection_limit;
 mod framing;
 mod handshake;
 mod hosts;
 mod http2;
 mod malformed;
+mod memory_budget;
 mod metered;
-mod places;
+mod per_ip;
+mod respond;
 mod socket;
-mod source;
 #[cfg(test)]
 mod tests;
 
@@ -52,52 +52,52 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::account::Totals;
-pub(crate) use self::call::Call;
-use self::connection::{Connection, Instruction, Stream};
-pub(crate) use self::handshake::Tls;
-use self::handshake::{Greeted, Handshakes};
-pub(crate) use self::hosts::{Authentication, Hosts};
+pub(crate) use self::call::CallInfo;
+use self::connection::{CloseMode, ConnState, TrackedSocket};
+use self::connection_limit::{ConnectionLimit, ConnectionPermit};
+pub(crate) use self::handshake::AcceptorTls;
+use self::handshake::{AcceptedSocket, HandshakeLimiter};
+pub(crate) use self::hosts::{AuthRequired, HostPolicy};
 use self::malformed::BUFFER_BYTES_MAX;
-use self::places::{Place, Places};
-use self::socket::Socket;
-use crate::memory::Shares;
-use crate::origin::Origin;
-use crate::recorder::{Recorder, Visit};
+use self::memory_budget::GlobalBudget;
+use self::socket::ClientSocket;
+use crate::memory::MemoryShares;
+use crate::origin::ClientOrigin;
+use crate::request_log::{RequestLog, TrackedConnection};
 
 /// Most clients at a time, even if the process may open more files.
 const CONNECTIONS_MAX: u64 = 10_000;
 /// What the buffers of a connection count against the memory limit.
 const CONNECTION_BYTES: usize = 48 << 10;
 /// Open files that are not for clients: segments of the log, stores, peers.
-const FILES_KEPT: u64 = 512;
-/// Time between two checks of all connections. [`Connection`] counts these checks as seconds.
-const LOOKS_EVERY: Duration = Duration::from_secs(1);
+const RESERVED_FDS: u64 = 512;
+/// Time between two checks of all connections. [`ConnState`] counts these checks as seconds.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait after an accept that failed. The usual reason is a lack of files or memory.
-const ACCEPTS_AGAIN: Duration = Duration::from_secs(1);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a server that stops accepts clients that come faster than it can serve them.
-const ACCEPTS_LAST: Duration = Duration::from_secs(1);
+const BACKLOG_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long requests under way may take when the server stops.
-pub(crate) const DRAIN: Duration = Duration::from_secs(10);
-/// After this part of [`DRAIN`], requests that are still arriving are refused, so that there is time for the answer.
-const ARRIVE_WITHIN: Duration = Duration::from_secs(8);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this part of [`DRAIN_TIMEOUT`], requests that are still arriving are refused, so that there is time for the answer.
+const DRAIN_READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time between two checks of the connections of a server that stops.
-const LAST_LOOKS_EVERY: Duration = Duration::from_millis(10);
+const DRAIN_TICK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// All connected clients, at all addresses.
 #[derive(Debug)]
-pub(crate) struct Clients {
-    places: Arc<Places>,
-    handshakes: Handshakes,
-    hosts: Hosts,
-    recorder: Arc<Recorder>,
+pub(crate) struct HttpServer {
+    limit: Arc<ConnectionLimit>,
+    handshakes: HandshakeLimiter,
+    hosts: HostPolicy,
+    request_log: Arc<RequestLog>,
 }
 
-impl Clients {
+impl HttpServer {
     /// Asks for as many open files as [`CONNECTIONS_MAX`] clients need, and makes room for as many clients as it gets files
     /// and memory for.
-    pub(crate) fn new(hosts: Hosts, recorder: Arc<Recorder>, memory: Shares) -> Arc<Self> {
-        let wanted = CONNECTIONS_MAX + FILES_KEPT;
+    pub(crate) fn new(hosts: HostPolicy, request_log: Arc<RequestLog>, memory: MemoryShares) -> Arc<Self> {
+        let wanted = CONNECTIONS_MAX + RESERVED_FDS;
         let limit = getrlimit(Resource::Nofile);
         let attainable = limit.maximum.unwrap_or(wanted).min(wanted);
         if limit.current.is_some_and(|current| current < attainable) {
@@ -105,29 +105,29 @@ impl Clients {
             let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(attainable), maximum: limit.maximum });
         }
         let files = getrlimit(Resource::Nofile).current.unwrap_or(wanted);
-        let places = (places_of(files) as usize).min(memory.connections / CONNECTION_BYTES);
-        Self::with_places(Places::new(places, Totals::new(memory)), hosts, recorder)
+        let slots = (connections_for_fds(files) as usize).min(memory.connections / CONNECTION_BYTES);
+        Self::with_limit(ConnectionLimit::new(slots, GlobalBudget::new(memory)), hosts, request_log)
     }
 
-    fn with_places(places: Arc<Places>, hosts: Hosts, recorder: Arc<Recorder>) -> Arc<Self> {
-        Arc::new(Self { places, handshakes: Handshakes::new(), hosts, recorder })
+    fn with_limit(slots: Arc<ConnectionLimit>, hosts: HostPolicy, request_log: Arc<RequestLog>) -> Arc<Self> {
+        Arc::new(Self { limit: slots, handshakes: HandshakeLimiter::new(), hosts, request_log })
     }
 
     /// Checks all connections, again and again. Time in which the process itself does not run is not counted.
-    pub(crate) async fn watch(self: Arc<Self>) {
+    pub(crate) async fn run_ticker(self: Arc<Self>) {
         loop {
-            sleep(LOOKS_EVERY).await;
-            self.places.look();
-            self.recorder.look();
+            sleep(TICK_INTERVAL).await;
+            self.limit.tick();
+            self.request_log.collect();
         }
     }
 
-    /// Accepts clients until `stopping` ends, and returns when the connected clients have their answers, after [`DRAIN`] at the
+    /// Accepts clients until `stopping` ends, and returns when the connected clients have their answers, after [`DRAIN_TIMEOUT`] at the
     /// latest. Each request goes to the router that `routes` returns then.
     pub(crate) async fn serve(
         self: Arc<Self>,
         listener: TcpListener,
-        tls: Option<Tls>,
+        tls: Option<AcceptorTls>,
         is_monitoring: bool,
         routes: impl Fn() -> Router + Clone + Send + Sync + 'static,
         stopping: impl Future<Output = ()>,
@@ -135,7 +135,7 @@ impl Clients {
         let is_loopback = listener.local_addr().map_or(true, |address| address.ip().to_canonical().is_loopback());
         let files = tls.as_ref().map(|tls| tls.files.clone());
         let hosts = Arc::new(self.hosts.for_listener(is_loopback, files, is_monitoring));
-        let (number, mut tasks, mut stopping) = (self.places.number(), JoinSet::new(), pin!(stopping));
+        let (number, mut tasks, mut stopping) = (self.limit.next_id(), JoinSet::new(), pin!(stopping));
         loop {
             let (stream, address) = tokio::select! {
                 biased;
@@ -143,28 +143,28 @@ impl Clients {
                 accepted = accept(&listener) => accepted,
             };
             // An accepted connection is always served.
-            let place = self.places.take(number, address).await;
-            tasks.spawn(self.clone().admit(stream, place, tls.clone(), hosts.clone(), routes.clone()));
+            let permit = self.limit.acquire(number, address).await;
+            tasks.spawn(self.clone().serve_connection(stream, permit, tls.clone(), hosts.clone(), routes.clone()));
             while tasks.try_join_next().is_some() {}
         }
-        let (begun, mut listener) = (Instant::now(), listener.into_std().ok());
-        while begun.elapsed() < ACCEPTS_LAST
+        let (start, mut listener) = (Instant::now(), listener.into_std().ok());
+        while start.elapsed() < BACKLOG_DRAIN_TIMEOUT
             && let Some((stream, address)) = next_or_close(&mut listener)
         {
-            let place = self.places.take(number, address).await;
-            tasks.spawn(self.clone().admit(stream, place, tls.clone(), hosts.clone(), routes.clone()));
+            let permit = self.limit.acquire(number, address).await;
+            tasks.spawn(self.clone().serve_connection(stream, permit, tls.clone(), hosts.clone(), routes.clone()));
         }
         drop(listener);
-        while !tasks.is_empty() && begun.elapsed() < DRAIN {
-            let is_late = begun.elapsed() >= ARRIVE_WITHIN;
-            self.places
+        while !tasks.is_empty() && start.elapsed() < DRAIN_TIMEOUT {
+            let is_late = start.elapsed() >= DRAIN_READ_TIMEOUT;
+            self.limit
                 .connections()
                 .range((number, 0)..=(number, u64::MAX))
-                .for_each(|(_, one)| one.look_last(is_late));
-            let _ = timeout(LAST_LOOKS_EVERY, async { while tasks.join_next().await.is_some() {} }).await;
+                .for_each(|(_, one)| one.drain_tick(is_late));
+            let _ = timeout(DRAIN_TICK_INTERVAL, async { while tasks.join_next().await.is_some() {} }).await;
         }
         if !tasks.is_empty() {
-            let (connections, seconds) = (tasks.len(), DRAIN.as_secs());
+            let (connections, seconds) = (tasks.len(), DRAIN_TIMEOUT.as_secs());
             tracing::warn!(
                 connections,
                 seconds,
@@ -175,29 +175,30 @@ impl Clients {
     }
 
     /// The task of a connection. The first bytes tell its protocol, also if ALPN has named one.
-    async fn admit(
+    async fn serve_connection(
         self: Arc<Self>,
         tcp: TcpStream,
-        place: Place,
-        tls: Option<Tls>,
-        hosts: Arc<Hosts>,
+        permit: ConnectionPermit,
+        tls: Option<AcceptorTls>,
+        hosts: Arc<HostPolicy>,
         routes: impl Fn() -> Router,
     ) {
-        let connection = &place.connection;
-        let begun = async {
-            let mut greeted = match &tls {
-                Some(tls) => self.handshakes.greet(tls, tcp, place.address, connection.source()).await?,
-                None => Greeted { socket: Socket::plain(tcp), certificate_name: None },
+        let connection = &permit.connection;
+        let start = async {
+            let mut accepted = match &tls {
+                Some(tls) => self.handshakes.accept(tls, tcp, permit.address, connection.per_ip()).await?,
+                None => AcceptedSocket { socket: ClientSocket::plain(tcp), certificate_name: None },
             };
-            let is_http2 = greeted.socket.begins_with(http2::BEGINS).await.ok()?;
-            Some((greeted, is_http2))
+            let is_http2 = accepted.socket.starts_with(http2::PREFACE_PREFIX).await.ok()?;
+            Some((accepted, is_http2))
         };
-        let visit = self.recorder.visit(place.address);
-        let Some((Greeted { socket, certificate_name }, is_http2)) = connection.unless_over(begun).await.flatten()
+        let visit = self.request_log.track_connection(permit.address);
+        let Some((AcceptedSocket { socket, certificate_name }, is_http2)) =
+            connection.unless_closed(start).await.flatten()
         else {
             return;
         };
-        let origin = Origin { address: Some(place.address.ip().to_canonical()), certificate_name };
+        let origin = ClientOrigin { address: Some(permit.address.ip().to_canonical()), certificate_name };
         // In boxes, so that a connection needs no memory for them while it says nothing.
         match is_http2 {
             true => Box::pin(http2::serve(socket, connection, &hosts, &visit, &origin, routes)).await,
@@ -207,8 +208,8 @@ impl Clients {
 }
 
 /// How many clients there may be if the process may open `files` files.
-fn places_of(files: u64) -> u64 {
-    files.saturating_sub(FILES_KEPT).max(files / 4).clamp(1, CONNECTIONS_MAX)
+fn connections_for_fds(files: u64) -> u64 {
+    files.saturating_sub(RESERVED_FDS).max(files / 4).clamp(1, CONNECTIONS_MAX)
 }
 
 async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
@@ -221,15 +222,15 @@ async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
             }
             Err(error) => error,
         };
-        if !is_of_client(&error) {
+        if !is_client_error(&error) {
             tracing::error!(%error, "cannot accept a client's connection; trying again in a second");
-            sleep(ACCEPTS_AGAIN).await;
+            sleep(ACCEPT_RETRY_DELAY).await;
         }
     }
 }
 
 /// Whether an accept failed because the client had closed the connection before.
-fn is_of_client(error: &io::Error) -> bool {
+fn is_client_error(error: &io::Error) -> bool {
     use ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }
@@ -245,7 +246,7 @@ fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<(TcpStr
         };
         match listener.as_ref()?.accept().and_then(served) {
             Ok(accepted) => return Some(accepted),
-            Err(error) if is_of_client(&error) => {}
+            Err(error) if is_client_error(&error) => {}
             // There are no more of them, or no more files.
             Err(_) => *listener = None,
         }
@@ -253,20 +254,20 @@ fn next_or_close(listener: &mut Option<std::net::TcpListener>) -> Option<(TcpStr
 }
 
 async fn serve_http1(
-    stream: Socket,
-    connection: &Arc<Connection>,
-    hosts: &Hosts,
-    visit: &Visit,
-    origin: &Origin,
+    stream: ClientSocket,
+    connection: &Arc<ConnState>,
+    hosts: &HostPolicy,
+    visit: &TrackedConnection,
+    origin: &ClientOrigin,
     routes: impl Fn() -> Router,
 ) {
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(origin.clone());
-        let call = Call::of(&request);
-        let trace = visit.request(&request, !request.body().is_end_stream(), call.lasts);
-        trace.follow(answer::answer(connection, hosts, routes(), call, request))
+        let call = CallInfo::of(&request);
+        let trace = visit.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
+        trace.scope(respond::respond(connection, hosts, routes(), call, request))
     });
-    let io = TokioIo::new(Stream::new(stream, connection.clone(), visit.visitor()));
+    let io = TokioIo::new(TrackedSocket::new(stream, connection.clone(), visit.counters()));
     let mut http = http1::Builder::new();
     // A client that has shut down its sending side may still wait for the answer, above all to a write.
     http.max_buf_size(BUFFER_BYTES_MAX).half_close(true);
@@ -275,7 +276,7 @@ async fn serve_http1(
     let served = poll_fn(|cx| {
         // This comes first: a request that has arrived is answered.
         let served = Pin::new(&mut serving).poll(cx);
-        if served.is_ready() || finishing || !connection.is_over() {
+        if served.is_ready() || finishing || !connection.should_close() {
             return served;
         }
         finishing = true;
@@ -283,17 +284,17 @@ async fn serve_http1(
         Pin::new(&mut serving).poll(cx)
     });
     // Errors of the connection are not logged: only its client needs to know them.
-    if let Some(Err(error)) = unless_cut(connection, served).await {
+    if let Some(Err(error)) = unless_aborted(connection, served).await {
         let http1::Parts { mut io, read_buf, .. } = serving.into_parts();
-        unless_cut(connection, Box::pin(malformed::answer(io.inner_mut(), &error, &read_buf))).await;
+        unless_aborted(connection, Box::pin(malformed::respond(io.inner_mut(), &error, &read_buf))).await;
     }
 }
 
 /// The result of `work`; `None` if the connection is cut before. Each new instruction polls it.
-async fn unless_cut<T>(connection: &Connection, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
+async fn unless_aborted<T>(connection: &ConnState, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
     let polled = poll_fn(|cx| {
         connection.register(cx.waker());
-        if connection.instruction() == Instruction::Cut {
+        if connection.close_mode() == CloseMode::Abort {
             return Poll::Ready(None);
         }
         Pin::new(&mut work).poll(cx).map(Some)

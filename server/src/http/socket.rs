@@ -10,37 +10,37 @@ use tokio_rustls::server::TlsStream;
 
 /// See the [module](self). What is written may wait in it until it is flushed.
 #[derive(Debug)]
-pub(super) struct Socket {
-    layer: Layer,
+pub(super) struct ClientSocket {
+    layer: SocketLayer,
     /// Bytes that were looked at, and are still to be read.
-    ahead: Vec<u8>,
+    peeked: Vec<u8>,
 }
 
 #[derive(Debug)]
-enum Layer {
+enum SocketLayer {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Socket {
+impl ClientSocket {
     pub(super) fn plain(stream: TcpStream) -> Self {
-        Self { layer: Layer::Plain(stream), ahead: Vec::new() }
+        Self { layer: SocketLayer::Plain(stream), peeked: Vec::new() }
     }
 
     pub(super) fn tls(stream: TlsStream<TcpStream>) -> Self {
-        Self { layer: Layer::Tls(Box::new(stream)), ahead: Vec::new() }
+        Self { layer: SocketLayer::Tls(Box::new(stream)), peeked: Vec::new() }
     }
 
     /// What is below TLS.
     pub(super) fn tcp(&mut self) -> &mut TcpStream {
         match &mut self.layer {
-            Layer::Plain(stream) => stream,
-            Layer::Tls(stream) => stream.get_mut().0,
+            SocketLayer::Plain(stream) => stream,
+            SocketLayer::Tls(stream) => stream.get_mut().0,
         }
     }
 
     /// Whether the client begins with these bytes. It waits only as long as that is open, and what it reads is read again.
-    pub(super) async fn begins_with<const N: usize>(&mut self, bytes: &[u8; N]) -> io::Result<bool> {
+    pub(super) async fn starts_with<const N: usize>(&mut self, bytes: &[u8; N]) -> io::Result<bool> {
         let (mut first, mut len) = ([0; N], 0);
         while len < N && bytes.starts_with(&first[..len]) {
             match self.read(&mut first[len..]).await? {
@@ -48,30 +48,30 @@ impl Socket {
                 more => len += more,
             }
         }
-        self.ahead = first[..len].to_vec();
-        Ok(self.ahead == bytes)
+        self.peeked = first[..len].to_vec();
+        Ok(self.peeked == bytes)
     }
 
     fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
         match &mut self.layer {
-            Layer::Plain(stream) => Pin::new(stream),
-            Layer::Tls(stream) => Pin::new(&mut **stream),
+            SocketLayer::Plain(stream) => Pin::new(stream),
+            SocketLayer::Tls(stream) => Pin::new(&mut **stream),
         }
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for ClientSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let ahead = self.ahead.len().min(buf.remaining());
+        let ahead = self.peeked.len().min(buf.remaining());
         if ahead > 0 {
-            buf.put_slice(self.ahead.drain(..ahead).as_slice());
+            buf.put_slice(self.peeked.drain(..ahead).as_slice());
             if buf.remaining() == 0 {
                 return Poll::Ready(Ok(()));
             }
         }
         let polled = match &mut self.layer {
-            Layer::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-            Layer::Tls(stream) => Pin::new(&mut **stream).poll_read(cx, buf),
+            SocketLayer::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
+            SocketLayer::Tls(stream) => Pin::new(&mut **stream).poll_read(cx, buf),
         };
         match polled {
             Poll::Pending if ahead > 0 => Poll::Ready(Ok(())),
@@ -82,7 +82,7 @@ impl AsyncRead for Socket {
     }
 }
 
-impl AsyncWrite for Socket {
+impl AsyncWrite for ClientSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.writer().poll_write(cx, buf)
     }
@@ -101,7 +101,7 @@ impl AsyncWrite for Socket {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &self.layer {
-            Layer::Tls(stream) if stream.get_ref().1.wants_write() => self.writer().poll_flush(cx),
+            SocketLayer::Tls(stream) if stream.get_ref().1.wants_write() => self.writer().poll_flush(cx),
             _ => Poll::Ready(Ok(())),
         }
     }

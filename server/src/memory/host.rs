@@ -6,14 +6,14 @@ use std::path::Path;
 use super::LIMIT_MIB_MIN;
 
 /// The limit on a system that does not tell.
-const UNKNOWN_BYTES: u64 = 4 << 30;
+const FALLBACK_BYTES: u64 = 4 << 30;
 
 /// The limit of this process's cgroup. Without one, half of the host's memory: the page cache and other programs need the rest.
 pub(crate) fn default_limit() -> u64 {
-    limit_below(Path::new("/")).unwrap_or(UNKNOWN_BYTES).max(LIMIT_MIB_MIN << 20)
+    detect_limit(Path::new("/")).unwrap_or(FALLBACK_BYTES).max(LIMIT_MIB_MIN << 20)
 }
 
-fn limit_below(root: &Path) -> Option<u64> {
+fn detect_limit(root: &Path) -> Option<u64> {
     let info = read_to_string(root.join("proc/meminfo")).ok()?;
     let total = info.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let total = total.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10;
@@ -43,13 +43,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_limit_counts_and_without_one_half_of_the_host() {
+    fn limit_is_lowest_cgroup_limit_or_half_of_host_memory() {
         let root = std::env::temp_dir().join(format!("quorate-cgroup-{}", std::process::id()));
         let set = |file: &str, text: &str| {
             let path = root.join(file);
             std::fs::create_dir_all(path.parent().expect("it is below the root")).expect("it can be made");
             std::fs::write(path, text).expect("it can be written");
-            limit_below(&root)
+            detect_limit(&root)
         };
         assert_eq!(set("proc/meminfo", "MemTotal:        8388608 kB\nMemFree: 1 kB\n"), Some(4 << 30));
         assert_eq!(set("proc/self/cgroup", "4:cpu,memory:/old\n0::/pods/a\n"), Some(4 << 30));

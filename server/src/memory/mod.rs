@@ -8,7 +8,7 @@ mod pool;
 use quorate::NodeConfig;
 
 pub(crate) use self::host::default_limit;
-pub(crate) use self::pool::{Demand, Pool, Reservation, Reserved};
+pub(crate) use self::pool::{MemoryPool, PoolPressure, Reservation, Reserved};
 
 /// The least limit with which the largest request and the largest page still fit.
 pub(crate) const LIMIT_MIB_MIN: u64 = 256;
@@ -19,11 +19,11 @@ const STORE_BYTES: usize = 96 << 20;
 /// The store gets a quarter of what the limit has beyond this, up to so many times its default. A commit rewrites each index page that it touches,
 /// so in a large store fewer, larger commits write much less.
 const STORE_GROWS_FROM_BYTES: u64 = 4 << 30;
-const STORE_TIMES_MAX: usize = 8;
+const STORE_SCALE_MAX: usize = 8;
 
 /// The shares of a limit, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shares {
+pub(crate) struct MemoryShares {
     node: usize,
     /// What the store has beyond its part of `node`.
     store: usize,
@@ -45,12 +45,12 @@ pub(crate) struct Shares {
     pub(crate) watches: usize,
 }
 
-impl Shares {
+impl MemoryShares {
     pub(crate) fn of(limit_bytes: u64) -> Self {
         let limit = usize::try_from(limit_bytes).unwrap_or(usize::MAX);
         let node = (limit / 8 * 3).min(NODE_BYTES);
         let beyond = usize::try_from(limit_bytes.saturating_sub(STORE_GROWS_FROM_BYTES) / 4).unwrap_or(usize::MAX);
-        let store = beyond.min((STORE_TIMES_MAX - 1) * STORE_BYTES);
+        let store = beyond.min((STORE_SCALE_MAX - 1) * STORE_BYTES);
         let eightieths = |parts: usize| (limit - node - store) / 80 * parts;
         Self {
             node,
@@ -73,7 +73,7 @@ impl Shares {
 
     /// Makes the caches of a node, and its limit for writes in flight, smaller if its share is less than they need, and the store's larger
     /// if there is much memory.
-    pub(crate) fn fit(self, config: &mut NodeConfig) {
+    pub(crate) fn apply_to(self, config: &mut NodeConfig) {
         let scaled = |bytes: u64| bytes * (self.node >> 20) as u64 / (NODE_BYTES >> 20) as u64;
         let grown = |bytes: u64| scaled(bytes) + bytes * (self.store >> 20) as u64 / (STORE_BYTES >> 20) as u64;
         config.store.cache_bytes = grown(config.store.cache_bytes as u64) as usize;
@@ -91,10 +91,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shares_are_the_whole_limit() {
+    fn shares_sum_to_the_limit() {
         for mib in [LIMIT_MIB_MIN, 1024, 65_536] {
-            let Shares { node, store, connections, streams, requests, decoding, http1, reads, responses, watches } =
-                Shares::of(mib << 20);
+            let MemoryShares {
+                node,
+                store,
+                connections,
+                streams,
+                requests,
+                decoding,
+                http1,
+                reads,
+                responses,
+                watches,
+            } = MemoryShares::of(mib << 20);
             let sum = node + store + connections + streams + requests + decoding + http1 + reads + responses + watches;
             assert!(((mib << 20) - 80..=mib << 20).contains(&(sum as u64)), "{mib} MiB: {sum}");
         }
@@ -102,14 +112,14 @@ mod tests {
 
     #[test]
     fn huge_pages_are_allowed_beyond_four_gibibytes() {
-        assert_eq!([256, 4096, 4097].map(|mib| Shares::of(mib << 20).allow_huge_pages()), [false, false, true]);
+        assert_eq!([256, 4096, 4097].map(|mib| MemoryShares::of(mib << 20).allow_huge_pages()), [false, false, true]);
     }
 
     #[test]
     fn the_cache_shrinks_below_one_gibibyte_and_grows_beyond_four() {
         let cache = |mib: u64| {
             let mut config = NodeConfig::in_memory("n1");
-            Shares::of(mib << 20).fit(&mut config);
+            MemoryShares::of(mib << 20).apply_to(&mut config);
             config.store.cache_bytes >> 20
         };
         assert_eq!([256, 1024, 4096, 4480, 65_536].map(cache), [8, 32, 32, 64, 256]);

@@ -9,12 +9,12 @@ const UNIT_BYTES: usize = 256;
 
 /// See the module. Those who wait are served in their order. Clones are the same.
 #[derive(Clone, Debug)]
-pub(crate) struct Pool {
+pub(crate) struct MemoryPool {
     free: Arc<Semaphore>,
     bytes: usize,
 }
 
-impl Pool {
+impl MemoryPool {
     pub(crate) fn new(bytes: usize) -> Self {
         let units = units(bytes) as usize;
         Self { free: Arc::new(Semaphore::new(units)), bytes: units * UNIT_BYTES }
@@ -28,7 +28,7 @@ impl Pool {
         self.free.available_permits() * UNIT_BYTES
     }
 
-    /// A reservation of nothing, which can be [raised](Reservation::try_raise).
+    /// A reservation of nothing, which can be [raised](Reservation::try_grow).
     pub(crate) fn empty(&self) -> Reservation {
         Reservation(self.free.clone().try_acquire_many_owned(0).expect("the semaphore is never closed"))
     }
@@ -50,31 +50,31 @@ impl Reservation {
     }
 
     /// Tells whether others wait for memory of its pool: they take all that is free meanwhile.
-    pub(crate) fn demand(&self) -> Demand {
-        Demand(self.0.semaphore().clone())
+    pub(crate) fn pressure(&self) -> PoolPressure {
+        PoolPressure(self.0.semaphore().clone())
     }
 
     /// Makes it at least so large, if that needs no waiting.
-    pub(crate) fn try_raise(&mut self, bytes: usize) -> bool {
+    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
         let missing = bytes.saturating_sub(self.bytes());
         missing == 0
             || self.0.semaphore().clone().try_acquire_many_owned(units(missing)).map(|more| self.0.merge(more)).is_ok()
     }
 
     /// Makes it at most so large.
-    pub(crate) fn lower(&mut self, bytes: usize) {
+    pub(crate) fn shrink(&mut self, bytes: usize) {
         if let surplus @ 1.. = self.0.num_permits().saturating_sub(units(bytes) as usize) {
             drop(self.0.split(surplus));
         }
     }
 }
 
-/// See [`Reservation::demand`]. As an extension of a response, it says that the memory of that is reserved until it is sent.
+/// See [`Reservation::pressure`]. As an extension of a response, it says that the memory of that is reserved until it is sent.
 #[derive(Clone, Debug)]
-pub(crate) struct Demand(Arc<Semaphore>);
+pub(crate) struct PoolPressure(Arc<Semaphore>);
 
-impl Demand {
-    pub(crate) fn is_unmet(&self) -> bool {
+impl PoolPressure {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.0.available_permits() == 0
     }
 }
@@ -109,13 +109,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_comes_before_who_grows() {
-        let pool = Pool::new(4096);
+    fn waiters_have_priority_over_growing_reservations() {
+        let pool = MemoryPool::new(4096);
         let (mut first, mut second) = (pool.empty(), pool.empty());
-        assert!(first.try_raise(3072) && !second.try_raise(1025) && second.try_raise(512));
+        assert!(first.try_grow(3072) && !second.try_grow(1025) && second.try_grow(512));
         let mut waiting = Box::pin(pool.reserve(2048));
-        assert!((&mut waiting).now_or_never().is_none() && !second.try_raise(1024));
-        first.lower(1024);
+        assert!((&mut waiting).now_or_never().is_none() && !second.try_grow(1024));
+        first.shrink(1024);
         let third = waiting.now_or_never().expect("there is room now");
         drop((first, second, third));
         assert_eq!(pool.free_bytes(), pool.bytes());

@@ -6,16 +6,16 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use quorate::inside::Platform;
 use quorate_kv::LastBackup;
 
-use super::page::Page;
+use super::page::MetricsPage;
 use crate::service::Store;
 
-pub(super) fn write<P: Platform>(page: &mut Page<'_>, store: &Store<P>) -> fmt::Result {
-    let space = store.host().and_then(|host| host.space());
+pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -> fmt::Result {
+    let space = store.host().and_then(|host| host.disk_space());
     let certificates = store.host().map(|host| host.certificates()).unwrap_or_default();
     let ends = certificates.iter().map(|one| (vec![("kind", one.kind.clone())], ConstGauge::new(one.until_s)));
     page.family(&["quorate_certificate_expiry_timestamp_seconds"], "When a certificate expires, since 1970.", ends)?;
     let help = "The verdict from what this node knows: 0 healthy, 1 degraded, 2 at risk, 3 down.";
-    page.gauge(&["quorate_health"], help, store.verdict_here(space, certificates) as u64)?;
+    page.gauge(&["quorate_health"], help, store.local_health(space, certificates) as u64)?;
     if let Some(space) = space {
         page.gauge(&["quorate_disk_free_bytes"], "Free space for the data directory.", space.free_bytes)?;
         page.gauge(&["quorate_disk_total_bytes"], "The size of its file system.", space.total_bytes)?;

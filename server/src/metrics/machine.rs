@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate::{Bytes, Context, StateMachine, StateMut, StateRef};
-use quorate_kv::access::Caller;
 use quorate_kv::api::{Request, Response, TxnResponse};
-use quorate_kv::{Action, Answer, Done, Kv, Once, Outcome, Reply};
+use quorate_kv::auth::Caller;
+use quorate_kv::{Action, Answer, Done, IdempotentCommand, IdempotentResponse, Kv, Outcome};
 
-use super::page::Page;
+use super::page::MetricsPage;
 
 /// [`Kv`], and how many operations its answers tell of. Nothing in the state depends on the counts.
 #[derive(Debug, Default)]
@@ -25,9 +25,9 @@ pub(crate) struct CountingKv {
 #[deny(clippy::missing_trait_methods)]
 impl StateMachine for CountingKv {
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
-        let answer = Kv.apply(context, command, state);
-        self.count(command, &answer);
-        answer
+        let response = Kv.apply(context, command, state);
+        self.count(command, &response);
+        response
     }
 
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
@@ -49,7 +49,7 @@ impl StateMachine for CountingKv {
 
 impl CountingKv {
     /// `reads` are those that did not go through the log.
-    pub(super) fn write(&self, page: &mut Page<'_>, reads: u64) -> fmt::Result {
+    pub(super) fn write(&self, page: &mut MetricsPage<'_>, reads: u64) -> fmt::Result {
         let [puts, deletes, ranges, txns] =
             [&self.puts, &self.deletes, &self.ranges, &self.txns].map(|count| count.load(Relaxed));
         page.counter(&["quorate_puts_total", "etcd_mvcc_put_total"], "Puts applied.", puts)?;
@@ -62,8 +62,8 @@ impl CountingKv {
         )
     }
 
-    fn count(&self, command: &Bytes, answer: &Bytes) {
-        let counter = match Answer::decode(answer) {
+    fn count(&self, command: &Bytes, response: &Bytes) {
+        let counter = match Answer::decode(response) {
             Ok(Answer { outcome: Ok(Done::Txn(txn)), .. }) => (self.count_each(&txn) > 1).then_some(&self.txns),
             Ok(Answer { outcome: Ok(Done::Unanswered { succeeded }), .. }) => {
                 self.count_requested(command, succeeded).is_some_and(|ops| ops > 1).then_some(&self.txns)
@@ -71,12 +71,12 @@ impl CountingKv {
             Ok(Answer { outcome: Ok(Done::Put { .. }), .. }) => Some(&self.puts),
             Ok(_) => None,
             // The answer to a command of the REST API.
-            Err(_) => match quorate_kv::Response::decode(answer).map(|response| response.outcome) {
+            Err(_) => match quorate_kv::Response::decode(response).map(|response| response.outcome) {
                 Ok(Outcome::Put { .. }) => Some(&self.puts),
                 Ok(Outcome::Delete { .. }) => Some(&self.deletes),
                 Ok(_) => None,
-                Err(_) => match Reply::from_response(answer) {
-                    Ok(Reply::First(answer)) => return self.count(command, &answer),
+                Err(_) => match IdempotentResponse::from_response(response) {
+                    Ok(IdempotentResponse::First(response)) => return self.count(command, &response),
                     _ => None,
                 },
             },
@@ -104,7 +104,7 @@ impl CountingKv {
     /// The same from the command, for a transaction whose response was too large. That does not tell which branch a nested one took.
     fn count_requested(&self, command: &Bytes, succeeded: bool) -> Option<usize> {
         let (_, command) = Caller::of(command).ok()?;
-        let write = Once::from_command(&command).map_or(command, |once| once.write);
+        let write = IdempotentCommand::from_command(&command).map_or(command, |idempotency| idempotency.write);
         let Action::Txn(txn) = Action::decode(&write).ok()? else { return None };
         let ops = if succeeded { &txn.success } else { &txn.failure };
         for request in ops.iter().filter_map(|op| op.request.as_ref()) {
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_operations_that_are_carried_out_count() {
+    async fn only_executed_operations_are_counted() {
         let machine = std::sync::Arc::new(CountingKv::default());
         let node = Node::start(NodeConfig::in_memory("n1"), machine.clone()).await.expect("it starts");
         node.ready().await.expect("it leads");
@@ -156,26 +156,28 @@ mod tests {
         let range = RequestOp::from(Request::Range(RangeRequest { key: "a".into(), ..RangeRequest::default() }));
         let txn = TxnRequest { success: vec![put, range.clone()], failure: vec![range], ..TxnRequest::default() };
         let write = Action::Txn(txn).encode();
-        let answer = |succeeded| Answer { revision: 2, outcome: Ok(Done::Unanswered { succeeded }) }.encode();
-        let named = Once { key: "name".into(), write: write.clone(), ..Once::default() }.into_command();
-        for (command, answer, expected) in [
-            (write.clone(), answer(true), [1, 1, 1]),
-            (write, answer(false), [1, 2, 1]),
-            (Caller::Node.sign(named), Reply::First(answer(true)).into_response(), [2, 3, 2]),
+        let response = |succeeded| Answer { revision: 2, outcome: Ok(Done::Unanswered { succeeded }) }.encode();
+        let idempotent = IdempotentCommand { key: "name".into(), write: write.clone(), ..IdempotentCommand::default() }
+            .into_command();
+        for (command, response, expected) in [
+            (write.clone(), response(true), [1, 1, 1]),
+            (write, response(false), [1, 2, 1]),
+            (Caller::Node.sign(idempotent), IdempotentResponse::First(response(true)).into_response(), [2, 3, 2]),
         ] {
-            machine.count(&command, &answer);
+            machine.count(&command, &response);
             assert_eq!([&machine.puts, &machine.ranges, &machine.txns].map(|count| count.load(Relaxed)), expected);
         }
     }
 
     #[tokio::test]
-    async fn a_put_of_bytes_counts_and_a_named_one_counts_once() {
+    async fn raw_put_is_counted_and_its_idempotent_retry_is_not() {
         let machine = std::sync::Arc::new(CountingKv::default());
         let node = Node::start(NodeConfig::in_memory("n1"), machine.clone()).await.expect("it starts");
         node.ready().await.expect("it leads");
         let put = Action::Put(Put { key: "a".into(), value: "x".into(), condition: None, lease: 0, ttl_s: 0 }).encode();
-        let named = Once { key: "name".into(), write: put.clone(), ..Once::default() }.into_command();
-        for (command, expected) in [(put, 1), (named.clone(), 2), (named, 2)] {
+        let idempotent =
+            IdempotentCommand { key: "name".into(), write: put.clone(), ..IdempotentCommand::default() }.into_command();
+        for (command, expected) in [(put, 1), (idempotent.clone(), 2), (idempotent, 2)] {
             node.write(command).await.expect("it is applied");
             assert_eq!(machine.puts.load(Relaxed), expected);
         }

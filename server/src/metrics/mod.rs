@@ -9,8 +9,8 @@
 //! What is counted often is a plain atomic: the families and histograms of prometheus-client take a lock each time. All else is read when
 //! somebody asks. A scrape needs no leader and writes nothing. `docs/src/operations/monitoring.md` lists the names.
 
-mod census;
 mod health;
+mod key_count;
 mod machine;
 mod node;
 mod page;
@@ -31,32 +31,33 @@ use prometheus_client::registry::Registry;
 use quorate::inside::Platform;
 
 pub(crate) use self::machine::CountingKv;
-pub(crate) use self::requests::{CountLayer, Paths};
+pub(crate) use self::requests::{CountLayer, RouteSet};
 
-use self::census::Census;
-use self::page::Page;
-use self::requests::Requests;
+use self::key_count::KeyCounter;
+use self::page::MetricsPage;
+use self::requests::RequestMetrics;
 use crate::service::Store;
 
 /// The metrics of a node, for all its listeners. Clones are the same.
 #[derive(Clone)]
-pub(crate) struct Metrics<P: Platform> {
-    sources: Arc<Sources<P>>,
+pub(crate) struct MetricsExporter<P: Platform> {
+    sources: Arc<MetricSources<P>>,
     registry: Arc<Registry>,
 }
 
-struct Sources<P: Platform> {
+struct MetricSources<P: Platform> {
     store: Store<P>,
     machine: Option<Arc<CountingKv>>,
-    requests: Arc<Requests>,
-    census: Census<P>,
+    requests: Arc<RequestMetrics>,
+    key_counter: KeyCounter<P>,
 }
 
-impl<P: Platform> Metrics<P> {
+impl<P: Platform> MetricsExporter<P> {
     /// `machine` is that of the store's node. Without it, the page does not say how many operations were applied.
     pub(crate) fn new(store: Store<P>, machine: Option<Arc<CountingKv>>) -> Self {
-        let census = Census::new(store.node().clone());
-        let sources = Arc::new(Sources { store, machine, requests: Arc::new(Requests::new()), census });
+        let key_counter = KeyCounter::new(store.node().clone());
+        let sources =
+            Arc::new(MetricSources { store, machine, requests: Arc::new(RequestMetrics::new()), key_counter });
         let mut registry = Registry::default();
         registry.register_collector(Box::new(sources.clone()));
         Self { sources, registry: Arc::new(registry) }
@@ -67,13 +68,13 @@ impl<P: Platform> Metrics<P> {
     }
 
     /// Counts the requests of a router.
-    pub(crate) fn layer(&self, paths: Paths) -> CountLayer<P::Runtime> {
+    pub(crate) fn layer(&self, paths: RouteSet) -> CountLayer<P::Runtime> {
         CountLayer::new(self.sources.requests.clone(), paths)
     }
 
     /// The page as it is now.
     pub(crate) async fn scrape(&self) -> io::Result<String> {
-        self.sources.census.refresh().await;
+        self.sources.key_counter.refresh().await;
         let registry = self.registry.clone();
         // It reads files: the state, and a folder with an entry for each connection.
         P::Runtime::spawn_blocking(move || {
@@ -85,13 +86,13 @@ impl<P: Platform> Metrics<P> {
     }
 }
 
-impl<P: Platform> Collector for Sources<P> {
+impl<P: Platform> Collector for MetricSources<P> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let page = &mut Page::new(encoder);
+        let page = &mut MetricsPage::new(encoder);
         node::write(page, self.store.node())?;
         store::write(page, &self.store)?;
         health::write(page, &self.store)?;
-        self.census.write(page)?;
+        self.key_counter.write(page)?;
         if let Some(machine) = &self.machine {
             machine.write(page, self.requests.reads())?;
         }
@@ -100,7 +101,7 @@ impl<P: Platform> Collector for Sources<P> {
     }
 }
 
-impl<P: Platform> fmt::Debug for Sources<P> {
+impl<P: Platform> fmt::Debug for MetricSources<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Sources({:?})", self.store.node())
     }

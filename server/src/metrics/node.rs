@@ -7,25 +7,26 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use quorate::inside::Platform;
 use quorate::{ClusterStatus, MemberStatus, Metrics, Node, NodeId, NodeStatus, PeerMetrics};
-use quorate_kv::Roll;
+use quorate_kv::MemberRegistry;
 
-use super::page::{Labels, Page, Seconds};
+use super::page::{Labels, MetricsPage, SecondsHistogram};
 use crate::config::ETCD_VERSION;
-use crate::service::Roster;
+use crate::service::MemberTable;
 
-pub(super) fn write<P: Platform>(page: &mut Page<'_>, node: &Node<P>) -> fmt::Result {
+pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>) -> fmt::Result {
     let (metrics, cluster) = (node.metrics(), node.cluster());
     let state = node.store().view();
-    let roster = Roster { membership: state.membership().membership.clone(), roll: Roll::read(&state) };
-    identity(page, &etcd_id(&roster, cluster.node_id))?;
+    let table =
+        MemberTable { membership: state.membership().membership.clone(), registry: MemberRegistry::read(&state) };
+    identity(page, &etcd_id(&table, cluster.node_id))?;
     leadership(page, node, &metrics)?;
     entries(page, &metrics)?;
     storage(page, &metrics)?;
     members(page, &cluster)?;
-    Peers { metrics: &metrics, cluster: &cluster, roster: &roster }.write(page)
+    PeerSeries { metrics: &metrics, cluster: &cluster, roster: &table }.write(page)
 }
 
-fn identity(page: &mut Page<'_>, id: &str) -> fmt::Result {
+fn identity(page: &mut MetricsPage<'_>, id: &str) -> fmt::Result {
     let minor = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(minor, _)| minor);
     page.text("quorate_build_info", "The version of this program.", "version", env!("CARGO_PKG_VERSION"))?;
     page.text("etcd_server_version", "The release of etcd whose API is served.", "server_version", ETCD_VERSION)?;
@@ -34,14 +35,14 @@ fn identity(page: &mut Page<'_>, id: &str) -> fmt::Result {
 }
 
 /// A member's id as `etcdctl member list` prints it.
-fn etcd_id(roster: &Roster, id: NodeId) -> String {
-    format!("{:x}", roster.public_id(id))
+fn etcd_id(table: &MemberTable, id: NodeId) -> String {
+    format!("{:x}", table.public_id(id))
 }
 
-fn leadership<P: Platform>(page: &mut Page<'_>, node: &Node<P>, metrics: &Metrics) -> fmt::Result {
+fn leadership<P: Platform>(page: &mut MetricsPage<'_>, node: &Node<P>, metrics: &Metrics) -> fmt::Result {
     // A node that is cut off goes on naming its last leader, which may be itself.
-    let (now, is_led) = (node.leadership().current(), node.is_led());
-    let (has_leader, leads) = (is_led && now.leader.is_some(), is_led && now.is_local);
+    let (now, has_contact) = (node.leadership().current(), node.has_leader());
+    let (has_leader, leads) = (has_contact && now.leader.is_some(), has_contact && now.is_local);
     page.gauge(&["quorate_ready"], "1 if this node can serve.", node.health().ready.is_ok())?;
     page.gauge(&["quorate_has_leader", "etcd_server_has_leader"], "1 if this node hears of a leader.", has_leader)?;
     page.gauge(&["quorate_is_leader", "etcd_server_is_leader"], "1 if this node leads a quorum.", leads)?;
@@ -51,7 +52,7 @@ fn leadership<P: Platform>(page: &mut Page<'_>, node: &Node<P>, metrics: &Metric
     page.counter(&names, "Terms in which this node has seen a leader.", metrics.leaders_seen)
 }
 
-fn entries(page: &mut Page<'_>, metrics: &Metrics) -> fmt::Result {
+fn entries(page: &mut MetricsPage<'_>, metrics: &Metrics) -> fmt::Result {
     page.gauge(&["quorate_last_index"], "The last entry of the log.", metrics.last_index)?;
     let names = ["quorate_committed_index", "etcd_server_proposals_committed_total"];
     page.gauge(&names, "The last entry that is known to be committed.", metrics.committed_index)?;
@@ -64,7 +65,7 @@ fn entries(page: &mut Page<'_>, metrics: &Metrics) -> fmt::Result {
     page.counter(&names, "Writes that were not committed, or whose outcome is unknown.", metrics.writes_failed)
 }
 
-fn storage(page: &mut Page<'_>, metrics: &Metrics) -> fmt::Result {
+fn storage(page: &mut MetricsPage<'_>, metrics: &Metrics) -> fmt::Result {
     page.gauge(&["quorate_log_bytes"], "Entries in the log.", metrics.log_bytes)?;
     page.gauge(&["quorate_log_unflushed_bytes"], "Entries that are not durable yet.", metrics.log_unflushed_bytes)?;
     let names = ["quorate_log_flush_duration_seconds", "etcd_disk_wal_fsync_duration_seconds"];
@@ -77,7 +78,7 @@ fn storage(page: &mut Page<'_>, metrics: &Metrics) -> fmt::Result {
 }
 
 /// The marks that `/cluster/nodes` shows.
-fn members(page: &mut Page<'_>, cluster: &ClusterStatus) -> fmt::Result {
+fn members(page: &mut MetricsPage<'_>, cluster: &ClusterStatus) -> fmt::Result {
     let mut mark = |name: &str, help: &str, has: &dyn Fn(&MemberStatus) -> bool| {
         let series = cluster.nodes.iter().map(|member| (labels(member), ConstGauge::new(u64::from(has(member)))));
         page.family(&[name], help, series)
@@ -95,22 +96,28 @@ fn labels(member: &MemberStatus) -> Labels {
 }
 
 /// The other members.
-struct Peers<'a> {
+struct PeerSeries<'a> {
     metrics: &'a Metrics,
     cluster: &'a ClusterStatus,
-    roster: &'a Roster,
+    roster: &'a MemberTable,
 }
 
-impl Peers<'_> {
-    fn write(&self, page: &mut Page<'_>) -> fmt::Result {
+impl PeerSeries<'_> {
+    fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let names = ["quorate_peer_sent_bytes_total", "etcd_network_peer_sent_bytes_total"];
-        self.both(page, names, "To", "Bytes sent to a peer.", |peer| ConstCounter::new(peer.sent_bytes))?;
+        self.write_both_names(page, names, "To", "Bytes sent to a peer.", |peer| ConstCounter::new(peer.sent_bytes))?;
         let names = ["quorate_peer_received_bytes_total", "etcd_network_peer_received_bytes_total"];
-        self.both(page, names, "From", "Bytes received from a peer.", |peer| ConstCounter::new(peer.received_bytes))?;
+        self.write_both_names(page, names, "From", "Bytes received from a peer.", |peer| {
+            ConstCounter::new(peer.received_bytes)
+        })?;
         let names = ["quorate_peer_failures_total", "etcd_network_peer_sent_failures_total"];
-        self.both(page, names, "To", "Requests that a peer did not answer.", |peer| ConstCounter::new(peer.failures))?;
+        self.write_both_names(page, names, "To", "Requests that a peer did not answer.", |peer| {
+            ConstCounter::new(peer.failures)
+        })?;
         let names = ["quorate_peer_round_trip_seconds", "etcd_network_peer_round_trip_time_seconds"];
-        self.both(page, names, "To", "From a ping to its answer.", |peer| Seconds(peer.round_trips.clone()))?;
+        self.write_both_names(page, names, "To", "From a ping to its answer.", |peer| {
+            SecondsHistogram(peer.round_trips.clone())
+        })?;
         let sent = self.all().map(|(member, peer)| (labels(member), ConstCounter::new(peer.snapshots_sent)));
         page.family(&["quorate_peer_snapshots_sent_total"], "Snapshots sent to a follower.", sent)?;
         let matched = self.all().filter_map(|(it, peer)| Some((labels(it), ConstGauge::new(peer.matched_index?))));
@@ -118,9 +125,9 @@ impl Peers<'_> {
     }
 
     /// A metric of each peer under our name and labels, and under etcd's.
-    fn both<M: EncodeMetric>(
+    fn write_both_names<M: EncodeMetric>(
         &self,
-        page: &mut Page<'_>,
+        page: &mut MetricsPage<'_>,
         [ours, etcds]: [&str; 2],
         etcd_label: &'static str,
         help: &str,

@@ -12,9 +12,9 @@ use quorate::Timings;
 pub(super) type Labels = Vec<(&'static str, String)>;
 
 /// The page of one scrape.
-pub(super) struct Page<'a>(DescriptorEncoder<'a>);
+pub(super) struct MetricsPage<'a>(DescriptorEncoder<'a>);
 
-impl<'a> Page<'a> {
+impl<'a> MetricsPage<'a> {
     pub(super) fn new(encoder: DescriptorEncoder<'a>) -> Self {
         Self(encoder)
     }
@@ -28,7 +28,7 @@ impl<'a> Page<'a> {
     }
 
     pub(super) fn histogram(&mut self, names: &[&str], help: &str, timings: &Timings) -> fmt::Result {
-        self.one(names, help, Seconds(timings.clone()))
+        self.one(names, help, SecondsHistogram(timings.clone()))
     }
 
     /// A text, as the label of a gauge that is 1.
@@ -64,9 +64,9 @@ impl<'a> Page<'a> {
 
 /// Timings as a histogram in seconds.
 #[derive(Debug)]
-pub(super) struct Seconds(pub(super) Timings);
+pub(super) struct SecondsHistogram(pub(super) Timings);
 
-impl EncodeMetric for Seconds {
+impl EncodeMetric for SecondsHistogram {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
         // One division gives the number that prints as 1.024; adding seconds and their fraction may not.
         let seconds = |time: std::time::Duration| time.as_micros() as f64 / 1e6;

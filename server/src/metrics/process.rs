@@ -6,22 +6,23 @@ use std::fs;
 use prometheus_client::metrics::counter::ConstCounter;
 use rustix::process::{Resource, getrlimit};
 
-use super::page::Page;
+use super::page::MetricsPage;
 
 /// The unit of times in `/proc` (`USER_HZ`), whatever the kernel uses inside.
 const TICKS_PER_SECOND: u64 = 100;
 
-pub(super) fn write(page: &mut Page<'_>) -> fmt::Result {
+pub(super) fn write(page: &mut MetricsPage<'_>) -> fmt::Result {
     let [status, stat, system] =
         ["/proc/self/status", "/proc/self/stat", "/proc/stat"].map(|path| fs::read_to_string(path).unwrap_or_default());
-    let bytes = |name| named(&status, name).map(|kib| kib << 10);
-    let times = Times::parse(&stat);
-    let started = times.zip(named(&system, "btime")).map(|(times, boot)| boot + times.start_ticks / TICKS_PER_SECOND);
+    let bytes = |name| field_value(&status, name).map(|kib| kib << 10);
+    let times = ProcessTimes::parse(&stat);
+    let started =
+        times.zip(field_value(&system, "btime")).map(|(times, boot)| boot + times.start_ticks / TICKS_PER_SECOND);
     let open = fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64);
     let gauges = [
         ("process_resident_memory_bytes", "Resident memory.", bytes("VmRSS:")),
         ("process_virtual_memory_bytes", "Virtual memory.", bytes("VmSize:")),
-        ("process_threads", "Threads.", named(&status, "Threads:")),
+        ("process_threads", "Threads.", field_value(&status, "Threads:")),
         ("process_open_fds", "Open files and connections.", open),
         ("process_max_fds", "The limit of open files and connections.", getrlimit(Resource::Nofile).current),
         ("process_start_time_seconds", "When the process started, since 1970.", started),
@@ -35,18 +36,18 @@ pub(super) fn write(page: &mut Page<'_>) -> fmt::Result {
 }
 
 /// The first number in the line that begins with `name`.
-fn named(text: &str, name: &str) -> Option<u64> {
+fn field_value(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Times {
+struct ProcessTimes {
     cpu_ticks: u64,
     /// Since the system has started.
     start_ticks: u64,
 }
 
-impl Times {
+impl ProcessTimes {
     /// The fields have the numbers of proc_pid_stat(5). The second is the program's name, which may have spaces and brackets.
     fn parse(stat: &str) -> Option<Self> {
         let (_, from_third) = stat.rsplit_once(')')?;
@@ -60,9 +61,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_found_whatever_the_program_is_called() {
+    fn proc_stat_parses_with_any_process_name() {
         let stat = "1 (a) b) S 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23";
-        assert_eq!(Times::parse(stat), Some(Times { cpu_ticks: 29, start_ticks: 22 }));
-        assert_eq!((Times::parse(""), Times::parse("1 (a) S 4")), (None, None));
+        assert_eq!(ProcessTimes::parse(stat), Some(ProcessTimes { cpu_ticks: 29, start_ticks: 22 }));
+        assert_eq!((ProcessTimes::parse(""), ProcessTimes::parse("1 (a) S 4")), (None, None));
     }
 }

@@ -5,16 +5,16 @@ use std::fmt;
 use prometheus_client::metrics::gauge::ConstGauge;
 use quorate::inside::Platform;
 
-use super::page::Page;
-use crate::service::{Sizes, Store, Watching};
+use super::page::MetricsPage;
+use crate::service::{Store, StoreSizes, WatchStats};
 
-pub(super) fn write<P: Platform>(page: &mut Page<'_>, store: &Store<P>) -> fmt::Result {
+pub(super) fn write<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -> fmt::Result {
     revisions(page, store)?;
     sizes(page, store.sizes())?;
-    watches(page, store.watching())
+    watches(page, store.watch_stats())
 }
 
-fn revisions<P: Platform>(page: &mut Page<'_>, store: &Store<P>) -> fmt::Result {
+fn revisions<P: Platform>(page: &mut MetricsPage<'_>, store: &Store<P>) -> fmt::Result {
     // Not `Store::view`, which begins the history.
     let state = store.node().store().view();
     let (revision, compacted) = (quorate_kv::revision(&state), quorate_kv::compacted(&state));
@@ -27,8 +27,8 @@ fn revisions<P: Platform>(page: &mut Page<'_>, store: &Store<P>) -> fmt::Result 
     page.gauge(&names, "No older revision can be read.", compacted)
 }
 
-fn sizes(page: &mut Page<'_>, sizes: Sizes) -> fmt::Result {
-    let Sizes { file_bytes, total_bytes, in_use_bytes, used_bytes, quota_bytes } = sizes;
+fn sizes(page: &mut MetricsPage<'_>, sizes: StoreSizes) -> fmt::Result {
+    let StoreSizes { file_bytes, total_bytes, in_use_bytes, used_bytes, quota_bytes } = sizes;
     page.gauge(&["quorate_store_file_bytes"], "The state's files.", file_bytes)?;
     page.gauge(&["quorate_store_used_bytes"], "What counts against the quota.", used_bytes)?;
     page.gauge(&["etcd_mvcc_db_total_size_in_bytes"], "The space that the state has allocated.", total_bytes)?;
@@ -42,7 +42,7 @@ fn sizes(page: &mut Page<'_>, sizes: Sizes) -> fmt::Result {
     }
 }
 
-fn watches(page: &mut Page<'_>, Watching { streams, watchers, slow }: Watching) -> fmt::Result {
+fn watches(page: &mut MetricsPage<'_>, WatchStats { streams, watchers, slow }: WatchStats) -> fmt::Result {
     let names = ["quorate_watch_streams", "etcd_debugging_mvcc_watch_stream_total"];
     page.gauge(&names, "Streams on which clients watch.", streams as u64)?;
     page.gauge(&["quorate_watchers", "etcd_debugging_mvcc_watcher_total"], "Watched ranges.", watchers as u64)?;

@@ -12,37 +12,37 @@ use quorate_core::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::api::Api;
+use super::api::RestApi;
 use super::body::{parse_json, read_body};
 use super::problem::{Kind, Outcome, Problem};
-use super::query::Query;
+use super::query::QueryParams;
 use super::response::json;
 use crate::address::Address;
 use crate::config::{NAME_RULE, is_name};
 
 /// Ids are 16 hexadecimal digits.
 #[derive(Serialize)]
-struct Nodes {
+struct NodesResponse {
     cluster_id: String,
     /// The node that answers.
     node_id: String,
     term: u64,
     leader: Option<String>,
-    nodes: Vec<Entry>,
+    nodes: Vec<NodeJson>,
     /// Nodes that this node is configured with, and that are not members.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing: Vec<Missing>,
+    missing: Vec<MissingNodeJson>,
 }
 
 #[derive(Serialize)]
-struct Missing {
+struct MissingNodeJson {
     name: String,
     peer_addrs: Vec<String>,
     why: String,
 }
 
 #[derive(Serialize)]
-struct Entry {
+struct NodeJson {
     id: String,
     name: String,
     status: &'static str,
@@ -63,9 +63,9 @@ struct Entry {
     why: Option<String>,
 }
 
-pub(crate) async fn nodes<P: Platform>(State(api): State<Api<P>>) -> Response {
+pub(crate) async fn nodes<P: Platform>(State(api): State<RestApi<P>>) -> Response {
     let mut cluster = api.node.cluster();
-    let nodes = cluster.nodes.into_iter().map(|node| Entry {
+    let nodes = cluster.nodes.into_iter().map(|node| NodeJson {
         why: cluster.unreachable.remove(&node.id),
         id: node.id.to_string(),
         disk_full: cluster.disk_full.contains(&node.id),
@@ -78,8 +78,8 @@ pub(crate) async fn nodes<P: Platform>(State(api): State<Api<P>>) -> Response {
         api_addrs: node.member.api_addrs,
     });
     let missing = cluster.missing.into_iter();
-    let missing = missing.map(|MissingPeer { name, peer_addrs, why }| Missing { name, peer_addrs, why });
-    json(&Nodes {
+    let missing = missing.map(|MissingPeer { name, peer_addrs, why }| MissingNodeJson { name, peer_addrs, why });
+    json(&NodesResponse {
         cluster_id: cluster.cluster_id.to_string(),
         node_id: cluster.node_id.to_string(),
         term: cluster.term,
@@ -92,7 +92,7 @@ pub(crate) async fn nodes<P: Platform>(State(api): State<Api<P>>) -> Response {
 /// Body of `POST /cluster/nodes`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Add {
+struct MemberAddBody {
     name: String,
     peer_addrs: Vec<String>,
     #[serde(default)]
@@ -102,14 +102,14 @@ struct Add {
 /// Body of `POST /cluster/leader`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Transfer {
+struct TransferBody {
     #[serde(default)]
     to: Option<String>,
 }
 
 /// The member that was changed.
 #[derive(Serialize)]
-struct Changed {
+struct ChangedMember {
     id: String,
     /// The name of the new leader.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -117,12 +117,12 @@ struct Changed {
 }
 
 fn changed(done: Result<NodeId, MemberError>) -> Result<Response, Problem> {
-    Ok(json(&Changed { id: done?.to_string(), name: None }))
+    Ok(json(&ChangedMember { id: done?.to_string(), name: None }))
 }
 
-pub(crate) async fn add<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
     let example = r#"{"name": "n4", "peer_addrs": ["10.0.0.4:2380"]}, and "learner": true if it shall never vote"#;
-    let add: Add = parse(body, api.limits.value_bytes_max, example).await?;
+    let add: MemberAddBody = parse(body, api.limits.value_bytes_max, example).await?;
     if !is_name(&add.name) || add.peer_addrs.is_empty() {
         return Err(invalid(format!("{NAME_RULE}, and at least one address is needed; the body must be {example}")));
     }
@@ -140,37 +140,37 @@ pub(crate) async fn add<P: Platform>(State(api): State<Api<P>>, body: Body) -> R
 }
 
 pub(crate) async fn remove<P: Platform>(
-    State(api): State<Api<P>>,
+    State(api): State<RestApi<P>>,
     who: Result<Path<String>, PathRejection>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let force = Query::parse(&uri, &["force"]).and_then(|query| query.flag("force"));
+    let force = QueryParams::parse(&uri, &["force"]).and_then(|query| query.flag("force"));
     let force = force.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
     changed(api.node.remove_member(&name(who)?, force).await)
 }
 
 pub(crate) async fn promote<P: Platform>(
-    State(api): State<Api<P>>,
+    State(api): State<RestApi<P>>,
     who: Result<Path<String>, PathRejection>,
 ) -> Result<Response, Problem> {
     changed(api.node.promote_member(&name(who)?).await)
 }
 
-pub(crate) async fn transfer<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
     let example = r#"{"to": "n2"}, or {} for the voter that has most of the log"#;
-    let Transfer { to } = parse(body, api.limits.value_bytes_max, example).await?;
+    let TransferBody { to } = parse(body, api.limits.value_bytes_max, example).await?;
     let id = api.node.transfer_leadership(to.as_deref()).await.map_err(|error| {
-        let is_alone = api.node.cluster().nodes.iter().filter(|node| node.voter).count() == 1;
+        let is_single_voter = api.node.cluster().nodes.iter().filter(|node| node.voter).count() == 1;
         match error {
             // Trying again would not help.
-            MemberError::Unreachable(_) if is_alone && to.is_none() => {
+            MemberError::Unreachable(_) if is_single_voter && to.is_none() => {
                 MemberError::Conflict("this cluster has only one voter; add a member, or promote a learner".to_owned())
             }
             other => other,
         }
     })?;
     let leader = api.node.cluster().nodes.into_iter().find(|node| node.id == id);
-    Ok(json(&Changed { id: id.to_string(), name: leader.map(|node| node.member.name) }))
+    Ok(json(&ChangedMember { id: id.to_string(), name: leader.map(|node| node.member.name) }))
 }
 
 fn invalid(detail: String) -> Problem {

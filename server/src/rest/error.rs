@@ -1,97 +1,103 @@
 //! The errors of the service as problems. They have an outcome only if it is unknown or applied: a write adds the other with [`Problem::of_write`].
 
 use quorate::{ReadError, WriteError};
-use quorate_kv::access::{Barred, Rejection};
-use quorate_kv::{KEY_BYTES_MAX, Refusal, TTL_S_MAX};
+use quorate_kv::auth::{AuthAdminError, PermissionError};
+use quorate_kv::{KEY_BYTES_MAX, KvError, TTL_S_MAX};
 
 use super::item::lease_text;
-use super::problem::{Kind, Outcome, Problem, Type};
-use crate::service::{Denial, Error, Repeat};
+use super::problem::{Kind, Outcome, Problem, ProblemType};
+use crate::service::{Error, IdempotencyError, ServiceError};
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
             Error::NotApplied(reason) => ReadError(reason).into(),
             Error::Unknown(reason) => WriteError::Unknown(reason).into(),
-            Error::Refused(refusal) => refusal.into(),
-            Error::Compacted { begins } => Self::compacted(begins),
-            Error::Repeat(repeat @ Repeat::OtherRequest) => Self::typed(Type::KEY_REUSED, repeat.to_string()),
-            Error::Repeat(repeat @ Repeat::AnswerNotKept { revision, succeeded }) => {
-                Self::answer_not_kept(repeat.to_string(), revision, succeeded)
+            Error::Kv(rejection) => rejection.into(),
+            Error::Compacted { oldest } => Self::compacted(oldest),
+            Error::Idempotency(cause @ IdempotencyError::KeyReused) => {
+                Self::typed(ProblemType::KEY_REUSED, cause.to_string())
             }
-            Error::Barred(why) => why.into(),
-            Error::Rejected(why) => why.into(),
-            Error::Denied(Denial::WrongPassword) => {
-                Self::typed(Type::UNAUTHENTICATED, "the name or the password is wrong")
+            Error::Idempotency(cause @ IdempotencyError::ResponseDropped { revision, succeeded }) => {
+                Self::response_dropped(cause.to_string(), revision, succeeded)
             }
-            Error::Denied(why @ Denial::TooManyLogins) => Self::typed(Type::TOO_MANY_LOGINS, why.to_string()),
-            Error::Denied(why @ Denial::RootCannotLogIn) => Self::new(Kind::Conflict, why.to_string()),
-            Error::Denied(Denial::AuthNotEnabled) => Self::new(
+            Error::Permission(why) => why.into(),
+            Error::AuthAdmin(why) => why.into(),
+            Error::Service(ServiceError::WrongPassword) => {
+                Self::typed(ProblemType::UNAUTHENTICATED, "the name or the password is wrong")
+            }
+            Error::Service(why @ ServiceError::TooManyLogins) => {
+                Self::typed(ProblemType::TOO_MANY_LOGINS, why.to_string())
+            }
+            Error::Service(why @ ServiceError::RootCannotLogIn) => Self::new(Kind::Conflict, why.to_string()),
+            Error::Service(ServiceError::AuthNotEnabled) => Self::new(
                 Kind::Conflict,
                 "this cluster requires no login; send requests without one, or run `quorate auth enable`",
             ),
-            Error::Denied(denial) => Self::new(Kind::InvalidRequest, denial.to_string()),
+            Error::Service(cause) => Self::new(Kind::InvalidRequest, cause.to_string()),
             Error::ResponseTooLarge { .. } | Error::RequestTooComplex { .. } => {
                 Self::new(Kind::TooLarge, error.to_string())
             }
             Error::NotReady(why) => Self::new(Kind::NotReady, why),
             Error::Unsupported(why) => Self::new(Kind::InvalidRequest, why),
-            Error::Broken(why) => Self::new(Kind::Internal, why).with_outcome(Outcome::Unknown),
+            Error::Internal(why) => Self::new(Kind::Internal, why).with_outcome(Outcome::Unknown),
         }
     }
 }
 
 /// A refusal's own text is that of etcd, which names no way out.
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Self {
+impl From<KvError> for Problem {
+    fn from(error: KvError) -> Self {
         let invalid = |detail: &str| Self::new(Kind::InvalidRequest, detail);
-        match refusal {
-            Refusal::EmptyKey => Self::new(Kind::InvalidKey, "the key is empty"),
-            Refusal::KeyTooLong => Self::too_large("the key", KEY_BYTES_MAX),
-            Refusal::Compacted => Self::typed(
-                Type::COMPACTED,
+        match error {
+            KvError::EmptyKey => Self::new(Kind::InvalidKey, "the key is empty"),
+            KvError::KeyTooLong => Self::too_large("the key", KEY_BYTES_MAX),
+            KvError::Compacted => Self::typed(
+                ProblemType::COMPACTED,
                 "the history does not go back to this revision; GET /cluster/history says where it begins",
             ),
-            Refusal::FutureRevision => Self::typed(
-                Type::FUTURE_REVISION,
+            KvError::FutureRevision => Self::typed(
+                ProblemType::FUTURE_REVISION,
                 "the store has not reached this revision; quorate-revision in the answer to a read is the current one",
             ),
-            Refusal::LeaseNotFound => Self::typed(
-                Type::LEASE_NOT_FOUND,
+            KvError::LeaseNotFound => Self::typed(
+                ProblemType::LEASE_NOT_FOUND,
                 "the lease has expired, was revoked, or never existed; get a new one",
             ),
-            Refusal::NoSpace => Self::new(
+            KvError::NoSpace => Self::new(
                 Kind::DiskFull,
                 "the store has reached its quota, or has the alarm NOSPACE: delete keys and compact the history, raise the \
                  quota with PUT /cluster/limits, or end the alarm",
             ),
-            Refusal::Corrupt => {
+            KvError::Corrupt => {
                 Self::new(Kind::Internal, "the store has the alarm CORRUPT, and refuses this until the alarm is ended")
             }
-            Refusal::TooLarge => Self::new(
+            KvError::TooLarge => Self::new(
                 Kind::TooLarge,
                 "the transaction reads more than 16 MiB; give its reads a limit, or read in another request",
             ),
-            Refusal::TooMuchWork => Self::new(Kind::TooLarge, refusal.to_string()),
-            Refusal::TooManyOps => invalid(
+            KvError::TooMuchWork => Self::new(Kind::TooLarge, error.to_string()),
+            KvError::TooManyOps => invalid(
                 "the transaction has too many conditions or operations; split it, or raise txn_ops_max with PUT /cluster/limits",
             ),
-            Refusal::DuplicateKey => invalid("the transaction would change one key twice; change each key once"),
-            Refusal::TtlTooLarge => invalid(&format!("a time to live can be {TTL_S_MAX} seconds at most")),
-            Refusal::LeaseExists | Refusal::Outdated => Self::new(Kind::Conflict, refusal.to_string()),
-            _ => invalid(&refusal.to_string()),
+            KvError::DuplicateKey => invalid("the transaction would change one key twice; change each key once"),
+            KvError::TtlTooLarge => invalid(&format!("a time to live can be {TTL_S_MAX} seconds at most")),
+            KvError::LeaseExists | KvError::Outdated => Self::new(Kind::Conflict, error.to_string()),
+            _ => invalid(&error.to_string()),
         }
     }
 }
 
-impl From<Barred> for Problem {
-    fn from(why: Barred) -> Self {
-        let log_in = |detail| Self::typed(Type::UNAUTHENTICATED, detail);
+impl From<PermissionError> for Problem {
+    fn from(why: PermissionError) -> Self {
+        let unauthenticated = |detail| Self::typed(ProblemType::UNAUTHENTICATED, detail);
         match why {
-            Barred::Anonymous => log_in(
+            PermissionError::Anonymous => unauthenticated(
                 "this cluster requires a login: send a name and a password (Basic), a token of POST /auth/login (Bearer), or a certificate",
             ),
-            Barred::Revoked => log_in("the token is not valid, or the token or the password has ended; log in again"),
+            PermissionError::Revoked => {
+                unauthenticated("the token is not valid, or the token or the password has ended; log in again")
+            }
             _ => Self::new(
                 Kind::Forbidden,
                 "permission denied: the user lacks a permission for these keys or the role root, or the certificate names no user; \
@@ -101,22 +107,26 @@ impl From<Barred> for Problem {
     }
 }
 
-impl From<Rejection> for Problem {
-    fn from(why: Rejection) -> Self {
+impl From<AuthAdminError> for Problem {
+    fn from(why: AuthAdminError) -> Self {
         let (kind, detail) = match why {
-            Rejection::RootIsNeeded => (
+            AuthAdminError::RootIsNeeded => (
                 Kind::Conflict,
                 "while a login is required, the user root stays, with a password and with the role root",
             ),
-            Rejection::BadPermission => (Kind::InvalidRequest, "the range has no keys; from must be less than to"),
-            Rejection::NoRootUser => (Kind::Conflict, "there is no user root; add root, and grant root the role root"),
-            Rejection::NoRootRole => (Kind::Conflict, "the user root lacks the role root; grant it first"),
-            Rejection::UserExists => (Kind::Conflict, "there is a user of this name already"),
-            Rejection::RoleExists => (Kind::Conflict, "there is a role of this name already"),
-            Rejection::UserNotFound => (Kind::NotFound, "there is no such user; GET /auth/users lists them"),
-            Rejection::RoleNotFound => (Kind::NotFound, "there is no such role; GET /auth/roles lists them"),
-            Rejection::RoleNotGranted => (Kind::NotFound, "the user does not have this role"),
-            Rejection::PermissionNotGranted => (Kind::NotFound, "the role has no permission for exactly this range"),
+            AuthAdminError::BadPermission => (Kind::InvalidRequest, "the range has no keys; from must be less than to"),
+            AuthAdminError::NoRootUser => {
+                (Kind::Conflict, "there is no user root; add root, and grant root the role root")
+            }
+            AuthAdminError::NoRootRole => (Kind::Conflict, "the user root lacks the role root; grant it first"),
+            AuthAdminError::UserExists => (Kind::Conflict, "there is a user of this name already"),
+            AuthAdminError::RoleExists => (Kind::Conflict, "there is a role of this name already"),
+            AuthAdminError::UserNotFound => (Kind::NotFound, "there is no such user; GET /auth/users lists them"),
+            AuthAdminError::RoleNotFound => (Kind::NotFound, "there is no such role; GET /auth/roles lists them"),
+            AuthAdminError::RoleNotGranted => (Kind::NotFound, "the user does not have this role"),
+            AuthAdminError::PermissionNotGranted => {
+                (Kind::NotFound, "the role has no permission for exactly this range")
+            }
             other => return Self::new(Kind::InvalidRequest, other.to_string()),
         };
         Self::new(kind, detail)
@@ -127,6 +137,6 @@ impl Problem {
     /// There is no lease with this id.
     pub(crate) fn lease_not_found(id: i64) -> Self {
         let id = lease_text(id);
-        Self::typed(Type::LEASE_NOT_FOUND, format!("the lease {id} has expired, was revoked, or never existed"))
+        Self::typed(ProblemType::LEASE_NOT_FOUND, format!("the lease {id} has expired, was revoked, or never existed"))
     }
 }

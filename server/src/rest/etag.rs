@@ -9,42 +9,42 @@ use quorate_core::ClusterId;
 
 /// The tag of a key that was last changed at this revision.
 pub(crate) fn of(mod_revision: u64, cluster: ClusterId) -> HeaderValue {
-    let tag = format!("\"{mod_revision}-{:08x}\"", begin(cluster));
+    let tag = format!("\"{mod_revision}-{:08x}\"", cluster_prefix(cluster));
     HeaderValue::try_from(tag).expect("digits in quotes are a header's value")
 }
 
 /// The first eight digits of the cluster's id. They are enough to distinguish it from the few clusters before it.
-fn begin(cluster: ClusterId) -> u64 {
+fn cluster_prefix(cluster: ClusterId) -> u64 {
     cluster.0 >> 32
 }
 
 /// The value of `If-Match` or `If-None-Match`.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Tags {
+pub(crate) enum EtagList {
     Any,
-    These(Vec<Tag>),
+    Listed(Vec<Etag>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Tag {
+pub(crate) struct Etag {
     pub(crate) weak: bool,
     /// `None` if the tag is from another cluster or server.
     pub(crate) revision: Option<u64>,
 }
 
-impl Tags {
+impl EtagList {
     /// `*`, or a list of tags. `None` if it is neither.
     pub(crate) fn parse(list: &[u8], cluster: ClusterId) -> Option<Self> {
         if list.trim_ascii() == b"*" {
             Some(Self::Any)
         } else {
-            tags(list, &format!("-{:08x}", begin(cluster))).map(Self::These)
+            tags(list, &format!("-{:08x}", cluster_prefix(cluster))).map(Self::Listed)
         }
     }
 }
 
 /// At least one tag. Empty elements of the list are ignored (§5.6.1.2).
-fn tags(list: &[u8], suffix: &str) -> Option<Vec<Tag>> {
+fn tags(list: &[u8], suffix: &str) -> Option<Vec<Etag>> {
     let mut tags = Vec::new();
     let mut rest = list.trim_ascii_start();
     while !rest.is_empty() {
@@ -61,7 +61,7 @@ fn tags(list: &[u8], suffix: &str) -> Option<Vec<Tag>> {
 }
 
 /// The tag at the beginning, and what comes after it (§8.8.3).
-fn tag_of<'a>(text: &'a [u8], suffix: &str) -> Option<(Tag, &'a [u8])> {
+fn tag_of<'a>(text: &'a [u8], suffix: &str) -> Option<(Etag, &'a [u8])> {
     let (weak, quoted) = text.strip_prefix(b"W/").map_or((false, text), |strong| (true, strong));
     let opaque = quoted.strip_prefix(b"\"")?;
     let end = opaque.iter().position(|byte| *byte == b'"')?;
@@ -75,5 +75,5 @@ fn tag_of<'a>(text: &'a [u8], suffix: &str) -> Option<(Tag, &'a [u8])> {
     let number = text.and_then(|text| Some((text, text.parse::<u64>().ok()?)));
     // 042 and +42 are other tags than 42.
     let revision = number.filter(|(text, number)| number.to_string() == *text).map(|(_, number)| number);
-    Some((Tag { weak, revision }, after))
+    Some((Etag { weak, revision }, after))
 }

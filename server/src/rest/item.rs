@@ -6,7 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quorate_kv::Span;
+use quorate_kv::KeyRange;
 use quorate_kv::api::KeyValue;
 use quorate_kv::{Document, KEY_BYTES_MAX};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -17,7 +17,7 @@ use crate::percent;
 
 /// A key as answers show it. Write it as bytes: on the way through a `serde_json::Value` its document would change.
 #[derive(Serialize)]
-pub(crate) struct Item<'a> {
+pub(crate) struct KvJson<'a> {
     key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<&'a RawValue>,
@@ -30,7 +30,7 @@ pub(crate) struct Item<'a> {
     lease: Option<String>,
 }
 
-impl<'a> Item<'a> {
+impl<'a> KvJson<'a> {
     pub(crate) fn of(kv: &'a KeyValue) -> Self {
         let value = Document::portable(kv.value.trim_ascii());
         let is_exact = value.is_some_and(|value| value.get().len() == kv.value.len());
@@ -63,16 +63,16 @@ pub(crate) fn prefix(encoded: &str) -> Result<Bytes, Problem> {
 }
 
 /// The `key` and the `range_end` of all keys with a prefix.
-pub(crate) fn range_of(prefix: &Bytes) -> (Bytes, Bytes) {
+pub(crate) fn prefix_bounds(prefix: &Bytes) -> (Bytes, Bytes) {
     let unbounded = Bytes::from_static(b"\0");
     let end = prefix.iter().rposition(|byte| *byte < u8::MAX).map(|at| [&prefix[..at], &[prefix[at] + 1]].concat());
     (if prefix.is_empty() { &unbounded } else { prefix }.clone(), end.map_or(unbounded, Bytes::from))
 }
 
 /// All keys with a prefix.
-pub(crate) fn span_of(prefix: &Bytes) -> Span {
-    let (key, range_end) = range_of(prefix);
-    Span::new(&key, &range_end)
+pub(crate) fn prefix_range(prefix: &Bytes) -> KeyRange {
+    let (key, range_end) = prefix_bounds(prefix);
+    KeyRange::new(&key, &range_end)
 }
 
 /// The bytes of the fields `value` and `value_base64`; `None` if there is neither.
@@ -112,24 +112,24 @@ pub(crate) fn lease_id(text: &str) -> Result<i64, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_kv::Span;
+    use quorate_kv::KeyRange;
 
     use super::*;
 
     #[test]
-    fn a_prefix_is_a_range() {
+    fn prefix_range_contains_exactly_the_prefixed_keys() {
         let keys = [&b"\0"[..], b"a", b"a\xff", b"a\xff\xff", b"b", b"\xff", b"\xff\0"];
         for prefix in keys.into_iter().chain([&b""[..]]) {
-            let (key, end) = range_of(&Bytes::from_static(prefix));
+            let (key, end) = prefix_bounds(&Bytes::from_static(prefix));
             assert!(
-                keys.iter().all(|one| Span::new(&key, &end).contains(one) == one.starts_with(prefix)),
+                keys.iter().all(|one| KeyRange::new(&key, &end).contains(one) == one.starts_with(prefix)),
                 "{prefix:?}"
             );
         }
     }
 
     #[test]
-    fn every_lease_id_has_a_text() {
+    fn lease_id_round_trips_through_text() {
         for id in [1, i64::MAX, -1, i64::MIN] {
             assert_eq!(lease_id(&lease_text(id)).ok(), Some(id));
         }

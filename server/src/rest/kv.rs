@@ -18,25 +18,25 @@ use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_core::ClusterId;
 use quorate_kv::api::{DeleteRangeRequest, KeyValue};
-use quorate_kv::{self as kv, Command, Condition, Document, Put, Refusal, Span, Stored};
+use quorate_kv::{self as kv, Command, Condition, Document, KeyRange, KvError, Put, StoredValue};
 use serde::Serialize;
 use serde_json::json;
 
-use super::api::Api;
+use super::api::RestApi;
 use super::body::{check_whole, is_raw, read_body};
+use super::headers::{set_header, with_read_headers};
 use super::problem::{Kind, Problem};
-use super::query::Query;
-use super::read::{seen, set_header};
+use super::query::QueryParams;
 use super::response::{document, json};
 use super::store::unexpected;
-use super::write::Write;
+use super::write::RestWrite;
 use super::{etag, item, precondition, store};
 use crate::percent;
-use crate::service::{Error, Once};
+use crate::service::{Error, Idempotency};
 
 /// Answer to a `PUT`.
 #[derive(Serialize)]
-struct PutDone {
+struct PutJson {
     /// The store's revision after the write, which is the key's modify revision.
     revision: u64,
     create_revision: u64,
@@ -48,7 +48,7 @@ struct PutDone {
 
 /// Answer to a `DELETE`.
 #[derive(Serialize)]
-struct DeleteDone {
+struct DeleteJson {
     revision: u64,
     /// Whether the key existed.
     deleted: bool,
@@ -56,19 +56,19 @@ struct DeleteDone {
 
 // The handlers of one key take the whole request: an extractor for the headers would copy them all.
 
-pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
     let (uri, headers) = (request.uri(), request.headers());
     let key = path_key(uri)?;
-    let query = Query::parse(uri, &["consistency", "revision"])?;
+    let query = QueryParams::parse(uri, &["consistency", "revision"])?;
     let (consistency, at) = (query.consistency()?, query.revision("revision")?);
     let cluster = store::cluster(&api.node, consistency).await?;
     let if_match = precondition::if_match(headers, cluster)?;
     let if_none_match = precondition::if_none_match(headers, cluster)?;
     drop(request);
-    let span = Span::Key(key.clone());
+    let range = KeyRange::Key(key.clone());
     let (revision, found) = match at {
         None => {
-            let view = api.store.read_keys(consistency, &span).await?;
+            let view = api.store.read_keys(consistency, &range).await?;
             let (revision, found) = store::query(&view, |state| (kv::revision(state), kv::stored(state, &key, None)))?;
             (revision, found?)
         }
@@ -76,14 +76,17 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, request: Request
             let key = key.clone();
             (
                 revision,
-                Box::pin(api.store.read_history(consistency, &span, move |state| kv::stored(state, &key, at))).await?.1,
+                Box::pin(api.store.read_history(consistency, &range, move |state| kv::stored(state, &key, at)))
+                    .await?
+                    .1,
             )
         }
     };
-    let Some(Stored { kv: KeyValue { value, create_revision, mod_revision, version, lease, .. }, is_document }) = found
+    let Some(StoredValue { kv: KeyValue { value, create_revision, mod_revision, version, lease, .. }, is_document }) =
+        found
     else {
         let detail = format!("there is no key {} at revision {revision}", percent::encode(&key));
-        return Ok(seen(Problem::new(Kind::KeyNotFound, detail).into_response(), consistency, revision));
+        return Ok(with_read_headers(Problem::new(Kind::KeyNotFound, detail).into_response(), consistency, revision));
     };
     let mod_revision = mod_revision.unsigned_abs();
     let fails = |condition: Option<Condition>| condition.is_some_and(|c| !c.holds(Some(mod_revision)));
@@ -98,7 +101,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, request: Request
         ([(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], value)
             .into_response()
     };
-    let mut response = seen(response, consistency, revision);
+    let mut response = with_read_headers(response, consistency, revision);
     response.headers_mut().insert(header::ETAG, etag::of(mod_revision, cluster));
     set_header(&mut response, "quorate-create-revision", create_revision);
     set_header(&mut response, "quorate-mod-revision", mod_revision);
@@ -110,17 +113,17 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, request: Request
     Ok(response)
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    let put = put_of(&head, &api).await.map_err(Problem::of_write)?;
+    let put = parse_put(&head, &api).await.map_err(Problem::for_write)?;
     let is_raw = is_raw(&head.headers);
-    let write = Write::new(head, read_body(body, api.limits.value_bytes_max).await?)?;
-    write.answer(put_value(&api, Put { value: write.body.clone(), ..put }, is_raw, &write.once).await)
+    let write = RestWrite::new(head, read_body(body, api.limits.value_bytes_max).await?)?;
+    write.respond(put_value(&api, Put { value: write.body.clone(), ..put }, is_raw, &write.idempotency).await)
 }
 
 /// What the head of a `PUT` says: all but the value.
-async fn put_of<P: Platform>(head: &Parts, api: &Api<P>) -> Result<Put, Problem> {
-    let query = Query::parse(&head.uri, &["ttl", "lease"])?;
+async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<Put, Problem> {
+    let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
     let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
     if ttl_s != 0 && lease != 0 {
         return Err(Problem::new(Kind::InvalidQuery, "ttl makes a new lease, and lease names one; send one of them"));
@@ -131,73 +134,85 @@ async fn put_of<P: Platform>(head: &Parts, api: &Api<P>) -> Result<Put, Problem>
     Ok(Put { key, value: Bytes::new(), condition: precondition::of_write(&head.headers, cluster)?, lease, ttl_s })
 }
 
-const IF_NOT_JSON: &str =
+const NOT_JSON_HINT: &str =
     "a value is JSON: put text in double quotes, or send any bytes with Content-Type: application/octet-stream";
 
-async fn put_value<P: Platform>(api: &Api<P>, put: Put, is_raw: bool, once: &Once) -> Result<Response, Problem> {
+async fn put_value<P: Platform>(
+    api: &RestApi<P>,
+    put: Put,
+    is_raw: bool,
+    idempotency: &Idempotency,
+) -> Result<Response, Problem> {
     let document = match Document::parse(&put.value) {
         parsed if is_raw => parsed.ok().filter(|document| document.bytes().len() == put.value.len()),
-        parsed => Some(parsed.map_err(|error| Problem::not_json(&error, Some(IF_NOT_JSON)))?),
+        parsed => Some(parsed.map_err(|error| Problem::not_json(&error, Some(NOT_JSON_HINT)))?),
     };
     let (kv::Response { revision, outcome }, lease) = match document {
         // A command needs no history, and every member knows it.
-        Some(document) if put.lease == 0 && put.ttl_s == 0 => {
-            (api.store.command(&Command::Put { key: put.key, document, condition: put.condition }, once).await?, 0)
-        }
+        Some(document) if put.lease == 0 && put.ttl_s == 0 => (
+            api.store.command(&Command::Put { key: put.key, document, condition: put.condition }, idempotency).await?,
+            0,
+        ),
         _ => {
             let (lease, value) = (put.lease, document.map_or(put.value, Document::into_bytes));
-            Box::pin(api.store.put_if(Put { value, ..put }, once)).await.map_err(|error| match error {
-                Error::Refused(Refusal::LeaseNotFound) => Problem::lease_not_found(lease),
+            Box::pin(api.store.put_if(Put { value, ..put }, idempotency)).await.map_err(|error| match error {
+                Error::Kv(KvError::LeaseNotFound) => Problem::lease_not_found(lease),
                 error => error.into(),
             })?
         }
     };
     let kv::Outcome::Put { create_revision, version } = outcome else {
-        return Err(not_done(revision, outcome, api.node.cluster_id()));
+        return Err(outcome_problem(revision, outcome, api.node.cluster_id()));
     };
     let lease = (lease != 0).then(|| item::lease_text(lease));
-    let mut response = json(&PutDone { revision, create_revision, version, lease });
+    let mut response = json(&PutJson { revision, create_revision, version, lease });
     response.headers_mut().insert(header::ETAG, etag::of(revision, api.node.cluster_id()));
     Ok(response)
 }
 
-pub(crate) async fn delete<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
-    let command = delete_of(&head, &api).await.map_err(Problem::of_write)?;
-    let write = Write::new(head, Bytes::new())?;
-    let done = api.store.command(&command, &write.once).await.map_err(Problem::from);
-    write.answer(done.and_then(|kv::Response { revision, outcome }| match outcome {
-        kv::Outcome::Delete { deleted } => Ok(json(&DeleteDone { revision, deleted })),
-        other => Err(not_done(revision, other, api.node.cluster_id())),
+    let command = parse_delete(&head, &api).await.map_err(Problem::for_write)?;
+    let write = RestWrite::new(head, Bytes::new())?;
+    let done = api.store.command(&command, &write.idempotency).await.map_err(Problem::from);
+    write.respond(done.and_then(|kv::Response { revision, outcome }| match outcome {
+        kv::Outcome::Delete { deleted } => Ok(json(&DeleteJson { revision, deleted })),
+        other => Err(outcome_problem(revision, other, api.node.cluster_id())),
     }))
 }
 
-async fn delete_of<P: Platform>(head: &Parts, api: &Api<P>) -> Result<Command, Problem> {
-    Query::parse(&head.uri, &[])?;
+async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<Command, Problem> {
+    QueryParams::parse(&head.uri, &[])?;
     let key = path_key(&head.uri)?;
     let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
     Ok(Command::Delete { key, condition: precondition::of_write(&head.headers, cluster)? })
 }
 
 /// `DELETE /kv?prefix=`
-pub(crate) async fn delete_all<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let write = Write::read(request, api.limits.value_bytes_max).await?;
-    write.answer(delete_prefix(&api, &write).await)
+pub(crate) async fn delete_all<P: Platform>(
+    State(api): State<RestApi<P>>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let write = RestWrite::read(request, api.limits.value_bytes_max).await?;
+    write.respond(delete_prefix(&api, &write).await)
 }
 
-async fn delete_prefix<P: Platform>(api: &Api<P>, write: &Write) -> Result<Response, Problem> {
-    let query = Query::parse(&write.uri, &["prefix", "all"])?;
+async fn delete_prefix<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+    let query = QueryParams::parse(&write.uri, &["prefix", "all"])?;
     let prefix = query.bytes("prefix");
     if prefix.is_empty() != query.flag("all")? {
         let detail = "send either a prefix that is not empty, or all=true to delete every key of the store";
         return Err(Problem::new(Kind::InvalidQuery, detail));
     }
-    let (key, range_end) = item::range_of(&prefix);
-    let done = api.store.delete_range_once(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.once).await?;
+    let (key, range_end) = item::prefix_bounds(&prefix);
+    let done = api
+        .store
+        .delete_range_idempotent(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.idempotency)
+        .await?;
     Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "count": done.deleted })))
 }
 
-fn not_done(revision: u64, outcome: kv::Outcome, cluster: ClusterId) -> Problem {
+fn outcome_problem(revision: u64, outcome: kv::Outcome, cluster: ClusterId) -> Problem {
     match outcome {
         kv::Outcome::Missed { mod_revision } => Problem::precondition_failed(revision, mod_revision, cluster),
         other => unexpected(other),

@@ -5,18 +5,18 @@ use axum::http::Uri;
 use axum::response::Response;
 use quorate::Bytes;
 use quorate::inside::Platform;
-use quorate_kv::{Refusal, TTL_S_MAX, TTL_S_MIN};
+use quorate_kv::{KvError, TTL_S_MAX, TTL_S_MIN};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
 
-use super::api::Api;
+use super::api::RestApi;
 use super::item::{lease_id, lease_text};
 use super::problem::{Kind, Problem};
-use super::query::Query;
+use super::query::QueryParams;
 use super::response::{json, rendered, write_json};
-use super::write::Write;
+use super::write::RestWrite;
 use crate::percent;
-use crate::service::{Error, Living, Remaining};
+use crate::service::{Error, LeaseDetails, LeaseSummary};
 
 /// The longest body of a request for a lease or a lock.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
@@ -24,13 +24,13 @@ pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
 /// Body of `POST /leases`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Grant {
+struct LeaseGrantBody {
     ttl: i64,
 }
 
 /// The response of `GET /leases/{id}`.
 #[derive(Serialize)]
-struct Shown<'a> {
+struct LeaseJson<'a> {
     id: String,
     #[serde(serialize_with = "encoded")]
     keys: &'a [Bytes],
@@ -42,71 +42,72 @@ fn encoded<S: Serializer>(keys: &[Bytes], json: S) -> Result<S::Ok, S::Error> {
     json.collect_seq(keys.iter().map(|key| percent::encode(key)))
 }
 
-pub(crate) async fn grant<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let write = read(request).await?;
+pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let write = read_write(request).await?;
     let granted = async {
-        let Grant { ttl } = write.json(r#"{"ttl": 60}, in seconds"#)?;
-        let (_, id, ttl) = api.store.grant_once(0, checked_ttl(ttl)?, &write.once).await?;
+        let LeaseGrantBody { ttl } = write.json(r#"{"ttl": 60}, in seconds"#)?;
+        let (_, id, ttl) = api.store.grant_idempotent(0, checked_ttl(ttl)?, &write.idempotency).await?;
         Ok(json(&json!({ "id": lease_text(id), "ttl": ttl })))
     };
-    write.answer(granted.await)
+    write.respond(granted.await)
 }
 
-pub(crate) async fn list<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
-    let query = Query::parse(&uri, &["limit", "after"])?;
+pub(crate) async fn list<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    let query = QueryParams::parse(&uri, &["limit", "after"])?;
     let limit = query.number("limit", 1..=api.limits.page_items_max)?.unwrap_or(api.limits.page_items_default);
     let invalid = |_| Problem::new(Kind::InvalidQuery, "after must be the next of a page: the id of a lease");
     let after = query.get("after").map(|after| lease_id(&String::from_utf8_lossy(after)).map_err(invalid));
     let (leases, more) = api.store.leases_after(after.transpose()?.unwrap_or(0), limit).await?;
     let next = leases.last().filter(|_| more).map(|last| lease_text(last.id));
-    let shown = |Living { id, ttl_s, remaining }| json!({ "id": lease_text(id), "ttl": ttl_s, "remaining": remaining.as_secs() });
-    Ok(json(&json!({ "leases": Vec::from_iter(leases.into_iter().map(shown)), "next": next })))
+    let to_json = |LeaseSummary { id, ttl_s, remaining }| json!({ "id": lease_text(id), "ttl": ttl_s, "remaining": remaining.as_secs() });
+    Ok(json(&json!({ "leases": Vec::from_iter(leases.into_iter().map(to_json)), "next": next })))
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
-    Query::parse(&uri, &[])?;
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    QueryParams::parse(&uri, &[])?;
     let id = path_id(&uri)?;
-    let found = api.store.remaining(id, true).await?;
+    let found = api.store.time_to_live(id, true).await?;
     let (lease, remaining) = found.value.lease.ok_or_else(|| Problem::lease_not_found(id))?;
-    let render = move |found: &Remaining, out: &mut Vec<u8>| {
+    let render = move |found: &LeaseDetails, out: &mut Vec<u8>| {
         write_json(
             out,
-            &Shown { id: lease_text(id), keys: &found.keys, remaining: remaining.as_secs(), ttl: lease.ttl_s },
+            &LeaseJson { id: lease_text(id), keys: &found.keys, remaining: remaining.as_secs(), ttl: lease.ttl_s },
         );
     };
     Ok(rendered::<P, _>(found, |found| found.keys.iter().map(|key| key.len() + 3).sum(), render).await?)
 }
 
-pub(crate) async fn renew<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let write = read(request).await?;
+pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let write = read_write(request).await?;
     let renewed = async {
         let id = path_id(&write.uri)?;
         if !matches!(write.body.trim_ascii(), b"" | b"{}") {
             let detail = "a renewal has no body: a lease keeps the ttl that it was made with";
             return Err(Problem::new(Kind::InvalidRequest, detail));
         }
-        match api.store.renew_once(vec![id], &write.once).await?.1[..] {
+        match api.store.renew_idempotent(vec![id], &write.idempotency).await?.1[..] {
             [ttl] if ttl > 0 => Ok(json(&json!({ "id": lease_text(id), "ttl": ttl }))),
             _ => Err(Problem::lease_not_found(id)),
         }
     };
-    write.answer(renewed.await)
+    write.respond(renewed.await)
 }
 
-pub(crate) async fn revoke<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let write = read(request).await?;
+pub(crate) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let write = read_write(request).await?;
     let revoked = async {
         let id = path_id(&write.uri)?;
-        let header = api.store.revoke_once(id, &write.once).await.map_err(|error| about(id, error))?;
+        let header =
+            api.store.revoke_idempotent(id, &write.idempotency).await.map_err(|error| lease_problem(id, error))?;
         Ok(json(&json!({ "revision": header.revision })))
     };
-    write.answer(revoked.await)
+    write.respond(revoked.await)
 }
 
 /// A write that has no query and a short body.
-pub(super) async fn read(request: Request) -> Result<Write, Problem> {
-    Query::parse(request.uri(), &[]).map_err(Problem::of_write)?;
-    Write::read(request, BODY_BYTES_MAX).await
+pub(super) async fn read_write(request: Request) -> Result<RestWrite, Problem> {
+    QueryParams::parse(request.uri(), &[]).map_err(Problem::for_write)?;
+    RestWrite::read(request, BODY_BYTES_MAX).await
 }
 
 pub(super) fn checked_ttl(ttl: i64) -> Result<i64, Problem> {
@@ -117,8 +118,8 @@ pub(super) fn checked_ttl(ttl: i64) -> Result<i64, Problem> {
 }
 
 /// The problem of a request about this lease.
-pub(super) fn about(id: i64, error: Error) -> Problem {
-    if error == Error::Refused(Refusal::LeaseNotFound) { Problem::lease_not_found(id) } else { error.into() }
+pub(super) fn lease_problem(id: i64, error: Error) -> Problem {
+    if error == Error::Kv(KvError::LeaseNotFound) { Problem::lease_not_found(id) } else { error.into() }
 }
 
 fn path_id(uri: &Uri) -> Result<i64, Problem> {

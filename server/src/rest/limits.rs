@@ -11,7 +11,7 @@ use quorate_kv::Settings;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::api::Api;
+use super::api::RestApi;
 use super::cluster::parse;
 use super::problem::Problem;
 use super::response;
@@ -19,14 +19,14 @@ use super::response;
 /// Body of `PUT`. What is missing stays as it is.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Change {
+struct LimitsBody {
     quota_bytes: Option<u64>,
     txn_ops_max: Option<NonZeroU32>,
     txn_rows_max: Option<NonZeroU64>,
     txn_bytes_max: Option<NonZeroU64>,
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
     let usage = api.store.usage().await?;
     let Settings { quota_bytes, txn_ops_max, work_max, .. } = usage.settings.unwrap_or_default();
     Ok(response::json(&json!({
@@ -38,11 +38,11 @@ pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>) -> Result<Respon
     })))
 }
 
-pub(crate) async fn put<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<Response, Problem> {
+pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
     let example = r#"{"quota_bytes": 2147483648, "txn_ops_max": 128, "txn_rows_max": 100000, "txn_bytes_max": 134217728}; a quota of 0 is none"#;
-    let Change { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } =
+    let LimitsBody { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } =
         parse(body, api.limits.value_bytes_max, example).await?;
-    let failed = |error| Problem::from(error).of_write();
+    let failed = |error| Problem::from(error).for_write();
     let now = api.store.usage().await.map_err(failed)?.settings.unwrap_or_default();
     let txn_ops_max = txn_ops_max.map_or(now.txn_ops_max, u32::from);
     let work_max = Work {

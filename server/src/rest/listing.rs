@@ -11,41 +11,42 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use quorate::Consistency;
 use quorate::inside::Platform;
-use quorate_kv::{Listed, Listing};
+use quorate_kv::{ListPage, Listing};
 
-use super::api::Api;
-use super::item::{self, Item};
+use super::api::RestApi;
+use super::headers::with_read_headers;
+use super::item::{self, KvJson};
 use super::problem::{Kind, Problem};
-use super::query::Query;
-use super::read::seen;
+use super::query::QueryParams;
 use super::response::document;
 use super::store;
 use crate::percent;
 use crate::service::{Error, Store};
 
 /// A whole listing is read and sent in parts that end soon after so many bytes. Nothing else is held while the client reads.
-const PART_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
-pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
-    let query = Query::parse(&uri, &["prefix", "limit", "after", "consistency", "revision", "keys_only", "delimiter"])?;
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    let query =
+        QueryParams::parse(&uri, &["prefix", "limit", "after", "consistency", "revision", "keys_only", "delimiter"])?;
     let consistency = query.consistency()?;
-    let (mut listing, is_pinned) = listing_of(&query)?;
+    let (mut listing, is_pinned) = parse_listing(&query)?;
     if query.get("limit") == Some(b"all") {
-        (listing.items_max, listing.bytes_max) = (usize::MAX, PART_BYTES);
-        return whole(&api, listing, consistency, is_pinned).await;
+        (listing.items_max, listing.bytes_max) = (usize::MAX, CHUNK_BYTES);
+        return list_all(&api, listing, consistency, is_pinned).await;
     }
-    let limit = query.number("limit", 1..=api.limits.page_items_max).map_err(|problem| problem.or("all"))?;
+    let limit = query.number("limit", 1..=api.limits.page_items_max).map_err(|problem| problem.or_value("all"))?;
     (listing.items_max, listing.bytes_max) =
         (limit.unwrap_or(api.limits.page_items_default), api.limits.page_bytes_max);
     let (revision, page) = match is_pinned {
         true => pinned(&api.store, &listing, consistency).await?,
         false => unpinned(&api, &listing, consistency).await?,
     };
-    Ok(seen(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
+    Ok(with_read_headers(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
 }
 
 /// All but the limits, and whether the listing is pinned.
-fn listing_of(query: &Query) -> Result<(Listing, bool), Problem> {
+fn parse_listing(query: &QueryParams) -> Result<(Listing, bool), Problem> {
     let invalid = |detail: &str| Problem::new(Kind::InvalidQuery, detail);
     let after = query.get("after").map(|after| {
         percent::from_cursor(after)
@@ -53,7 +54,7 @@ fn listing_of(query: &Query) -> Result<(Listing, bool), Problem> {
     });
     let (after, carried) = after.transpose()?.map_or((None, None), |(after, revision)| (Some(after.into()), revision));
     let is_now = query.get("revision") == Some(b"now");
-    let named = if is_now { None } else { query.revision("revision").map_err(|problem| problem.or("now"))? };
+    let named = if is_now { None } else { query.revision("revision").map_err(|problem| problem.or_value("now"))? };
     if named.zip(carried).is_some_and(|(named, carried)| named != carried) {
         return Err(invalid("after is the next of a page at another revision; send it without a revision"));
     }
@@ -67,11 +68,11 @@ fn listing_of(query: &Query) -> Result<(Listing, bool), Problem> {
 
 /// A page and its revision, from a store that may have no history.
 async fn unpinned<P: Platform>(
-    api: &Api<P>,
+    api: &RestApi<P>,
     listing: &Listing,
     consistency: Consistency,
-) -> Result<(u64, Listed), Problem> {
-    let view = api.store.read_keys(consistency, &item::span_of(&listing.prefix)).await?;
+) -> Result<(u64, ListPage), Problem> {
+    let view = api.store.read_keys(consistency, &item::prefix_range(&listing.prefix)).await?;
     store::query(&view, |_| ())?;
     let copy = listing.clone();
     Ok(api.store.scan(&view, move |state| copy.page(state)).await?)
@@ -82,16 +83,16 @@ async fn pinned<P: Platform>(
     store: &Store<P>,
     listing: &Listing,
     consistency: Consistency,
-) -> Result<(u64, Listed), Error> {
+) -> Result<(u64, ListPage), Error> {
     let copy = listing.clone();
     let (current, page) =
-        store.read_history(consistency, &item::span_of(&listing.prefix), move |state| copy.page(state)).await?;
+        store.read_history(consistency, &item::prefix_range(&listing.prefix), move |state| copy.page(state)).await?;
     Ok((listing.revision.unwrap_or(current), page))
 }
 
 /// All keys at one revision. After an error the connection is closed, and what the client has received is not complete JSON.
-async fn whole<P: Platform>(
-    api: &Api<P>,
+async fn list_all<P: Platform>(
+    api: &RestApi<P>,
     listing: Listing,
     consistency: Consistency,
     is_pinned: bool,
@@ -102,68 +103,75 @@ async fn whole<P: Platform>(
         _ => pinned(&api.store, &listing, consistency).await?,
     };
     if page.next.is_none() {
-        return Ok(seen(document(render(&listing, revision, &page, false)), consistency, revision));
+        return Ok(with_read_headers(document(render(&listing, revision, &page, false)), consistency, revision));
     }
-    let mut parts = Parts::new(api.store.clone(), Listing { revision: Some(revision), ..listing });
-    let first = parts.render(head(revision), &page);
-    let rest = stream::try_unfold(parts, Parts::next);
-    Ok(seen(document(Body::from_stream(stream::iter([Ok(first)]).chain(rest))), consistency, revision))
+    let mut chunks = ListingStream::new(api.store.clone(), Listing { revision: Some(revision), ..listing });
+    let first = chunks.render(head(revision), &page);
+    let rest = stream::try_unfold(chunks, ListingStream::next);
+    Ok(with_read_headers(document(Body::from_stream(stream::iter([Ok(first)]).chain(rest))), consistency, revision))
 }
 
 /// A whole listing under way. With a delimiter it goes over the keys twice, since all items come before all groups.
-struct Parts<P: Platform> {
+struct ListingStream<P: Platform> {
     store: Store<P>,
     listing: Listing,
     /// Where the second pass begins.
     first_after: Option<Bytes>,
     /// `None` at the end.
-    array: Option<Array>,
+    section: Option<ListingSection>,
     /// Whether the array has no element yet.
     is_empty: bool,
 }
 
 #[derive(Clone, Copy)]
-enum Array {
+enum ListingSection {
     Items,
     Groups,
 }
 
-impl<P: Platform> Parts<P> {
+impl<P: Platform> ListingStream<P> {
     fn new(store: Store<P>, listing: Listing) -> Self {
-        Self { store, first_after: listing.after.clone(), listing, array: Some(Array::Items), is_empty: true }
+        Self {
+            store,
+            first_after: listing.after.clone(),
+            listing,
+            section: Some(ListingSection::Items),
+            is_empty: true,
+        }
     }
 
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
-        while self.array.is_some() {
-            let page = self.store.continue_listing(&item::span_of(&self.listing.prefix), self.listing.clone()).await?;
-            let part = self.render(Vec::new(), &page);
-            if !part.is_empty() {
-                return Ok(Some((part, self)));
+        while self.section.is_some() {
+            let page =
+                self.store.continue_listing(&item::prefix_range(&self.listing.prefix), self.listing.clone()).await?;
+            let chunk = self.render(Vec::new(), &page);
+            if !chunk.is_empty() {
+                return Ok(Some((chunk, self)));
             }
         }
         Ok(None)
     }
 
     /// Adds a page to `json`, and goes on behind it.
-    fn render(&mut self, mut json: Vec<u8>, page: &Listed) -> Bytes {
-        match self.array {
-            Some(Array::Items) => write_items(&mut json, &mut self.is_empty, &self.listing, page),
+    fn render(&mut self, mut json: Vec<u8>, page: &ListPage) -> Bytes {
+        match self.section {
+            Some(ListingSection::Items) => write_items(&mut json, &mut self.is_empty, &self.listing, page),
             _ => write_groups(&mut json, &mut self.is_empty, page),
         }
         self.listing.after.clone_from(&page.next);
         // A page reads rows ahead for all its items, also for those that then exceed its bytes.
         let items = page.kvs.len() + page.groups.len();
         self.listing.items_max = items + items / 8 + 1;
-        match (&page.next, self.array) {
+        match (&page.next, self.section) {
             (Some(_), _) => {}
-            (None, Some(Array::Items)) if !self.listing.delimiter.is_empty() => {
+            (None, Some(ListingSection::Items)) if !self.listing.delimiter.is_empty() => {
                 json.extend_from_slice(BEFORE_GROUPS);
-                (self.array, self.is_empty) = (Some(Array::Groups), true);
+                (self.section, self.is_empty) = (Some(ListingSection::Groups), true);
                 (self.listing.after, self.listing.keys_only) = (self.first_after.take(), true);
             }
             (None, _) => {
                 write_end(&mut json, None);
-                self.array = None;
+                self.section = None;
             }
         }
         json.into()
@@ -172,7 +180,7 @@ impl<P: Platform> Parts<P> {
 
 const BEFORE_GROUPS: &[u8] = b"],\"prefixes\":[";
 
-fn render(listing: &Listing, revision: u64, page: &Listed, is_pinned: bool) -> Vec<u8> {
+fn render(listing: &Listing, revision: u64, page: &ListPage, is_pinned: bool) -> Vec<u8> {
     let mut json = head(revision);
     write_items(&mut json, &mut true, listing, page);
     if !listing.delimiter.is_empty() {
@@ -187,13 +195,13 @@ fn head(revision: u64) -> Vec<u8> {
     format!("{{\"revision\":{revision},\"items\":[").into_bytes()
 }
 
-fn write_items(json: &mut Vec<u8>, is_empty: &mut bool, listing: &Listing, page: &Listed) {
+fn write_items(json: &mut Vec<u8>, is_empty: &mut bool, listing: &Listing, page: &ListPage) {
     for kv in &page.kvs {
-        write_element(json, is_empty, &if listing.keys_only { Item::without_value(kv) } else { Item::of(kv) });
+        write_element(json, is_empty, &if listing.keys_only { KvJson::without_value(kv) } else { KvJson::of(kv) });
     }
 }
 
-fn write_groups(json: &mut Vec<u8>, is_empty: &mut bool, page: &Listed) {
+fn write_groups(json: &mut Vec<u8>, is_empty: &mut bool, page: &ListPage) {
     page.groups.iter().for_each(|group| write_element(json, is_empty, &percent::encode(group)));
 }
 

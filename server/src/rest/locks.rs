@@ -12,15 +12,15 @@ use quorate_kv::api::KeyValue;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::api::Api;
+use super::api::RestApi;
 use super::item::{lease_id, lease_text};
 use super::leases::{self, BODY_BYTES_MAX};
-use super::problem::{Kind, Problem, Type};
-use super::query::Query;
+use super::problem::{Kind, Problem, ProblemType};
+use super::query::QueryParams;
 use super::response::json;
-use super::write::{Write, replayed};
+use super::write::{RestWrite, replayed};
 use crate::percent;
-use crate::service::{Bid, LOCK_TTL_S, Tenure, Waited};
+use crate::service::{LOCK_TTL_S, LockLease, LockOutcome, LockRequest};
 
 /// The key of a place has a slash, a sign and 16 digits after the name.
 const NAME_BYTES_MAX: usize = KEY_BYTES_MAX - 18;
@@ -31,96 +31,101 @@ const WAIT_S_MAX: f64 = 31_536_000.0;
 /// Body of `POST`.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wish {
+struct LockBody {
     lease: Option<String>,
     ttl: Option<i64>,
     wait: Option<f64>,
     holder: Option<String>,
 }
 
-pub(crate) async fn acquire<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let write = leases::read(request).await?;
-    wait(&api, &write).await.map_err(Problem::of_write)
+pub(crate) async fn acquire<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let write = leases::read_write(request).await?;
+    wait(&api, &write).await.map_err(Problem::for_write)
 }
 
-async fn wait<P: Platform>(api: &Api<P>, write: &Write) -> Result<Response, Problem> {
-    let bid = bid(write)?;
-    let (name, tenure) = (percent::encode(&bid.name), bid.tenure);
-    let waited = api.store.lock(bid, &write.once).await.map_err(|error| match tenure {
-        Tenure::Lease(id) => leases::about(id, error),
-        Tenure::Seconds(_) => error.into(),
+async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+    let lock = parse_request(write)?;
+    let (name, lock_lease) = (percent::encode(&lock.name), lock.lease);
+    let outcome = api.store.lock(lock, &write.idempotency).await.map_err(|error| match lock_lease {
+        LockLease::Existing(id) => leases::lease_problem(id, error),
+        LockLease::NewWithTtl(_) => error.into(),
     });
-    match waited? {
-        Waited::Held { ticket, ttl_s, is_repeat } => {
-            let (key, lease, token) = (percent::encode(&ticket.key), lease_text(ticket.lease), ticket.revision);
+    match outcome? {
+        LockOutcome::Acquired { lock_key, ttl_s, is_retry } => {
+            let (key, lease, token) = (percent::encode(&lock_key.key), lease_text(lock_key.lease), lock_key.revision);
             let response = json(&json!({ "name": name, "key": key, "lease": lease, "ttl": ttl_s, "token": token }));
             // A repeat whose place was gone has queued again.
-            Ok(if is_repeat && write.once.is_named() { replayed(response) } else { response })
+            Ok(if is_retry && write.idempotency.has_key() { replayed(response) } else { response })
         }
-        Waited::Locked(holder) => {
+        LockOutcome::TimedOut(holder) => {
             let who =
                 if holder.value.is_empty() { "another client".to_owned() } else { format!("{:?}", text(&holder)) };
             let token = holder.create_revision;
             let detail =
                 format!("{who} holds the lock {name}, with the token {token}; wait longer, or try again later");
-            Err(Problem::typed(Type::LOCKED, detail))
+            Err(Problem::typed(ProblemType::LOCKED, detail))
         }
-        Waited::Lost => {
+        LockOutcome::Lost => {
             let detail = format!(
                 "the request has lost its place in the queue of the lock {name}: its lease has ended, or its key was deleted; \
                  ask again with a lease that lives"
             );
-            Err(Problem::typed(Type::LEASE_NOT_FOUND, detail))
+            Err(Problem::typed(ProblemType::LEASE_NOT_FOUND, detail))
         }
     }
 }
 
-pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
-    Query::parse(&uri, &[])?;
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    QueryParams::parse(&uri, &[])?;
     let name = path_name(&uri)?;
-    let line = api.store.line(&name, 0).await?;
-    let holder = line.holder.map(|holder| {
+    let state = api.store.lock_state(&name, 0).await?;
+    let holder = state.holder.map(|holder| {
         let (key, lease) = (percent::encode(&holder.key), lease_text(holder.lease));
         json!({ "key": key, "lease": lease, "token": holder.create_revision, "holder": text(&holder) })
     });
     let name = percent::encode(&name);
-    Ok(json(&json!({ "name": name, "holder": holder, "waiting": line.waiting, "revision": line.revision })))
+    Ok(json(&json!({ "name": name, "holder": holder, "waiting": state.waiting, "revision": state.revision })))
 }
 
-pub(crate) async fn release<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<Response, Problem> {
-    let token = token(request.uri()).map_err(Problem::of_write)?;
-    let write = Write::read(request, BODY_BYTES_MAX).await?;
+pub(crate) async fn release<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let token = token(request.uri()).map_err(Problem::for_write)?;
+    let write = RestWrite::read(request, BODY_BYTES_MAX).await?;
     let released = async {
-        let done = api.store.unlock(path_name(&write.uri)?, token, &write.once).await?;
+        let done = api.store.unlock(path_name(&write.uri)?, token, &write.idempotency).await?;
         Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "released": done.succeeded })))
     };
-    write.answer(released.await)
+    write.respond(released.await)
 }
 
-fn bid(write: &Write) -> Result<Bid, Problem> {
+fn parse_request(write: &RestWrite) -> Result<LockRequest, Problem> {
     let name = path_name(&write.uri)?;
     let example = r#"{"ttl": 60, "wait": 10, "holder": "any text"}, or with "lease" in the place of "ttl""#;
-    let wish: Wish = if write.body.is_empty() { Wish::default() } else { write.json(example)? };
+    let body: LockBody = if write.body.is_empty() { LockBody::default() } else { write.json(example)? };
     let invalid = |detail: String| Err(Problem::new(Kind::InvalidRequest, detail));
-    let tenure = match (wish.lease, wish.ttl) {
+    let lock_lease = match (body.lease, body.ttl) {
         (Some(_), Some(_)) => return invalid("give lease or ttl, not both: a lease has its own ttl".to_owned()),
-        (Some(lease), None) => Tenure::Lease(lease_id(&lease)?),
-        (None, ttl) => Tenure::Seconds(leases::checked_ttl(ttl.unwrap_or(LOCK_TTL_S))?),
+        (Some(lease), None) => LockLease::Existing(lease_id(&lease)?),
+        (None, ttl) => LockLease::NewWithTtl(leases::checked_ttl(ttl.unwrap_or(LOCK_TTL_S))?),
     };
-    if wish.wait.is_some_and(|wait| !(0.0..=WAIT_S_MAX).contains(&wait)) {
+    if body.wait.is_some_and(|wait| !(0.0..=WAIT_S_MAX).contains(&wait)) {
         return invalid(format!(
             "wait must be a number of seconds from 0 to {WAIT_S_MAX}; without it there is no limit"
         ));
     }
-    let holder = wish.holder.unwrap_or_default();
+    let holder = body.holder.unwrap_or_default();
     if holder.len() > HOLDER_BYTES_MAX {
         return Err(Problem::too_large("holder", HOLDER_BYTES_MAX));
     }
-    Ok(Bid { name, tenure, wait: wish.wait.map(|wait| Duration::from_secs_f64(wait.abs())), holder: holder.into() })
+    Ok(LockRequest {
+        name,
+        lease: lock_lease,
+        wait: body.wait.map(|wait| Duration::from_secs_f64(wait.abs())),
+        holder: holder.into(),
+    })
 }
 
 fn token(uri: &Uri) -> Result<i64, Problem> {
-    let token = Query::parse(uri, &["token"])?.revision("token")?;
+    let token = QueryParams::parse(uri, &["token"])?.revision("token")?;
     let detail = "token is missing: only the holder may release a lock. GET on this path shows its token";
     token.map(u64::cast_signed).ok_or_else(|| Problem::new(Kind::InvalidQuery, detail))
 }

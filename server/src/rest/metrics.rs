@@ -6,9 +6,9 @@ use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
 use quorate::inside::Platform;
 
 use super::problem::{Kind, Problem};
-use crate::metrics::Metrics;
+use crate::metrics::MetricsExporter;
 
-pub(crate) async fn get<P: Platform>(metrics: Metrics<P>) -> Result<Response, Problem> {
+pub(crate) async fn get<P: Platform>(metrics: MetricsExporter<P>) -> Result<Response, Problem> {
     let failed = |error| Problem::new(Kind::Internal, format!("the metrics could not be gathered: {error}"));
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], metrics.scrape().await.map_err(failed)?).into_response())
 }

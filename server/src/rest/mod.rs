@@ -38,16 +38,18 @@
 
 mod api;
 mod auth;
+mod authorize;
 pub(crate) mod body;
 mod cluster;
+mod diagnostics;
 pub mod dialect;
 mod error;
 mod etag;
-mod gate;
+mod headers;
 mod health;
 mod history;
-mod insight;
 pub(crate) mod item;
+mod key_history;
 mod kv;
 mod leases;
 mod limits;
@@ -58,14 +60,12 @@ mod openapi;
 mod precondition;
 pub mod problem;
 mod query;
-mod read;
 pub(crate) mod response;
 mod snapshot;
 mod status;
 mod store;
 mod txn;
 mod ui;
-mod versions;
 pub(crate) mod watch;
 mod write;
 
@@ -81,11 +81,11 @@ use quorate_kv::Limits;
 use serde_json::json;
 use tower::util::MapResponseLayer;
 
-use self::api::Api;
+use self::api::RestApi;
 use self::problem::{Kind, Problem};
 use self::response::uncached;
-use crate::metrics::{Metrics, Paths};
-use crate::service::{Budgets, Check, Right, Store};
+use crate::metrics::{MetricsExporter, RouteSet};
+use crate::service::{Authz, Budgets, RootCheck, Store};
 
 /// The REST API over `node`, whose state machine is [`quorate_kv::Kv`]. It has no socket of its own, and can be a part of another router:
 ///
@@ -103,34 +103,34 @@ use crate::service::{Budgets, Check, Right, Store};
 /// # }
 /// ```
 pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
-    app_within(node, limits, Budgets::default())
+    app_with_budgets(node, limits, Budgets::default())
 }
 
 /// As [`app`], with other budgets.
 #[doc(hidden)]
-pub fn app_within<P: Platform>(node: Node<P>, limits: Limits, budgets: Budgets) -> Router {
-    let store = Store::within(node, budgets);
-    with_metrics(router(store.clone(), limits), &Metrics::new(store, None))
+pub fn app_with_budgets<P: Platform>(node: Node<P>, limits: Limits, budgets: Budgets) -> Router {
+    let store = Store::with_budgets(node, budgets);
+    with_metrics(router(store.clone(), limits), &MetricsExporter::new(store, None))
 }
 
 /// Adds `/metrics` to a router, and counts the requests of all routes that it has by now.
-pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &Metrics<P>) -> Router {
-    let (api, scraped) = (Api::new(metrics.store().clone(), Limits::default()), metrics.clone());
-    let page = get(api.gate(Right::Login, move || metrics::get(scraped)));
+pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporter<P>) -> Router {
+    let (api, scraped) = (RestApi::new(metrics.store().clone(), Limits::default()), metrics.clone());
+    let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
     let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
-    router.route("/metrics", page).layer(metrics.layer(Paths::Own)).with_state(())
+    router.route("/metrics", page).layer(metrics.layer(RouteSet::Native)).with_state(())
 }
 
 /// The REST API and etcd's over a store that other routers may use, too.
 pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
-    store.answer_insight();
-    store.report_health();
-    let api = Api::new(store, limits);
-    let etcd = crate::grpc::routes(api.store.clone());
-    open_routes(&api)
+    store.register_diagnostics();
+    store.register_health();
+    let api = RestApi::new(store, limits);
+    let etcd = crate::etcd::routes(api.store.clone());
+    public_routes(&api)
         .merge(cluster_routes(&api))
         .merge(auth::routes(&api))
-        .route_layer(from_fn(precondition::refuse))
+        .route_layer(from_fn(precondition::reject_any))
         .merge(key_routes(&api))
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
@@ -139,8 +139,9 @@ pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
         .merge(etcd.method_not_allowed_fallback(method_not_allowed))
 }
 
-fn open_routes<P: Platform>(api: &Api<P>) -> Router {
-    let (live, ready) = (get(api.gate(Right::Open, health::live::<P>)), get(api.gate(Right::Open, health::ready::<P>)));
+fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
+    let (live, ready) =
+        (get(api.auth(Authz::Public, health::live::<P>)), get(api.auth(Authz::Public, health::ready::<P>)));
     Router::new()
         // Load balancers send OPTIONS / by default.
         .route("/", get(index).options(index))
@@ -148,60 +149,60 @@ fn open_routes<P: Platform>(api: &Api<P>) -> Router {
         .route("/ui/", get(ui::file))
         .route("/ui/{file}", get(ui::file))
         .route("/openapi.json", get(openapi::get))
-        .route("/healthz", get(api.gate(Right::Open, health::alive::<P>)))
+        .route("/healthz", get(api.auth(Authz::Public, health::alive::<P>)))
         .route("/livez", live.clone())
         .route("/livez/{check}", live)
         .route("/readyz", ready.clone())
         .route("/readyz/{check}", ready)
 }
 
-fn cluster_routes<P: Platform>(api: &Api<P>) -> Router {
-    let user = Right::Login;
-    let [root, root_here, root_of_members] = [Check::Service, Check::Node, Check::Quorum].map(Right::Root);
+fn cluster_routes<P: Platform>(api: &RestApi<P>) -> Router {
+    let user = Authz::User;
+    let [root, root_local, root_quorum] = [RootCheck::Service, RootCheck::Node, RootCheck::Quorum].map(Authz::Root);
     Router::new()
-        .route("/cluster/health", get(api.gate(user, status::get::<P>)))
-        .route("/cluster/nodes", get(api.gate(user, cluster::nodes::<P>)))
-        .route("/cluster/nodes", post(api.gate(root_of_members, cluster::add::<P>)))
-        .route("/cluster/nodes/{name}", delete(api.gate(root_of_members, cluster::remove::<P>)))
-        .route("/cluster/nodes/{name}/promote", post(api.gate(root_of_members, cluster::promote::<P>)))
-        .route("/cluster/leader", post(api.gate(root_of_members, cluster::transfer::<P>)))
-        .route("/cluster/history", get(api.gate(user, history::get::<P>)).put(api.gate(root, history::put::<P>)))
-        .route("/cluster/limits", get(api.gate(user, limits::get::<P>)).put(api.gate(root, limits::put::<P>)))
-        .route("/cluster/snapshot", get(api.gate(root, snapshot::get::<P>)))
-        .route("/cluster/slow", get(api.gate(root_here, insight::slow::<P>)))
-        .route("/cluster/clients", get(api.gate(root_here, insight::clients::<P>)))
-        .route("/cluster/usage", get(api.gate(root, insight::usage::<P>)))
-        .route("/cluster/writers", get(api.gate(root_here, insight::writers::<P>)))
-        .route("/cluster/log-level", get(api.gate(root_here, insight::log_level::<P>)))
-        .route("/cluster/log-level", put(api.gate(root_here, insight::set_log_level::<P>)))
+        .route("/cluster/health", get(api.auth(user, status::get::<P>)))
+        .route("/cluster/nodes", get(api.auth(user, cluster::nodes::<P>)))
+        .route("/cluster/nodes", post(api.auth(root_quorum, cluster::add::<P>)))
+        .route("/cluster/nodes/{name}", delete(api.auth(root_quorum, cluster::remove::<P>)))
+        .route("/cluster/nodes/{name}/promote", post(api.auth(root_quorum, cluster::promote::<P>)))
+        .route("/cluster/leader", post(api.auth(root_quorum, cluster::transfer::<P>)))
+        .route("/cluster/history", get(api.auth(user, history::get::<P>)).put(api.auth(root, history::put::<P>)))
+        .route("/cluster/limits", get(api.auth(user, limits::get::<P>)).put(api.auth(root, limits::put::<P>)))
+        .route("/cluster/snapshot", get(api.auth(root, snapshot::get::<P>)))
+        .route("/cluster/slow", get(api.auth(root_local, diagnostics::slow::<P>)))
+        .route("/cluster/clients", get(api.auth(root_local, diagnostics::clients::<P>)))
+        .route("/cluster/usage", get(api.auth(root, diagnostics::usage::<P>)))
+        .route("/cluster/writers", get(api.auth(root_local, diagnostics::writers::<P>)))
+        .route("/cluster/log-level", get(api.auth(root_local, diagnostics::log_level::<P>)))
+        .route("/cluster/log-level", put(api.auth(root_local, diagnostics::set_log_level::<P>)))
 }
 
-fn key_routes<P: Platform>(api: &Api<P>) -> Router {
-    let right = Right::Permission;
+fn key_routes<P: Platform>(api: &RestApi<P>) -> Router {
+    let authz = Authz::Permission;
     let one_key =
-        get(api.gate(right, kv::get::<P>)).put(api.gate(right, kv::put::<P>)).delete(api.gate(right, kv::delete::<P>));
-    let one_lock = get(api.gate(right, locks::get::<P>))
-        .post(api.gate(right, locks::acquire::<P>))
-        .delete(api.gate(right, locks::release::<P>));
-    let versions = get(api.gate(right, versions::get::<P>));
+        get(api.auth(authz, kv::get::<P>)).put(api.auth(authz, kv::put::<P>)).delete(api.auth(authz, kv::delete::<P>));
+    let one_lock = get(api.auth(authz, locks::get::<P>))
+        .post(api.auth(authz, locks::acquire::<P>))
+        .delete(api.auth(authz, locks::release::<P>));
+    let versions = get(api.auth(authz, key_history::get::<P>));
     Router::new()
-        .route("/txn", post(api.gate(right, txn::post::<P>)))
-        .route("/watch", get(api.gate(right, watch::get::<P>)))
-        .route("/leases", get(api.gate(right, leases::list::<P>)).post(api.gate(right, leases::grant::<P>)))
-        .route("/leases/{id}", get(api.gate(right, leases::get::<P>)).delete(api.gate(right, leases::revoke::<P>)))
-        .route("/leases/{id}/renew", post(api.gate(right, leases::renew::<P>)))
+        .route("/txn", post(api.auth(authz, txn::post::<P>)))
+        .route("/watch", get(api.auth(authz, watch::get::<P>)))
+        .route("/leases", get(api.auth(authz, leases::list::<P>)).post(api.auth(authz, leases::grant::<P>)))
+        .route("/leases/{id}", get(api.auth(authz, leases::get::<P>)).delete(api.auth(authz, leases::revoke::<P>)))
+        .route("/leases/{id}/renew", post(api.auth(authz, leases::renew::<P>)))
         .route("/locks/", one_lock.clone())
         .route("/locks/{*name}", one_lock)
         .route("/history/", versions.clone())
         .route("/history/{*key}", versions)
-        .route("/kv", get(api.gate(right, listing::get::<P>)).delete(api.gate(right, kv::delete_all::<P>)))
+        .route("/kv", get(api.auth(authz, listing::get::<P>)).delete(api.auth(authz, kv::delete_all::<P>)))
         // The wildcard does not match an empty key, which deserves a better answer than "no such path".
         .route("/kv/", one_key.clone())
         .route("/kv/{*key}", one_key)
 }
 
 async fn index(request: Request) -> Response {
-    if let Some(to_page) = ui::for_browser(&request) {
+    if let Some(to_page) = ui::redirect_browser(&request) {
         return to_page;
     }
     response::json(&json!({

@@ -17,7 +17,7 @@ use quorate_core::ClusterId;
 use quorate_kv::Condition;
 
 use super::body::check_whole;
-use super::etag::{Tag, Tags};
+use super::etag::{Etag, EtagList};
 use super::problem::{Kind, Problem};
 
 /// The condition of a write, if it has one.
@@ -35,9 +35,9 @@ pub(crate) fn of_write(headers: &HeaderMap, cluster: ClusterId) -> Result<Option
 /// What `If-Match` demands.
 pub(crate) fn if_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
     let condition = |tags| match tags {
-        Tags::Any => Condition::Present,
+        EtagList::Any => Condition::Present,
         // Weak tags match nothing here (§13.1.1).
-        Tags::These(tags) => Condition::ChangedAt(revisions(tags.into_iter().filter(|tag| !tag.weak))),
+        EtagList::Listed(tags) => Condition::ChangedAt(revisions(tags.into_iter().filter(|tag| !tag.weak))),
     };
     Ok(tags(headers, &header::IF_MATCH, cluster)?.map(condition))
 }
@@ -45,14 +45,14 @@ pub(crate) fn if_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option
 /// What `If-None-Match` demands.
 pub(crate) fn if_none_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
     let condition = |tags| match tags {
-        Tags::Any => Condition::Absent,
-        Tags::These(tags) => Condition::NotChangedAt(revisions(tags.into_iter())),
+        EtagList::Any => Condition::Absent,
+        EtagList::Listed(tags) => Condition::NotChangedAt(revisions(tags.into_iter())),
     };
     Ok(tags(headers, &header::IF_NONE_MATCH, cluster)?.map(condition))
 }
 
 /// For a write that cannot have a condition.
-pub(crate) fn none(headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn check_none(headers: &HeaderMap) -> Result<(), Problem> {
     match headers.keys().find(|name| is_precondition(name)) {
         Some(name) => Err(invalid(format!("this request cannot have the condition {name}; send it without"))),
         None => Ok(()),
@@ -60,19 +60,19 @@ pub(crate) fn none(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// For routes whose changes can have no condition: refuses requests that have one.
-pub(crate) async fn refuse(request: Request, next: Next) -> Response {
+pub(crate) async fn reject_any(request: Request, next: Next) -> Response {
     let checked = match request.headers() {
         _ if request.method().is_safe() => Ok(()),
-        headers => none(headers).and_then(|()| check_whole(headers)),
+        headers => check_none(headers).and_then(|()| check_whole(headers)),
     };
     match checked {
         Ok(()) => next.run(request).await,
-        Err(problem) => problem.of_write().into_response(),
+        Err(problem) => problem.for_write().into_response(),
     }
 }
 
 /// Whether a header is a condition. All conditions begin with `If`, also in other standards (`If` of WebDAV,
-/// `If-Schedule-Tag-Match` of calendars).
+/// `If-PacerSchedule-Etag-Match` of calendars).
 fn is_precondition(name: &HeaderName) -> bool {
     name.as_str() == "if" || name.as_str().starts_with("if-")
 }
@@ -82,18 +82,18 @@ fn invalid(detail: impl Into<String>) -> Problem {
 }
 
 /// The revisions in the tags that can be from this cluster.
-fn revisions(tags: impl Iterator<Item = Tag>) -> Vec<u64> {
+fn revisions(tags: impl Iterator<Item = Etag>) -> Vec<u64> {
     tags.filter_map(|tag| tag.revision).collect()
 }
 
 /// The tags in a header. Several headers with the same name are one list.
-fn tags(headers: &HeaderMap, name: &HeaderName, cluster: ClusterId) -> Result<Option<Tags>, Problem> {
+fn tags(headers: &HeaderMap, name: &HeaderName, cluster: ClusterId) -> Result<Option<EtagList>, Problem> {
     let lines: Vec<&[u8]> = headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
     if lines.is_empty() {
         return Ok(None);
     }
     let malformed = || invalid(format!("{name} must be * or a list of ETags, such as \"42\" or \"41\", \"42\""));
-    Tags::parse(&lines.join(&b","[..]), cluster).ok_or_else(malformed).map(Some)
+    EtagList::parse(&lines.join(&b","[..]), cluster).ok_or_else(malformed).map(Some)
 }
 
 #[cfg(test)]
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_write_may_hang_on() {
+    fn write_preconditions_are_parsed() {
         use Condition::{Absent, ChangedAt, NotChangedAt, Present};
         assert_eq!(write(&[("accept", "*/*")]), Some(None));
         for (name, value, condition) in [
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_is_ignored() {
+    fn malformed_and_unknown_preconditions_are_rejected() {
         for value in
             ["", ",", "42", "\"42", "42\"", "'42'", "\"4 2\"", "\"41\" \"42\"", "*, \"42\"", "w/\"42\"", "**", "\"*\""]
         {

@@ -4,7 +4,7 @@
 //! write also has an `outcome`: `not-applied` (safe to send again), `unknown` (the write may have been applied, or may
 //! still be) or, only for `answer-not-kept`, `applied`. A problem with a read has no `outcome`.
 //!
-//! | type | status | when | `Retry-After` |
+//! | type | status | when | `RequestRetry-After` |
 //! |---|---|---|---|
 //! | `not-found` | 404 | no such path, user, role or permission | |
 //! | `method-not-allowed` | 405 | the path has other methods, listed in `Allow` | |
@@ -42,7 +42,7 @@
 //! | `storage` | 500 | the node's storage failed; the node stops itself, another one may answer | |
 //! | `internal` | 500 | the node does not understand the answer of its state machine, or its Raft task has stopped | |
 //!
-//! `outcome-unknown` has no `Retry-After` on purpose: a client that sends the write again may apply it twice.
+//! `outcome-unknown` has no `RequestRetry-After` on purpose: a client that sends the write again may apply it twice.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -149,13 +149,13 @@ impl Kind {
 
 /// The `type` of a problem, with its status and title. Programs match on [`Kind`], so further types are constants here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Type {
+pub(crate) struct ProblemType {
     name: &'static str,
     status: StatusCode,
     title: &'static str,
 }
 
-impl Type {
+impl ProblemType {
     pub(crate) const COMPACTED: Self = Self::new("compacted", StatusCode::GONE, "the revision is no longer kept");
     pub(crate) const FUTURE_REVISION: Self =
         Self::new("future-revision", StatusCode::BAD_REQUEST, "there is no such revision yet");
@@ -197,11 +197,11 @@ pub enum Outcome {
 
 /// A problem: a response, and the `Err` of a handler.
 #[derive(Clone, Debug)]
-pub struct Problem(Box<Fields>);
+pub struct Problem(Box<ProblemFields>);
 
 #[derive(Clone, Debug)]
-struct Fields {
-    r#type: Type,
+struct ProblemFields {
+    r#type: ProblemType,
     detail: String,
     outcome: Option<Outcome>,
     position: Option<(usize, usize)>,
@@ -215,7 +215,7 @@ struct Fields {
 
 /// The fields of the body, in their order.
 #[derive(Serialize)]
-pub(super) struct Body<'a> {
+pub(super) struct ProblemBody<'a> {
     r#type: String,
     title: &'a str,
     status: u16,
@@ -239,31 +239,31 @@ pub(super) struct Body<'a> {
 impl Problem {
     /// A problem; `detail` is a sentence for people.
     pub fn new(kind: Kind, detail: impl Into<String>) -> Self {
-        Self::typed(Type::of(kind), detail)
+        Self::typed(ProblemType::of(kind), detail)
     }
 
     /// The same, with a type that is no [`Kind`].
-    pub(crate) fn typed(r#type: Type, detail: impl Into<String>) -> Self {
+    pub(crate) fn typed(r#type: ProblemType, detail: impl Into<String>) -> Self {
         let (outcome, position, bytes_max, revision, begins, succeeded, tag) = Default::default();
         let detail = detail.into();
-        Self(Box::new(Fields { r#type, detail, outcome, position, bytes_max, revision, begins, succeeded, tag }))
+        Self(Box::new(ProblemFields { r#type, detail, outcome, position, bytes_max, revision, begins, succeeded, tag }))
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Fields)) -> Self {
+    fn with(mut self, change: impl FnOnce(&mut ProblemFields)) -> Self {
         change(&mut self.0);
         self
     }
 
-    /// [`Type::COMPACTED`]: the history `begins` later.
+    /// [`ProblemType::COMPACTED`]: the history `begins` later.
     pub(crate) fn compacted(begins: u64) -> Self {
         let detail =
             format!("the history begins at revision {begins}; read at that one or later, or start again from now");
-        Self::typed(Type::COMPACTED, detail).with(|fields| fields.begins = Some(begins))
+        Self::typed(ProblemType::COMPACTED, detail).with(|fields| fields.begins = Some(begins))
     }
 
-    /// [`Type::ANSWER_NOT_KEPT`], with what is left of the answer.
-    pub(crate) fn answer_not_kept(detail: String, revision: u64, succeeded: Option<bool>) -> Self {
-        Self::typed(Type::ANSWER_NOT_KEPT, detail)
+    /// [`ProblemType::ANSWER_NOT_KEPT`], with what is left of the answer.
+    pub(crate) fn response_dropped(detail: String, revision: u64, succeeded: Option<bool>) -> Self {
+        Self::typed(ProblemType::ANSWER_NOT_KEPT, detail)
             .with(|fields| (fields.revision, fields.succeeded) = (Some(revision), succeeded))
     }
 
@@ -283,13 +283,13 @@ impl Problem {
     }
 
     /// [`Kind::InvalidJson`], with the line and column of the error.
-    pub(crate) fn not_json(error: &quorate_kv::NotJson, way_out: Option<&str>) -> Self {
-        Self::new(Kind::InvalidJson, way_out.map_or_else(|| error.to_string(), |way_out| format!("{error}; {way_out}")))
+    pub(crate) fn not_json(error: &quorate_kv::NotJson, hint: Option<&str>) -> Self {
+        Self::new(Kind::InvalidJson, hint.map_or_else(|| error.to_string(), |hint| format!("{error}; {hint}")))
             .with(|fields| fields.position = Some((error.line, error.column)))
     }
 
     /// The same problem, when a request makes `all` writes one after another, and the first `done` of them have succeeded.
-    pub(crate) fn behind(self, done: usize, all: usize) -> Self {
+    pub(crate) fn after_partial_batch(self, done: usize, all: usize) -> Self {
         if done == 0 {
             return self;
         }
@@ -306,7 +306,7 @@ impl Problem {
 
     /// The same problem, for a write: it was not applied, unless the problem says something else.
     #[must_use]
-    pub(crate) fn of_write(self) -> Self {
+    pub(crate) fn for_write(self) -> Self {
         if self.0.outcome.is_some() { self } else { self.with_outcome(Outcome::NotApplied) }
     }
 
@@ -322,12 +322,12 @@ impl Problem {
     }
 
     /// The same detail under another type.
-    pub(crate) fn retyped(self, kind: Kind) -> Self {
-        self.with(|fields| fields.r#type = Type::of(kind))
+    pub(crate) fn with_kind(self, kind: Kind) -> Self {
+        self.with(|fields| fields.r#type = ProblemType::of(kind))
     }
 
     /// The same problem, whose detail names one more valid value.
-    pub(crate) fn or(self, word: &str) -> Self {
+    pub(crate) fn or_value(self, word: &str) -> Self {
         self.with(|fields| fields.detail = format!("{}, or {word}", fields.detail))
     }
 
@@ -342,7 +342,7 @@ impl Problem {
 
 /// Why the server does not read a body to its end.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(crate) enum Unread {
+pub(crate) enum BodyReadError {
     /// The bodies and answers that are under way use all the memory that they may.
     #[error("the node is busy: the requests and answers under way use all the memory that it allows them")]
     Overloaded,
@@ -350,13 +350,13 @@ pub(crate) enum Unread {
     Stopping,
 }
 
-impl From<Unread> for Problem {
-    fn from(unread: Unread) -> Self {
-        let kind = match unread {
-            Unread::Overloaded => Kind::Overloaded,
-            Unread::Stopping => Kind::Stopping,
+impl From<BodyReadError> for Problem {
+    fn from(error: BodyReadError) -> Self {
+        let kind = match error {
+            BodyReadError::Overloaded => Kind::Overloaded,
+            BodyReadError::Stopping => Kind::Stopping,
         };
-        Self::new(kind, unread.to_string())
+        Self::new(kind, error.to_string())
     }
 }
 
@@ -394,16 +394,16 @@ impl From<MemberError> for Problem {
 
 impl Problem {
     /// What its response has as a body.
-    pub(super) fn body(&self) -> Body<'_> {
+    pub(super) fn body(&self) -> ProblemBody<'_> {
         let fields = &*self.0;
-        let Type { name, status, title } = fields.r#type;
+        let ProblemType { name, status, title } = fields.r#type;
         let outcome = match fields.outcome {
-            _ if fields.r#type == Type::ANSWER_NOT_KEPT => Some("applied"),
+            _ if fields.r#type == ProblemType::ANSWER_NOT_KEPT => Some("applied"),
             Some(Outcome::NotApplied) => Some("not-applied"),
             Some(Outcome::Unknown) => Some("unknown"),
             None => None,
         };
-        Body {
+        ProblemBody {
             r#type: format!("urn:quorate:problem:{name}"),
             title,
             status: status.as_u16(),
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_of_every_error() {
+    fn every_reason_maps_to_its_problem_type_and_status() {
         for (reason, name, status) in reasons() {
             let r#type = json!(format!("urn:quorate:problem:{name}"));
             let retry_after = [503, 507].contains(&status).then(|| "1".to_owned());
@@ -506,9 +506,9 @@ mod tests {
     }
 
     #[test]
-    fn a_write_whose_response_is_not_kept_is_applied() {
-        let problem = Problem::answer_not_kept("too large".to_owned(), 7, Some(false));
-        for problem in [problem.clone(), problem.of_write()] {
+    fn dropped_response_reports_the_write_as_applied() {
+        let problem = Problem::response_dropped("too large".to_owned(), 7, Some(false));
+        for problem in [problem.clone(), problem.for_write()] {
             let (status, retry_after, body) = parts(problem);
             assert_eq!((status, retry_after, &body["outcome"]), (409, None, &json!("applied")));
             assert_eq!((&body["revision"], &body["succeeded"]), (&json!(7), &json!(false)));
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_told() {
+    fn too_large_problem_includes_the_limit() {
         let (_, _, body) = parts(ReadError(Reason::TooLarge { bytes: 2, bytes_max: 1 }).into());
         assert_eq!(body["bytes_max"], 1);
     }

@@ -14,9 +14,9 @@ use super::problem::{Kind, Problem};
 use crate::percent;
 
 /// The parameters of a request: percent-decoded bytes. A plus is a space, as forms and most libraries write it.
-pub(crate) struct Query(Vec<(&'static str, Vec<u8>)>);
+pub(crate) struct QueryParams(Vec<(&'static str, Vec<u8>)>);
 
-impl Query {
+impl QueryParams {
     /// The query of `uri`, which may have the parameters in `known`, each at most once.
     pub(crate) fn parse(uri: &Uri, known: &[&'static str]) -> Result<Self, Problem> {
         let invalid = |detail: String| Problem::new(Kind::InvalidQuery, detail);
@@ -86,7 +86,7 @@ impl Query {
     /// The value of `lease`, if it is present.
     pub(crate) fn lease(&self) -> Result<Option<i64>, Problem> {
         let id = self.get("lease").map(|text| lease_id(&String::from_utf8_lossy(text)));
-        id.transpose().map_err(|problem| problem.retyped(Kind::InvalidQuery))
+        id.transpose().map_err(|problem| problem.with_kind(Kind::InvalidQuery))
     }
 
     /// The value of `consistency`, for a read.

@@ -7,7 +7,7 @@ use quorate::inside::Platform;
 use serde::Serialize;
 
 use crate::memory::Reserved;
-use crate::service::{Error, Payload};
+use crate::service::{EncodedResponse, Error};
 
 /// Forbids caches to keep the answer: after the next write the same request may get another one.
 pub(crate) fn uncached(mut response: Response) -> Response {
@@ -32,7 +32,7 @@ pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
         write(value, &mut out);
         out
     };
-    Ok(Payload::encode::<P, _>(value, len, encode).await?.respond(document))
+    Ok(EncodedResponse::encode::<P, _>(value, len, encode).await?.respond(document))
 }
 
 pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {

@@ -7,20 +7,20 @@ use axum::response::{IntoResponse, Response};
 use quorate::Consistency;
 use quorate::inside::Platform;
 
-use super::api::Api;
+use super::api::RestApi;
 use super::problem::Problem;
-use super::query::Query;
+use super::query::QueryParams;
 use super::store::query;
 
 /// The state with every write that was acknowledged before the request, as a backup; with `consistency=stale` the state
 /// of this node. After an error the connection is closed, and what the client has received is not a complete backup.
-pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
-    let consistency = Query::parse(&uri, &["consistency"])?.consistency()?;
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    let consistency = QueryParams::parse(&uri, &["consistency"])?.consistency()?;
     if consistency == Consistency::Stale {
         query(&api.node.read(consistency).await?, |_| ())?;
     }
-    let (mut parts, note) = api.store.backup(consistency).await?;
-    let bytes = note.after(std::iter::from_fn(move || parts.next_bytes().transpose()));
+    let (mut parts, recorder) = api.store.backup(consistency).await?;
+    let bytes = recorder.record_after(std::iter::from_fn(move || parts.next_bytes().transpose()));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"quorate.backup\""),

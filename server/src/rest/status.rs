@@ -5,12 +5,12 @@ use axum::http::Uri;
 use axum::response::Response;
 use quorate::inside::Platform;
 
-use super::api::Api;
+use super::api::RestApi;
 use super::problem::Problem;
-use super::query::Query;
+use super::query::QueryParams;
 use super::response::json;
 
-pub(crate) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
-    Query::parse(&uri, &[])?;
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    QueryParams::parse(&uri, &[])?;
     Ok(json(&api.store.health().await))
 }

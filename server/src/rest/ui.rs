@@ -25,14 +25,14 @@ const FILES: &[(&str, &str)] = files! {
 };
 
 pub(crate) async fn page() -> Response {
-    answer("text/html; charset=utf-8", include_str!("../ui/index.html"))
+    file_response("text/html; charset=utf-8", include_str!("../ui/index.html"))
 }
 
 /// `GET /ui/{file}`. Without a name it leads to the page.
 pub(crate) async fn file(uri: Uri) -> Result<Response, Problem> {
     let wanted = uri.path().strip_prefix("/ui/").unwrap_or_default();
     if wanted.is_empty() {
-        return Ok(see("../ui"));
+        return Ok(see_other("../ui"));
     }
     let Some((name, content)) = FILES.iter().find(|(name, _)| *name == wanted) else {
         return Err(Problem::new(Kind::NotFound, format!("the page at /ui has no file {wanted}")));
@@ -42,15 +42,15 @@ pub(crate) async fn file(uri: Uri) -> Result<Response, Problem> {
         Some("svg") => "image/svg+xml",
         _ => "text/javascript; charset=utf-8",
     };
-    Ok(answer(content_type, content))
+    Ok(file_response(content_type, content))
 }
 
 /// The way from `/` to the page, if the request is that of a person with a browser.
-pub(crate) fn for_browser(request: &Request) -> Option<Response> {
+pub(crate) fn redirect_browser(request: &Request) -> Option<Response> {
     // A router that is nested at /a/store has its root there, without a slash. Seen from there, "ui" would be /a/ui.
     let nested = request.extensions().get::<NestedPath>().and_then(|path| path.as_str().rsplit('/').next());
     let folder = nested.filter(|last| !last.is_empty()).unwrap_or(".");
-    is_navigation(request.headers()).then(|| see(&format!("{folder}/ui")))
+    is_navigation(request.headers()).then(|| see_other(&format!("{folder}/ui")))
 }
 
 /// Java's client names HTML first, too, when its program has named nothing. Only browsers add XHTML.
@@ -59,11 +59,11 @@ fn is_navigation(headers: &HeaderMap) -> bool {
     accept == "text/html" || accept.starts_with("text/html,application/xhtml+xml")
 }
 
-fn see(location: &str) -> Response {
+fn see_other(location: &str) -> Response {
     (StatusCode::SEE_OTHER, [(header::LOCATION, location)]).into_response()
 }
 
-fn answer(content_type: &'static str, content: &'static str) -> Response {
+fn file_response(content_type: &'static str, content: &'static str) -> Response {
     let headers: [(HeaderName, &str); 3] = [
         (header::CONTENT_TYPE, content_type),
         (header::CONTENT_SECURITY_POLICY, POLICY),

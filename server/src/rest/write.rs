@@ -10,29 +10,31 @@ use serde::Deserialize;
 use super::body::{check_whole, is_raw, parse_json, read_body};
 use super::precondition;
 use super::problem::{Kind, Problem};
-use crate::service::Once;
+use crate::service::Idempotency;
 
 const KEY_BYTES_MAX: usize = 255;
 
 /// A request that writes, with all of its body.
-pub(crate) struct Write {
+pub(crate) struct RestWrite {
     pub(crate) uri: Uri,
     pub(crate) body: Bytes,
     /// Pass it to the service with the write.
-    pub(crate) once: Once,
+    pub(crate) idempotency: Idempotency,
 }
 
-impl Write {
+impl RestWrite {
     /// Reads a request that cannot have a condition in its headers.
     pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Self, Problem> {
         let (head, body) = request.into_parts();
-        precondition::none(&head.headers).and_then(|()| check_whole(&head.headers)).map_err(Problem::of_write)?;
+        precondition::check_none(&head.headers)
+            .and_then(|()| check_whole(&head.headers))
+            .map_err(Problem::for_write)?;
         Self::new(head, read_body(body, bytes_max).await?)
     }
 
     /// For a request whose conditions the caller has taken.
     pub(crate) fn new(head: Parts, body: Bytes) -> Result<Self, Problem> {
-        let once = key(&head.headers).map_err(Problem::of_write)?.map_or_else(Once::default, |key| {
+        let idempotency = key(&head.headers).map_err(Problem::for_write)?.map_or_else(Idempotency::default, |key| {
             let target = head.uri.path_and_query().map_or("", |target| target.as_str());
             let kind = if is_raw(&head.headers) { "bytes" } else { "JSON" };
             let request = [head.method.as_str().as_bytes(), target.as_bytes(), kind.as_bytes(), &body];
@@ -40,9 +42,9 @@ impl Write {
                 [("if-match", header::IF_MATCH), ("if-none-match", header::IF_NONE_MATCH)].map(|(text, name)| {
                     head.headers.get_all(name).into_iter().flat_map(|tags| [text.as_bytes(), tags.as_bytes()])
                 });
-            Once::new(key, request.into_iter().chain(conditions.into_iter().flatten()))
+            Idempotency::new(key, request.into_iter().chain(conditions.into_iter().flatten()))
         });
-        Ok(Self { uri: head.uri, body, once })
+        Ok(Self { uri: head.uri, body, idempotency })
     }
 
     /// The body as JSON. An error shows the `example`.
@@ -51,9 +53,9 @@ impl Write {
     }
 
     /// Completes the answer: says whether it is that of an earlier request, and the outcome of a failure.
-    pub(crate) fn answer(&self, result: Result<Response, Problem>) -> Result<Response, Problem> {
-        let result = result.map_err(Problem::of_write);
-        if !self.once.is_replayed() {
+    pub(crate) fn respond(&self, result: Result<Response, Problem>) -> Result<Response, Problem> {
+        let result = result.map_err(Problem::for_write);
+        if !self.idempotency.is_replayed() {
             return result;
         }
         Ok(replayed(result.into_response()))

@@ -1,30 +1,30 @@
 //! Why an operation failed.
 
 use quorate::{MemberError, ReadError, Reason, WriteError};
-use quorate_kv::access::{Barred, Rejection};
-use quorate_kv::{Malformed, Refusal};
+use quorate_kv::auth::{AuthAdminError, PermissionError};
+use quorate_kv::{KvError, Malformed};
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     /// The store refused it. Nothing was changed, and nothing would be the next time.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Kv(#[from] KvError),
     /// The history does not go back to the revision of a read.
-    #[error("{}", Refusal::Compacted)]
-    Compacted { begins: u64 },
+    #[error("{}", KvError::Compacted)]
+    Compacted { oldest: u64 },
     /// Its idempotency key is that of another write, or it was applied and its response is too large. A retry is of no use.
     #[error(transparent)]
-    Repeat(#[from] Repeat),
+    Idempotency(#[from] IdempotencyError),
     /// The caller may not do it. Nothing was changed.
     #[error(transparent)]
-    Barred(#[from] Barred),
+    Permission(#[from] PermissionError),
     /// The users or roles are not as it needs them. Nothing was changed.
     #[error(transparent)]
-    Rejected(#[from] Rejection),
+    AuthAdmin(#[from] AuthAdminError),
     /// The service refused it.
     #[error(transparent)]
-    Denied(#[from] Denial),
+    Service(#[from] ServiceError),
     /// The response to a read does not fit into the memory for reads.
     #[error("the response exceeds {} MiB, the most that this node's memory limit allows; read in pages, or raise --memory-limit-mib", bytes_max >> 20)]
     ResponseTooLarge { bytes_max: usize },
@@ -48,20 +48,20 @@ pub(crate) enum Error {
     Unsupported(&'static str),
     /// An answer makes no sense.
     #[error("{0}")]
-    Broken(String),
+    Internal(String),
 }
 
 /// See [`Error::Repeat`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Repeat {
+pub(crate) enum IdempotencyError {
     #[error("this Idempotency-Key was used for another method, URL, condition or body; give each request a new key")]
-    OtherRequest,
+    KeyReused,
     /// Also without an idempotency key, if the response of a transaction exceeds its limit.
     #[error(
         "the write was applied at revision {revision}{}, but its response is too large; do not retry it, read the keys at that revision",
         branch(*succeeded)
     )]
-    AnswerNotKept { revision: u64, succeeded: Option<bool> },
+    ResponseDropped { revision: u64, succeeded: Option<bool> },
 }
 
 /// An error of gRPC has only its text to say this.
@@ -71,7 +71,7 @@ fn branch(succeeded: Option<bool>) -> &'static str {
 
 /// Why the service refuses a request, in the words that etcd's clients compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Denial {
+pub(crate) enum ServiceError {
     #[error("etcdserver: given member URLs are invalid")]
     BadUrls,
     #[error("etcdserver: Peer URLs already exists")]
@@ -109,9 +109,9 @@ pub(crate) enum Denial {
     #[error("mutex: session is expired")]
     SessionExpired,
     #[error("election: not leader")]
-    NotElected,
+    ElectionNotLeader,
     #[error("election: no leader")]
-    NobodyElected,
+    ElectionNoLeader,
     #[error("\"leader\" field must be provided")]
     NoLeaderKey,
     #[error(
@@ -124,7 +124,7 @@ pub(crate) enum Denial {
 
 impl Error {
     /// The error of a request, from that of a write that had to come before it.
-    pub(super) fn of_preparation(self) -> Self {
+    pub(super) fn before_write(self) -> Self {
         if let Self::Unknown(reason) = self { Self::NotApplied(reason) } else { self }
     }
 
@@ -133,14 +133,14 @@ impl Error {
         if let Self::NotApplied(reason) = self { Self::Unknown(reason) } else { self }
     }
 
-    pub(super) fn other_answer() -> Self {
-        Self::Broken("an answer to another question".to_owned())
+    pub(super) fn unexpected_response() -> Self {
+        Self::Internal("an answer to another question".to_owned())
     }
 }
 
 impl From<Malformed> for Error {
     fn from(error: Malformed) -> Self {
-        Self::Broken(error.to_string())
+        Self::Internal(error.to_string())
     }
 }
 
@@ -162,8 +162,8 @@ impl From<WriteError> for Error {
 impl From<MemberError> for Error {
     fn from(error: MemberError) -> Self {
         match error {
-            MemberError::NotFound(_) => Denial::MemberNotFound.into(),
-            MemberError::WouldLoseQuorum(_) => Denial::NotEnoughStarted.into(),
+            MemberError::NotFound(_) => ServiceError::MemberNotFound.into(),
+            MemberError::WouldLoseQuorum(_) => ServiceError::NotEnoughStarted.into(),
             MemberError::NotApplied(reason) => Self::NotApplied(reason),
             MemberError::Unknown(reason) => Self::Unknown(reason),
             other => Self::NotReady(other.to_string()),

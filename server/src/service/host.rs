@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 use super::Store;
 
 /// The machine on which a node runs.
-pub(crate) trait Host: Send + Sync {
+pub(crate) trait HostInfo: Send + Sync {
     /// Seconds since 1970.
     fn now_s(&self) -> u64;
 
     /// `None` without a data directory, or if the system does not tell. It waits for the disk.
-    fn space(&self) -> Option<Space>;
+    fn disk_space(&self) -> Option<VolumeSpace>;
 
     /// None without TLS. It waits for the disk.
-    fn certificates(&self) -> Vec<Validity>;
+    fn certificates(&self) -> Vec<CertValidity>;
 
     /// Whether the node reaches its peers by TLS.
     fn has_peer_tls(&self) -> bool;
@@ -22,7 +22,7 @@ pub(crate) trait Host: Send + Sync {
 
 /// How long a certificate is valid, in seconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Validity {
+pub(crate) struct CertValidity {
     /// `client` or `peer` for what the node shows to them; with `-ca` for a CA that it trusts.
     pub(crate) kind: String,
     pub(crate) subject: String,
@@ -34,7 +34,7 @@ pub(crate) struct Validity {
 
 /// The file system of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Space {
+pub(crate) struct VolumeSpace {
     pub(crate) free_bytes: u64,
     pub(crate) total_bytes: u64,
     /// What the directory takes, with its reserve.
@@ -43,11 +43,11 @@ pub(crate) struct Space {
 
 impl<P: Platform> Store<P> {
     /// A store keeps its first host.
-    pub(crate) fn run_on(&self, host: impl Host + 'static) {
+    pub(crate) fn set_host(&self, host: impl HostInfo + 'static) {
         self.host.get_or_init(|| Box::new(host));
     }
 
-    pub(crate) fn host(&self) -> Option<&dyn Host> {
+    pub(crate) fn host(&self) -> Option<&dyn HostInfo> {
         self.host.get().map(Box::as_ref)
     }
 }

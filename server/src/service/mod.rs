@@ -6,32 +6,32 @@
 //! …    ─┘          watch  ─► events of this node's state
 //! ```
 
-mod access;
 mod alarms;
+mod auth;
 mod backup;
-mod coding;
-mod duties;
-mod entry;
+mod codec;
+mod diagnostics;
 mod error;
-mod finishing;
+mod fanout;
 mod health;
 mod history;
 mod host;
-mod insight;
+mod idempotency;
+mod init;
 mod keys;
-mod leases;
-mod lists;
+mod leader_tasks;
+mod lease;
+mod limiter;
 mod lock;
 mod members;
-mod once;
 mod options;
-mod questions;
+mod page_counts;
 mod queue;
 mod range;
 mod scans;
 mod sizes;
-mod turns;
 mod txn;
+mod uncancellable;
 mod watch;
 
 use std::ops::Deref;
@@ -48,107 +48,110 @@ use quorate_kv::api::{
 use quorate_kv::{Action, Answer, Done, Settings, Usage};
 use tokio::sync::Semaphore;
 
-pub(crate) use self::access::{Auditor, Check, Credentials, Event, NewPassword, Right, RootPassword};
-pub(crate) use self::coding::{Payload, json_structure_bytes};
-pub(crate) use self::error::{Denial, Error, Repeat};
-pub(crate) use self::health::{Health, Safety, ShownBackup, ShownMember, Verdict};
-pub(crate) use self::history::History;
-pub(crate) use self::host::{Host, Space, Validity};
-pub(crate) use self::insight::{
-    CLIENTS_WINDOW, Change, Client, Part, SlowRequest, Spent, Unknown, WRITERS_KEPT, Witness, Writer,
+pub(crate) use self::auth::{AuditEvent, Auditor, Authz, Credentials, NewPassword, RootCheck, RootPassword};
+pub(crate) use self::codec::{EncodedResponse, json_structure_bytes};
+pub(crate) use self::diagnostics::{
+    CLIENTS_WINDOW, ClientRates, PhaseTime, RequestObserver, RequestPhase, RevisionWriter, SlowRequest, UnknownWriter,
+    WRITERS_MAX, WriteEffect,
 };
-pub(crate) use self::leases::{Living, Remaining};
-pub(crate) use self::lock::{Bid, Tenure, Waited};
-pub(crate) use self::members::{Listed, Roster};
-pub(crate) use self::once::Once;
+pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
+pub(crate) use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
+pub(crate) use self::history::HistoryStatus;
+pub(crate) use self::host::{CertValidity, HostInfo, VolumeSpace};
+pub(crate) use self::idempotency::Idempotency;
+pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
+pub(crate) use self::lock::{LockLease, LockOutcome, LockRequest};
+pub(crate) use self::members::{MemberInfo, MemberTable};
 pub use self::options::Budgets;
-pub(crate) use self::options::{FirstSettings, Options};
-pub(crate) use self::queue::{LOCK_TTL_S, Observer, Ticket};
-pub(crate) use self::range::Ranged;
-pub(crate) use self::sizes::Sizes;
-pub(crate) use self::watch::{Call, Feed, Filter, Position, Progress, Watch, Watched, Watcher, Watching};
+pub(crate) use self::options::{InitialSettings, StoreOptions};
+pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
+pub(crate) use self::range::RangeOutput;
+pub(crate) use self::sizes::StoreSizes;
+pub(crate) use self::watch::{
+    EventFeed, EventFilter, FeedCursor, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
+};
 
-use self::access::{Guard, Visitor};
-use self::insight::Insight;
-use self::lists::Lists;
-use self::scans::Scans;
-use self::turns::Turns;
-use self::watch::Hub;
-use crate::memory::{Pool, Shares};
+use self::auth::{Authenticator, CallerContext};
+use self::diagnostics::Diagnostics;
+use self::limiter::WorkLimiter;
+use self::page_counts::PageCounts;
+use self::scans::ScanLimits;
+use self::watch::WatchHub;
+use crate::memory::{MemoryPool, MemoryShares};
 
-/// The store of a node, for one caller: see [`access`]. Every request clones it.
+/// The store of a node, for one caller: see [`auth`]. Every request clones it.
 #[derive(Clone)]
 pub(crate) struct Store<P: Platform> {
-    shared: Arc<Shared<P>>,
-    visitor: Visitor,
+    shared: Arc<SharedStore<P>>,
+    context: CallerContext,
 }
 
-pub(crate) struct Shared<P: Platform> {
+pub(crate) struct SharedStore<P: Platform> {
     node: Node<P>,
-    options: Options,
-    host: OnceLock<Box<dyn Host>>,
-    guard: Guard<P>,
-    hub: Hub,
-    scans: Scans,
-    lists: Lists,
+    options: StoreOptions,
+    host: OnceLock<Box<dyn HostInfo>>,
+    auth: Authenticator<P>,
+    hub: WatchHub,
+    scans: ScanLimits,
+    page_counts: PageCounts,
     pinned_views: Arc<Semaphore>,
     /// The memory for requests that are decoded.
-    decoding: Pool,
-    heavy_txns: Turns,
-    insight: Insight<P>,
+    decoding: MemoryPool,
+    heavy_txns: WorkLimiter,
+    diagnostics: Diagnostics<P>,
     /// This node's; 0 until its state is known to be that of this cluster.
     public_id: AtomicU64,
     /// Whether this node was a learner in etcd's sense at the last look.
-    is_limited: AtomicBool,
+    is_etcd_learner: AtomicBool,
     /// Whether the history, if there is one, is known to be that of this cluster.
-    settled: AtomicBool,
+    is_history_adopted: AtomicBool,
     /// The index in the log of the last write that was answered here.
-    answered: AtomicU64,
+    last_write_index: AtomicU64,
     /// The history had outgrown its limit up to this revision when the log last warned of that.
-    warned_outgrown: AtomicU64,
+    warned_compaction: AtomicU64,
 }
 
 impl<P: Platform> Deref for Store<P> {
-    type Target = Shared<P>;
+    type Target = SharedStore<P>;
 
-    fn deref(&self) -> &Shared<P> {
+    fn deref(&self) -> &SharedStore<P> {
         &self.shared
     }
 }
 
 impl<P: Platform> Store<P> {
     pub(crate) fn new(node: Node<P>) -> Self {
-        Self::within(node, Budgets::default())
+        Self::with_budgets(node, Budgets::default())
     }
 
-    pub(crate) fn within(node: Node<P>, budgets: Budgets) -> Self {
-        Self::with(node, Options { budgets, ..Options::default() })
+    pub(crate) fn with_budgets(node: Node<P>, budgets: Budgets) -> Self {
+        Self::with_options(node, StoreOptions { budgets, ..StoreOptions::default() })
     }
 
-    pub(crate) fn with(node: Node<P>, options: Options) -> Self {
-        let memory = Shares::of(options.budgets.memory_bytes);
-        let shared = Shared {
+    pub(crate) fn with_options(node: Node<P>, options: StoreOptions) -> Self {
+        let memory = MemoryShares::of(options.budgets.memory_bytes);
+        let shared = SharedStore {
             node,
             options,
             host: OnceLock::new(),
-            guard: Guard::new(options.token_idle),
-            hub: Hub::new(memory.watches),
-            scans: Scans::new(memory.reads),
-            lists: Lists::default(),
+            auth: Authenticator::new(options.token_ttl),
+            hub: WatchHub::new(memory.watches),
+            scans: ScanLimits::new(memory.reads),
+            page_counts: PageCounts::default(),
             pinned_views: Arc::new(Semaphore::new(range::PINNED_VIEWS_MAX)),
-            decoding: Pool::new(memory.decoding),
-            heavy_txns: Turns::of(1),
-            insight: Insight::default(),
+            decoding: MemoryPool::new(memory.decoding),
+            heavy_txns: WorkLimiter::new(1),
+            diagnostics: Diagnostics::default(),
             public_id: AtomicU64::default(),
-            is_limited: AtomicBool::default(),
-            settled: AtomicBool::default(),
-            answered: AtomicU64::default(),
-            warned_outgrown: AtomicU64::default(),
+            is_etcd_learner: AtomicBool::default(),
+            is_history_adopted: AtomicBool::default(),
+            last_write_index: AtomicU64::default(),
+            warned_compaction: AtomicU64::default(),
         };
-        Self { shared: Arc::new(shared), visitor: Visitor::default() }
+        Self { shared: Arc::new(shared), context: CallerContext::default() }
     }
 
-    pub(crate) fn options(&self) -> &Options {
+    pub(crate) fn options(&self) -> &StoreOptions {
         &self.options
     }
 
@@ -156,7 +159,7 @@ impl<P: Platform> Store<P> {
         &self.node
     }
 
-    fn hub(&self) -> &Hub {
+    fn hub(&self) -> &WatchHub {
         &self.hub
     }
 
@@ -172,35 +175,50 @@ impl<P: Platform> Store<P> {
     }
 
     /// Who answers, at the revision of this node's state.
-    pub(crate) async fn now(&self) -> Result<ResponseHeader, Error> {
+    pub(crate) async fn current_header(&self) -> Result<ResponseHeader, Error> {
         self.header_of(&self.view(Consistency::Stale).await?)
     }
 
     /// Has an action committed, and returns what it did.
-    async fn act(&self, action: &Action) -> Result<(ResponseHeader, Done), Error> {
-        self.act_once(action, &Once::default(), 0).await.map(|(header, done, _)| (header, done))
+    async fn execute(&self, action: &Action) -> Result<(ResponseHeader, Done), Error> {
+        self.execute_idempotent(action, &Idempotency::default(), 0).await.map(|(header, done, _)| (header, done))
     }
 
     /// The same for a write that may be a repeat. Also returns the [choice](quorate_kv::Once::choice) of its first copy.
-    async fn act_once(&self, action: &Action, once: &Once, choice: i64) -> Result<(ResponseHeader, Done, i64), Error> {
-        if !self.has_entered() {
-            Box::pin(self.enter()).await?;
+    async fn execute_idempotent(
+        &self,
+        action: &Action,
+        idempotency: &Idempotency,
+        choice: i64,
+    ) -> Result<(ResponseHeader, Done, i64), Error> {
+        if !self.is_initialized() {
+            Box::pin(self.initialize()).await?;
         }
-        self.propose(action, once, choice).await
+        self.propose(action, idempotency, choice).await
     }
 
-    async fn propose(&self, action: &Action, once: &Once, choice: i64) -> Result<(ResponseHeader, Done, i64), Error> {
-        self.check_version(action.version().max(if once.is_named() { quorate_kv::Once::VERSION } else { 0 })).await?;
+    async fn propose(
+        &self,
+        action: &Action,
+        idempotency: &Idempotency,
+        choice: i64,
+    ) -> Result<(ResponseHeader, Done, i64), Error> {
+        self.check_version(action.version().max(if idempotency.has_key() {
+            quorate_kv::IdempotentCommand::VERSION
+        } else {
+            0
+        }))
+        .await?;
         let command = action.encode();
         if command.len() > self.options.request_bytes_max {
             let (bytes, bytes_max) = (command.len() as u64, self.options.request_bytes_max as u64);
             return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
         }
-        let written = self.write(once.wrap(command, choice, self.caller())).await?;
-        self.answered.fetch_max(written.log_id.index, Ordering::AcqRel);
-        let (answer, choice) = once.unwrap_reply(written.response, choice)?;
-        let Answer { revision, outcome } = Answer::decode(&answer)?;
-        self.tell_done(action, revision, outcome.as_ref().ok());
+        let written = self.write(idempotency.wrap(command, choice, self.caller())).await?;
+        self.last_write_index.fetch_max(written.log_id.index, Ordering::AcqRel);
+        let (response, choice) = idempotency.unwrap_reply(written.response, choice)?;
+        let Answer { revision, outcome } = Answer::decode(&response)?;
+        self.record_action(action, revision, outcome.as_ref().ok());
         Ok((self.header(revision), outcome?, choice))
     }
 
@@ -218,33 +236,37 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
-        match self.one(Request::Put(request), &Once::default()).await? {
+        match self.single_op(Request::Put(request), &Idempotency::default()).await? {
             (header, Response::Put(response)) => Ok(PutResponse { header: Some(header), ..response }),
-            _ => Err(Error::other_answer()),
+            _ => Err(Error::unexpected_response()),
         }
     }
 
     pub(crate) async fn delete_range(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
-        self.delete_range_once(request, &Once::default()).await
+        self.delete_range_idempotent(request, &Idempotency::default()).await
     }
 
-    pub(crate) async fn delete_range_once(
+    pub(crate) async fn delete_range_idempotent(
         &self,
         request: DeleteRangeRequest,
-        once: &Once,
+        idempotency: &Idempotency,
     ) -> Result<DeleteRangeResponse, Error> {
-        match self.one(Request::DeleteRange(request), once).await? {
+        match self.single_op(Request::DeleteRange(request), idempotency).await? {
             (header, Response::DeleteRange(response)) => Ok(DeleteRangeResponse { header: Some(header), ..response }),
-            _ => Err(Error::other_answer()),
+            _ => Err(Error::unexpected_response()),
         }
     }
 
     /// A single operation is a transaction with nothing else in it.
-    async fn one(&self, request: Request, once: &Once) -> Result<(ResponseHeader, Response), Error> {
+    async fn single_op(
+        &self,
+        request: Request,
+        idempotency: &Idempotency,
+    ) -> Result<(ResponseHeader, Response), Error> {
         let txn = TxnRequest { success: vec![RequestOp::from(request)], ..TxnRequest::default() };
-        let TxnResponse { header, responses, .. } = self.txn_once(txn, once).await?;
+        let TxnResponse { header, responses, .. } = self.txn_idempotent(txn, idempotency).await?;
         let response = responses.into_iter().next().and_then(|op| op.response);
-        Ok((header.unwrap_or_default(), response.ok_or_else(Error::other_answer)?))
+        Ok((header.unwrap_or_default(), response.ok_or_else(Error::unexpected_response)?))
     }
 
     /// Returns this node's unused disk space to the file system.
@@ -259,10 +281,10 @@ impl<P: Platform> Store<P> {
 
     /// The hash of this node's state at a revision, and the revision of the last compaction.
     pub(crate) async fn hash(&self, revision: i64) -> Result<(ResponseHeader, u32, i64), Error> {
-        let view = self.best_view().await?;
-        self.rights(&view)?.root()?;
+        let view = self.freshest_view().await?;
+        self.permissions(&view)?.root()?;
         let read = move |state: &dyn StateRef| (quorate_kv::hash(state, revision), quorate_kv::last_compaction(state));
-        let (hash, compacted) = self.survey(&view, read).await?;
+        let (hash, compacted) = self.full_scan(&view, read).await?;
         Ok((self.header_of(&view)?, hash?, compacted))
     }
 
@@ -271,7 +293,7 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn configure(&self, settings: Settings) -> Result<(), Error> {
-        self.act(&Action::Configure(settings)).await?;
+        self.execute(&Action::Configure(settings)).await?;
         self.count_usage(Consistency::Linearizable).await.map_err(Error::after_write)
     }
 
@@ -281,9 +303,9 @@ impl<P: Platform> Store<P> {
         let usage = view.query(|state| quorate_kv::usage(state))?;
         if usage.settings.is_some()
             && usage.used_bytes.is_none()
-            && let Some(bytes) = self.survey(&view, |state| quorate_kv::uncounted_bytes(state)).await?
+            && let Some(bytes) = self.full_scan(&view, |state| quorate_kv::uncounted_bytes(state)).await?
         {
-            self.act(&Action::Counted { bytes }).await?;
+            self.execute(&Action::Counted { bytes }).await?;
         }
         Ok(())
     }

@@ -7,21 +7,21 @@ use quorate_kv::Retention;
 
 /// The settings of one node. Nodes of a cluster may have different ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Options {
+pub(crate) struct StoreOptions {
     /// The longest write.
     pub(crate) request_bytes_max: usize,
     /// A watcher that asks for it is told after so long that nothing has happened.
-    pub(crate) progress_every: Duration,
+    pub(crate) progress_interval: Duration,
     /// How many learners `MemberAdd` allows.
     pub(crate) learners_max: usize,
     /// Whether changes of the members are refused that endanger the quorum.
-    pub(crate) guards_quorum: bool,
+    pub(crate) strict_reconfig: bool,
     /// While this node leads, it compacts all but so many revisions, every five minutes.
-    pub(crate) revisions_kept: Option<u64>,
+    pub(crate) revision_retention: Option<u64>,
     /// A token ends at a node that has not seen it for so long, once it is as old.
-    pub(crate) token_idle: Duration,
+    pub(crate) token_ttl: Duration,
     /// What a cluster gets that has no such settings yet.
-    pub(crate) first: Option<FirstSettings>,
+    pub(crate) initial: Option<InitialSettings>,
     pub(crate) budgets: Budgets,
 }
 
@@ -44,12 +44,12 @@ impl Default for Budgets {
 
 impl Budgets {
     /// A read that is charged this much makes no attempt in its caller's task.
-    pub(super) fn beyond_a_step(self) -> Work {
+    pub(super) fn skip_inline(self) -> Work {
         Work::rows(self.step.rows + 1)
     }
 
     /// What is read for one response of a watch. A transaction with more work is a heavy one.
-    pub(super) fn piece(self) -> Work {
+    pub(super) fn batch(self) -> Work {
         Work { rows: 8 * self.step.rows, bytes: 4 * self.step.bytes }
     }
 
@@ -60,7 +60,7 @@ impl Budgets {
     }
 
     /// A response of etcd's `Range` with more bytes is sent as it is read.
-    pub(crate) fn whole_range_bytes(self) -> usize {
+    pub(crate) fn unchunked_range_bytes(self) -> usize {
         2 * self.short_scan().bytes as usize
     }
 
@@ -72,24 +72,24 @@ impl Budgets {
 
 /// Settings that are replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FirstSettings {
+pub(crate) struct InitialSettings {
     pub(crate) retention: Retention,
     /// 0: no quota.
     pub(crate) quota_bytes: u64,
     pub(crate) txn_ops_max: u32,
 }
 
-impl Default for Options {
+impl Default for StoreOptions {
     /// As etcd has them.
     fn default() -> Self {
         Self {
             request_bytes_max: 1536 << 10,
-            progress_every: Duration::from_secs(600),
+            progress_interval: Duration::from_secs(600),
             learners_max: 1,
-            guards_quorum: true,
-            revisions_kept: None,
-            token_idle: Duration::from_secs(300),
-            first: None,
+            strict_reconfig: true,
+            revision_retention: None,
+            token_ttl: Duration::from_secs(300),
+            initial: None,
             budgets: Budgets::default(),
         }
     }

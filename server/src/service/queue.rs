@@ -10,17 +10,17 @@ use quorate_kv::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Event, KeyValue, Operand, PutRequest, RangeRequest,
     Request, Response, ResponseHeader, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
-use quorate_kv::{Refusal, Span};
+use quorate_kv::{KeyRange, KvError};
 
-use super::scans::Reader;
-use super::{Call, Denial, Error, Filter, Store, Watch, Watched, Watcher};
+use super::scans::ScanConsumer;
+use super::{Error, EventFilter, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup};
 
 /// The time to live of the lease that a client gets who brings none.
 pub(crate) const LOCK_TTL_S: i64 = 60;
 
 /// A place in a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ticket {
+pub(crate) struct LockKey {
     pub(crate) name: Bytes,
     pub(crate) key: Bytes,
     /// The revision that created the key. Each holder has a greater one than the one before.
@@ -30,76 +30,76 @@ pub(crate) struct Ticket {
 
 impl<P: Platform> Store<P> {
     /// Waits until the key of this lease is the first of its queue; `None` if it was deleted before. A key that is there keeps its place.
-    pub(crate) async fn queue_up(
+    pub(crate) async fn campaign(
         &self,
         name: Bytes,
         lease: i64,
         value: Bytes,
-    ) -> Result<Option<(ResponseHeader, Ticket)>, Error> {
+    ) -> Result<Option<(ResponseHeader, LockKey)>, Error> {
         let lease = if lease == 0 { self.grant(0, LOCK_TTL_S).await?.1 } else { lease };
-        let mut ticket = Ticket::new(name, lease);
-        let (get, first) = (ticket.get(), Request::Range(first_of(&ticket.name)));
-        let create = vec![ticket.put(value.clone()), get.clone(), first.clone()];
-        let (header, [own, first]) = found(self.txn(txn(ticket.is_there(), create, vec![get, first])).await?);
-        let own = own.ok_or_else(Error::other_answer)?;
-        ticket.revision = own.create_revision;
+        let mut lock_key = LockKey::new(name, lease);
+        let (get, first) = (lock_key.get(), Request::Range(first_key_range(&lock_key.name)));
+        let create = vec![lock_key.put(value.clone()), get.clone(), first.clone()];
+        let (header, [own, first]) = range_results(self.txn(txn(lock_key.exists(), create, vec![get, first])).await?);
+        let own = own.ok_or_else(Error::unexpected_response)?;
+        lock_key.revision = own.create_revision;
         if own.value != value {
-            self.proclaim(&ticket, value).await?;
+            self.proclaim(&lock_key, value).await?;
         }
-        if first.is_some_and(|first| first.key == ticket.key) {
-            return Ok(Some((header, ticket)));
+        if first.is_some_and(|first| first.key == lock_key.key) {
+            return Ok(Some((header, lock_key)));
         }
-        let mut waiting = Waiting(Some((self.clone(), ticket.clone())));
-        let turn = self.wait_for_turn(&ticket).await?;
+        let mut waiting = DequeueOnDrop(Some((self.clone(), lock_key.clone())));
+        let acquired = self.wait_until_first(&lock_key).await?;
         waiting.0 = None;
-        Ok(turn.map(|header| (header, ticket)))
+        Ok(acquired.map(|header| (header, lock_key)))
     }
 
-    async fn wait_for_turn(&self, ticket: &Ticket) -> Result<Option<ResponseHeader>, Error> {
+    async fn wait_until_first(&self, lock_key: &LockKey) -> Result<Option<ResponseHeader>, Error> {
         let before = RangeRequest {
             sort_order: SortOrder::Descend.into(),
-            max_create_revision: ticket.revision - 1,
-            ..first_of(&ticket.name)
+            max_create_revision: lock_key.revision - 1,
+            ..first_key_range(&lock_key.name)
         };
         loop {
-            let look = self.txn(txn(ticket.is_there(), vec![Request::Range(before.clone())], vec![])).await?;
-            if !look.succeeded {
+            let response = self.txn(txn(lock_key.exists(), vec![Request::Range(before.clone())], vec![])).await?;
+            if !response.succeeded {
                 return Ok(None);
             }
-            let (header, [before]) = found(look);
+            let (header, [before]) = range_results(response);
             let Some(before) = before else { return Ok(Some(header)) };
-            self.wait_for_deletion(header, [&before.key, &ticket.key]).await?;
+            self.wait_for_deletion(header, [&before.key, &lock_key.key]).await?;
         }
     }
 
     /// Waits until one of these keys may have been deleted after the revision in the header.
     pub(super) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<(), Error> {
-        let mut watch = Watch::new(self.clone());
+        let mut watch = WatchStream::new(self.clone());
         for key in keys {
-            let filter = Filter { puts: false, ..Filter::ALL_EVENTS };
-            watch.add(None, Watcher { filter, ..after(header, Span::Key(key.clone())) }).await?;
+            let filter = EventFilter { puts: false, ..EventFilter::ALL_EVENTS };
+            watch.add(None, WatchSpec { filter, ..watcher_after(header, KeyRange::Key(key.clone())) }).await?;
         }
         next_events(&mut watch).await.map(drop)
     }
 
     /// Gives the key of a ticket another value.
-    pub(crate) async fn proclaim(&self, ticket: &Ticket, value: Bytes) -> Result<ResponseHeader, Error> {
-        let done = self.txn(txn(ticket.is_there(), vec![ticket.put(value)], vec![])).await?;
-        Ok(done.header.filter(|_| done.succeeded).ok_or(Denial::NotElected)?)
+    pub(crate) async fn proclaim(&self, lock_key: &LockKey, value: Bytes) -> Result<ResponseHeader, Error> {
+        let done = self.txn(txn(lock_key.exists(), vec![lock_key.put(value)], vec![])).await?;
+        Ok(done.header.filter(|_| done.succeeded).ok_or(ServiceError::ElectionNotLeader)?)
     }
 
-    pub(crate) async fn resign(&self, ticket: &Ticket) -> Result<ResponseHeader, Error> {
-        Ok(self.txn(txn(ticket.is_there(), vec![ticket.delete()], vec![])).await?.header.unwrap_or_default())
+    pub(crate) async fn resign(&self, lock_key: &LockKey) -> Result<ResponseHeader, Error> {
+        Ok(self.txn(txn(lock_key.exists(), vec![lock_key.delete()], vec![])).await?.header.unwrap_or_default())
     }
 
     /// The first of a queue now.
     pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
-        let mut first = self.range_for(Reader::Stream, first_of(name)).await?.value;
+        let mut first = self.range_for(ScanConsumer::Stream, first_key_range(name)).await?.value;
         Ok((first.header.unwrap_or_default(), first.kvs.pop()))
     }
 }
 
-impl Ticket {
+impl LockKey {
     /// The place of a lease, before it is taken.
     pub(super) fn new(name: Bytes, lease: i64) -> Self {
         let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
@@ -107,15 +107,15 @@ impl Ticket {
         Self { name, key, revision: 0, lease }
     }
 
-    pub(super) fn is_there(&self) -> Compare {
+    pub(super) fn exists(&self) -> Compare {
         let (target, operand) = (CompareTarget::Create.into(), Some(Operand::CreateRevision(self.revision)));
         Compare { key: self.key.clone(), target, operand, ..Compare::default() }
     }
 
     fn is_first(&self) -> Compare {
-        let RangeRequest { key, range_end, .. } = first_of(&self.name);
+        let RangeRequest { key, range_end, .. } = first_key_range(&self.name);
         let operand = Some(Operand::CreateRevision(self.revision - 1));
-        Compare { key, range_end, result: CompareResult::Greater.into(), operand, ..self.is_there() }
+        Compare { key, range_end, result: CompareResult::Greater.into(), operand, ..self.exists() }
     }
 
     pub(super) fn get(&self) -> Request {
@@ -133,65 +133,65 @@ impl Ticket {
 
 /// Takes a key out of its queue when its client stops waiting. Not if it is the first by then: the client may have asked again at another node,
 /// and hold the lock.
-struct Waiting<P: Platform>(Option<(Store<P>, Ticket)>);
+struct DequeueOnDrop<P: Platform>(Option<(Store<P>, LockKey)>);
 
-impl<P: Platform> Drop for Waiting<P> {
+impl<P: Platform> Drop for DequeueOnDrop<P> {
     fn drop(&mut self) {
-        let Some((store, ticket)) = self.0.take() else { return };
-        let unless_first = Request::Txn(txn(ticket.is_first(), vec![], vec![ticket.delete()]));
-        let leave = txn(ticket.is_there(), vec![unless_first], vec![]);
+        let Some((store, lock_key)) = self.0.take() else { return };
+        let unless_first = Request::Txn(txn(lock_key.is_first(), vec![], vec![lock_key.delete()]));
+        let leave = txn(lock_key.exists(), vec![unless_first], vec![]);
         // If this fails, the key goes with its lease.
         drop(P::Runtime::spawn(async move { drop(store.txn(leave).await) }));
     }
 }
 
 /// Follows the first of a queue: every holder, and every value of it.
-pub(crate) struct Observer<P: Platform> {
+pub(crate) struct ElectionObserver<P: Platform> {
     store: Store<P>,
     name: Bytes,
     /// `None` at the beginning, and after a compaction has overtaken it.
-    watch: Option<Watch<P>>,
+    watch: Option<WatchStream<P>>,
     events: VecDeque<Event>,
     holder: Option<KeyValue>,
 }
 
-impl<P: Platform> Observer<P> {
+impl<P: Platform> ElectionObserver<P> {
     pub(crate) fn new(store: Store<P>, name: Bytes) -> Self {
         Self { store, name, watch: None, events: VecDeque::new(), holder: None }
     }
 
     pub(crate) async fn next(&mut self) -> Result<(ResponseHeader, KeyValue), Error> {
         loop {
-            match self.look().await {
+            match self.next_holder().await {
                 Ok((_, holder)) if holder == self.holder => {}
                 Ok((header, Some(holder))) => return Ok((header, self.holder.insert(holder).clone())),
                 Ok((_, None)) => self.holder = None,
-                Err(Error::Refused(Refusal::Compacted)) => (self.watch, self.events) = (None, VecDeque::new()),
+                Err(Error::Kv(KvError::Compacted)) => (self.watch, self.events) = (None, VecDeque::new()),
                 Err(error) => return Err(error),
             }
         }
     }
 
     /// The holder at the next revision at which it may have changed.
-    async fn look(&mut self) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
+    async fn next_holder(&mut self) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
         let Some(watch) = &mut self.watch else {
             let (header, holder) = self.store.holder(&self.name).await?;
             self.watch
-                .insert(Watch::new(self.store.clone()))
-                .add(None, after(header, first_of(&self.name).span()))
+                .insert(WatchStream::new(self.store.clone()))
+                .add(None, watcher_after(header, first_key_range(&self.name).key_range()))
                 .await?;
             return Ok((header, holder));
         };
         loop {
             let Some(event) = self.events.pop_front() else {
                 self.events.shrink_to_fit();
-                self.events = next_events(watch).await?.ok_or(Refusal::Compacted)?.into();
+                self.events = next_events(watch).await?.ok_or(KvError::Compacted)?.into();
                 continue;
             };
             let KeyValue { key, mod_revision: revision, .. } = event.kv.unwrap_or_default();
             if self.holder.as_ref().is_none_or(|holder| holder.key == key) {
-                let then = RangeRequest { revision, serializable: true, ..first_of(&self.name) };
-                let holder = self.store.range_for(Reader::Stream, then).await?.value.kvs.pop();
+                let then = RangeRequest { revision, serializable: true, ..first_key_range(&self.name) };
+                let holder = self.store.range_for(ScanConsumer::Stream, then).await?.value.kvs.pop();
                 return Ok((self.store.header(revision.unsigned_abs()), holder));
             }
         }
@@ -199,27 +199,32 @@ impl<P: Platform> Observer<P> {
 }
 
 /// Waits for events; `None` if some were compacted. A node without a leader would not hear of them, so its client has to ask another one.
-async fn next_events<P: Platform>(watch: &mut Watch<P>) -> Result<Option<Vec<Event>>, Error> {
+async fn next_events<P: Platform>(watch: &mut WatchStream<P>) -> Result<Option<Vec<Event>>, Error> {
     loop {
-        match watch.called(true).await {
-            Call::Events => {}
-            Call::NoLeader => return Err(Error::NotApplied(Reason::NoLeader)),
-            Call::Ended => return Err(Error::NotApplied(Reason::Stopping)),
+        match watch.wait(true).await {
+            WatchWakeup::Events => {}
+            WatchWakeup::NoLeader => return Err(Error::NotApplied(Reason::NoLeader)),
+            WatchWakeup::Stopped => return Err(Error::NotApplied(Reason::Stopping)),
         }
         match watch.next().await? {
-            Some(Watched::Events { events, .. }) if !events.value.is_empty() => return Ok(Some(events.value)),
-            Some(Watched::Compacted { .. }) => return Ok(None),
-            Some(Watched::Ended { why, .. }) => return Err(why),
-            Some(Watched::Events { .. }) | None => {}
+            Some(WatchUpdate::Events { events, .. }) if !events.value.is_empty() => return Ok(Some(events.value)),
+            Some(WatchUpdate::Compacted { .. }) => return Ok(None),
+            Some(WatchUpdate::Canceled { why, .. }) => return Err(why),
+            Some(WatchUpdate::Events { .. }) | None => {}
         }
     }
 }
 
-fn after(header: ResponseHeader, span: Span) -> Watcher {
-    Watcher { span, next: header.revision.unsigned_abs() + 1, filter: Filter::ALL_EVENTS, takes_fragments: true }
+fn watcher_after(header: ResponseHeader, key_range: KeyRange) -> WatchSpec {
+    WatchSpec {
+        range: key_range,
+        next: header.revision.unsigned_abs() + 1,
+        filter: EventFilter::ALL_EVENTS,
+        takes_fragments: true,
+    }
 }
 
-pub(super) fn first_of(name: &[u8]) -> RangeRequest {
+pub(super) fn first_key_range(name: &[u8]) -> RangeRequest {
     // '0' is the byte after '/'.
     let (key, range_end) = ([name, b"/"].concat().into(), [name, b"0"].concat().into());
     RangeRequest { key, range_end, limit: 1, sort_target: SortTarget::Create.into(), ..RangeRequest::default() }
@@ -231,7 +236,7 @@ pub(super) fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>
 }
 
 /// What each range of a transaction found.
-pub(super) fn found<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
+pub(super) fn range_results<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
     let mut ranges = done.responses.into_iter().filter_map(|op| match op.response {
         Some(Response::Range(mut range)) => Some(range.kvs.pop()),
         _ => None,

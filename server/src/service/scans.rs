@@ -14,40 +14,45 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
-use quorate::{Metered, ReadError, Reason, StateRef, View, Work};
+use quorate::{MeteredState, ReadError, Reason, StateRef, View, Work};
 use quorate_kv::Reserve;
 
-use super::turns::Turns;
-use super::{Error, Part, Store};
-use crate::memory::{Demand, Pool, Reservation, Reserved};
+use super::limiter::WorkLimiter;
+use super::{Error, RequestPhase, Store};
+use crate::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
 
 /// So long a large read waits for memory, and the large response to a write.
-const MEMORY_WITHIN: Duration = Duration::from_secs(30);
-const WRITE_MEMORY_WITHIN: Duration = Duration::from_secs(1);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
+const WRITE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// See the module.
-pub(super) struct Scans {
-    short: Turns,
-    long: Turns,
+pub(super) struct ScanLimits {
+    short: WorkLimiter,
+    long: WorkLimiter,
     /// For passes over the whole store, which would keep the turns of long reads for minutes.
-    surveys: Turns,
-    memory: Pool,
+    full: WorkLimiter,
+    memory: MemoryPool,
 }
 
-impl Scans {
+impl ScanLimits {
     pub(super) fn new(memory_bytes: usize) -> Self {
-        Self { short: Turns::of(8), long: Turns::of(4), surveys: Turns::of(1), memory: Pool::new(memory_bytes) }
+        Self {
+            short: WorkLimiter::new(8),
+            long: WorkLimiter::new(4),
+            full: WorkLimiter::new(1),
+            memory: MemoryPool::new(memory_bytes),
+        }
     }
 
     /// Tells whether reads wait for memory.
-    pub(super) fn demand(&self) -> Demand {
-        self.memory.empty().demand()
+    pub(super) fn demand(&self) -> PoolPressure {
+        self.memory.empty().pressure()
     }
 }
 
 /// Who waits for a read.
 #[derive(Clone, Copy)]
-pub(super) enum Reader {
+pub(super) enum ScanConsumer {
     /// It takes the result as soon as it can. The turn lasts until then, or results would pile up in front of a busy runtime.
     Request,
     /// It may not be polled for a long time, because its client does not read. The turn ends with the read.
@@ -97,27 +102,29 @@ impl<P: Platform> Store<P> {
         let read = Arc::new(read);
         let first = read.clone();
         let first = move |state: &dyn StateRef, _: Reserve<'_>| first(state);
-        if let Some(found) = self.attempt(Reader::Stream, other, removed_max, view, Arc::new(first)).await? {
+        if let Some(found) =
+            self.try_short_scan(ScanConsumer::Stream, other, removed_max, view, Arc::new(first)).await?
+        {
             return Ok(Some((found, false)));
         }
-        let long = move |view: &View| view.query_passing(removed_max, &*read);
-        Ok(self.on_thread(&self.scans.long, Reader::Stream, view, long).await?.map(|found| (found, true)))
+        let long = move |view: &View| view.query_bounded(removed_max, &*read);
+        Ok(self.on_thread(&self.scans.long, ScanConsumer::Stream, view, long).await?.map(|found| (found, true)))
     }
 
     /// Runs a read whose result may be large. It must ask before it holds more memory, and give up if that is refused.
     pub(super) async fn query_reserving<T: Send + 'static>(
         &self,
-        reader: Reader,
+        consumer: ScanConsumer,
         other: Work,
         view: &View,
         read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, Error> + Send + Sync + 'static,
     ) -> Result<Reserved<T>, Error> {
         let read = Arc::new(read);
-        if let Some(found) = self.attempt(reader, other, u64::MAX, view, read.clone()).await? {
+        if let Some(found) = self.try_short_scan(consumer, other, u64::MAX, view, read.clone()).await? {
             return found.map(Reserved::from);
         }
         let pool = &self.scans.memory;
-        let (mut memory, least) = (pool.empty(), with_encoding(self.options.budgets.piece().bytes as usize));
+        let (mut memory, least) = (pool.empty(), with_encoding(self.options.budgets.batch().bytes as usize));
         loop {
             let read = read.clone();
             let attempt = move |state: &dyn StateRef| {
@@ -126,15 +133,15 @@ impl<P: Platform> Store<P> {
                     needed = needed.max(with_encoding(bytes));
                     fits = fits
                         && (needed <= memory.bytes()
-                            || memory.try_raise(needed + needed / 16)
-                            || memory.try_raise(needed));
+                            || memory.try_grow(needed + needed / 16)
+                            || memory.try_grow(needed));
                     fits
                 });
-                memory.lower(needed);
+                memory.shrink(needed);
                 if fits { Ok(found.map(|value| Reserved { value, memory: Some(memory) })) } else { Err(needed) }
             };
             let needed =
-                match self.on_thread(&self.scans.long, Reader::Stream, view, |view| view.query(attempt)).await? {
+                match self.on_thread(&self.scans.long, ScanConsumer::Stream, view, |view| view.query(attempt)).await? {
                     Ok(found) => return found,
                     Err(needed) if needed > pool.bytes() => {
                         return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
@@ -142,37 +149,37 @@ impl<P: Platform> Store<P> {
                     Err(needed) => needed,
                 };
             let reserved = pool.reserve(next_reservation(needed.max(least), pool.bytes()));
-            let reserved = P::Runtime::timeout(MEMORY_WITHIN, reserved).await;
+            let reserved = P::Runtime::timeout(MEMORY_TIMEOUT, reserved).await;
             memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
         }
     }
 
     /// Memory for the response to a write, unless that takes long: the write is applied, so its response is sent in any case.
     pub(super) async fn reserve_response(&self, bytes: usize) -> Option<Reservation> {
-        P::Runtime::timeout(WRITE_MEMORY_WITHIN, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
+        P::Runtime::timeout(WRITE_MEMORY_TIMEOUT, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
     }
 
     /// Runs a pass over the whole store.
-    pub(super) async fn survey<T: Send + 'static>(
+    pub(super) async fn full_scan<T: Send + 'static>(
         &self,
         view: &View,
         read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
     ) -> Result<T, ReadError> {
-        self.on_thread(&self.scans.surveys, Reader::Stream, view, |view| view.query(read)).await
+        self.on_thread(&self.scans.full, ScanConsumer::Stream, view, |view| view.query(read)).await
     }
 
     /// The first two attempts; `None` if the read is longer. It is refused memory only once its result is of no use.
-    async fn attempt<T: Send + 'static>(
+    async fn try_short_scan<T: Send + 'static>(
         &self,
-        reader: Reader,
+        consumer: ScanConsumer,
         other: Work,
         removed_max: u64,
         view: &View,
         read: Arc<impl Fn(&dyn StateRef, Reserve<'_>) -> T + Send + Sync + 'static>,
     ) -> Result<Option<T>, ReadError> {
         let within = move |view: &View, limit: Work| {
-            let found = view.query_passing(limit.rows.min(removed_max), |state| {
-                let metered = Metered::new(state, limit);
+            let found = view.query_bounded(limit.rows.min(removed_max), |state| {
+                let metered = MeteredState::new(state, limit);
                 metered
                     .charge(other)
                     .then(|| read(&metered, &mut |_| !metered.is_exhausted()))
@@ -185,7 +192,7 @@ impl<P: Platform> Store<P> {
             Some(found) => Ok(Some(found)),
             None => {
                 let read = move |view: &View| within(view, budgets.short_scan());
-                Box::pin(self.on_thread(&self.scans.short, reader, view, read)).await
+                Box::pin(self.on_thread(&self.scans.short, consumer, view, read)).await
             }
         }
     }
@@ -193,15 +200,16 @@ impl<P: Platform> Store<P> {
     /// The turn lasts at least until the read ends, also if its caller has gone.
     async fn on_thread<T: Send + 'static>(
         &self,
-        turns: &Turns,
-        reader: Reader,
+        limiter: &WorkLimiter,
+        consumer: ScanConsumer,
         view: &View,
         read: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
-        let _timer = self.timer(Part::Scan);
-        let (turn, view) = (turns.turn::<P>().await, view.clone());
-        let found =
-            P::Runtime::spawn_blocking(move || (read(&view), matches!(reader, Reader::Request).then_some(turn)));
+        let _timer = self.timer(RequestPhase::Scan);
+        let (permit, view) = (limiter.acquire::<P>().await, view.clone());
+        let found = P::Runtime::spawn_blocking(move || {
+            (read(&view), matches!(consumer, ScanConsumer::Request).then_some(permit))
+        });
         found.await.map_err(|error| ReadError(Reason::Failed(format!("the read ended by itself: {error}"))))?.0
     }
 }

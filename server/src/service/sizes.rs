@@ -6,7 +6,7 @@ use super::Store;
 
 /// The sizes of this node's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sizes {
+pub(crate) struct StoreSizes {
     /// The length of its files, as of the last commit; 0 in memory mode.
     pub(crate) file_bytes: u64,
     /// etcd's `dbSize`: the length of the files. It is never less than what is in use, so alerts see a quota coming.
@@ -21,7 +21,7 @@ pub(crate) struct Sizes {
 
 impl<P: Platform> Store<P> {
     /// It needs no leader.
-    pub(crate) fn sizes(&self) -> Sizes {
+    pub(crate) fn sizes(&self) -> StoreSizes {
         let file_bytes = self.node().store().file_bytes();
         let usage = quorate_kv::usage(&self.node().store().view());
         let used_bytes = usage.used_bytes.unwrap_or_else(|| file_bytes.max(self.node().log().bytes() as u64));
@@ -32,6 +32,6 @@ impl<P: Platform> Store<P> {
             _ => self.node().store().in_use_bytes().max(usage.used_bytes.unwrap_or(1)),
         };
         let quota_bytes = usage.settings.unwrap_or_default().quota_bytes;
-        Sizes { file_bytes, total_bytes: file_bytes.max(in_use_bytes), in_use_bytes, used_bytes, quota_bytes }
+        StoreSizes { file_bytes, total_bytes: file_bytes.max(in_use_bytes), in_use_bytes, used_bytes, quota_bytes }
     }
 }

@@ -9,34 +9,41 @@ use prost::Message as _;
 use quorate::inside::Platform;
 use quorate::{Consistency, Reason, StateRef, Work};
 use quorate_kv::api::{Request, RequestOp, TxnRequest, TxnResponse};
-use quorate_kv::{Action, Done, Refusal, Reserve};
+use quorate_kv::{Action, Done, KvError, Reserve};
 
-use super::finishing::finishing;
-use super::scans::Reader;
-use super::{Error, Once, Repeat, Store};
+use super::scans::ScanConsumer;
+use super::uncancellable::uncancellable;
+use super::{Error, Idempotency, IdempotencyError, Store};
 use crate::memory::Reserved;
 
 /// So long a heavy transaction waits for those before it.
-const TURN_WITHIN: Duration = Duration::from_secs(5);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A scan also passes over rows that were removed since the store's last commit. They differ between replicas, so only the node can count them: it
 /// allows so many times the rows of the budget.
-const REMOVED_TIMES: u64 = 10;
+const TOMBSTONE_FACTOR: u64 = 10;
 /// A small transaction that returns more is a heavy one.
 const LIGHT_RESPONSE_BYTES: usize = 256 << 10;
 
 /// How a transaction reads: [`quorate_kv::read_txn_within`], or with a further limit.
-type Read = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, Refusal>;
+type TxnReadFn = fn(&dyn StateRef, &TxnRequest, Reserve<'_>) -> Result<TxnResponse, KvError>;
 
 impl<P: Platform> Store<P> {
     /// A transaction of etcd's API.
     pub(crate) async fn txn_reserved(&self, request: TxnRequest) -> Result<Reserved<TxnResponse>, Error> {
-        self.run_txn(request, &Once::default(), |state, txn, reserve| quorate_kv::read_txn_within(state, txn, reserve))
-            .await
+        self.run_txn(request, &Idempotency::default(), |state, txn, reserve| {
+            quorate_kv::read_txn_within(state, txn, reserve)
+        })
+        .await
     }
 
     /// A transaction that may read no more than one that writes, even if it only reads.
-    pub(crate) async fn short_txn(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
-        self.run_txn(request, once, |state, txn, reserve| quorate_kv::read_short_txn_within(state, txn, reserve)).await
+    pub(crate) async fn short_txn(
+        &self,
+        request: TxnRequest,
+        idempotency: &Idempotency,
+    ) -> Result<Reserved<TxnResponse>, Error> {
+        self.run_txn(request, idempotency, |state, txn, reserve| quorate_kv::read_short_txn_within(state, txn, reserve))
+            .await
     }
 
     /// A transaction whose response is small.
@@ -45,30 +52,41 @@ impl<P: Platform> Store<P> {
     }
 
     /// The same for one that may be a retry.
-    pub(super) async fn txn_once(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
-        Ok(self.short_txn(request, once).await?.value)
+    pub(super) async fn txn_idempotent(
+        &self,
+        request: TxnRequest,
+        idempotency: &Idempotency,
+    ) -> Result<TxnResponse, Error> {
+        Ok(self.short_txn(request, idempotency).await?.value)
     }
 
-    async fn run_txn(&self, mut request: TxnRequest, once: &Once, read: Read) -> Result<Reserved<TxnResponse>, Error> {
+    async fn run_txn(
+        &self,
+        mut request: TxnRequest,
+        idempotency: &Idempotency,
+        read: TxnReadFn,
+    ) -> Result<Reserved<TxnResponse>, Error> {
         request.normalize();
         // A large one is checked on a thread. The store may allow more operations than the default.
         if request.is_small() || !request.size().exceeds(self.options.budgets.step) {
-            request.check().or_else(|refusal| if refusal == Refusal::TooManyOps { Ok(()) } else { Err(refusal) })?;
+            request.check().or_else(|error| if error == KvError::TooManyOps { Ok(()) } else { Err(error) })?;
         }
-        self.tell_key_of(&request);
+        self.record_txn_key(&request);
         // Only a write can keep its response.
-        if request.only_reads() && !once.is_named() {
+        if request.only_reads() && !idempotency.has_key() {
             return Box::pin(self.read_txn(request, read)).await;
         }
         match request.is_small() {
-            true if self.returns_little(&request).await => self.write_txn(request, once).await.map(Reserved::from),
-            true => Box::pin(self.write_heavy(request, once)).await,
-            false => Box::pin(self.write_measured(request, once)).await,
+            true if self.has_small_response(&request).await => {
+                self.write_txn(request, idempotency).await.map(Reserved::from)
+            }
+            true => Box::pin(self.write_heavy(request, idempotency)).await,
+            false => Box::pin(self.write_measured(request, idempotency)).await,
         }
     }
 
     /// Whether the values of single keys that a small transaction may return are short, as far as this node knows.
-    async fn returns_little(&self, txn: &TxnRequest) -> bool {
+    async fn has_small_response(&self, txn: &TxnRequest) -> bool {
         let returned = |op: &RequestOp| match op.request.as_ref()? {
             Request::Range(range) => Some(range.key.clone()),
             Request::Put(put) if put.prev_kv => Some(put.key.clone()),
@@ -87,43 +105,51 @@ impl<P: Platform> Store<P> {
         bytes.unwrap_or(0) <= LIGHT_RESPONSE_BYTES
     }
 
-    async fn read_txn(&self, request: TxnRequest, read: Read) -> Result<Reserved<TxnResponse>, Error> {
+    async fn read_txn(&self, request: TxnRequest, read: TxnReadFn) -> Result<Reserved<TxnResponse>, Error> {
         let is_stale = |op: &RequestOp| matches!(&op.request, Some(Request::Range(range)) if range.serializable);
         let all_stale = !request.success.is_empty() && request.success.iter().chain(&request.failure).all(is_stale);
         let view = self.view(if all_stale { Consistency::Stale } else { Consistency::Linearizable }).await?;
-        let (rights, size, header) = (self.rights(&view)?, request.size(), Some(self.header_of(&view)?));
+        let (permissions, size, header) = (self.permissions(&view)?, request.size(), Some(self.header_of(&view)?));
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
-            rights.txn(state, &request)?;
+            permissions.txn(state, &request)?;
             Ok(TxnResponse { header, ..read(state, &request, reserve)? })
         };
-        self.query_reserving(Reader::Request, size, &view, read).await
+        self.query_reserving(ScanConsumer::Request, size, &view, read).await
     }
 
     /// Refuses a transaction that exceeds the work budget, also in a cluster whose machine does not do that yet.
-    async fn write_measured(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
+    async fn write_measured(
+        &self,
+        request: TxnRequest,
+        idempotency: &Idempotency,
+    ) -> Result<Reserved<TxnResponse>, Error> {
         let request = Arc::new(request);
-        let is_heavy = match self.is_heavy(&request, once, Consistency::Stale).await {
+        let is_heavy = match self.is_heavy(&request, idempotency, Consistency::Stale).await {
             // Limits, keys or permissions may have changed at another node a moment ago.
-            Err(Error::Refused(Refusal::TooManyOps | Refusal::TooMuchWork) | Error::Barred(_)) => {
-                self.is_heavy(&request, once, Consistency::Linearizable).await
+            Err(Error::Kv(KvError::TooManyOps | KvError::TooMuchWork) | Error::Permission(_)) => {
+                self.is_heavy(&request, idempotency, Consistency::Linearizable).await
             }
             is_heavy => is_heavy,
         }?;
         let request = Arc::unwrap_or_clone(request);
         match is_heavy {
-            true => self.write_heavy(request, once).await,
-            false => self.write_txn(request, once).await.map(Reserved::from),
+            true => self.write_heavy(request, idempotency).await,
+            false => self.write_txn(request, idempotency).await.map(Reserved::from),
         }
     }
 
     /// A node proposes one of these at a time: other writes wait for few of them, and few of their responses are in memory without a reservation.
-    async fn write_heavy(&self, request: TxnRequest, once: &Once) -> Result<Reserved<TxnResponse>, Error> {
-        let turn = P::Runtime::timeout(TURN_WITHIN, self.heavy_txns.turn::<P>()).await;
-        let (turn, store, once) =
-            (turn.map_err(|_| Error::NotApplied(Reason::Overloaded))?, self.clone(), once.clone());
-        finishing::<P, _>(async move {
-            let _turn = turn;
-            let response = store.write_txn(request, &once).await?;
+    async fn write_heavy(
+        &self,
+        request: TxnRequest,
+        idempotency: &Idempotency,
+    ) -> Result<Reserved<TxnResponse>, Error> {
+        let permit = P::Runtime::timeout(PERMIT_TIMEOUT, self.heavy_txns.acquire::<P>()).await;
+        let (permit, store, idempotency) =
+            (permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?, self.clone(), idempotency.clone());
+        uncancellable::<P, _>(async move {
+            let _permit = permit;
+            let response = store.write_txn(request, &idempotency).await?;
             let len = response.encoded_len();
             let memory = if len > LIGHT_RESPONSE_BYTES { store.reserve_response(len).await } else { None };
             Ok(Reserved { value: response, memory })
@@ -132,36 +158,42 @@ impl<P: Platform> Store<P> {
     }
 
     /// Returns whether a transaction is heavy. Fails if it exceeds the work budget or lacks a permission.
-    async fn is_heavy(&self, request: &Arc<TxnRequest>, once: &Once, consistency: Consistency) -> Result<bool, Error> {
+    async fn is_heavy(
+        &self,
+        request: &Arc<TxnRequest>,
+        idempotency: &Idempotency,
+        consistency: Consistency,
+    ) -> Result<bool, Error> {
         let view = self.view(consistency).await?;
-        let (rights, request, receipt) = (self.rights(&view)?, request.clone(), once.key(self.caller()));
+        let (permissions, request, record_key) =
+            (self.permissions(&view)?, request.clone(), idempotency.key(self.caller()));
         let size = request.size();
         let measure = move |state: &dyn StateRef| -> Result<Work, Error> {
-            rights.txn(state, &request)?;
+            permissions.txn(state, &request)?;
             // A retry of a transaction that was applied gets its response, whatever it would cost now.
-            match receipt.as_ref().is_some_and(|key| quorate_kv::Once::has_receipt(state, key)) {
+            match record_key.as_ref().is_some_and(|key| quorate_kv::IdempotentCommand::has_record(state, key)) {
                 true => Ok(size),
                 false => Ok(quorate_kv::txn_work(state, &request)?),
             }
         };
         let work_max = view.query(|state| quorate_kv::usage(state).settings.unwrap_or_default().work_max)?;
-        let removed_max = work_max.rows.saturating_mul(REMOVED_TIMES);
+        let removed_max = work_max.rows.saturating_mul(TOMBSTONE_FACTOR);
         if let Some((work, is_long)) = self.query_within(size, removed_max, &view, measure).await? {
-            return Ok(work?.exceeds(self.options.budgets.piece()) || is_long);
+            return Ok(work?.exceeds(self.options.budgets.batch()) || is_long);
         }
         // A quiet node would not commit, and would refuse every retry.
         self.node.start_commit().await;
         Err(Error::NotApplied(Reason::Overloaded))
     }
 
-    async fn write_txn(&self, request: TxnRequest, once: &Once) -> Result<TxnResponse, Error> {
-        match self.act_once(&Action::Txn(request), once, 0).await? {
+    async fn write_txn(&self, request: TxnRequest, idempotency: &Idempotency) -> Result<TxnResponse, Error> {
+        match self.execute_idempotent(&Action::Txn(request), idempotency, 0).await? {
             (header, Done::Txn(response), _) => Ok(TxnResponse { header: Some(header), ..response }),
             (header, Done::Unanswered { succeeded }, _) => {
                 let (revision, succeeded) = (header.revision.unsigned_abs(), Some(succeeded));
-                Err(Repeat::AnswerNotKept { revision, succeeded }.into())
+                Err(IdempotencyError::ResponseDropped { revision, succeeded }.into())
             }
-            _ => Err(Error::other_answer()),
+            _ => Err(Error::unexpected_response()),
         }
     }
 }

@@ -13,9 +13,9 @@ use hyper::body::{Frame, SizeHint};
 use crate::{LIMITS, Server};
 
 /// A body that must not be read.
-struct Announced(u64);
+struct UnreadableBody(u64);
 
-impl HttpBody for Announced {
+impl HttpBody for UnreadableBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -28,19 +28,19 @@ impl HttpBody for Announced {
     }
 }
 
-fn in_pieces(text: &str) -> Body {
+fn chunked(text: &str) -> Body {
     let pieces: Vec<_> = text.bytes().map(|byte| Ok::<_, Infallible>(Bytes::from(vec![byte]))).collect();
     Body::from_stream(stream::iter(pieces))
 }
 
 #[tokio::test]
-async fn a_body_in_pieces_is_one_value() {
+async fn chunked_body_is_stored_as_one_value() {
     let server = Server::start().await;
     let value = format!("[\"{}\"]", "x".repeat(LIMITS.value_bytes_max - 4));
-    server.put("/kv/a", in_pieces(&value)).await.ok();
+    server.put("/kv/a", chunked(&value)).await.ok();
     assert_eq!(server.get("/kv/a").await.ok().text(), value);
-    server.put("/kv/a", in_pieces(&(value + " "))).await.not_applied(413, "too-large");
-    server.put("/kv/a", in_pieces("")).await.not_applied(400, "invalid-json");
+    server.put("/kv/a", chunked(&(value + " "))).await.not_applied(413, "too-large");
+    server.put("/kv/a", chunked("")).await.not_applied(400, "invalid-json");
     let trailers =
         Frame::trailers([("a".parse().expect("a name"), "b".parse().expect("a value"))].into_iter().collect());
     let frames = [Frame::data(Bytes::from("[1,")), Frame::data("2]".into()), trailers].map(Ok::<_, Infallible>);
@@ -50,17 +50,17 @@ async fn a_body_in_pieces_is_one_value() {
 }
 
 #[tokio::test]
-async fn what_is_announced_as_too_large_is_not_asked_for() {
+async fn oversized_content_length_is_rejected_before_reading_the_body() {
     let server = Server::start().await;
     for bytes in [LIMITS.value_bytes_max as u64 + 1, u64::MAX] {
-        let refused = server.put("/kv/a", Body::new(Announced(bytes))).await;
-        assert_eq!(refused.not_applied(413, "too-large")["bytes_max"], LIMITS.value_bytes_max);
-        server.post("/cluster/nodes", Body::new(Announced(bytes))).await.not_applied(413, "too-large");
+        let rejected = server.put("/kv/a", Body::new(UnreadableBody(bytes))).await;
+        assert_eq!(rejected.not_applied(413, "too-large")["bytes_max"], LIMITS.value_bytes_max);
+        server.post("/cluster/nodes", Body::new(UnreadableBody(bytes))).await.not_applied(413, "too-large");
     }
 }
 
 #[tokio::test]
-async fn documents_that_nest_too_deep_for_their_readers_are_refused() {
+async fn too_deeply_nested_documents_are_rejected() {
     let server = Server::start().await;
     let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
     let problem = server.put("/kv/a", nested(400)).await.not_applied(400, "invalid-json");

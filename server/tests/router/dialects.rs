@@ -3,9 +3,9 @@
 use quorate_server::dialect::Dialect;
 use serde_json::json;
 
-use crate::{Answer, LIMITS, Server};
+use crate::{LIMITS, Server, TestResponse};
 
-impl Answer {
+impl TestResponse {
     #[track_caller]
     fn empty(self, status: u16) {
         assert_eq!((self.status, self.text()), (status, ""));
@@ -13,7 +13,7 @@ impl Answer {
 }
 
 #[tokio::test]
-async fn raftstarter_has_any_json_and_null() {
+async fn raftstarter_stores_any_json_and_returns_null_for_missing_keys() {
     let server = Server::start().await;
     let starter = server.in_dialect(Dialect::Raftstarter);
     assert_eq!(starter.get("/key/missing").await.ok().text(), r#"{"missing":null}"#);
@@ -39,7 +39,7 @@ async fn raftstarter_has_any_json_and_null() {
 }
 
 #[tokio::test]
-async fn what_no_key_request_is() {
+async fn raftstarter_rejects_invalid_key_requests() {
     let server = Server::start().await;
     let starter = server.in_dialect(Dialect::Raftstarter);
     for body in ["", "{", "[1]", "1", "{\"k\":}", "{\"k\":01}", "{\"k\":1} x", "{1:2}"] {
@@ -61,25 +61,25 @@ async fn what_no_key_request_is() {
 }
 
 #[tokio::test]
-async fn a_post_has_any_path_and_a_limit_for_each_value() {
+async fn post_ignores_the_path_key_and_limits_each_value() {
     let server = Server::start().await;
     for dialect in [Dialect::Raftstarter, Dialect::Hraftd] {
-        let spoken = server.in_dialect(dialect);
+        let api = server.in_dialect(dialect);
         for path in ["/key/", "/key/foo"] {
-            spoken.post(path, json!({ "k": path }).to_string()).await.empty(200);
-            assert_eq!(spoken.get("/key/k").await.ok().text(), json!({ "k": path }).to_string());
+            api.post(path, json!({ "k": path }).to_string()).await.empty(200);
+            assert_eq!(api.get("/key/k").await.ok().text(), json!({ "k": path }).to_string());
         }
         assert_eq!(server.get("/kv/foo").await.status, 404);
         let longest = json!("x".repeat(LIMITS.value_bytes_max - 2));
         let many = |keys| (0..keys).map(|key: u8| (key.to_string(), longest.clone())).collect::<serde_json::Value>();
-        spoken.post("/key", many(15).to_string()).await.empty(200);
+        api.post("/key", many(15).to_string()).await.empty(200);
         assert_eq!(server.get("/kv/14").await.ok().json(), longest);
-        spoken.post("/key", many(16).to_string()).await.not_applied(413, "too-large");
+        api.post("/key", many(16).to_string()).await.not_applied(413, "too-large");
     }
 }
 
 #[tokio::test]
-async fn hraftd_has_strings() {
+async fn hraftd_stores_strings_and_serves_status_and_join() {
     let server = Server::start().await;
     let hraftd = server.in_dialect(Dialect::Hraftd);
     assert_eq!(hraftd.get("/key/user1").await.ok().text(), r#"{"user1":""}"#);
@@ -104,7 +104,7 @@ async fn hraftd_has_strings() {
 }
 
 #[tokio::test]
-async fn raftexample_has_raw_values_under_any_target() {
+async fn raftexample_stores_raw_values_under_any_path() {
     let server = Server::start().await;
     let example = server.in_dialect(Dialect::Raftexample);
     let missing = example.get("/key").await;
@@ -126,12 +126,12 @@ async fn raftexample_has_raw_values_under_any_target() {
     example.post("/2", large).await.not_applied(413, "too-large");
 
     for (method, text) in [("POST", "Failed on POST\n"), ("DELETE", "Failed on DELETE\n")] {
-        let answer = example.send(method, "/two", "http://127.0.0.1:22379").await;
-        assert_eq!((answer.status, answer.text()), (400, text));
+        let response = example.send(method, "/two", "http://127.0.0.1:22379").await;
+        assert_eq!((response.status, response.text()), (400, text));
     }
     assert_eq!(example.post("/2", "tcp://nowhere").await.text(), "Failed on POST\n");
-    let refused = example.send("PATCH", "/key", "").await;
+    let rejected = example.send("PATCH", "/key", "").await;
     let allowed: Vec<_> =
-        refused.headers.get_all("allow").iter().map(|method| method.to_str().expect("ascii")).collect();
-    assert_eq!((refused.status, allowed), (405, vec!["PUT", "GET", "POST", "DELETE"]));
+        rejected.headers.get_all("allow").iter().map(|method| method.to_str().expect("ascii")).collect();
+    assert_eq!((rejected.status, allowed), (405, vec!["PUT", "GET", "POST", "DELETE"]));
 }

@@ -55,7 +55,7 @@ impl Gateway {
         };
         tokio::select! {
             biased;
-            answer = waiter => panic!("it did not wait: {answer}"),
+            response = waiter => panic!("it did not wait: {response}"),
             queued = tokio::time::timeout(Duration::from_secs(60), queued) => queued.expect("the queue gets that long"),
         }
     }
@@ -67,7 +67,7 @@ async fn next(response: &mut Response) -> Value {
 }
 
 #[tokio::test]
-async fn a_lock_goes_to_the_next_one_who_still_waits() {
+async fn lock_passes_to_the_next_remaining_waiter() {
     let gateway = Gateway::start().await;
     assert_eq!(gateway.lock(1).await["key"], KEYS[0]);
     assert_eq!(gateway.lock(1).await["key"], KEYS[0], "a holder may ask again");
@@ -107,7 +107,7 @@ async fn an_observer_sees_every_leader_and_every_value() {
 }
 
 #[tokio::test]
-async fn a_refused_watcher_takes_no_id() {
+async fn rejected_watcher_consumes_no_id() {
     let gateway = Gateway::start().await;
     let too_long = "cXFx".repeat(quorate_kv::KEY_BYTES_MAX / 3 + 1);
     let requests = [NAME, &too_long, NAME].map(|key| json!({ "create_request": { "key": key } }).to_string());
@@ -118,7 +118,7 @@ async fn a_refused_watcher_takes_no_id() {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_after_its_last_request_and_not_from_what_was_compacted() {
+async fn watch_outlives_its_request_body_and_reports_compaction() {
     let gateway = Gateway::start().await;
     let from = |start: u8| {
         gateway.send("POST", "/v3/watch", json!({ "create_request": { "key": NAME, "start_revision": start } }))
@@ -136,7 +136,7 @@ async fn a_watch_goes_on_after_its_last_request_and_not_from_what_was_compacted(
 }
 
 #[tokio::test]
-async fn the_limits_of_the_store_hold_on_every_interface() {
+async fn quota_and_txn_limits_apply_to_every_api() {
     let gateway = Gateway::start().await;
     let long = json!({ "success": vec![json!({ "request_range": { "key": NAME } }); 129] });
     assert_eq!(gateway.post("kv/txn", long.clone()).await["code"], 3);
@@ -157,7 +157,7 @@ async fn the_limits_of_the_store_hold_on_every_interface() {
 }
 
 #[tokio::test]
-async fn probes_name_their_checks() {
+async fn probes_support_verbose_exclude_and_named_checks() {
     let gateway = Gateway::start().await;
     let body = gateway.send("GET", "/readyz?verbose", "").await.into_body().collect().await.expect("a body");
     assert!(body.to_bytes().starts_with(b"[+]serializable_read ok\n"));
@@ -177,7 +177,7 @@ async fn probes_name_their_checks() {
 #[tokio::test]
 async fn bad_requests_get_the_errors_of_the_gateway() {
     let gateway = Gateway::start().await;
-    for (path, body, status, said) in [
+    for (path, body, status, expected) in [
         ("/v3/kv/put", "", 400, "key is not provided"),
         ("/v3beta/kv/put", "key=a", 400, "no JSON"),
         ("/v3/kv/put", r#"{"key": "a b"}"#, 400, "base64"),
@@ -187,8 +187,8 @@ async fn bad_requests_get_the_errors_of_the_gateway() {
         ("/v3/auth/authenticate", "{}", 400, "not enabled"),
         ("/v3/kv/other", "{}", 404, "Not Found"),
     ] {
-        let mut answer = gateway.send("POST", path, body).await;
-        let message = next(&mut answer).await["message"].to_string();
-        assert!(answer.status() == status && message.contains(said), "{path}: {} {message}", answer.status());
+        let mut response = gateway.send("POST", path, body).await;
+        let message = next(&mut response).await["message"].to_string();
+        assert!(response.status() == status && message.contains(expected), "{path}: {} {message}", response.status());
     }
 }

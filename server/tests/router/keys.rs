@@ -48,7 +48,7 @@ async fn a_plus_is_a_space_in_a_query_and_a_plus_in_a_path() {
 }
 
 #[tokio::test]
-async fn a_document_that_other_parsers_refuse_is_listed_as_base64() {
+async fn non_portable_json_is_listed_as_base64() {
     let server = Server::start().await;
     for (value, base64) in [("1e400", "MWU0MDA="), (r#""\ud800""#, "Ilx1ZDgwMCI=")] {
         server.put("/kv/a", value).await.ok();
@@ -60,7 +60,7 @@ async fn a_document_that_other_parsers_refuse_is_listed_as_base64() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_not_the_value_is_refused_by_name() {
+async fn partial_compressed_or_bom_body_is_rejected_with_the_cause() {
     let server = Server::start().await;
     for (header, name) in
         [(("content-range", "bytes 0-0/9"), "Content-Range"), (("content-encoding", "gzip"), "Content-Encoding")]
@@ -76,7 +76,7 @@ async fn a_body_that_is_not_the_value_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn any_bytes_go_in_and_out_by_their_content_type() {
+async fn raw_bytes_round_trip_with_their_content_type() {
     let server = Server::start().await;
     for (value, kind, base64) in [
         ("[1]", "application/json", None),
@@ -96,7 +96,7 @@ async fn any_bytes_go_in_and_out_by_their_content_type() {
 }
 
 #[tokio::test]
-async fn keys_end_with_their_lease() {
+async fn keys_expire_with_their_lease() {
     let server = Server::start().await;
     let put = server.put("/kv/a?ttl=600", " 1 ").await.ok().json();
     let lease = put["lease"].as_str().expect("a lease");
@@ -180,7 +180,7 @@ async fn a_delimiter_groups_keys_as_folders_do() {
 }
 
 #[tokio::test]
-async fn a_whole_listing_is_streamed_at_one_revision() {
+async fn unlimited_listing_is_streamed_at_one_revision() {
     let server = Server::start().await;
     let names: Vec<_> = (100..200).map(|n| format!("{n}{}", "k".repeat(2_000))).collect();
     for name in &names {
@@ -209,7 +209,7 @@ async fn a_whole_listing_is_streamed_at_one_revision() {
 }
 
 #[tokio::test]
-async fn a_key_has_a_past() {
+async fn old_revisions_and_key_history_are_readable() {
     let server = Server::start().await;
     server.put_all(&["a", "a"]).await;
     assert_eq!(server.get("/kv/a?revision=1").await.problem(410, "compacted")["begins"], 2);

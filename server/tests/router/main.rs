@@ -1,20 +1,20 @@
 //! The router, called without a socket.
 
 mod bodies;
-mod bounds;
 mod coordination;
+mod diagnostics;
 mod dialects;
 mod gateway;
-mod insight;
+mod idempotency;
 mod keys;
+mod limits;
 mod members;
-mod neighbours;
 mod openapi;
+mod permissions;
 mod preconditions;
-mod repeats;
-mod rights;
 mod status;
 mod ui;
+mod user_isolation;
 mod users;
 
 use axum::Router;
@@ -36,7 +36,7 @@ struct Server {
     app: Router,
 }
 
-struct Answer {
+struct TestResponse {
     status: u16,
     headers: HeaderMap,
     body: Bytes,
@@ -67,43 +67,43 @@ impl Server {
         Self { node: self.node.clone(), app: quorate_server::dialect::app(dialect, self.node.clone(), LIMITS) }
     }
 
-    async fn send(&self, method: &str, uri: &str, body: impl Into<Body>) -> Answer {
+    async fn send(&self, method: &str, uri: &str, body: impl Into<Body>) -> TestResponse {
         self.call(Request::builder().method(method).uri(uri).body(body.into()).expect("a request")).await
     }
 
-    async fn send_with(&self, method: &str, uri: &str, headers: &[(&str, &str)], body: &'static str) -> Answer {
+    async fn send_with(&self, method: &str, uri: &str, headers: &[(&str, &str)], body: &'static str) -> TestResponse {
         let request = Request::builder().method(method).uri(uri);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         self.call(request.body(body.into()).expect("a request")).await
     }
 
-    async fn call(&self, request: Request<Body>) -> Answer {
+    async fn call(&self, request: Request<Body>) -> TestResponse {
         let what = format!("{} {}", request.method(), request.uri());
         let response = self.app.clone().oneshot(request).await.expect("the router does not fail");
         let (head, body) = response.into_parts();
         assert_eq!(head.headers["cache-control"], "no-store", "{what}");
         let body = body.collect().await.expect("the body is in memory").to_bytes();
-        Answer { status: head.status.as_u16(), headers: head.headers, body }
+        TestResponse { status: head.status.as_u16(), headers: head.headers, body }
     }
 
-    async fn get(&self, uri: &str) -> Answer {
+    async fn get(&self, uri: &str) -> TestResponse {
         self.send("GET", uri, "").await
     }
 
-    async fn put(&self, uri: &str, body: impl Into<Body>) -> Answer {
+    async fn put(&self, uri: &str, body: impl Into<Body>) -> TestResponse {
         self.send("PUT", uri, body).await
     }
 
-    async fn post(&self, uri: &str, body: impl Into<Body>) -> Answer {
+    async fn post(&self, uri: &str, body: impl Into<Body>) -> TestResponse {
         self.send("POST", uri, body).await
     }
 
-    async fn delete(&self, uri: &str) -> Answer {
+    async fn delete(&self, uri: &str) -> TestResponse {
         self.send("DELETE", uri, "").await
     }
 }
 
-impl Answer {
+impl TestResponse {
     fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().expect("ascii"))
     }
@@ -152,7 +152,7 @@ impl Answer {
 }
 
 #[tokio::test]
-async fn a_value_lives_and_dies() {
+async fn put_get_and_delete_report_revisions_and_versions() {
     let server = Server::start().await;
     let missing = server.get("/kv/a").await;
     assert_eq!(missing.header("quorate-revision"), Some("0"));
@@ -193,7 +193,7 @@ async fn a_value_lives_and_dies() {
 }
 
 #[tokio::test]
-async fn values_are_kept_to_the_byte() {
+async fn values_round_trip_byte_for_byte() {
     let server = Server::start().await;
     for value in [
         "9007199254740993",
@@ -244,7 +244,7 @@ async fn a_key_is_any_bytes() {
 }
 
 #[tokio::test]
-async fn bad_keys() {
+async fn invalid_keys_are_rejected() {
     let server = Server::start().await;
     for key in ["", "%", "a%2", "%GG", "a%%"] {
         let uri = format!("/kv/{key}");
@@ -262,7 +262,7 @@ async fn bad_keys() {
 }
 
 #[tokio::test]
-async fn bad_values() {
+async fn invalid_values_are_rejected() {
     let server = Server::start().await;
     let problem = server.put("/kv/a", "{\"a\":\n tru}").await.not_applied(400, "invalid-json");
     assert_eq!((&problem["line"], &problem["column"]), (&json!(2), &json!(5)));
@@ -279,7 +279,7 @@ async fn bad_values() {
 }
 
 #[tokio::test]
-async fn pages() {
+async fn listing_is_paginated_in_key_order() {
     let server = Server::start().await;
     let empty = server.get("/kv").await.ok();
     assert_eq!(empty.text(), "{\"revision\":0,\"items\":[],\"next\":null}");
@@ -328,7 +328,7 @@ async fn pages() {
 }
 
 #[tokio::test]
-async fn next_may_be_encoded_again_or_not() {
+async fn page_cursor_works_with_or_without_re_encoding() {
     let server = Server::start().await;
     let keys = ["%00", "%25", "%2500", "a%20b", "a%2Bb", "a/b", "%C3%A9", "~", "~41", "%FF"];
     for key in keys {
@@ -357,7 +357,7 @@ async fn next_may_be_encoded_again_or_not() {
 }
 
 #[tokio::test]
-async fn a_node_in_no_cluster_is_no_empty_store() {
+async fn stale_read_on_a_node_without_a_cluster_is_not_ready() {
     let server = Server::start_with(&["--initial-cluster-state", "existing"]).await;
     for target in ["/kv", "/kv/a", "/cluster/snapshot"] {
         server.get(&format!("{target}?consistency=stale")).await.problem(503, "not-ready");
@@ -375,7 +375,7 @@ async fn a_page_is_bounded_in_bytes() {
 }
 
 #[tokio::test]
-async fn bad_queries() {
+async fn invalid_query_parameters_are_rejected() {
     let server = Server::start().await;
     for query in [
         "limit=0",
@@ -405,7 +405,7 @@ async fn bad_queries() {
 }
 
 #[tokio::test]
-async fn the_other_routes() {
+async fn index_probes_and_node_list_are_served() {
     let server = Server::start().await;
     server.send("OPTIONS", "/", "").await.ok();
     let index = server.get("/").await.ok().json();
@@ -414,9 +414,9 @@ async fn the_other_routes() {
         server.get(link.as_str().expect("a path")).await.ok();
     }
     for probe in ["/healthz", "/livez", "/readyz", "/healthz?verbose"] {
-        let answer = server.get(probe).await.ok();
-        assert_eq!(answer.text(), "ok");
-        assert_eq!(answer.header("content-type"), Some("text/plain; charset=utf-8"));
+        let response = server.get(probe).await.ok();
+        assert_eq!(response.text(), "ok");
+        assert_eq!(response.header("content-type"), Some("text/plain; charset=utf-8"));
     }
     let cluster = server.get("/cluster/nodes").await.ok().json();
     let node = &cluster["nodes"][0];
@@ -429,7 +429,7 @@ async fn the_other_routes() {
 }
 
 #[tokio::test]
-async fn nothing_there() {
+async fn unknown_paths_and_methods_return_404_and_405() {
     let server = Server::start().await;
     for path in ["/nope", "/cluster", "/healthz/", "/kvx", "//kv"] {
         server.get(path).await.problem(404, "not-found");
@@ -443,18 +443,19 @@ async fn nothing_there() {
         ("POST", "/version", &["GET", "HEAD"]),
         ("GET", "/v3/kv/range", &["POST"]),
     ] {
-        let answer = server.send(method, path, "").await;
-        let mut allowed: Vec<_> = answer.header("allow").expect("an Allow header").split(',').map(str::trim).collect();
+        let response = server.send(method, path, "").await;
+        let mut allowed: Vec<_> =
+            response.header("allow").expect("an Allow header").split(',').map(str::trim).collect();
         let mut allow = allow.to_vec();
         allowed.sort_unstable();
         allow.sort_unstable();
         assert_eq!(allowed, allow, "{method} {path}");
-        answer.problem(405, "method-not-allowed");
+        response.problem(405, "method-not-allowed");
     }
 }
 
 #[tokio::test]
-async fn a_stopped_node_says_so() {
+async fn stopped_node_returns_503() {
     let server = Server::start().await;
     server.node.stop().await.expect("stops");
     let write = server.put("/kv/a", "1").await;

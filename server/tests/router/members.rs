@@ -3,7 +3,7 @@
 use crate::Server;
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_before_anything_is_done() {
+async fn invalid_member_requests_are_rejected_as_not_applied() {
     let server = Server::start().await;
     for body in [
         "",
@@ -31,6 +31,6 @@ async fn what_makes_no_sense_is_refused_before_anything_is_done() {
 }
 
 #[tokio::test]
-async fn the_only_voter_says_that_no_other_could_lead() {
+async fn leader_transfer_with_a_single_voter_is_a_conflict() {
     Server::start().await.post("/cluster/leader", "{}").await.not_applied(409, "conflict");
 }

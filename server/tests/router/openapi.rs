@@ -48,8 +48,8 @@ async fn routes_and_methods_are_those_of_the_router() {
     let router = format!("{:?}", server.app);
     let mut served = BTreeSet::new();
     for path in router.split('"').filter(|text| text.starts_with('/') && is_of_rest(text)) {
-        let answer = server.send("TRACE", &filled(path, "1"), "").await;
-        let methods = answer.header("allow").expect(path).split(',').filter(|method| *method != "HEAD");
+        let response = server.send("TRACE", &filled(path, "1"), "").await;
+        let methods = response.header("allow").expect(path).split(',').filter(|method| *method != "HEAD");
         served.extend(methods.map(|method| format!("{method} {}", filled(path, "{}"))));
     }
     let mut described = BTreeSet::new();
@@ -72,9 +72,9 @@ async fn query_parameters_are_those_that_each_route_knows() {
     {
         for (method, operation) in members(methods) {
             let method = method.to_uppercase();
-            let answer = server.send(&method, &format!("{}?unknown=1", filled(path, "1")), "").await;
-            let refusal = if answer.status == 400 { answer.json()["detail"].clone() } else { Value::Null };
-            let known = refusal.as_str().and_then(|detail| detail.split_once("the parameters of this path are: "));
+            let response = server.send(&method, &format!("{}?unknown=1", filled(path, "1")), "").await;
+            let error = if response.status == 400 { response.json()["detail"].clone() } else { Value::Null };
+            let known = error.as_str().and_then(|detail| detail.split_once("the parameters of this path are: "));
             let known = known.into_iter().flat_map(|(_, names)| names.split(", ")).filter(|name| *name != "none");
             served.extend(known.map(|name| format!("{method} {path}?{name}")));
             let parameters =
@@ -126,7 +126,7 @@ async fn types_of_problems_are_those_in_the_code() {
 }
 
 #[tokio::test]
-async fn references_lead_somewhere_and_operations_have_names_of_their_own() {
+async fn references_resolve_and_operation_ids_are_unique() {
     let document = document(&Server::start().await).await;
     let (mut open, mut names, mut used) = (vec![&document], BTreeSet::new(), BTreeSet::new());
     while let Some(value) = open.pop() {

@@ -3,33 +3,33 @@
 use quorate_server::dialect::Dialect;
 use serde_json::json;
 
-use crate::{Answer, Server};
+use crate::{Server, TestResponse};
 
 impl Server {
     /// Sends a request with one more header.
-    async fn send_if(&self, method: &str, uri: &str, header: (&str, &str), body: &'static str) -> Answer {
+    async fn send_if(&self, method: &str, uri: &str, header: (&str, &str), body: &'static str) -> TestResponse {
         self.send_with(method, uri, &[header], body).await
     }
 }
 
-impl Answer {
+impl TestResponse {
     /// The revision in the problem, and the revision in the key's tag.
     #[track_caller]
-    fn missed(self) -> (u64, Option<u64>) {
+    fn precondition_failed(self) -> (u64, Option<u64>) {
         let tag = self.tag();
         (self.not_applied(412, "precondition-failed")["revision"].as_u64().expect("a revision"), tag)
     }
 }
 
 #[tokio::test]
-async fn a_write_is_carried_out_if_its_condition_holds() {
+async fn write_is_applied_only_if_its_precondition_holds() {
     let server = Server::start().await;
     // The key does not exist: only one client can create it, for instance as a lock.
-    assert_eq!(server.send_if("PUT", "/kv/a", ("if-match", "*"), "0").await.missed(), (0, None));
-    assert_eq!(server.send_if("PUT", "/kv/a", ("if-match", "\"1\""), "0").await.missed(), (0, None));
+    assert_eq!(server.send_if("PUT", "/kv/a", ("if-match", "*"), "0").await.precondition_failed(), (0, None));
+    assert_eq!(server.send_if("PUT", "/kv/a", ("if-match", "\"1\""), "0").await.precondition_failed(), (0, None));
     let created = server.send_if("PUT", "/kv/a", ("if-none-match", "*"), "1").await.ok();
     assert_eq!((created.tag(), created.json()["revision"].as_u64()), (Some(1), Some(1)));
-    assert_eq!(server.send_if("PUT", "/kv/a", ("if-none-match", "*"), "2").await.missed(), (1, Some(1)));
+    assert_eq!(server.send_if("PUT", "/kv/a", ("if-none-match", "*"), "2").await.precondition_failed(), (1, Some(1)));
 
     // A write of another key changes the store's revision, and not the tag.
     server.put("/kv/b", "1").await.ok();
@@ -39,28 +39,31 @@ async fn a_write_is_carried_out_if_its_condition_holds() {
     for stale in ["\"1\"", "\"2\"", "W/\"3\"", "\"1\", \"2\"", "\"03\""] {
         for method in ["PUT", "DELETE"] {
             assert_eq!(
-                server.send_if(method, "/kv/a", ("if-match", stale), "4").await.missed(),
+                server.send_if(method, "/kv/a", ("if-match", stale), "4").await.precondition_failed(),
                 (3, Some(3)),
                 "{stale}"
             );
         }
     }
-    assert_eq!(server.send_if("DELETE", "/kv/a", ("if-none-match", "\"3\""), "").await.missed(), (3, Some(3)));
+    assert_eq!(
+        server.send_if("DELETE", "/kv/a", ("if-none-match", "\"3\""), "").await.precondition_failed(),
+        (3, Some(3))
+    );
     assert_eq!(server.get("/kv/a").await.ok().text(), "3");
 
     let deleted = server.send_if("DELETE", "/kv/a", ("if-match", "\"1\", \"3\""), "").await.ok();
     assert_eq!(deleted.json(), json!({"revision": 4, "deleted": true}));
-    assert_eq!(server.send_if("DELETE", "/kv/a", ("if-match", "*"), "").await.missed(), (4, None));
+    assert_eq!(server.send_if("DELETE", "/kv/a", ("if-match", "*"), "").await.precondition_failed(), (4, None));
 }
 
 /// A restored cluster uses revisions again that the old cluster had used for other documents.
 #[tokio::test]
-async fn a_tag_of_another_cluster_fits_nothing() {
+async fn etag_of_another_cluster_never_matches() {
     let server = Server::start().await;
     let tag = server.put("/kv/a", "1").await.ok().header("etag").expect("a tag").to_owned();
     let other = tag.replace(|digit: char| digit.is_ascii_hexdigit(), "1");
     assert_ne!(tag, other, "a cluster's id is random");
-    assert_eq!(server.send_if("PUT", "/kv/a", ("if-match", &other), "2").await.missed(), (1, Some(1)));
+    assert_eq!(server.send_if("PUT", "/kv/a", ("if-match", &other), "2").await.precondition_failed(), (1, Some(1)));
     assert_eq!(server.send_if("GET", "/kv/a", ("if-none-match", &other), "").await.ok().text(), "1");
     assert_eq!(server.send_if("GET", "/kv/a", ("if-none-match", &tag), "").await.status, 304);
     server.send_if("PUT", "/kv/a", ("if-match", &tag), "2").await.ok();
@@ -75,8 +78,8 @@ async fn no_precondition_is_ignored() {
         [("if-match", "1"), ("if-none-match", "\"1"), ("if-unmodified-since", date), ("if-modified-since", date)]
     {
         for method in ["PUT", "DELETE"] {
-            let answer = server.send_if(method, "/kv/a", precondition, "2").await;
-            answer.not_applied(400, "invalid-request");
+            let response = server.send_if(method, "/kv/a", precondition, "2").await;
+            response.not_applied(400, "invalid-request");
         }
         // Requests that cannot have a condition.
         let member = r#"{"name": "n9", "peer_addrs": ["127.0.0.1:1"]}"#;
@@ -98,7 +101,7 @@ async fn no_precondition_is_ignored() {
 }
 
 #[tokio::test]
-async fn a_read_is_spared_what_it_has() {
+async fn conditional_get_returns_304_or_412() {
     let server = Server::start().await;
     server.put("/kv/a", "1").await.ok();
     for matching in ["\"1\"", "W/\"1\"", "\"7\", \"1\"", "*"] {

@@ -14,19 +14,19 @@ const STEP: Duration = Duration::from_millis(50);
 
 async fn health_when(server: &Server, holds: impl Fn(&Value) -> bool) -> Value {
     let mut health = Value::Null;
-    let looking = async {
+    let polling = async {
         while !holds(&health) {
             sleep(STEP).await;
             health = server.get("/cluster/health").await.json();
         }
     };
-    timeout(DEADLINE, looking).await.unwrap_or_else(|_| panic!("it stays {health:#}"));
+    timeout(DEADLINE, polling).await.unwrap_or_else(|_| panic!("it stays {health:#}"));
     health
 }
 
 /// Stops the leader of five nodes, again and again.
 #[tokio::test]
-async fn writes_go_on_exactly_if_the_node_was_called_safe_to_stop() {
+async fn writes_continue_iff_the_stopped_node_was_reported_safe_to_stop() {
     let mut servers = Vec::new();
     for config in NodeConfig::local_cluster(5).expect("there are ports") {
         let node = Node::start(config, Kv).await.expect("it starts");
@@ -53,15 +53,15 @@ async fn writes_go_on_exactly_if_the_node_was_called_safe_to_stop() {
             }
         };
         let is_safe = leader["if_stopped"]["safe"] == true;
-        let goes_on = timeout(if is_safe { DEADLINE } else { Duration::from_secs(2) }, written).await.is_ok();
-        assert_eq!((is_safe, goes_on), (tolerates > 0, tolerates > 0), "{health:#}");
+        let continues = timeout(if is_safe { DEADLINE } else { Duration::from_secs(2) }, written).await.is_ok();
+        assert_eq!((is_safe, continues), (tolerates > 0, tolerates > 0), "{health:#}");
     }
     let health = health_when(&servers[0], |health| health["verdict"] == "down").await;
     assert!(health["leader"].is_null() && health["reason"].to_string().contains("2 of 5 voters"), "{health:#}");
 }
 
 #[tokio::test]
-async fn a_node_without_a_cluster_has_a_verdict_too() {
+async fn node_without_a_cluster_reports_down() {
     let server = Server::start_with(&["--initial-cluster-state", "existing"]).await;
     let health = server.get("/cluster/health").await.json();
     assert!(health["verdict"] == "down" && health["reason"].to_string().contains("no member"), "{health:#}");

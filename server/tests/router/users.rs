@@ -34,13 +34,13 @@ impl Server {
         server
     }
 
-    async fn by(&self, authorization: &str, method: &str, uri: &str, body: &'static str) -> Answer {
+    async fn send_as(&self, authorization: &str, method: &str, uri: &str, body: &'static str) -> TestResponse {
         self.send_with(method, uri, &[("authorization", authorization)], body).await
     }
 
     async fn bearer(&self, name: &str, password: &str) -> String {
-        let answer = self.post("/auth/login", json!({ "name": name, "password": password }).to_string()).await;
-        format!("Bearer {}", answer.ok().json()["token"].as_str().expect("a token"))
+        let response = self.post("/auth/login", json!({ "name": name, "password": password }).to_string()).await;
+        format!("Bearer {}", response.ok().json()["token"].as_str().expect("a token"))
     }
 
     async fn stream(&self, authorization: &str, method: &str, uri: &str, body: Body) -> Body {
@@ -56,93 +56,99 @@ async fn next(body: &mut Body) -> Option<String> {
 }
 
 #[tokio::test]
-async fn the_login_is_not_switched_on_before_root_can_get_in() {
+async fn auth_cannot_be_enabled_until_root_can_log_in() {
     let server = Server::start().await;
-    let refused = async |why: &str| {
+    let rejected = async |why: &str| {
         let problem = server.put("/auth", r#"{"enabled": true}"#).await.not_applied(409, "conflict");
         assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains(why)), "{problem}");
     };
-    refused("there is no user root").await;
+    rejected("there is no user root").await;
     server.post("/auth/users", r#"{"name": "root"}"#).await;
-    refused("root has no password").await;
+    rejected("root has no password").await;
     server.put("/auth/users/root/password", r#"{"password": "é: x"}"#).await;
-    refused("lacks the role root").await;
+    rejected("lacks the role root").await;
     server.put("/auth/users/root/roles/root", "").await;
-    server.by(&basic("of a", "proxy"), "PUT", "/kv/a", "1").await.ok();
+    server.send_as(&basic("of a", "proxy"), "PUT", "/kv/a", "1").await.ok();
     server.put("/auth", r#"{"enabled": true}"#).await.ok();
     assert_eq!(server.get("/kv/a").await.header("www-authenticate"), Some("Bearer realm=\"quorate\""));
     let root = basic("root", "é: x");
-    assert_eq!(server.by(&root, "GET", "/kv/a", "").await.ok().text(), "1");
+    assert_eq!(server.send_as(&root, "GET", "/kv/a", "").await.ok().text(), "1");
     for uri in ["/auth/users/root", "/auth/users/root/roles/root"] {
-        server.by(&root, "DELETE", uri, "").await.not_applied(409, "conflict");
+        server.send_as(&root, "DELETE", uri, "").await.not_applied(409, "conflict");
     }
     let mut emptied = server.stream(&root, "POST", "/v3/auth/user/changepw", r#"{"name": "root"}"#.into()).await;
-    assert!(next(&mut emptied).await.is_some_and(|answer| answer.contains("invalid auth management")));
-    let backup = server.by(&root, "GET", "/cluster/snapshot", "").await.ok().body;
+    assert!(next(&mut emptied).await.is_some_and(|response| response.contains("invalid auth management")));
+    let backup = server.send_as(&root, "GET", "/cluster/snapshot", "").await.ok().body;
     let backup = String::from_utf8_lossy(&backup);
     assert!(backup.contains("$argon2id$v=19$m=19456,t=2,p=1$") && !backup.contains("é: x"));
-    assert_eq!(server.by(&root, "PUT", "/auth", r#"{"enabled": false}"#).await.ok().json()["enabled"], false);
+    assert_eq!(server.send_as(&root, "PUT", "/auth", r#"{"enabled": false}"#).await.ok().json()["enabled"], false);
     server.get("/kv/a").await.ok();
 }
 
 #[tokio::test]
-async fn a_token_ends_with_its_user_or_password_and_with_nothing_else() {
+async fn token_is_invalidated_only_by_changes_to_its_own_user() {
     let server = Server::with_users().await;
     let (root, mut ann) = (server.bearer("root", "secret").await, server.bearer("ann", "secret").await);
     // Another router has not seen it yet, as another node would not.
     let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
-    server.by(&root, "DELETE", "/auth/users/bob", "").await;
-    other.by(&ann, "PUT", "/kv/k", "1").await.ok();
-    server.by(&format!("{}x", &ann[..ann.len() - 2]), "GET", "/kv/k", "").await.problem(401, "unauthenticated");
-    server.by(&ann, "PUT", "/auth/users/ann/password", r#"{"password": "stolen"}"#).await.not_applied(403, "forbidden");
+    server.send_as(&root, "DELETE", "/auth/users/bob", "").await;
+    other.send_as(&ann, "PUT", "/kv/k", "1").await.ok();
+    server.send_as(&format!("{}x", &ann[..ann.len() - 2]), "GET", "/kv/k", "").await.problem(401, "unauthenticated");
+    server
+        .send_as(&ann, "PUT", "/auth/users/ann/password", r#"{"password": "stolen"}"#)
+        .await
+        .not_applied(403, "forbidden");
     for (method, uri, body) in
         [("DELETE", "/auth/users/ann/tokens", ""), ("PUT", "/auth/users/ann/password", r#"{"password": "new"}"#)]
     {
         ann = server.bearer("ann", "secret").await;
-        other.by(&ann, "GET", "/kv/k", "").await.ok();
-        assert_eq!(server.by(&basic("ann", "secret"), method, uri, body).await.status, 204);
-        other.by(&ann, "GET", "/kv/k", "").await.problem(401, "unauthenticated");
-        server.by(&ann, "PUT", "/kv/k", "2").await.not_applied(401, "unauthenticated");
+        other.send_as(&ann, "GET", "/kv/k", "").await.ok();
+        assert_eq!(server.send_as(&basic("ann", "secret"), method, uri, body).await.status, 204);
+        other.send_as(&ann, "GET", "/kv/k", "").await.problem(401, "unauthenticated");
+        server.send_as(&ann, "PUT", "/kv/k", "2").await.not_applied(401, "unauthenticated");
     }
-    server.by(&basic("ann", "secret"), "GET", "/kv/k", "").await.problem(401, "unauthenticated");
-    assert_eq!(server.by(&basic("ann", "new"), "GET", "/kv/k", "").await.ok().text(), "1");
+    server.send_as(&basic("ann", "secret"), "GET", "/kv/k", "").await.problem(401, "unauthenticated");
+    assert_eq!(server.send_as(&basic("ann", "new"), "GET", "/kv/k", "").await.ok().text(), "1");
 }
 
 #[tokio::test]
-async fn a_watch_ends_with_its_right_and_one_key_opens_no_range() {
+async fn watch_needs_its_whole_range_and_ends_when_permission_is_revoked() {
     let server = Server::with_users().await;
     let (root, ann) = (server.bearer("root", "secret").await, server.bearer("ann", "secret").await);
-    server.by(&root, "PUT", "/auth/roles/app/permissions?key=z", r#"{"access": "read"}"#).await;
+    server.send_as(&root, "PUT", "/auth/roles/app/permissions?key=z", r#"{"access": "read"}"#).await;
     // The keys k and z; and z with all after it.
     let creates = r#"{"create_request": {"key": "aw=="}} {"create_request": {"key": "eg=="}}
         {"create_request": {"key": "eg==", "range_end": "AA=="}}"#;
     let mut etcd = server.stream(&ann, "POST", "/v3/watch", creates.into()).await;
-    for is_refused in [false, false, true] {
-        let answer = next(&mut etcd).await.expect("an answer");
+    for is_rejected in [false, false, true] {
+        let response = next(&mut etcd).await.expect("an answer");
         assert_eq!(
-            answer.contains("code = PermissionDenied desc = etcdserver: permission denied"),
-            is_refused,
-            "{answer}"
+            response.contains("code = PermissionDenied desc = etcdserver: permission denied"),
+            is_rejected,
+            "{response}"
         );
     }
     let mut rest = server.stream(&ann, "GET", "/watch?prefix=k", Body::empty()).await;
     next(&mut rest).await.expect("it has begun");
-    server.by(&root, "DELETE", "/auth/roles/app/permissions?prefix=k", "").await;
+    server.send_as(&root, "DELETE", "/auth/roles/app/permissions?prefix=k", "").await;
     for key in ["/kv/k", "/kv/z"] {
-        server.by(&root, "PUT", key, "1").await.ok();
+        server.send_as(&root, "PUT", key, "1").await.ok();
     }
     assert!(
         next(&mut rest).await.is_some_and(|last| last.contains("problem:forbidden")) && next(&mut rest).await.is_none()
     );
-    let told = [next(&mut etcd).await, next(&mut etcd).await].map(|line| line.expect("an answer")).concat();
-    assert!(told.contains("\"canceled\":true") && told.contains("eg==") && !told.contains("aw=="), "{told}");
+    let received = [next(&mut etcd).await, next(&mut etcd).await].map(|line| line.expect("an answer")).concat();
+    assert!(
+        received.contains("\"canceled\":true") && received.contains("eg==") && !received.contains("aw=="),
+        "{received}"
+    );
 }
 
 #[tokio::test]
-async fn every_read_names_its_keys() {
+async fn every_route_checks_permissions_for_its_keys() {
     let (server, ann) = (Server::with_users().await, basic("ann", "secret"));
-    server.by(&basic("root", "secret"), "PUT", "/kv/other?ttl=600", "1").await.ok();
-    let leases = server.by(&basic("root", "secret"), "GET", "/leases", "").await.ok().json();
+    server.send_as(&basic("root", "secret"), "PUT", "/kv/other?ttl=600", "1").await.ok();
+    let leases = server.send_as(&basic("root", "secret"), "GET", "/leases", "").await.ok().json();
     let lease = leases["leases"][0]["id"].as_str().expect("an id");
     for (method, uri) in [
         ("GET", "/kv"),
@@ -156,17 +162,17 @@ async fn every_read_names_its_keys() {
         ("DELETE", &format!("/leases/{lease}")),
         ("PUT", &format!("/kv/k?lease={lease}")),
     ] {
-        assert_eq!(server.by(&ann, method, uri, "1").await.status, 403, "{method} {uri}");
+        assert_eq!(server.send_as(&ann, method, uri, "1").await.status, 403, "{method} {uri}");
     }
 }
 
 #[tokio::test]
-async fn each_user_has_idempotency_keys_of_his_own() {
+async fn idempotency_keys_are_scoped_per_user() {
     let server = Server::with_users().await;
     for (name, is_replayed) in [("ann", false), ("root", false), ("ann", true)] {
         let headers = [("authorization", &*basic(name, "secret")), ("idempotency-key", "1")];
-        let answer = server.send_with("PUT", "/kv/k", &headers, "1").await.ok();
-        assert_eq!(answer.header("idempotency-replayed").is_some(), is_replayed, "{name}");
+        let response = server.send_with("PUT", "/kv/k", &headers, "1").await.ok();
+        assert_eq!(response.header("idempotency-replayed").is_some(), is_replayed, "{name}");
     }
     for (name, status) in [("ann", 200), ("root", 409)] {
         let headers = [("authorization", &*basic(name, "secret")), ("idempotency-key", "2")];

@@ -46,16 +46,16 @@ pub fn check(writes: &[Write], fast_per_mille: u64, slack: Duration) -> Result<(
             let explanation = format!("it was {:?} at one write, and {:?} at a later one", earlier.time, write.time);
             return Err(Violation::new(NEVER_BACK, explanation, [earlier.operation, write.operation]));
         }
-        let asked = nanos(write.time) - by_fast_clock(write.invoke_ns);
-        let (least, first) = *latest.get_or_insert((asked, write));
+        let offset = nanos(write.time) - by_fast_clock(write.invoke_ns);
+        let (least, first) = *latest.get_or_insert((offset, write));
         if nanos(write.time) - by_fast_clock(write.complete_ns) > least + nanos(slack) {
             let passed = Duration::from_nanos(write.complete_ns.saturating_sub(first.invoke_ns));
             let grown = write.time.saturating_sub(first.time);
             let explanation = format!("the cluster's time grew by {grown:?}, but only {passed:?} had passed");
             return Err(Violation::new(NEVER_FAST, explanation, [first.operation, write.operation]));
         }
-        if asked < least {
-            latest = Some((asked, write));
+        if offset < least {
+            latest = Some((offset, write));
         }
     }
     Ok(())

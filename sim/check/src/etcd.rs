@@ -11,24 +11,24 @@
 //! The contract is that of etcd's documentation and of its robustness tests (`tests/robustness/validate`). This is another reading of it than
 //! the product's: nothing here is shared with that.
 
-pub mod answers;
 pub mod attribution;
 pub mod leases;
-mod limit;
 pub mod order;
 pub mod reads;
 pub mod request;
+pub mod responses;
+mod retention;
 pub mod store;
 pub mod watches;
 
 use std::fmt;
 
 use crate::log_order::Entry;
-use request::{Answer, Found, Range, Write};
+use request::{Found, Range, Write, WriteResponse};
 use watches::Watch;
 
 /// A command of the log, with what the machine answered.
-pub type Logged = Entry<Write, Answer>;
+pub type Logged = Entry<Write, WriteResponse>;
 
 /// One operation of one client.
 pub type Operation = crate::history::Operation<Op, Outcome>;
@@ -53,7 +53,7 @@ pub enum Op {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Outcome {
     /// The write took effect, and this was the answer.
-    Written(Answer),
+    Written(WriteResponse),
     /// The write was refused for what it says: it changed nothing, and would change nothing the next time.
     Refused(String),
     /// The answers to a read, one page after the other.
@@ -96,7 +96,7 @@ impl fmt::Display for Op {
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Written(answer) => write!(f, "{answer}"),
+            Self::Written(response) => write!(f, "{response}"),
             Self::Refused(why) => write!(f, "refused: {why}"),
             Self::Read(pages) => pages.iter().try_for_each(|page| match &page.found {
                 Ok(found) => write!(f, "{found}; "),

@@ -199,7 +199,7 @@ impl Outcome {
     }
 
     /// Whether the store answered that the write has no effect.
-    pub fn is_refusal(&self) -> bool {
+    pub fn is_rejected(&self) -> bool {
         matches!(self, Self::NotApplied | Self::Missed { .. })
     }
 
@@ -446,7 +446,7 @@ pub fn well_formed(history: &[Operation]) -> Result<(), Violation> {
     order.sort_by_key(|&index| (history[index].invoke_ns, history[index].complete_ns, index));
     for index in order {
         let operation = &history[index];
-        let answers = matches!(
+        let responses = matches!(
             (&operation.op, &operation.outcome),
             (_, Outcome::NotApplied | Outcome::Unknown)
                 | (Op::Put { .. }, Outcome::Put { .. })
@@ -455,7 +455,7 @@ pub fn well_formed(history: &[Operation]) -> Result<(), Violation> {
                 | (Op::Get { .. }, Outcome::Get { .. })
                 | (Op::List { .. }, Outcome::List { .. })
         );
-        if !answers {
+        if !responses {
             return broken("the outcome does not answer the request", &[index]);
         }
         match operation.complete_ns {

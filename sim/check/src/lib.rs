@@ -20,7 +20,7 @@
 //!   store, it checks that the responses follow from the log.
 //! - [`cluster_time`]: the time that comes with every command is never fast.
 //! - [`etcd`]: the same store as clients of etcd's API see it: transactions, reads of the past, watches, leases.
-//! - [`rights`]: what is served and refused while users, roles and permissions change.
+//! - [`auth`]: what is served and refused while users, roles and permissions change.
 //! - [`raft`]: the safety properties of Raft, over facts observed inside the nodes.
 //!
 //! If a property does not hold, the result is a [`Violation`](history::Violation): the property, what contradicts what, and
@@ -44,6 +44,7 @@
 //! assert_eq!((violation.property, violation.operations), (REAL_TIME, vec![put, get]));
 //! ```
 
+pub mod auth;
 pub mod cluster_time;
 pub mod etcd;
 pub mod history;
@@ -52,4 +53,3 @@ pub mod log_order;
 pub mod raft;
 pub mod random;
 pub mod revision_order;
-pub mod rights;

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::history::{Consistency, Guard, Item, Op, Operation, Outcome, Violation, well_formed};
-use search::{Action, RegisterCall, RegisterValue, Search, SearchResult, Stuck, Test};
+use search::{DeadEnd, Predicate, RegisterCall, RegisterOp, RegisterValue, Search, SearchResult};
 
 /// There is an order of the operations on a key that explains all answers.
 pub const LINEARIZABLE: &str = "linearizability";
@@ -46,15 +46,15 @@ pub fn check(history: &[Operation], steps_max: u64) -> Verdict {
     let mut inconclusive = Vec::new();
     for (key, calls) in calls_by_key(history) {
         match Search::new(&calls).run(steps_max) {
-            SearchResult::Order => {}
-            SearchResult::Nothing(stuck) => return Verdict::Violation(no_order(key, &calls, &stuck)),
+            SearchResult::Linearized => {}
+            SearchResult::NoOrder(stuck) => return Verdict::Violation(no_order(key, &calls, &stuck)),
             SearchResult::BudgetSpent => inconclusive.push(key.to_owned()),
         }
     }
     if inconclusive.is_empty() { Verdict::Linearizable } else { Verdict::Inconclusive { keys: inconclusive } }
 }
 
-fn no_order(key: &str, calls: &[RegisterCall], stuck: &Stuck) -> Violation {
+fn no_order(key: &str, calls: &[RegisterCall], stuck: &DeadEnd) -> Violation {
     let operation = |call: usize| calls[call].operation;
     let before = match stuck.last_write {
         Some(call) => format!("the last write among them #{}", operation(call)),
@@ -69,8 +69,8 @@ fn no_order(key: &str, calls: &[RegisterCall], stuck: &Stuck) -> Violation {
         calls.len(),
         operation(stuck.blocked),
     );
-    let parties = stuck.pending.iter().copied().chain(stuck.last_write).chain([stuck.blocked]).chain(stuck.reader);
-    Violation::new(LINEARIZABLE, explanation, parties.map(operation))
+    let involved = stuck.pending.iter().copied().chain(stuck.last_write).chain([stuck.blocked]).chain(stuck.reader);
+    Violation::new(LINEARIZABLE, explanation, involved.map(operation))
 }
 
 /// The calls on every key, by invocation.
@@ -84,7 +84,7 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
         keys.extend(operation.outcome.items().iter().map(|item| item.key.as_str()));
     }
     let mut by_key: BTreeMap<&str, Vec<RegisterCall>> = keys.into_iter().map(|key| (key, Vec::new())).collect();
-    let values = Values::new(history);
+    let values = ValueIds::new(history);
     for (operation, record) in history.iter().enumerate() {
         let complete_ns = record.effect_before_ns();
         let call = |action| RegisterCall { operation, invoke_ns: record.invoke_ns, complete_ns, action };
@@ -93,7 +93,7 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
                 calls.push(call(action));
             }
         };
-        let test = |key: &str, guard: &Guard| Test {
+        let test = |key: &str, guard: &Guard| Predicate {
             state: guard.value.as_ref().map_or(RegisterValue::MISSING, |value| values.state(key, value)),
             is: guard.condition.is,
         };
@@ -103,21 +103,21 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
                 Op::Put { key, guard: Some(guard), .. } | Op::Delete { key, guard: Some(guard) },
                 Outcome::Missed { .. },
             ) => {
-                let Test { state, is } = test(key, guard);
-                add(key, Action::Read(Test { state, is: !is }));
+                let Predicate { state, is } = test(key, guard);
+                add(key, RegisterOp::Read(Predicate { state, is: !is }));
             }
             (Op::Put { key, value, guard }, _) => {
-                let only = guard.as_ref().map(|guard| test(key, guard));
-                add(key, Action::Put { state: values.state(key, value), only });
+                let guard = guard.as_ref().map(|guard| test(key, guard));
+                add(key, RegisterOp::Put { state: values.state(key, value), guard });
             }
             (Op::Delete { key, guard }, outcome) => {
-                let only = guard.as_ref().map(|guard| test(key, guard));
+                let guard = guard.as_ref().map(|guard| test(key, guard));
                 let found = if let Outcome::Delete { deleted, .. } = outcome { Some(*deleted) } else { None };
-                add(key, Action::Delete { found, only });
+                add(key, RegisterOp::Delete { found, guard });
             }
             (Op::Get { key, consistency: Consistency::Linearizable, .. }, Outcome::Get { item, .. }) => {
                 let state = item.as_ref().map_or(RegisterValue::MISSING, |item| values.of(item));
-                add(key, Action::Read(Test { state, is: true }));
+                add(key, RegisterOp::Read(Predicate { state, is: true }));
             }
             (Op::List { prefix, consistency: Consistency::Linearizable, .. }, Outcome::List { items, .. }) => {
                 let items: BTreeMap<&str, &Item> = items.iter().map(|item| (item.key.as_str(), item)).collect();
@@ -129,7 +129,7 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
                 for key in read {
                     let state = items.get(key).map_or(RegisterValue::MISSING, |item| values.of(item));
                     if let Some(calls) = by_key.get_mut(key) {
-                        calls.push(call(Action::Read(Test { state, is: true })));
+                        calls.push(call(RegisterOp::Read(Predicate { state, is: true })));
                     }
                 }
             }
@@ -144,11 +144,11 @@ fn calls_by_key(history: &[Operation]) -> BTreeMap<&str, Vec<RegisterCall>> {
 }
 
 /// Numbers for values. All values that no read shows and no condition names share one number, since nothing tells them apart.
-struct Values<'a> {
-    shown: BTreeMap<(&'a str, &'a str), u32>,
+struct ValueIds<'a> {
+    observed: BTreeMap<(&'a str, &'a str), u32>,
 }
 
-impl<'a> Values<'a> {
+impl<'a> ValueIds<'a> {
     fn new(history: &'a [Operation]) -> Self {
         let reads = history.iter().filter(|operation| !operation.op.is_stale_read());
         let items = reads.flat_map(|operation| operation.outcome.items());
@@ -158,12 +158,12 @@ impl<'a> Values<'a> {
             }
             _ => None,
         });
-        let shown: BTreeSet<_> = items.map(|item| (item.key.as_str(), item.value.as_str())).chain(named).collect();
-        Self { shown: shown.into_iter().zip(RegisterValue::FIRST_SHOWN..).collect() }
+        let observed: BTreeSet<_> = items.map(|item| (item.key.as_str(), item.value.as_str())).chain(named).collect();
+        Self { observed: observed.into_iter().zip(RegisterValue::FIRST_OBSERVED..).collect() }
     }
 
     fn state(&self, key: &str, value: &str) -> RegisterValue {
-        self.shown.get(&(key, value)).map_or(RegisterValue::NEVER_SHOWN, |number| RegisterValue(*number))
+        self.observed.get(&(key, value)).map_or(RegisterValue::UNOBSERVED, |number| RegisterValue(*number))
     }
 
     fn of(&self, item: &Item) -> RegisterValue {
@@ -175,14 +175,14 @@ impl<'a> Values<'a> {
 fn drop_useless(calls: &mut Vec<RegisterCall>) {
     let tests = || calls.iter().filter_map(|call| call.action.test());
     let deletes =
-        |wanted| calls.iter().any(|call| matches!(call.action, Action::Delete { found, .. } if found == wanted));
+        |wanted| calls.iter().any(|call| matches!(call.action, RegisterOp::Delete { found, .. } if found == wanted));
     let found = deletes(Some(true)) || tests().any(|test| !test.is);
     let missed = deletes(Some(false)) || tests().any(|test| test.passes(RegisterValue::MISSING));
     calls.retain(|call| match call.action {
         _ if call.complete_ns.is_some() => true,
-        Action::Put { state: RegisterValue::NEVER_SHOWN, .. } => found,
-        Action::Put { .. } => true,
-        Action::Delete { .. } => missed,
-        Action::Read(_) => false,
+        RegisterOp::Put { state: RegisterValue::UNOBSERVED, .. } => found,
+        RegisterOp::Put { .. } => true,
+        RegisterOp::Delete { .. } => missed,
+        RegisterOp::Read(_) => false,
     });
 }

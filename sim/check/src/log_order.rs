@@ -34,7 +34,7 @@ pub const LOG_ASCENDS: &str = "indexes and terms ascend in the log";
 
 /// Where an entry is in the log, and when it was applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct LogPosition {
     /// Its index in the log.
     pub index: u64,
     /// Its term.
@@ -59,9 +59,9 @@ pub trait Model {
     /// The state before any command.
     fn initial(&self) -> Self::State;
     /// Executes a command.
-    fn write(&self, state: &mut Self::State, at: Place, command: &Self::Command) -> Self::Response;
+    fn write(&self, state: &mut Self::State, at: LogPosition, command: &Self::Command) -> Self::Response;
     /// Does what is due, without a command.
-    fn tick(&self, state: &mut Self::State, at: Place) {
+    fn tick(&self, state: &mut Self::State, at: LogPosition) {
         let _ = (state, at);
     }
     /// Answers a query.
@@ -72,7 +72,7 @@ pub trait Model {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry<C, R> {
     /// Where it is.
-    pub at: Place,
+    pub at: LogPosition,
     /// The serial number of the call that issued it. No two calls have the same.
     pub serial: u64,
     /// What was asked for.
@@ -102,7 +102,7 @@ pub enum Request<C, Q> {
 
 /// What a client learns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Learnt<R, A> {
+pub enum CallResult<R, A> {
     /// The command took effect.
     Written {
         /// At this index of the log.
@@ -129,16 +129,16 @@ pub enum Learnt<R, A> {
 /// One call of one client.
 pub type Call<M> = Operation<
     Request<<M as Model>::Command, <M as Model>::Query>,
-    Learnt<<M as Model>::Response, <M as Model>::Answer>,
+    CallResult<<M as Model>::Response, <M as Model>::Answer>,
 >;
 
 /// The log of a model's commands.
 pub type Log<M> = [Entry<<M as Model>::Command, <M as Model>::Response>];
 
-impl<Q, A, R, B> Operation<Request<Q, A>, Learnt<R, B>> {
+impl<Q, A, R, B> Operation<Request<Q, A>, CallResult<R, B>> {
     /// The time by which it took effect, if it did, in nanoseconds. `None` means at any time after its invocation.
-    fn settled_ns(&self) -> Option<u64> {
-        if matches!(self.outcome, Learnt::Unknown) { None } else { self.complete_ns }
+    fn effect_by_ns(&self) -> Option<u64> {
+        if matches!(self.outcome, CallResult::Unknown) { None } else { self.complete_ns }
     }
 
     fn is_stale(&self) -> bool {
@@ -150,15 +150,15 @@ impl<Q, A, R, B> Operation<Request<Q, A>, Learnt<R, B>> {
 ///
 /// # Errors
 /// The first violation of one of the properties above.
-pub fn check<M: Model>(model: &M, log: &Log<M>, ticks: &[Place], calls: &[Call<M>]) -> Result<(), Violation> {
-    ascends::<M>(log)?;
+pub fn check<M: Model>(model: &M, log: &Log<M>, ticks: &[LogPosition], calls: &[Call<M>]) -> Result<(), Violation> {
+    check_ascending::<M>(log)?;
     let placed = attribution::attribute::<M>(log, calls)?;
     acknowledged::check::<M>(log, calls)?;
     real_time::check::<M>(calls, &placed)?;
     replay(model, log, ticks, calls)
 }
 
-fn ascends<M: Model>(log: &Log<M>) -> Result<(), Violation> {
+fn check_ascending<M: Model>(log: &Log<M>) -> Result<(), Violation> {
     let mut pairs = log.windows(2).map(|pair| (pair[0].at, pair[1].at));
     pairs.find(|(one, next)| one.index >= next.index || one.term > next.term).map_or(Ok(()), |(one, next)| {
         let explanation = format!("{next} comes after {one}");
@@ -166,7 +166,7 @@ fn ascends<M: Model>(log: &Log<M>) -> Result<(), Violation> {
     })
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for LogPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.term, self.index)
     }
@@ -182,12 +182,12 @@ impl<C: Debug, Q: Debug> fmt::Display for Request<C, Q> {
     }
 }
 
-impl<R: Debug, A: Debug> fmt::Display for Learnt<R, A> {
+impl<R: Debug, A: Debug> fmt::Display for CallResult<R, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Written { index, term, response } => write!(f, "{response:?} at {term}.{index}"),
-            Self::Read { applied: Some(applied), answer } => write!(f, "{answer:?} after index {applied}"),
-            Self::Read { applied: None, answer } => write!(f, "{answer:?} before any entry"),
+            Self::Read { applied: Some(applied), answer: response } => write!(f, "{response:?} after index {applied}"),
+            Self::Read { applied: None, answer: response } => write!(f, "{response:?} before any entry"),
             Self::NotApplied => f.write_str("not applied"),
             Self::Unknown => f.write_str("unknown"),
         }

@@ -33,7 +33,7 @@ mod replay;
 mod timeline;
 
 use crate::history::{Condition, Operation, Violation, well_formed};
-use timeline::Timeline;
+use timeline::WriteOrder;
 
 /// No two writes have the same revision.
 pub const UNIQUE_REVISIONS: &str = "unique revisions";
@@ -98,7 +98,7 @@ pub struct Summary {
 /// [`WELL_FORMED`](crate::history::WELL_FORMED) if the history makes no sense.
 pub fn check(history: &[Operation], evidence: Evidence<'_>) -> Result<Summary, Violation> {
     well_formed(history)?;
-    let mut timeline = Timeline::new(history, evidence)?;
+    let mut timeline = WriteOrder::new(history, evidence)?;
     timeline.place_acknowledged()?;
     timeline.place_observed()?;
     timeline.attribute_deletes()?;

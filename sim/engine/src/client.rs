@@ -10,59 +10,59 @@ use quorate::Health;
 use quorate_check::history::{Operation, Recorder};
 
 use crate::SplitMix;
+use crate::monitor::InFlightOps;
 use crate::plan::Workload;
 use crate::platform::{SimRuntime, global_now};
-use crate::process::{Live, ProcessHandle};
-use crate::subject::{Fate, Serials, Subject};
+use crate::process::{LiveNode, ProcessHandle};
+use crate::subject::{OpStatus, Serials, Subject};
 use crate::trace::Event;
 use crate::trace::Trace;
-use crate::witness::Working;
 
 /// A client gives up on an answer after this long; what it asked for may still happen.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client that is to crash does so within this time after it has asked.
 const CRASH_WITHIN: Duration = Duration::from_millis(30);
 /// The number of the client that goes on is higher by this than that of the one that crashed.
-const NEXT_NUMBER: u64 = 1_000;
+const CLIENT_ID_STEP: u64 = 1_000;
 
 /// What clients of a subject did and saw.
-pub type History<S> = Vec<Operation<<S as Subject>::Op, <S as Subject>::Outcome>>;
+pub type OpHistory<S> = Vec<Operation<<S as Subject>::Op, <S as Subject>::Outcome>>;
 
 /// The record that all clients of a run share.
-pub struct Journal<S: Subject>(Arc<Shared<S>>);
+pub struct ClientJournal<S: Subject>(Arc<JournalState<S>>);
 
 /// For each node the interface to a process of it, and the number of that process. Kept since making one takes longer than a request.
-type Services<S> = Vec<Option<(u64, <S as Subject>::Service)>>;
+type ServiceCache<S> = Vec<Option<(u64, <S as Subject>::Service)>>;
 
-struct Shared<S: Subject> {
+struct JournalState<S: Subject> {
     recorder: Mutex<Recorder<S::Op, S::Outcome>>,
     forwarded: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     crashed: AtomicU64,
     retried: AtomicU64,
-    services: Mutex<Services<S>>,
-    working: Working,
+    services: Mutex<ServiceCache<S>>,
+    in_flight: InFlightOps,
     trace: Trace,
 }
 
-impl<S: Subject> Clone for Journal<S> {
+impl<S: Subject> Clone for ClientJournal<S> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<S: Subject> Journal<S> {
+impl<S: Subject> ClientJournal<S> {
     /// An empty journal.
-    pub fn new(trace: Trace, working: Working) -> Self {
-        let (forwarded, refused, crashed, retried) = Default::default();
+    pub fn new(trace: Trace, in_flight: InFlightOps) -> Self {
+        let (forwarded, rejected, crashed, retried) = Default::default();
         let (recorder, services) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Shared { recorder, forwarded, refused, crashed, retried, services, working, trace }))
+        Self(Arc::new(JournalState { recorder, forwarded, rejected, crashed, retried, services, in_flight, trace }))
     }
 
     /// Records that a client asks `node` for an operation.
     fn invoke(&self, client: u64, node: u32, op: S::Op) -> usize {
-        self.0.working.fetch_add(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_add(1, Ordering::Relaxed);
         let text = op.to_string();
         let index = self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner).invoke(client, global_now(), op);
         self.event(node, "client invoke", [client, index as u64], &text);
@@ -74,11 +74,11 @@ impl<S: Subject> Journal<S> {
     }
 
     fn complete(&self, client: u64, index: usize, outcome: S::Outcome) {
-        self.0.working.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
         let kind = match S::fate(&outcome) {
-            Fate::NotApplied => "client not-applied",
-            Fate::Unknown => "client unknown",
-            Fate::Done => "client ok",
+            OpStatus::NotApplied => "client not-applied",
+            OpStatus::Unknown => "client unknown",
+            OpStatus::Done => "client ok",
         };
         self.event(0, kind, [client, index as u64], &outcome.to_string());
         self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner).complete(index, global_now(), outcome);
@@ -90,8 +90,8 @@ impl<S: Subject> Journal<S> {
     }
 
     /// Writes that were not taken because a disk was full.
-    pub fn refused(&self) -> u64 {
-        self.0.refused.load(Ordering::Relaxed)
+    pub fn rejected(&self) -> u64 {
+        self.0.rejected.load(Ordering::Relaxed)
     }
 
     /// Operations whose client crashed before it learned the outcome.
@@ -104,47 +104,48 @@ impl<S: Subject> Journal<S> {
         self.0.retried.load(Ordering::Relaxed)
     }
 
-    fn services(&self) -> MutexGuard<'_, Services<S>> {
+    fn services(&self) -> MutexGuard<'_, ServiceCache<S>> {
         self.0.services.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Everything that was recorded, as the clients' history.
-    pub fn finish(&self) -> History<S> {
+    pub fn finish(&self) -> OpHistory<S> {
         std::mem::take(&mut *self.0.recorder.lock().unwrap_or_else(PoisonError::into_inner)).finish()
     }
 }
 
 /// One client.
-pub struct Client<S: Subject> {
+pub struct SimClient<S: Subject> {
     subject: S,
-    journal: Journal<S>,
+    journal: ClientJournal<S>,
     rng: SplitMix,
     serials: Serials,
     /// Decides when the client crashes and whether it tries again, from its own stream.
-    habits: SplitMix,
+    crash_rng: SplitMix,
     crash_per_mille: u32,
     memory: S::Memory,
     /// Decides which operations depend on the client's memory, from its own stream.
-    conditions: SplitMix,
+    condition_rng: SplitMix,
 }
 
-impl<S: Subject> Client<S> {
+impl<S: Subject> SimClient<S> {
     /// A client of a run, with its own number.
-    pub fn new(subject: S, seed: u64, number: u64, journal: Journal<S>) -> Self {
+    pub fn new(subject: S, seed: u64, number: u64, journal: ClientJournal<S>) -> Self {
         let stream = |label| SplitMix::labelled(seed, &format!("{label} {number}"));
-        let (rng, habits, conditions) = (stream("client"), stream("habits of client"), stream("conditions of client"));
+        let (rng, crash_rng, condition_rng) =
+            (stream("client"), stream("habits of client"), stream("conditions of client"));
         let (serials, memory) = (Serials::new(number), S::Memory::default());
-        Self { subject, journal, rng, serials, habits, crash_per_mille: 0, memory, conditions }
+        Self { subject, journal, rng, serials, crash_rng, crash_per_mille: 0, memory, condition_rng }
     }
 
     /// From now on the client crashes in this many of 1000 operations, and continues under another number.
-    pub fn crashes(&mut self, per_mille: u32) {
+    pub fn set_crash_rate(&mut self, per_mille: u32) {
         self.crash_per_mille = per_mille;
     }
 
     /// The operation to try after one with this outcome, if any: a new one, since the old one may still take effect.
-    pub fn again(&mut self, op: S::Op, outcome: &S::Outcome, workload: &Workload) -> Option<S::Op> {
-        if S::fate(outcome) != Fate::Unknown || !self.habits.chance(workload.retry_per_mille) {
+    pub fn retry(&mut self, op: S::Op, outcome: &S::Outcome, workload: &Workload) -> Option<S::Op> {
+        if S::fate(outcome) != OpStatus::Unknown || !self.crash_rng.chance(workload.retry_per_mille) {
             return None;
         }
         self.journal.0.retried.fetch_add(1, Ordering::Relaxed);
@@ -164,7 +165,7 @@ impl<S: Subject> Client<S> {
     /// Draws the next operation.
     pub fn draw(&mut self, workload: &Workload) -> S::Op {
         let op = self.subject.draw(workload, &mut self.rng, &mut self.serials);
-        self.subject.hang(op, &self.memory, workload, &mut self.conditions)
+        self.subject.hang(op, &self.memory, workload, &mut self.condition_rng)
     }
 
     /// See [`Subject::probe_write`].
@@ -178,7 +179,7 @@ impl<S: Subject> Client<S> {
     }
 
     /// The interface to the process that runs on a node.
-    fn service(&self, node: u32, live: &Live) -> S::Service {
+    fn service(&self, node: u32, live: &LiveNode) -> S::Service {
         let at = node as usize;
         let mut services = self.journal.services();
         if services.len() <= at {
@@ -199,51 +200,51 @@ impl<S: Subject> Client<S> {
     }
 
     /// Drops the interfaces to all processes, so that what they hold is freed.
-    pub fn hang_up(&self) {
+    pub fn disconnect(&self) {
         self.journal.services().clear();
     }
 
     /// Performs an operation on a node and records it. The request runs in the node's process; the way there and back
     /// takes time, and a process that dies takes the answer with it.
-    pub async fn perform(&mut self, (machine, _): &ProcessHandle, live: &Live, op: S::Op) -> S::Outcome {
+    pub async fn perform(&mut self, (machine, _): &ProcessHandle, live: &LiveNode, op: S::Op) -> S::Outcome {
         let client = self.serials.client;
         let index = self.journal.invoke(client, machine.node(), op.clone());
         SimRuntime::sleep(Duration::from_micros(self.rng.skewed(50, 2_000))).await;
         let (sender, receiver) = oneshot::channel();
         let service = self.service(machine.node(), live);
         let is_write = S::is_write(&op);
-        let asked = op.clone();
+        let request = op.clone();
         let forwarded = is_write && !live.node.leadership().current().is_local;
-        let task = machine.serve(&asked, async move {
+        let task = machine.serve(&request, async move {
             // The client may have stopped waiting.
             let _ = sender.send(S::ask(service, op).await);
         });
-        let crashes = self.habits.chance(self.crash_per_mille);
-        let patience = match crashes {
-            true => Duration::from_micros(self.habits.skewed(1, CRASH_WITHIN.as_micros() as u64)),
-            false => PATIENCE,
+        let crashes = self.crash_rng.chance(self.crash_per_mille);
+        let timeout = match crashes {
+            true => Duration::from_micros(self.crash_rng.skewed(1, CRASH_WITHIN.as_micros() as u64)),
+            false => REQUEST_TIMEOUT,
         };
         let outcome = match task {
             // No process listens there: the connection is refused.
             None => S::NOT_APPLIED,
-            Some(_) => match SimRuntime::timeout(patience, receiver).await {
-                Ok(Ok(answer)) => {
-                    self.journal.0.refused.fetch_add(u64::from(answer.disk_full), Ordering::Relaxed);
-                    answer.outcome
+            Some(_) => match SimRuntime::timeout(timeout, receiver).await {
+                Ok(Ok(response)) => {
+                    self.journal.0.rejected.fetch_add(u64::from(response.disk_full), Ordering::Relaxed);
+                    response.outcome
                 }
                 _ if is_write => S::Outcome::default(),
                 _ => S::NOT_APPLIED,
             },
         };
         SimRuntime::sleep(Duration::from_micros(self.rng.skewed(50, 2_000))).await;
-        if forwarded && S::fate(&outcome) == Fate::Done {
+        if forwarded && S::fate(&outcome) == OpStatus::Done {
             self.journal.0.forwarded.fetch_add(1, Ordering::Relaxed);
         }
-        self.subject.remember(&mut self.memory, &asked, &outcome);
+        self.subject.remember(&mut self.memory, &request, &outcome);
         self.journal.complete(client, index, outcome.clone());
-        if crashes && S::fate(&outcome) == Fate::Unknown {
+        if crashes && S::fate(&outcome) == OpStatus::Unknown {
             self.journal.0.crashed.fetch_add(1, Ordering::Relaxed);
-            self.serials.client += NEXT_NUMBER;
+            self.serials.client += CLIENT_ID_STEP;
         }
         outcome
     }

@@ -23,42 +23,42 @@ use quorate_core::bootstrap::InitialCluster;
 use quorate_core::config::Timing;
 use quorate_core::{FEATURE_LEVEL, StateMachine};
 
-use crate::allowed_damage::{AllowedDamage, DATA_DIR, ExitCause, is_settled, is_vital_failure};
-use crate::operator::Order;
+use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, has_cluster, has_fatal_failure};
+use crate::monitor::{ObservedMachine, RunMonitor, WorkMax};
+use crate::operator::MemberRemoval;
 use crate::plan::{Maintenance, Plan};
 use crate::platform::{DiskProfile, Drive, LinkProfile, Machine, SimRuntime, SimWake, World, WorldConfig};
-use crate::process::{Live, ProcessHandle};
+use crate::process::{LiveNode, ProcessHandle};
 use crate::property::{DELETES_OLD_STORES, REPLICAS_AGREE, STOPS_IN_TIME, STORE_COUNTS_ITS_ROWS};
 use crate::trace::Trace;
-use crate::witness::{Observed, Witness, WorkMax};
 
-use addresses::refuses;
-use boot::{Boot, log_entry};
-pub(crate) use copied_disks::{DueRefusal, Taken};
+use addresses::dead_address_refuses;
+use boot::{NodeBoot, log_entry};
+pub(crate) use copied_disks::{DueRejection, NodeSnapshot};
 use foreign_machines::ForeignMachine;
 
 /// The store that a node uses, one that it has received in part and may still need, and one that it is rewriting into.
 const STORES_MAX: usize = 3;
 
 /// One machine and what runs on it.
-pub struct Member {
+pub struct SimMember {
     /// Its hardware.
     pub machine: Machine,
     config: NodeConfig,
-    live: Arc<Mutex<Option<Live>>>,
+    live: Arc<Mutex<Option<LiveNode>>>,
     boots: u64,
     /// Whether the stop that was asked for last has ended.
     stopped: Arc<AtomicBool>,
     /// The version of the state machine that its program has.
-    program: u32,
+    version: u32,
     /// Why the current process, or the last one, has ended by itself.
-    fallen: Arc<Mutex<Option<ExitCause>>>,
+    exited: Arc<Mutex<Option<ExitCause>>>,
     /// The same for the process before, so that the next process is counted as one that came back.
-    last_fall: Option<ExitCause>,
+    last_exit: Option<ExitCause>,
     /// The disk's normal speeds.
     disk: DiskProfile,
     /// The factor by which the disk is slower now.
-    slowness: u64,
+    slowdown: u64,
     capacity_bytes: Option<u64>,
     /// Its node has noticed that its disk was full, and has not recovered yet.
     was_full: bool,
@@ -72,9 +72,9 @@ pub struct Member {
     has_dead_address: bool,
 }
 
-impl Member {
+impl SimMember {
     /// The process that runs, once it has started.
-    pub fn live(&self) -> Option<Live> {
+    pub fn live(&self) -> Option<LiveNode> {
         self.process().1()
     }
 
@@ -89,14 +89,14 @@ impl Member {
 
     /// Why its process has ended by itself, if it has and this was not taken yet.
     pub fn take_exit_cause(&mut self) -> Option<ExitCause> {
-        let exit_cause = self.fallen.lock().unwrap_or_else(PoisonError::into_inner).take();
-        self.last_fall = exit_cause.or(self.last_fall);
+        let exit_cause = self.exited.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.last_exit = exit_cause.or(self.last_exit);
         exit_cause
     }
 
     /// Whether the process that runs has met a failure of its disk that it must not survive.
     pub fn must_stop(&self) -> bool {
-        self.machine.is_running() && is_vital_failure(self.machine.drive())
+        self.machine.is_running() && has_fatal_failure(self.machine.drive())
     }
 
     /// Whether the stop that was asked for last has ended.
@@ -104,51 +104,51 @@ impl Member {
         self.stopped.load(Ordering::Acquire)
     }
 
-    fn slot(&self) -> MutexGuard<'_, Option<Live>> {
+    fn slot(&self) -> MutexGuard<'_, Option<LiveNode>> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Makes the state machine of a process that starts, given how many versions newer than the first one its program is.
-pub type Machines = Box<dyn Fn(u32) -> Arc<dyn StateMachine> + Send>;
+pub type MachineFactory = Box<dyn Fn(u32) -> Arc<dyn StateMachine> + Send>;
 
 /// All machines of a run.
-pub struct Cluster {
+pub struct SimCluster {
     /// The simulated world in which they are.
     pub world: World,
     /// In order: node 1 first.
-    pub members: Vec<Member>,
+    pub members: Vec<SimMember>,
     /// Which data may be damaged, and which was.
-    pub allowed_damage: AllowedDamage,
+    pub fault_model: FaultModel,
     /// Woken when a member or its disk needs attention.
-    pub bell: SimWake,
-    witness: Witness,
-    machines: Machines,
+    pub wake: SimWake,
+    monitor: RunMonitor,
+    factory: MachineFactory,
     /// Whether nodes keep everything in memory.
     memory: bool,
     /// What operators are doing.
-    orders: Vec<Order>,
+    removals: Vec<MemberRemoval>,
     /// Machines that do not belong to the cluster.
     foreign_machines: Vec<ForeignMachine>,
     /// A node that starts finds `--force-new-cluster` in its environment.
     has_force_flag: bool,
     /// A node that starts has a newer program than those before.
     upgrades: bool,
-    /// See [`Observed::waits_for`].
-    waits_for: Option<Duration>,
-    /// See [`Observed::work_max`].
+    /// See [`ObservedMachine::tick_interval`].
+    tick_interval: Option<Duration>,
+    /// See [`ObservedMachine::work_max`].
     work_max: Option<WorkMax>,
     canary: bool,
     /// Operators only do maintenance.
-    nothing_goes_wrong: bool,
+    is_maintenance: bool,
 }
 
-impl Cluster {
+impl SimCluster {
     /// Makes the machines, all switched off.
     pub fn new(
         plan: &Plan,
-        machines: Machines,
-        (witness, allowed_damage): (Witness, AllowedDamage),
+        machines: MachineFactory,
+        (monitor, fault_model): (RunMonitor, FaultModel),
         trace: Trace,
     ) -> Self {
         let disk = DiskProfile {
@@ -171,10 +171,10 @@ impl Cluster {
             DiskProfile { flush_ns_per_kib, cached_bytes, ..disk.clone() }
         };
         let world = World::new(WorldConfig { seed: plan.seed, disk: disk.clone(), link, trace });
-        let bell = SimWake::default();
+        let wake = SimWake::default();
         let members = (1..=plan.machines()).map(|n| {
             let machine = world.machine(&format!("n{n}"));
-            machine.drive().set_bell(bell.clone());
+            machine.drive().set_wake(wake.clone());
             machine.drive().set_profile(disk_of(n));
             if plan.setup.copy_on_write.contains(&n) {
                 machine.drive().copy_on_write();
@@ -184,24 +184,24 @@ impl Cluster {
             }
             let has_dead_address = plan.setup.dead_addresses.contains(&n);
             if has_dead_address {
-                world.network().add_dead_address(&format!("n{n}"), refuses(n));
+                world.network().add_dead_address(&format!("n{n}"), dead_address_refuses(n));
             }
             if plan.has_clocks() {
                 let clock = plan.setup.clocks.get(n as usize - 1).copied().unwrap_or_default();
                 machine.set_clock_drift(clock.drift_ppm);
                 machine.step_clock(Duration::from_millis(clock.offset_ms));
             }
-            Member {
+            SimMember {
                 machine,
                 config: config(plan, n),
                 live: Arc::default(),
                 boots: 0,
                 stopped: Arc::default(),
-                program: 0,
-                fallen: Arc::default(),
-                last_fall: None,
+                version: 0,
+                exited: Arc::default(),
+                last_exit: None,
                 disk: disk_of(n),
-                slowness: 1,
+                slowdown: 1,
                 capacity_bytes: None,
                 was_full: false,
                 moves: 0,
@@ -211,23 +211,24 @@ impl Cluster {
             }
         });
         let members = members.collect();
-        (plan.nodes + 1..=plan.machines()).for_each(|spare| allowed_damage.sets_aside(spare));
+        (plan.nodes + 1..=plan.machines()).for_each(|spare| fault_model.retire(spare));
         Self {
             world,
             members,
-            allowed_damage,
-            bell,
-            witness,
-            machines,
+            fault_model,
+            wake,
+            monitor,
+            factory: machines,
             memory: plan.setup.memory,
-            orders: Vec::new(),
+            removals: Vec::new(),
             foreign_machines: Vec::new(),
             has_force_flag: false,
             upgrades: plan.setup.upgrades,
-            waits_for: Some(Duration::from_millis(plan.setup.waits_for_ms)).filter(|waits_for| !waits_for.is_zero()),
+            tick_interval: Some(Duration::from_millis(plan.setup.waits_for_ms))
+                .filter(|tick_interval| !tick_interval.is_zero()),
             work_max: None,
             canary: plan.canary,
-            nothing_goes_wrong: plan.maintenance().is_some(),
+            is_maintenance: plan.maintenance().is_some(),
         }
     }
 
@@ -241,7 +242,7 @@ impl Cluster {
         // A new version exists once every member could have been started with the last one.
         let starts: u64 = self.members.iter().map(|member| member.boots).sum();
         let newer = if self.upgrades { starts / self.members.len() as u64 } else { 0 };
-        (self.machines)(newer as u32)
+        (self.factory)(newer as u32)
     }
 
     /// All disks, from node 1.
@@ -251,29 +252,29 @@ impl Cluster {
 
     /// From now on a disk is this many times slower than normal.
     pub fn slow_down(&mut self, index: usize, times: u64) {
-        self.members[index].slowness = times;
+        self.members[index].slowdown = times;
         self.set_profile(index);
     }
 
     /// From now on a disk holds this many bytes; `None` is no limit.
-    pub fn limit(&mut self, index: usize, capacity_bytes: Option<u64>) {
+    pub fn set_capacity(&mut self, index: usize, capacity_bytes: Option<u64>) {
         let member = &mut self.members[index];
         let limited = std::mem::replace(&mut member.capacity_bytes, capacity_bytes).is_some();
         if limited && member.live().is_some_and(|live| live.node.disk_full()) {
             member.was_full = true;
-            self.witness.reached("disks that were full for a while");
+            self.monitor.reached("disks that were full for a while");
             if member.machine.drive().reserves_nothing() {
-                self.witness.reached("full disks that reserve nothing");
+                self.monitor.reached("full disks that reserve nothing");
             }
         }
         self.set_profile(index);
     }
 
     /// Everything has healed, also the disks that were full.
-    pub fn recovered(&mut self) {
+    pub fn record_recovery(&mut self) {
         for member in &mut self.members {
             if std::mem::take(&mut member.was_full) && member.live().is_some() {
-                self.witness.reached("nodes that recovered from a full disk");
+                self.monitor.reached("nodes that recovered from a full disk");
             }
         }
     }
@@ -282,11 +283,11 @@ impl Cluster {
         let member = &self.members[index];
         let usual = &member.disk;
         let profile = DiskProfile {
-            op_ns: usual.op_ns * member.slowness,
-            write_ns_per_kib: usual.write_ns_per_kib * member.slowness,
-            sync_ns_min: usual.sync_ns_min * member.slowness,
-            sync_ns_max: usual.sync_ns_max * member.slowness,
-            flush_ns_per_kib: usual.flush_ns_per_kib * member.slowness,
+            op_ns: usual.op_ns * member.slowdown,
+            write_ns_per_kib: usual.write_ns_per_kib * member.slowdown,
+            sync_ns_min: usual.sync_ns_min * member.slowdown,
+            sync_ns_max: usual.sync_ns_max * member.slowdown,
+            flush_ns_per_kib: usual.flush_ns_per_kib * member.slowdown,
             capacity_bytes: member.capacity_bytes,
             ..usual.clone()
         };
@@ -294,8 +295,8 @@ impl Cluster {
     }
 
     /// The members of which something may be demanded.
-    pub fn sound(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(|member| self.allowed_damage.is_sound(member.machine.node()))
+    pub fn healthy(&self) -> impl Iterator<Item = &SimMember> {
+        self.members.iter().filter(|member| self.fault_model.is_healthy(member.machine.node()))
     }
 
     /// Cleans up every process that has ended by itself, and starts it again if that makes sense. Returns whether there was one.
@@ -313,21 +314,21 @@ impl Cluster {
                 match exit_cause {
                     ExitCause::Cloned => self.reset(index),
                     ExitCause::InitialMemberReset => self.reset_all(index),
-                    ExitCause::KnowsNobody => self.name_others(index),
+                    ExitCause::NoKnownPeers => self.restart_with_peers(index),
                     _ => self.boot(index),
                 }
-            } else if self.has_refused_program(index) {
-                self.start_again(index);
+            } else if self.is_outdated(index) {
+                self.restart(index);
             }
         }
         any
     }
 
     /// Whether a node is not admitted because its program is older than what the cluster applies: an operator gives it the new one.
-    fn has_refused_program(&self, index: usize) -> bool {
-        let applied = self.members.iter().filter_map(Member::live).map(|live| live.node.machine_version()).max();
+    fn is_outdated(&self, index: usize) -> bool {
+        let applied = self.members.iter().filter_map(SimMember::live).map(|live| live.node.machine_version()).max();
         let member = &self.members[index];
-        member.machine.is_running() && applied.is_some_and(|version| version > member.program)
+        member.machine.is_running() && applied.is_some_and(|version| version > member.version)
     }
 
     /// Starts every process that is not running.
@@ -342,52 +343,60 @@ impl Cluster {
         let (moves, machine) = (self.members.iter().map(|member| member.moves).collect(), self.newest_machine());
         let member = &mut self.members[index];
         let number = member.machine.node();
-        if member.machine.is_running() || self.allowed_damage.is_gone(number) || member.is_held_back {
+        if member.machine.is_running() || self.fault_model.is_retired(number) || member.is_held_back {
             return;
         }
         member.moves_at_start = moves;
         let applied = member.slot().take().and_then(|ended| ended.node.store().applied());
-        if let Some(applied) = applied.filter(|_| !self.allowed_damage.is_doubted(number)) {
-            self.witness.ended_at(number, applied.index);
+        if let Some(applied) = applied.filter(|_| !self.fault_model.is_untrusted(number)) {
+            self.monitor.ended_at(number, applied.index);
         }
         if self.memory && member.boots > 0 {
-            self.witness.begin_life(number);
+            self.monitor.next_generation(number);
         }
         member.boots += 1;
-        member.program = machine.version();
-        self.allowed_damage.booting(number);
+        member.version = machine.version();
+        self.fault_model.record_boot(number);
         member.take_exit_cause();
-        let torn = if self.allowed_damage.has_damaged_log(number) || self.memory {
-            self.witness.discard(number);
+        let torn = if self.fault_model.has_corrupt_log(number) || self.memory {
+            self.monitor.discard(number);
             false
         } else {
-            self.witness.booting(number, member.machine.drive())
+            self.monitor.record_boot(number, member.machine.drive())
         };
-        let boot = Boot {
+        let boot = NodeBoot {
             number,
             incarnation: member.boots,
             torn,
-            fell: member.last_fall.take(),
+            last_exit: member.last_exit.take(),
             machine: member.machine.clone(),
             live: member.live.clone(),
-            fallen: member.fallen.clone(),
-            allowed_damage: self.allowed_damage.clone(),
-            bell: self.bell.clone(),
-            witness: self.witness.clone(),
+            exited: member.exited.clone(),
+            fault_model: self.fault_model.clone(),
+            wake: self.wake.clone(),
+            monitor: self.monitor.clone(),
             trace: self.world.trace().clone(),
         };
-        let (witness, machine) = (self.witness.clone(), machine);
-        let (allowed_damage, twice) = (self.allowed_damage.clone(), self.canary && number == 1);
-        let (waits_for, ticked_ns, work_max) = (self.waits_for, AtomicU64::default(), self.work_max.clone());
-        let machine =
-            Observed { node: number, witness, machine, allowed_damage, twice, waits_for, ticked_ns, work_max };
+        let (monitor, machine) = (self.monitor.clone(), machine);
+        let (fault_model, applies_twice) = (self.fault_model.clone(), self.canary && number == 1);
+        let (tick_interval, ticked_ns, work_max) = (self.tick_interval, AtomicU64::default(), self.work_max.clone());
+        let machine = ObservedMachine {
+            node: number,
+            monitor,
+            machine,
+            fault_model,
+            applies_twice,
+            tick_interval,
+            ticked_ns,
+            work_max,
+        };
         let mut config = member.config.clone();
         if self.upgrades {
             // The first programs do not know what came later.
-            config.feature_level = member.program.min(FEATURE_LEVEL);
+            config.feature_level = member.version.min(FEATURE_LEVEL);
         }
         // A node without a cluster refuses the flag: an operator who gives a machine an empty disk starts it without the flag.
-        config.force_new_cluster = self.has_force_flag && is_settled(member.machine.drive());
+        config.force_new_cluster = self.has_force_flag && has_cluster(member.machine.drive());
         if config.force_new_cluster {
             // This is also how long a node looks for a majority first, by default.
             config.bootstrap_grace = Duration::from_secs(10);
@@ -396,14 +405,14 @@ impl Cluster {
     }
 
     /// Kills the process of a machine, or cuts its power, unless too much would be lost with it. Returns whether it is down.
-    pub fn end(&mut self, index: usize, power: bool) -> bool {
+    pub fn crash(&mut self, index: usize, power: bool) -> bool {
         let machine = &self.members[index].machine;
-        if machine.is_running() && !self.allowed_damage.may_end(&self.drives(), machine.node()) {
+        if machine.is_running() && !self.fault_model.may_kill(&self.drives(), machine.node()) {
             return false;
         }
         if self.leader() == Some(index) {
             let timing = self.members[index].config.timing;
-            self.witness.leader_ends(timing.election_timeout_max_ms() * 1_000_000);
+            self.monitor.record_leader_crash(timing.election_timeout_max_ms() * 1_000_000);
         }
         // A paused process must be able to end.
         machine.resume();
@@ -417,15 +426,15 @@ impl Cluster {
 
     /// Asks a process to stop in good order, unless too much would be lost with it. Returns the number of the process
     /// if it was asked.
-    pub fn ask_to_stop(&mut self, index: usize) -> Option<u64> {
+    pub fn request_stop(&mut self, index: usize) -> Option<u64> {
         let member = &self.members[index];
-        let live = member.live().filter(|_| self.allowed_damage.may_end(&self.drives(), member.machine.node()))?;
+        let live = member.live().filter(|_| self.fault_model.may_kill(&self.drives(), member.machine.node()))?;
         let incarnation = live.incarnation;
-        let (witness, stopped) = (self.witness.clone(), Arc::new(AtomicBool::new(false)));
+        let (monitor, stopped) = (self.monitor.clone(), Arc::new(AtomicBool::new(false)));
         self.members[index].stopped = stopped.clone();
         drop(self.members[index].machine.spawn(async move {
             if live.node.stop().await.is_ok() {
-                witness.reached("nodes that were stopped in good order");
+                monitor.reached("nodes that were stopped in good order");
             }
             stopped.store(true, Ordering::Release);
         }));
@@ -433,18 +442,18 @@ impl Cluster {
     }
 
     /// The time that a process had to stop is over: it is killed, and another one starts, unless that has happened already.
-    pub fn stopped_long_enough(&mut self, index: usize, incarnation: u64) {
+    pub fn on_stop_timeout(&mut self, index: usize, incarnation: u64) {
         if self.members[index].boots == incarnation {
-            if self.nothing_goes_wrong && !self.members[index].has_stopped() {
+            if self.is_maintenance && !self.members[index].has_stopped() {
                 let text = format!("n{} was asked to stop, and still has not stopped", index + 1);
-                self.witness.report(Violation::new(STOPS_IN_TIME, text, []));
+                self.monitor.report(Violation::new(STOPS_IN_TIME, text, []));
             }
-            self.start_again(index);
+            self.restart(index);
         }
     }
 
     /// Kills the process that runs, and starts another. The caller has checked that its data may be lost.
-    fn start_again(&mut self, index: usize) {
+    fn restart(&mut self, index: usize) {
         self.members[index].machine.resume();
         self.members[index].machine.kill();
         self.boot(index);
@@ -458,16 +467,16 @@ impl Cluster {
         machine.wipe();
         // Faults that were still pending on the old disk must not hit the new one.
         machine.drive().disarm();
-        self.allowed_damage.empties_disk(machine.node());
-        self.witness.begin_life(machine.node());
+        self.fault_model.record_wipe(machine.node());
+        self.monitor.next_generation(machine.node());
         let NodeConfig { initial_cluster, join, .. } = &self.members[index].config;
         if initial_cluster.members.is_empty() && join.is_empty() {
-            self.witness.reached("first nodes without a list that lost their disks");
+            self.monitor.reached("first nodes without a list that lost their disks");
         }
     }
 
     /// From now on every node that starts has `--force-new-cluster` set.
-    pub fn leave_force_flag(&mut self) {
+    pub fn set_force_flag(&mut self) {
         self.has_force_flag = true;
     }
 
@@ -478,12 +487,12 @@ impl Cluster {
 
     /// Whether all initial members know that there is a cluster.
     pub fn is_bootstrapped(&self) -> bool {
-        self.allowed_damage.is_cluster_bootstrapped(&self.drives())
+        self.fault_model.is_cluster_bootstrapped(&self.drives())
     }
 
     /// The index of the node that considers itself leader; if several do, of the one with the highest term.
     pub fn leader(&self) -> Option<usize> {
-        let leads = |member: &Member| {
+        let leads = |member: &SimMember| {
             let leadership = member.live()?.node.leadership().current();
             leadership.is_local.then_some(leadership.term)
         };
@@ -494,38 +503,38 @@ impl Cluster {
     /// Compares the logs and states of the processes that are up.
     pub async fn inspect(&self) {
         for member in &self.members {
-            let Some(Live { node, .. }) = member.live() else { continue };
-            let (number, witness) = (member.machine.node(), self.witness.clone());
-            if self.allowed_damage.is_doubted(number) {
+            let Some(LiveNode { node, .. }) = member.live() else { continue };
+            let (number, monitor) = (member.machine.node(), self.monitor.clone());
+            if self.fault_model.is_untrusted(number) {
                 continue;
             }
             let files = member.machine.drive().files();
             let stores = files.iter().filter(|file| file.extension().is_some_and(|end| end == "db")).count();
             // Nobody has waited for another node: a deletion may still be in the queue of its disk.
-            if stores > STORES_MAX && self.allowed_damage.is_sound(number) {
+            if stores > STORES_MAX && self.fault_model.is_healthy(number) {
                 let text = format!("n{number} has {stores} files of stores");
-                self.witness.report(Violation::new(DELETES_OLD_STORES, text, []));
+                self.monitor.report(Violation::new(DELETES_OLD_STORES, text, []));
             }
-            let is_whole = self.allowed_damage.has_whole_store(number);
+            let is_intact = self.fault_model.has_intact_store(number);
             let inspection = member.machine.spawn(async move {
                 if let Some(other) = node.cluster().differ.first() {
                     let what = format!("n{number} says that the state of {other} differs from its own");
-                    witness.report(Violation::new(REPLICAS_AGREE, what, vec![]));
+                    monitor.report(Violation::new(REPLICAS_AGREE, what, vec![]));
                 }
                 let view = node.store().view();
                 if let (Some(applied), Ok(hash)) = (view.applied(), view.state_hash()) {
-                    witness.confirmed(number, node.raft().metrics().borrow_watched().current_term, applied.index);
-                    witness.state(number, applied.index, &view, hash);
-                    if let (true, Err(error)) = (is_whole, view.verify()) {
+                    monitor.confirmed(number, node.raft().metrics().borrow_watched().current_term, applied.index);
+                    monitor.state(number, applied.index, &view, hash);
+                    if let (true, Err(error)) = (is_intact, view.verify()) {
                         let what = format!("the store of n{number} has miscounted: {error}");
-                        witness.report(Violation::new(STORE_COUNTS_ITS_ROWS, what, vec![]));
+                        monitor.report(Violation::new(STORE_COUNTS_ITS_ROWS, what, vec![]));
                     }
                 }
                 let mut reader = node.log().clone().get_log_reader().await;
                 if let Ok(entries) = reader.try_get_log_entries(..).await {
                     let entries: Vec<LogEntry> = entries.iter().map(log_entry).collect();
-                    witness.log(number, &entries);
-                    witness.reached("logs compared at the end");
+                    monitor.log(number, &entries);
+                    monitor.reached("logs compared at the end");
                 }
             });
             if let Some(inspection) = inspection {
@@ -536,8 +545,8 @@ impl Cluster {
     }
 
     /// The record of what happens in the run.
-    pub fn witness(&self) -> &Witness {
-        &self.witness
+    pub fn monitor(&self) -> &RunMonitor {
+        &self.monitor
     }
 
     /// Switches everything off, and lets the tasks that waited for it end.

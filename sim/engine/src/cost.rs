@@ -77,7 +77,7 @@ impl Costs {
 /// A finished call of `apply` or `on_deadline`.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Call<'a> {
+pub struct ApplyCall<'a> {
     /// The command; `None` for `on_deadline`.
     pub command: Option<&'a Bytes>,
     /// The keys of the rows that it deleted.
@@ -85,14 +85,14 @@ pub struct Call<'a> {
 }
 
 /// `40,000 rows and 1,280,000 bytes`, without a part that is unlimited.
-pub(crate) fn in_words(work: Work) -> String {
+pub(crate) fn format_work(work: Work) -> String {
     let parts = [(work.rows, "rows"), (work.bytes, "bytes")].into_iter().filter(|(count, _)| *count < u64::MAX);
-    parts.map(|(count, unit)| format!("{} {unit}", grouped(count))).collect::<Vec<_>>().join(" and ")
+    parts.map(|(count, unit)| format!("{} {unit}", group_digits(count))).collect::<Vec<_>>().join(" and ")
 }
 
 /// `40,000`
-pub(crate) fn grouped(number: u64) -> String {
-    if number < 1_000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1_000), number % 1_000) }
+pub(crate) fn group_digits(number: u64) -> String {
+    if number < 1_000 { number.to_string() } else { format!("{},{:03}", group_digits(number / 1_000), number % 1_000) }
 }
 
 #[cfg(test)]
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn work_is_printed_in_groups_of_digits() {
-        assert_eq!(in_words(Work { rows: 40_000, bytes: 1_002_003 }), "40,000 rows and 1,002,003 bytes");
-        assert_eq!(in_words(Work { rows: 999, ..Work::UNLIMITED }), "999 rows");
+        assert_eq!(format_work(Work { rows: 40_000, bytes: 1_002_003 }), "40,000 rows and 1,002,003 bytes");
+        assert_eq!(format_work(Work { rows: 999, ..Work::UNLIMITED }), "999 rows");
     }
 }

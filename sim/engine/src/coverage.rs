@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_overrides_a_general_minimum() {
+    fn subject_overrides_general_minimum() {
         let mut stats = full();
         stats.reached.remove("purges");
         stats.net.insert("connections stranded", 6);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_not_reached_is_missing() {
+    fn unreached_situations_are_reported() {
         assert_eq!(missing(2_000, &full(), &OWN), Vec::<String>::new());
         assert_eq!(missing(SEEDS_MIN - 1, &Stats::default(), &OWN), Vec::<String>::new(), "too few to tell");
         let names = REACHED.iter().chain(&OWN).chain(&DISKS).chain(&NET).map(|(what, _)| *what);

@@ -43,14 +43,14 @@ pub fn explain<S: Subject>(
     commands: &[(&str, String)],
     found: impl FnMut(u64, &Plan),
 ) -> Option<Explained> {
-    let judge = |plan: &Plan| failure(&run(subject, plan, 0));
-    let shrunk = shrink(plan, effort.runs, effort.jobs, judge, found)?;
+    let check = |plan: &Plan| failure(&run(subject, plan, 0));
+    let shrunk = shrink(plan, effort.runs, effort.jobs, check, found)?;
     let (mut report, recorded) = record(subject, &shrunk.plan);
     report.file = Some(format!("{name}, made smaller"));
     let by_ms = failure(&report).and_then(|Failure { by_ms, .. }| by_ms).unwrap_or(shrunk.plan.heal_ms);
     let moments = match effort.futures {
         0 => vec![],
-        futures => rewind(&shrunk.plan, (&shrunk.class, by_ms), (MOMENTS, futures), effort.jobs, judge),
+        futures => rewind(&shrunk.plan, (&shrunk.class, by_ms), (MOMENTS, futures), effort.jobs, check),
     };
     // Before the first fault only the timing differs: that is luck, and no event explains it.
     let first_ms = shrunk.plan.faults.iter().map(|fault| fault.at_ms).min().unwrap_or(0);

@@ -65,7 +65,7 @@ const TAIL: usize = 200;
 
 /// What a client asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask<Q> {
+pub enum TrialOp<Q> {
     /// A command, of at most 65,528 bytes.
     Write(Bytes),
     /// A query: mostly linearizable, in some plans sometimes stale.
@@ -87,7 +87,7 @@ pub trait Trial: Send + Sync + 'static {
     fn machine(&self) -> Self::Machine;
 
     /// Draws what a client asks for next. Some of the draws must be writes; they may be equal.
-    fn draw(&self, rng: &mut SplitMix) -> Ask<Self::Query>;
+    fn draw(&self, rng: &mut SplitMix) -> TrialOp<Self::Query>;
 
     /// Answers a query from the replicated state, as your program does.
     fn query(&self, state: &dyn StateRef, query: &Self::Query) -> Self::Answer;
@@ -126,14 +126,18 @@ pub trait Trial: Send + Sync + 'static {
 /// `SIM_PLAN` does not name a plan.
 pub fn check<T: Trial>(trial: T, seeds: Range<u64>) {
     let subject = TrialSubject::new(trial);
-    if let Some((plan, with)) = asked_for() {
-        return again(&subject, &plan, &with);
+    if let Some((plan, with)) = plan_from_env() {
+        return replay(&subject, &plan, &with);
     }
     let mut acknowledged = 0;
     for seed in seeds.clone() {
         let report = run(&subject, &Plan::draw(seed), 0);
         if report.violation.is_some() {
-            panic!("{}{}", report.describe(&command(&format!("SIM_SEED={seed}"))), smaller(&subject, &report.plan));
+            panic!(
+                "{}{}",
+                report.describe(&command(&format!("SIM_SEED={seed}"))),
+                shrink_and_explain(&subject, &report.plan)
+            );
         }
         acknowledged += report.stats.acknowledged;
     }
@@ -147,13 +151,13 @@ pub fn find<T: Trial>(trial: T, seeds: Range<u64>) -> Option<ReportOf<TrialSubje
 }
 
 /// The plan that the environment names, and how it does.
-fn asked_for() -> Option<(Plan, String)> {
+fn plan_from_env() -> Option<(Plan, String)> {
     let (name, target) = ["SIM_PLAN", "SIM_SEED"].into_iter().find_map(|name| Some((name, env::var(name).ok()?)))?;
     let plan = Plan::load(&target).unwrap_or_else(|error| panic!("{name}: {error}"));
     Some((plan, format!("{name}={target}")))
 }
 
-fn again<T: Trial>(subject: &TrialSubject<T>, plan: &Plan, with: &str) {
+fn replay<T: Trial>(subject: &TrialSubject<T>, plan: &Plan, with: &str) {
     let report = run(subject, plan, TAIL);
     println!("{plan}{}\n{:#?}", report.tail.join("\n"), report.stats);
     assert!(report.violation.is_none(), "{}", report.describe(&command(with)));
@@ -179,8 +183,8 @@ pub fn profile_flag(binary: &Path) -> Option<String> {
 }
 
 /// The failing plan, made smaller and explained. Leaves the plan and the page of its run in files that are named after the test.
-fn smaller<T: Trial>(subject: &TrialSubject<T>, plan: &Plan) -> String {
-    let file = file().map_err(|error| error.to_string());
+fn shrink_and_explain<T: Trial>(subject: &TrialSubject<T>, plan: &Plan) -> String {
+    let file = plan_file().map_err(|error| error.to_string());
     let again = file.as_ref().map(|file| command(&format!("SIM_PLAN={}", file.display())));
     let commands: Vec<_> = again.iter().map(|again| ("run it again", again.clone())).collect();
     let Some(Explained { plan, text, page }) =
@@ -190,23 +194,23 @@ fn smaller<T: Trial>(subject: &TrialSubject<T>, plan: &Plan) -> String {
                 does not control"
             .to_owned();
     };
-    let kept = file.clone().and_then(|file| {
+    let saved = file.clone().and_then(|file| {
         let view = file.with_extension("html");
         plan.save(&file, text.lines().next().unwrap_or_default()).map_err(|error| error.to_string())?;
         fs::write(&view, page).map_err(|error| format!("{}: {error}", view.display()))?;
         Ok(format!("run it again:        {}\nsee it in a browser: {}", again.unwrap_or_default(), view.display()))
     });
-    let kept = kept.unwrap_or_else(|error| {
+    let saved = saved.unwrap_or_else(|error| {
         format!("the plan could not be written to a file ({error}): save the text below as failing.plan, and set SIM_PLAN to its path")
     });
-    format!("\nA smaller run with the same violation:\n\n{text}\n{kept}\n\n{plan}")
+    format!("\nA smaller run with the same violation:\n\n{text}\n{saved}\n\n{plan}")
 }
 
 /// The file for a failing plan, named after the test.
-fn file() -> io::Result<PathBuf> {
+fn plan_file() -> io::Result<PathBuf> {
     // `target/debug/deps/jobs-0123456789abcdef`
-    let program = env::current_exe()?;
-    let profile_dir = program.ancestors().nth(2).unwrap_or(Path::new("."));
+    let binary = env::current_exe()?;
+    let profile_dir = binary.ancestors().nth(2).unwrap_or(Path::new("."));
     // Cargo puts a binary that is called `sim` at the same path.
     let dir = profile_dir.join(if profile_dir.join("sim").is_file() { "sim-failures" } else { "sim" });
     fs::create_dir_all(&dir)?;

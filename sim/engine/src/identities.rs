@@ -12,31 +12,31 @@ use quorate::inside::raft::types::{Types, log_id_from, membership_from};
 use crate::platform::SimRuntime;
 
 /// A life is the machine's number, plus the count of its earlier lives shifted by this many bits.
-const LIFE_SHIFT: u32 = 32;
+const GENERATION_SHIFT: u32 = 32;
 
 /// The number of a machine's life; the first life has the machine's own number.
-fn life(machine: u32, lives_before: u64) -> u64 {
-    u64::from(machine) | lives_before << LIFE_SHIFT
+fn generation(machine: u32, wipes: u64) -> u64 {
+    u64::from(machine) | wipes << GENERATION_SHIFT
 }
 
 /// The machine that a life belongs to.
-pub(crate) fn machine_of(life: u64) -> u32 {
-    life as u32
+pub(crate) fn machine_of(generation: u64) -> u32 {
+    generation as u32
 }
 
 /// The sets of voters, by node id; two sets while the configuration is joint.
 pub(crate) type Voters = Vec<BTreeSet<u64>>;
 
 #[derive(Clone, Debug)]
-struct Config {
+struct RaftConfig {
     voters: Voters,
     members: BTreeSet<u64>,
 }
 
 #[derive(Debug, Default)]
-struct Register {
+struct IdentityTable {
     /// How often a machine has lost its data.
-    lost_lives: BTreeMap<u32, u64>,
+    wipes: BTreeMap<u32, u64>,
     /// The ids of machines, in their present lives.
     ids: BTreeMap<u32, u64>,
     /// The life that an id belongs to.
@@ -44,9 +44,9 @@ struct Register {
     /// Ids whose nodes have lost their data.
     lost: BTreeSet<u64>,
     /// Machines that were members at some time.
-    entered: BTreeSet<u32>,
+    joined: BTreeSet<u32>,
     /// By index and term: configurations that some node has in its log, unless a newer one is committed.
-    configs: BTreeMap<(u64, u64), Config>,
+    configs: BTreeMap<(u64, u64), RaftConfig>,
     /// Index and term of the newest committed configuration.
     committed: Option<(u64, u64)>,
     /// How many members the first configuration named.
@@ -60,18 +60,18 @@ struct Register {
     /// A removal that was asked for and is not done yet.
     leaving: Option<u64>,
     /// Every removal that was ever asked for.
-    dismissed: BTreeSet<u64>,
+    removals: BTreeSet<u64>,
 }
 
-impl Register {
+impl IdentityTable {
     /// The newest committed configuration.
-    fn committed(&self) -> Option<&Config> {
+    fn committed(&self) -> Option<&RaftConfig> {
         self.configs.get(&self.committed?)
     }
 
     /// These voters as they would be if this learner became one: it replaces the former life of its machine, if that votes.
     fn promoted(&self, voters: &BTreeSet<u64>, learner: u64) -> BTreeSet<u64> {
-        let machine = |id: &u64| self.owners.get(id).map(|life| machine_of(*life));
+        let machine = |id: &u64| self.owners.get(id).map(|generation| machine_of(*generation));
         let others = voters.iter().copied().filter(|id| machine(id) != machine(&learner));
         others.chain([learner]).collect()
     }
@@ -79,11 +79,11 @@ impl Register {
 
 /// See the module. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Identities(Arc<Mutex<Register>>);
+pub struct Identities(Arc<Mutex<IdentityTable>>);
 
 /// What is new in a node's metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct News {
+pub(crate) struct ConfigUpdate {
     /// Index and voters of a configuration that no node has had before.
     pub config: Option<(u64, Voters)>,
     /// The index of a configuration that is newly committed.
@@ -91,96 +91,96 @@ pub(crate) struct News {
 }
 
 impl Identities {
-    fn lock(&self) -> MutexGuard<'_, Register> {
+    fn lock(&self) -> MutexGuard<'_, IdentityTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The present life of a machine.
-    pub(crate) fn life(&self, machine: u32) -> u64 {
-        life(machine, self.lock().lost_lives.get(&machine).copied().unwrap_or(0))
+    pub(crate) fn generation(&self, machine: u32) -> u64 {
+        generation(machine, self.lock().wipes.get(&machine).copied().unwrap_or(0))
     }
 
     /// A machine has lost its data, or is about to: the node that made its promises never comes back.
-    pub(crate) fn lose(&self, machine: u32) {
-        let mut register = self.lock();
-        if let Some(id) = register.ids.get(&machine).copied() {
-            register.lost.insert(id);
+    pub(crate) fn record_loss(&self, machine: u32) {
+        let mut state = self.lock();
+        if let Some(id) = state.ids.get(&machine).copied() {
+            state.lost.insert(id);
         }
     }
 
     /// A machine begins another life, without data.
-    pub(crate) fn begin_life(&self, machine: u32) {
-        let mut register = self.lock();
-        if let Some(id) = register.ids.remove(&machine) {
-            register.lost.insert(id);
+    pub(crate) fn next_generation(&self, machine: u32) {
+        let mut state = self.lock();
+        if let Some(id) = state.ids.remove(&machine) {
+            state.lost.insert(id);
         }
-        *register.lost_lives.entry(machine).or_default() += 1;
+        *state.wipes.entry(machine).or_default() += 1;
     }
 
     /// Records that a machine's node has this id.
     ///
     /// # Errors
     /// Another life has the id, or this life has another id.
-    pub(crate) fn is_called(&self, machine: u32, id: u64) -> Result<(), String> {
-        let own = self.life(machine);
-        let mut register = self.lock();
-        let owner = *register.owners.entry(id).or_insert(own);
-        let before = *register.ids.entry(machine).or_insert(id);
-        let lives = |life: u64| format!("n{machine} in its life {}", (life >> LIFE_SHIFT) + 1);
+    pub(crate) fn record_id(&self, machine: u32, id: u64) -> Result<(), String> {
+        let own = self.generation(machine);
+        let mut state = self.lock();
+        let owner = *state.owners.entry(id).or_insert(own);
+        let before = *state.ids.entry(machine).or_insert(id);
+        let describe = |generation: u64| format!("n{machine} in its life {}", (generation >> GENERATION_SHIFT) + 1);
         if owner != own {
-            let other = format!("n{} in its life {}", machine_of(owner), (owner >> LIFE_SHIFT) + 1);
-            return Err(format!("{id:016x} is the id of {}, and was that of {other}", lives(own)));
+            let other = format!("n{} in its life {}", machine_of(owner), (owner >> GENERATION_SHIFT) + 1);
+            return Err(format!("{id:016x} is the id of {}, and was that of {other}", describe(own)));
         }
         if before != id {
-            return Err(format!("{} has the id {id:016x}, and had {before:016x}", lives(own)));
+            return Err(format!("{} has the id {id:016x}, and had {before:016x}", describe(own)));
         }
         Ok(())
     }
 
     /// Two machines had this id before there was a cluster, and `yields` begins again: the id belongs to `stays`, whichever machine
     /// reported it first.
-    pub(crate) fn settles(&self, id: u64, stays: u32, yields: u32) {
-        let own = self.life(stays);
-        let mut register = self.lock();
-        if register.owners.get(&id).is_some_and(|owner| machine_of(*owner) == yields) {
-            register.owners.insert(id, own);
+    pub(crate) fn resolve_clone(&self, id: u64, stays: u32, yields: u32) {
+        let own = self.generation(stays);
+        let mut state = self.lock();
+        if state.owners.get(&id).is_some_and(|owner| machine_of(*owner) == yields) {
+            state.owners.insert(id, own);
         }
-        if register.ids.get(&yields) == Some(&id) {
-            register.ids.remove(&yields);
+        if state.ids.get(&yields) == Some(&id) {
+            state.ids.remove(&yields);
         }
     }
 
     /// Records what a machine's node says about the membership. Returns only what is new.
-    pub(crate) fn observe(&self, machine: u32, metrics: &RaftMetrics<Types<SimRuntime>>) -> News {
-        let mut register = self.lock();
-        let mut news = News::default();
+    pub(crate) fn observe(&self, machine: u32, metrics: &RaftMetrics<Types<SimRuntime>>) -> ConfigUpdate {
+        let mut state = self.lock();
+        let mut update = ConfigUpdate::default();
         let key = |stored: &quorate::inside::raft::types::raft::StoredMembership| {
             stored.log_id().as_ref().map(log_id_from).map(|id| (id.index, id.term))
         };
         if let Some(at) = key(&metrics.membership_config) {
-            register.entered.insert(machine);
-            let known = register.configs.contains_key(&at) || register.committed.is_some_and(|newest| at < newest);
+            state.joined.insert(machine);
+            let known = state.configs.contains_key(&at) || state.committed.is_some_and(|newest| at < newest);
             if !known {
                 let membership = membership_from(metrics.membership_config.membership());
                 let voters: Voters =
                     membership.configs.iter().map(|half| half.iter().map(|id| id.0).collect()).collect();
                 let members: BTreeSet<u64> = membership.members.keys().map(|id| id.0).collect();
-                register.named.extend(&members);
-                register.initial_members = register.initial_members.or(Some(members.len()));
-                news.config = Some((at.0, voters.clone()));
-                register.changes += 1;
-                register.configs.insert(at, Config { voters, members });
+                state.named.extend(&members);
+                state.initial_members = state.initial_members.or(Some(members.len()));
+                update.config = Some((at.0, voters.clone()));
+                state.changes += 1;
+                state.configs.insert(at, RaftConfig { voters, members });
             }
         }
         let committed = key(&metrics.committed_membership_config);
-        if committed > register.committed {
-            register.committed = committed;
-            news.committed = committed.map(|(index, _)| index);
+        if committed > state.committed {
+            state.committed = committed;
+            update.committed = committed.map(|(index, _)| index);
             if let Some(at) = committed {
-                register.configs.retain(|of, _| *of >= at);
+                state.configs.retain(|of, _| *of >= at);
             }
         }
-        news
+        update
     }
 
     /// How many configurations there have been.
@@ -189,14 +189,14 @@ impl Identities {
     }
 
     /// The node with this id must not become a member.
-    pub(crate) fn is_foreign(&self, id: u64) {
+    pub(crate) fn mark_foreign(&self, id: u64) {
         self.lock().foreign_ids.insert(id);
     }
 
     /// A node that must not become a member, and that some configuration named.
-    pub(crate) fn intruder(&self) -> Option<u64> {
-        let register = self.lock();
-        register.foreign_ids.intersection(&register.named).next().copied()
+    pub(crate) fn foreign_member(&self) -> Option<u64> {
+        let state = self.lock();
+        state.foreign_ids.intersection(&state.named).next().copied()
     }
 
     /// How many nodes bootstrapped the cluster, if it is bootstrapped.
@@ -206,18 +206,18 @@ impl Identities {
 
     /// Whether a reported membership named this id, or none was reported yet: in memory a cluster may be bootstrapped by
     /// second lives.
-    pub(crate) fn names(&self, id: u64) -> bool {
-        let register = self.lock();
-        register.named.is_empty() || register.named.contains(&id)
+    pub(crate) fn was_member(&self, id: u64) -> bool {
+        let state = self.lock();
+        state.named.is_empty() || state.named.contains(&id)
     }
 
     /// The voters of the configurations that may be in force now: the newest committed one, those that came after it, and
     /// each of them without the member whose removal was asked for. Empty before the cluster is bootstrapped.
-    fn voters_in_force(register: &Register) -> Vec<(BTreeSet<u64>, &BTreeSet<u64>)> {
+    fn voters_in_force(state: &IdentityTable) -> Vec<(BTreeSet<u64>, &BTreeSet<u64>)> {
         let mut all = Vec::new();
-        for config in register.configs.values() {
+        for config in state.configs.values() {
             for half in &config.voters {
-                let less = register.leaving.filter(|id| half.contains(id)).map(|id| {
+                let less = state.leaving.filter(|id| half.contains(id)).map(|id| {
                     let mut less = half.clone();
                     less.remove(&id);
                     less
@@ -232,91 +232,91 @@ impl Identities {
     /// Whether the voters that are lost, and the members on these machines, are a minority of every configuration in force,
     /// also after a learner was promoted; `None` if there is no configuration yet.
     pub(crate) fn are_a_minority(&self, machines: &BTreeSet<u32>) -> Option<bool> {
-        let register = self.lock();
-        let owner = |id: &u64| register.owners.get(id).map(|life| machine_of(*life));
-        let is_present = |id: &u64| owner(id).is_some_and(|machine| register.ids.get(&machine) == Some(id));
+        let state = self.lock();
+        let owner = |id: &u64| state.owners.get(id).map(|generation| machine_of(*generation));
+        let is_present = |id: &u64| owner(id).is_some_and(|machine| state.ids.get(&machine) == Some(id));
         let is_bad = |id: &u64| is_present(id) && owner(id).is_some_and(|machine| machines.contains(&machine));
         let is_minority = |voters: &BTreeSet<u64>| {
-            let bad = voters.iter().filter(|id| register.lost.contains(id) || is_bad(id)).count();
+            let bad = voters.iter().filter(|id| state.lost.contains(id) || is_bad(id)).count();
             bad <= (voters.len() - 1) / 2
         };
         let within = |voters: &BTreeSet<u64>, members: &BTreeSet<u64>| {
-            is_minority(voters) && members.difference(voters).all(|id| is_minority(&register.promoted(voters, *id)))
+            is_minority(voters) && members.difference(voters).all(|id| is_minority(&state.promoted(voters, *id)))
         };
-        let in_force = Self::voters_in_force(&register);
+        let in_force = Self::voters_in_force(&state);
         (!in_force.is_empty()).then(|| in_force.iter().all(|(voters, members)| within(voters, members)))
     }
 
     /// Whether these machines, in their present lives, are a majority of every configuration in force, also after a learner
     /// was promoted.
     pub(crate) fn are_a_quorum(&self, machines: &[u32]) -> bool {
-        let register = self.lock();
-        let ids: BTreeSet<u64> = machines.iter().filter_map(|machine| register.ids.get(machine).copied()).collect();
+        let state = self.lock();
+        let ids: BTreeSet<u64> = machines.iter().filter_map(|machine| state.ids.get(machine).copied()).collect();
         let is_majority = |voters: &BTreeSet<u64>| voters.intersection(&ids).count() > voters.len() / 2;
         let within = |voters: &BTreeSet<u64>, members: &BTreeSet<u64>| {
-            is_majority(voters) && members.difference(voters).all(|id| is_majority(&register.promoted(voters, *id)))
+            is_majority(voters) && members.difference(voters).all(|id| is_majority(&state.promoted(voters, *id)))
         };
-        Self::voters_in_force(&register).iter().all(|(voters, members)| within(voters, members))
+        Self::voters_in_force(&state).iter().all(|(voters, members)| within(voters, members))
     }
 
     /// Whether a machine's node votes in the newest committed configuration.
-    pub(crate) fn votes(&self, machine: u32) -> bool {
-        let register = self.lock();
-        let id = register.ids.get(&machine);
-        register.committed().zip(id).is_some_and(|(config, id)| config.voters.iter().all(|half| half.contains(id)))
+    pub(crate) fn is_voter(&self, machine: u32) -> bool {
+        let state = self.lock();
+        let id = state.ids.get(&machine);
+        state.committed().zip(id).is_some_and(|(config, id)| config.voters.iter().all(|half| half.contains(id)))
     }
 
     /// Whether there is a committed configuration, and a machine's node is no member of the newest one.
     pub(crate) fn has_left(&self, machine: u32) -> bool {
-        let register = self.lock();
-        let id = register.ids.get(&machine);
-        register.committed().zip(id).is_some_and(|(config, id)| !config.members.contains(id))
+        let state = self.lock();
+        let id = state.ids.get(&machine);
+        state.committed().zip(id).is_some_and(|(config, id)| !config.members.contains(id))
     }
 
     /// Whether a machine's node is in no configuration in force, so that no node relies on it.
-    pub(crate) fn is_nobody(&self, machine: u32) -> bool {
-        let register = self.lock();
-        let id = register.ids.get(&machine);
-        !id.is_some_and(|id| register.configs.values().any(|config| config.members.contains(id)))
+    pub(crate) fn is_non_member(&self, machine: u32) -> bool {
+        let state = self.lock();
+        let id = state.ids.get(&machine);
+        !id.is_some_and(|id| state.configs.values().any(|config| config.members.contains(id)))
     }
 
     /// The id of a machine's node.
-    pub(crate) fn present_id(&self, machine: u32) -> Option<u64> {
+    pub(crate) fn current_id(&self, machine: u32) -> Option<u64> {
         self.lock().ids.get(&machine).copied()
     }
 
     /// The id of a machine's node, if the newest committed configuration names it as a member.
-    pub(crate) fn present_member(&self, machine: u32) -> Option<u64> {
-        let register = self.lock();
-        let config = register.committed()?;
-        register.ids.get(&machine).copied().filter(|id| config.members.contains(id))
+    pub(crate) fn current_member(&self, machine: u32) -> Option<u64> {
+        let state = self.lock();
+        let config = state.committed()?;
+        state.ids.get(&machine).copied().filter(|id| config.members.contains(id))
     }
 
     /// A member of a configuration in force that is the node of this machine, in this life or another; voters come first.
     pub(crate) fn member_at(&self, machine: u32) -> Option<u64> {
-        let register = self.lock();
-        let of = |id: &&u64| register.owners.get(id).is_some_and(|life| machine_of(*life) == machine);
-        let mut voters = register.configs.values().flat_map(|config| config.voters.iter().flatten());
-        voters.find(of).or_else(|| register.configs.values().flat_map(|config| &config.members).find(of)).copied()
+        let state = self.lock();
+        let of = |id: &&u64| state.owners.get(id).is_some_and(|generation| machine_of(*generation) == machine);
+        let mut voters = state.configs.values().flat_map(|config| config.voters.iter().flatten());
+        voters.find(of).or_else(|| state.configs.values().flat_map(|config| &config.members).find(of)).copied()
     }
 
     /// Whether the newest committed configuration names this id as a member.
     pub(crate) fn is_member(&self, id: u64) -> bool {
-        let register = self.lock();
-        register.committed().is_none_or(|config| config.members.contains(&id))
+        let state = self.lock();
+        state.committed().is_none_or(|config| config.members.contains(&id))
     }
 
     /// Whether both the newest committed configuration and the last one that was proposed name this id. Unlike
     /// [`Self::is_member`], this is false as soon as a removal is in a log, before any node reports the commit.
     pub(crate) fn stays_member(&self, id: u64) -> bool {
-        let register = self.lock();
-        let last = register.configs.iter().max_by_key(|((index, term), _)| (*term, *index)).map(|(_, config)| config);
-        [register.committed(), last].into_iter().all(|config| config.is_some_and(|config| config.members.contains(&id)))
+        let state = self.lock();
+        let last = state.configs.iter().max_by_key(|((index, term), _)| (*term, *index)).map(|(_, config)| config);
+        [state.committed(), last].into_iter().all(|config| config.is_some_and(|config| config.members.contains(&id)))
     }
 
     /// Whether a machine was a member at some time.
-    pub(crate) fn has_entered(&self, machine: u32) -> bool {
-        self.lock().entered.contains(&machine)
+    pub(crate) fn has_joined(&self, machine: u32) -> bool {
+        self.lock().joined.contains(&machine)
     }
 
     /// Records that a removal was asked for; `None`: that it is over.
@@ -325,14 +325,14 @@ impl Identities {
     }
 
     /// Records that an operator has asked for a removal.
-    pub(crate) fn dismiss(&self, id: u64) {
-        self.lock().dismissed.insert(id);
+    pub(crate) fn record_removal(&self, id: u64) {
+        self.lock().removals.insert(id);
     }
 
     /// Whether an operator ever asked for the removal of a machine's node.
-    pub(crate) fn is_dismissed(&self, machine: u32) -> bool {
-        let register = self.lock();
-        register.ids.get(&machine).is_some_and(|id| register.dismissed.contains(id))
+    pub(crate) fn was_removal_requested(&self, machine: u32) -> bool {
+        let state = self.lock();
+        state.ids.get(&machine).is_some_and(|id| state.removals.contains(id))
     }
 
     /// Whether a removal was asked for and is not over.
@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     /// Reports a configuration with these sets of voters and these learners, at this index, committed or not, as a node's metrics do.
-    fn tells(identities: &Identities, machine: u32, index: u64, voters: &[&[u64]], learners: &[u64], committed: bool) {
+    fn report(identities: &Identities, machine: u32, index: u64, voters: &[&[u64]], learners: &[u64], committed: bool) {
         let ids = voters.iter().copied().flatten().chain(learners);
         let membership = Membership {
             configs: voters.iter().map(|half| half.iter().copied().map(NodeId).collect()).collect(),
@@ -370,7 +370,7 @@ mod tests {
     /// Machines 1, 2, … whose nodes have the ids 1, 2, ….
     fn of(machines: u32) -> Identities {
         let identities = Identities::default();
-        (1..=machines).for_each(|machine| identities.is_called(machine, u64::from(machine)).expect("new"));
+        (1..=machines).for_each(|machine| identities.record_id(machine, u64::from(machine)).expect("new"));
         identities
     }
 
@@ -379,71 +379,71 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_of_one_life_and_a_life_has_one_id() {
+    fn node_ids_and_generations_map_one_to_one() {
         let identities = of(2);
-        identities.is_called(1, 1).expect("the same again");
-        assert!(identities.is_called(1, 7).expect_err("another").contains("had 0000000000000001"));
-        assert!(identities.is_called(2, 1).expect_err("of 1").contains("n1 in its life 1"));
-        identities.begin_life(1);
-        assert!(identities.is_called(1, 1).expect_err("it is another life").contains("n1 in its life 2"));
+        identities.record_id(1, 1).expect("the same again");
+        assert!(identities.record_id(1, 7).expect_err("another").contains("had 0000000000000001"));
+        assert!(identities.record_id(2, 1).expect_err("of 1").contains("n1 in its life 1"));
+        identities.next_generation(1);
+        assert!(identities.record_id(1, 1).expect_err("it is another life").contains("n1 in its life 2"));
         let identities = of(1);
-        identities.begin_life(1);
-        identities.is_called(1, 9).expect("a new id");
-        assert_eq!((machine_of(identities.life(1)), identities.life(1) == 1), (1, false));
+        identities.next_generation(1);
+        identities.record_id(1, 9).expect("a new id");
+        assert_eq!((machine_of(identities.generation(1)), identities.generation(1) == 1), (1, false));
     }
 
     #[test]
-    fn what_is_lost_counts_until_a_committed_configuration_does_without_it() {
+    fn lost_voter_counts_as_faulty_until_its_removal_commits() {
         let identities = of(3);
         assert_eq!(identities.are_a_minority(&BTreeSet::new()), None);
-        tells(&identities, 1, 0, &[&[1, 2, 3]], &[], true);
+        report(&identities, 1, 0, &[&[1, 2, 3]], &[], true);
         assert!(minority(&identities, &[3]) && !minority(&identities, &[2, 3]));
-        identities.lose(3);
-        identities.begin_life(3);
-        identities.is_called(3, 13).expect("new");
+        identities.record_loss(3);
+        identities.next_generation(3);
+        identities.record_id(3, 13).expect("new");
         assert!(minority(&identities, &[3]) && !minority(&identities, &[2]), "3 is lost");
         // Its successor is lost, too: that is still one node of three.
-        tells(&identities, 1, 4, &[&[1, 2, 3]], &[13], true);
+        report(&identities, 1, 4, &[&[1, 2, 3]], &[13], true);
         assert!(minority(&identities, &[3]) && !minority(&identities, &[2]));
-        tells(&identities, 1, 5, &[&[1, 2, 3], &[1, 2, 13]], &[], false);
+        report(&identities, 1, 5, &[&[1, 2, 3], &[1, 2, 13]], &[], false);
         assert!(minority(&identities, &[]) && !minority(&identities, &[2]) && minority(&identities, &[3]));
-        tells(&identities, 1, 6, &[&[1, 2, 13]], &[], true);
-        assert!(minority(&identities, &[2]) && identities.votes(3) && !identities.is_nobody(3));
-        assert!(identities.names(3) && !identities.is_member(3) && identities.member_at(3) == Some(13));
+        report(&identities, 1, 6, &[&[1, 2, 13]], &[], true);
+        assert!(minority(&identities, &[2]) && identities.is_voter(3) && !identities.is_non_member(3));
+        assert!(identities.was_member(3) && !identities.is_member(3) && identities.member_at(3) == Some(13));
     }
 
     #[test]
     fn a_removed_id_stays_a_member_only_after_it_is_added_again_and_committed() {
         let identities = of(4);
         assert!(!identities.stays_member(4));
-        tells(&identities, 1, 3, &[&[1, 2, 3]], &[4], true);
+        report(&identities, 1, 3, &[&[1, 2, 3]], &[4], true);
         assert!(identities.stays_member(4));
-        tells(&identities, 1, 4, &[&[1, 2, 3]], &[], false);
+        report(&identities, 1, 4, &[&[1, 2, 3]], &[], false);
         assert!(identities.is_member(4) && !identities.stays_member(4));
-        tells(&identities, 1, 4, &[&[1, 2, 3]], &[], true);
-        tells(&identities, 1, 5, &[&[1, 2, 3]], &[4], false);
+        report(&identities, 1, 4, &[&[1, 2, 3]], &[], true);
+        report(&identities, 1, 5, &[&[1, 2, 3]], &[4], false);
         assert!(!identities.stays_member(4));
-        tells(&identities, 1, 5, &[&[1, 2, 3]], &[4], true);
+        report(&identities, 1, 5, &[&[1, 2, 3]], &[4], true);
         assert!(identities.stays_member(4));
     }
 
     #[test]
-    fn a_learner_counts_as_if_it_were_promoted_and_a_removal_as_if_it_were_done() {
+    fn quorum_checks_anticipate_promotions_and_removals() {
         let identities = of(6);
-        tells(&identities, 1, 3, &[&[1, 2, 3, 4, 5]], &[6], true);
+        report(&identities, 1, 3, &[&[1, 2, 3, 4, 5]], &[6], true);
         assert!(minority(&identities, &[2, 3]) && !minority(&identities, &[2, 3, 6]) && minority(&identities, &[3, 6]));
         assert!(
             !identities.are_a_quorum(&[1, 2, 3]) && identities.are_a_quorum(&[1, 2, 3, 6]),
             "four of six are needed then"
         );
         let identities = of(3);
-        tells(&identities, 1, 3, &[&[1, 2, 3]], &[], true);
+        report(&identities, 1, 3, &[&[1, 2, 3]], &[], true);
         identities.set_leaving(Some(1));
         assert!(!minority(&identities, &[2]), "of 2 and 3 both are needed");
         assert!(identities.is_leaving() && !identities.has_left(1));
-        tells(&identities, 2, 4, &[&[2, 3]], &[], true);
+        report(&identities, 2, 4, &[&[2, 3]], &[], true);
         identities.set_leaving(None);
-        assert!(identities.has_left(1) && identities.is_nobody(1) && identities.present_member(1).is_none());
+        assert!(identities.has_left(1) && identities.is_non_member(1) && identities.current_member(1).is_none());
         assert!(identities.are_a_quorum(&[2, 3]) && !identities.are_a_quorum(&[1, 2]));
     }
 }

@@ -22,7 +22,7 @@
 //!     }
 //! }
 //!
-//! /// What clients ask, and a number that does the same as the counter.
+//! /// Alternatives clients ask, and a number that does the same as the counter.
 //! struct Adding;
 //!
 //! impl Trial for Adding {
@@ -49,7 +49,7 @@
 //!     }
 //! }
 //!
-//! // In a test: #[test] fn the_counter_counts() {
+//! // Admitted a test: #[test] fn the_counter_counts() {
 //! check(Adding, 0..2);
 //! ```
 //!
@@ -139,7 +139,7 @@ If they are there, a RUSTFLAGS variable in the environment replaces them: unset 
 );
 
 #[cfg(madsim)]
-mod allowed_damage;
+mod abbreviate;
 #[cfg(madsim)]
 mod client;
 #[cfg(madsim)]
@@ -153,6 +153,10 @@ pub mod coverage;
 #[cfg(madsim)]
 pub mod explain;
 #[cfg(madsim)]
+mod fault_model;
+#[cfg(madsim)]
+mod guarantees;
+#[cfg(madsim)]
 pub mod harness;
 #[cfg(madsim)]
 mod identities;
@@ -160,8 +164,6 @@ mod identities;
 mod liveness;
 #[cfg(madsim)]
 pub mod log;
-#[cfg(madsim)]
-mod long_text;
 #[cfg(madsim)]
 mod nemesis;
 #[cfg(madsim)]
@@ -173,14 +175,14 @@ pub mod platform;
 #[cfg(madsim)]
 mod process;
 #[cfg(madsim)]
-mod promises;
-#[cfg(madsim)]
 pub mod property;
 #[cfg(madsim)]
 pub mod rewind;
 #[cfg(madsim)]
 pub mod run;
 // For the tests of Quorate itself: it may change in any release.
+#[cfg(madsim)]
+mod monitor;
 #[cfg(madsim)]
 #[doc(hidden)]
 pub mod scenario;
@@ -194,8 +196,6 @@ pub mod subject;
 pub mod timeline;
 #[cfg(madsim)]
 mod trace;
-#[cfg(madsim)]
-mod witness;
 
 #[cfg(madsim)]
 pub use quorate_check::random::SplitMix;

@@ -33,16 +33,16 @@ use openraft_rt::AsyncRuntime;
 use quorate_check::history::Violation;
 use quorate_core::FEATURE_LEVEL;
 
-use crate::allowed_damage::is_settled;
-use crate::client::Client;
-use crate::cluster::{Cluster, Member};
+use crate::client::SimClient;
+use crate::cluster::{SimCluster, SimMember};
+use crate::fault_model::has_cluster;
+use crate::monitor::RunMonitor;
 use crate::nemesis::Nemesis;
 use crate::plan::{Core, PermanentFault, Plan};
 use crate::platform::{SimRuntime, global_now};
 use crate::process::ProcessHandle;
 use crate::property::{ALIVE, CORE_LIVENESS, DEADLINES_COME, LIVENESS, READINESS, STEADY, STOPS_WHEN_DISK_FAILS};
-use crate::subject::{Fate, Subject};
-use crate::witness::Witness;
+use crate::subject::{OpStatus, Subject};
 
 /// A node may count as led for this many election timeouts after it last heard from a leader; two of them are for inexact clocks.
 const READY_FOR: u64 = 4 + 2;
@@ -50,49 +50,49 @@ const READY_FOR: u64 = 4 + 2;
 /// The cluster must serve through every node this soon after everything has healed, if no disk needs longer.
 const LIVENESS_WITHIN: Duration = Duration::from_secs(20);
 /// The probes themselves write, and over slow links they may use up the time. So long the last of them may take to reach all nodes.
-const LAST_PROBE_SPREADS_WITHIN: Duration = Duration::from_secs(1);
+const PROBE_REPLICATION_TIME: Duration = Duration::from_secs(1);
 /// A leader counts as stable after this many of the longest election timeouts in which nothing was wrong.
 const STEADY_FOR: u64 = 4;
 /// How long an orchestrator waits for the answer to a probe.
-const PROBE_WITHIN: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time between two checks.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The plan's core with the members that can serve, or why there is no core.
-fn fit(cluster: &Cluster, plan: &Plan) -> Result<Core, &'static str> {
-    let allowed_damage = &cluster.allowed_damage;
-    if cluster.has_orders() {
+fn viable_core(cluster: &SimCluster, plan: &Plan) -> Result<Core, &'static str> {
+    let fault_model = &cluster.fault_model;
+    if cluster.has_removals() {
         return Err("cores while the membership was being changed");
     }
     if cluster.has_force_flag() {
         return Err("cores whose outsiders may go on alone");
     }
-    let is_settled = |node: u32| is_settled(cluster.members[node as usize - 1].machine.drive());
-    let is_member = |node: u32| allowed_damage.identities().votes(node) || !allowed_damage.is_wiped(node);
-    let whole = |node: u32| allowed_damage.is_sound(node) && is_member(node) && allowed_damage.has_whole_store(node);
+    let has_cluster = |node: u32| has_cluster(cluster.members[node as usize - 1].machine.drive());
+    let is_member = |node: u32| fault_model.identities().is_voter(node) || !fault_model.is_wiped(node);
+    let is_intact = |node: u32| fault_model.is_healthy(node) && is_member(node) && fault_model.has_intact_store(node);
     let mut core = plan.core.clone();
     for member in &mut core.members {
-        if whole(*member) {
+        if is_intact(*member) {
             continue;
         }
-        let substitute = core.outsiders.iter_mut().find(|(node, _)| whole(*node));
+        let substitute = core.outsiders.iter_mut().find(|(node, _)| is_intact(*node));
         let (node, _) = substitute.ok_or("cores that would have had a damaged member")?;
         std::mem::swap(node, member);
     }
     let is_bootstrapped = match plan.setup.memory {
-        true => allowed_damage.identities().initial_members().is_some(),
-        false => core.members.iter().all(|node| is_settled(*node)),
+        true => fault_model.identities().initial_members().is_some(),
+        false => core.members.iter().all(|node| has_cluster(*node)),
     };
     if !is_bootstrapped {
         return Err("cores that were not bootstrapped");
     }
     // A plan whose core is a minority must be found out.
     let is_majority = core.members.len() as u32 > plan.nodes / 2;
-    if is_majority && !allowed_damage.identities().are_a_quorum(&core.members) {
+    if is_majority && !fault_model.identities().are_a_quorum(&core.members) {
         return Err("cores that were no quorum of the members");
     }
     match plan.setup.memory
-        && core.outsiders.iter().any(|(_, ailment)| matches!(ailment, PermanentFault::Dead | PermanentFault::Off))
+        && core.outsiders.iter().any(|(_, fault)| matches!(fault, PermanentFault::Dead | PermanentFault::Off))
     {
         true => Err("cores whose outsiders would have lost their memory"),
         false => Ok(core),
@@ -110,10 +110,10 @@ fn bound(plan: &Plan, members: usize) -> Duration {
     let election_ms = 10 * 10 * setup.heartbeat_ms;
     let backoff_ms = 1_500 + 1_000 + 2_000 + 500 + 500;
     let snapshot_ms = 2_000 + 2 * state_kib * setup.us_per_kib / 1_000;
-    let looks_ms = 2 * 1_000;
+    let polls_ms = 2 * 1_000;
     let requests_ms = 3_000 * members as u64;
     let slowest_ms = plan.slowest_disk_ms() + plan.slowest_link_ms();
-    let all_ms = replay_ms + election_ms + backoff_ms + snapshot_ms + looks_ms + requests_ms + slowest_ms;
+    let all_ms = replay_ms + election_ms + backoff_ms + snapshot_ms + polls_ms + requests_ms + slowest_ms;
     // Clocks are wrong by at most a tenth.
     Duration::from_millis(if plan.has_clocks() { all_ms * 5 / 4 } else { all_ms })
 }
@@ -122,29 +122,29 @@ fn bound(plan: &Plan, members: usize) -> Duration {
 ///
 /// # Errors
 /// What the core does not do.
-pub async fn of_core<S: Subject>(
+pub async fn check_core<S: Subject>(
     nemesis: &mut Nemesis<'_>,
-    cluster: &mut Cluster,
-    client: &mut Client<S>,
+    cluster: &mut SimCluster,
+    client: &mut SimClient<S>,
     plan: &Plan,
-    witness: &Witness,
+    monitor: &RunMonitor,
 ) -> Result<(), Violation> {
     if plan.core.is_empty() {
         return Ok(());
     }
-    let core = match fit(cluster, plan) {
+    let core = match viable_core(cluster, plan) {
         Ok(core) => core,
         Err(why) => {
-            witness.reached(why);
+            monitor.reached(why);
             return Ok(());
         }
     };
-    nemesis.settle(cluster, &core);
+    nemesis.heal_core(cluster, &core);
     let within = bound(plan, core.members.len());
     for _ in 0..2 {
-        let demand = Demand::new(CORE_LIVENESS, &core.members, within);
+        let check = LivenessCheck::new(CORE_LIVENESS, &core.members, within);
         let members = &core.members;
-        if let Err(Violation { property, explanation, .. }) = demand.served(cluster, client).await {
+        if let Err(Violation { property, explanation, .. }) = check.await_service(cluster, client).await {
             let why = format!("{explanation}; the core is {members:?}, and the others {:?}", core.outsiders);
             return Err(Violation::new(property, why, []));
         }
@@ -158,10 +158,10 @@ pub async fn of_core<S: Subject>(
     }
     for (node, _) in out_of_reach {
         let member = &cluster.members[*node as usize - 1];
-        let Some(health) = client.probe(&member.process(), LOOK_EVERY).await else { continue };
+        let Some(health) = client.probe(&member.process(), POLL_INTERVAL).await else { continue };
         if let Err(why) = health.live
-            && cluster.allowed_damage.is_sound(*node)
-            && cluster.allowed_damage.has_whole_store(*node)
+            && cluster.fault_model.is_healthy(*node)
+            && cluster.fault_model.has_intact_store(*node)
             && !member.must_stop()
         {
             let why = format!("n{node} says that it is not alive while no leader reaches it: {why}");
@@ -175,11 +175,11 @@ pub async fn of_core<S: Subject>(
                 );
                 return Err(Violation::new(READINESS, why, []));
             }
-            Err(_) => witness.reached("nodes that no leader reaches and that say so"),
+            Err(_) => monitor.reached("nodes that no leader reaches and that say so"),
         }
     }
-    witness.reached("cores that served alone");
-    core.outsiders.iter().for_each(|(_, ailment)| witness.reached(ailment.class()));
+    monitor.reached("cores that served alone");
+    core.outsiders.iter().for_each(|(_, fault)| monitor.reached(fault.class()));
     Ok(())
 }
 
@@ -188,32 +188,36 @@ pub async fn of_core<S: Subject>(
 ///
 /// # Errors
 /// What does not happen in time.
-pub async fn of_all<S: Subject>(cluster: &mut Cluster, client: &mut Client<S>, plan: &Plan) -> Result<(), Violation> {
+pub async fn check_all<S: Subject>(
+    cluster: &mut SimCluster,
+    client: &mut SimClient<S>,
+    plan: &Plan,
+) -> Result<(), Violation> {
     let within = LIVENESS_WITHIN + Duration::from_millis(plan.slowest_disk_ms() + plan.slowest_link_ms());
-    orders(cluster, within).await?;
+    await_removals(cluster, within).await?;
     for index in (0..plan.nodes as usize).filter(|_| plan.setup.repairs) {
-        if cluster.order_replacement(index) {
-            orders(cluster, within).await?;
+        if cluster.request_replacement(index) {
+            await_removals(cluster, within).await?;
         }
     }
-    let sound: Vec<u32> = cluster.sound().map(|member| member.machine.node()).collect();
-    let demand = Demand::new(LIVENESS, &sound, within);
-    demand.served(cluster, client).await?;
+    let healthy: Vec<u32> = cluster.healthy().map(|member| member.machine.node()).collect();
+    let check = LivenessCheck::new(LIVENESS, &healthy, within);
+    check.await_service(cluster, client).await?;
     loop {
-        let processes = demand.processes(cluster);
-        demand.level(cluster, &processes).await?;
-        let ailing = cluster.members.iter().find(|member| member.must_stop());
+        let processes = check.processes(cluster);
+        check.await_convergence(cluster, &processes).await?;
+        let failed = cluster.members.iter().find(|member| member.must_stop());
         let full = processes.iter().find(|process| is_full(process));
-        if ailing.is_none() && full.is_none() {
-            cluster.recovered();
-            called(cluster, plan, &sound).await?;
+        if failed.is_none() && full.is_none() {
+            cluster.record_recovery();
+            check_deadlines(cluster, plan, &healthy).await?;
             return match plan.setup.loses_leader {
-                true => without_leader(cluster, client, plan, &sound).await,
-                false => steady(cluster, plan, &sound).await,
+                true => check_failover(cluster, client, plan, &healthy).await,
+                false => check_stable_leader(cluster, plan, &healthy).await,
             };
         }
-        if demand.is_over() {
-            return Err(match (ailing, full) {
+        if check.is_expired() {
+            return Err(match (failed, full) {
                 (Some(member), _) => {
                     let (node, failures) = (member.machine.node(), member.machine.drive().failures());
                     Violation::new(
@@ -224,11 +228,11 @@ pub async fn of_all<S: Subject>(cluster: &mut Cluster, client: &mut Client<S>, p
                 }
                 (None, full) => {
                     let node = full.map(|(machine, _)| machine.node());
-                    demand.late(&format!("{node:?} has not noticed that its disk has space again"))
+                    check.timed_out(&format!("{node:?} has not noticed that its disk has space again"))
                 }
             });
         }
-        SimRuntime::sleep(LOOK_EVERY).await;
+        SimRuntime::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -236,91 +240,93 @@ pub async fn of_all<S: Subject>(cluster: &mut Cluster, client: &mut Client<S>, p
 ///
 /// # Errors
 /// They do not.
-pub async fn at_rest(cluster: &mut Cluster, plan: &Plan) -> Result<(), Violation> {
+pub async fn await_quiescence(cluster: &mut SimCluster, plan: &Plan) -> Result<(), Violation> {
     // A leader that was lost at the end stays away.
-    let live: Vec<u32> = cluster.sound().filter(|it| it.live().is_some()).map(|it| it.machine.node()).collect();
-    let demand = Demand::new(CORE_LIVENESS, &live, bound(plan, live.len()));
-    let processes = demand.processes(cluster);
+    let live: Vec<u32> = cluster.healthy().filter(|it| it.live().is_some()).map(|it| it.machine.node()).collect();
+    let check = LivenessCheck::new(CORE_LIVENESS, &live, bound(plan, live.len()));
+    let processes = check.processes(cluster);
     loop {
-        demand.level(cluster, &processes).await?;
+        check.await_convergence(cluster, &processes).await?;
         // A node may have applied an entry that its readers do not see yet. If the others never get it, a rule says so.
         let applied = processes.iter().filter_map(|(_, live)| live()?.node.store().applied());
-        if applied.map(|last| last.index).min() >= cluster.witness().furthest_applied() || demand.is_over() {
+        if applied.map(|last| last.index).min() >= cluster.monitor().furthest_applied() || check.is_expired() {
             return Ok(());
         }
-        SimRuntime::sleep(LOOK_EVERY).await;
+        SimRuntime::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The state machine is called when its deadline has come, although no client asks for anything.
-async fn called(cluster: &mut Cluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
-    let waits_for = Duration::from_millis(plan.setup.waits_for_ms);
-    let demand = Demand::new(DEADLINES_COME, nodes, 2 * waits_for + bound(plan, nodes.len()));
+async fn check_deadlines(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
+    let tick_interval = Duration::from_millis(plan.setup.waits_for_ms);
+    let check = LivenessCheck::new(DEADLINES_COME, nodes, 2 * tick_interval + bound(plan, nodes.len()));
     let know_time = |(_, live): &ProcessHandle| {
         live().is_some_and(|live| live.node.store().view().membership().membership.feature_level() >= FEATURE_LEVEL)
     };
-    if waits_for.is_zero() || !demand.processes(cluster).iter().all(know_time) {
+    if tick_interval.is_zero() || !check.processes(cluster).iter().all(know_time) {
         return Ok(());
     }
-    let before = cluster.witness().last_tick();
-    while cluster.witness().last_tick() == before {
-        demand.restart_ended(cluster);
-        if demand.is_over() {
-            return Err(demand.late(&format!("the machine waits for {waits_for:?}, and was last called at {before:?}")));
+    let before = cluster.monitor().last_tick();
+    while cluster.monitor().last_tick() == before {
+        check.restart_ended(cluster);
+        if check.is_expired() {
+            return Err(
+                check.timed_out(&format!("the machine waits for {tick_interval:?}, and was last called at {before:?}"))
+            );
         }
-        SimRuntime::sleep(LOOK_EVERY).await;
+        SimRuntime::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// A leader stays while nothing is wrong, and no client asks for anything.
-async fn steady(cluster: &mut Cluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
-    let demand = Demand::new(STEADY, nodes, LIVENESS_WITHIN);
+async fn check_stable_leader(cluster: &mut SimCluster, plan: &Plan, nodes: &[u32]) -> Result<(), Violation> {
+    let check = LivenessCheck::new(STEADY, nodes, LIVENESS_WITHIN);
     loop {
-        let before = demand.terms(cluster);
+        let before = check.terms(cluster);
         SimRuntime::sleep(Duration::from_millis(STEADY_FOR * 10 * plan.setup.heartbeat_ms)).await;
-        let terms = demand.terms(cluster);
+        let terms = check.terms(cluster);
         if terms == before {
             return Ok(());
         }
-        if demand.is_over() {
-            return Err(demand.late(&format!("no leader stays: the terms were {before:?}, and are {terms:?}")));
+        if check.is_expired() {
+            return Err(check.timed_out(&format!("no leader stays: the terms were {before:?}, and are {terms:?}")));
         }
     }
 }
 
 /// The next fault after the recovery: the leader is lost, and the others must serve. This finds nodes that look recovered and can no longer
 /// campaign, vote or be reached.
-async fn without_leader<S: Subject>(
-    cluster: &mut Cluster,
-    client: &mut Client<S>,
+async fn check_failover<S: Subject>(
+    cluster: &mut SimCluster,
+    client: &mut SimClient<S>,
     plan: &Plan,
-    sound: &[u32],
+    healthy: &[u32],
 ) -> Result<(), Violation> {
     let Some(leader) = cluster.leader() else { return Ok(()) };
-    let others: Vec<u32> = sound.iter().copied().filter(|node| *node != leader as u32 + 1).collect();
-    if !cluster.allowed_damage.identities().are_a_quorum(&others) || !cluster.end(leader, false) {
+    let others: Vec<u32> = healthy.iter().copied().filter(|node| *node != leader as u32 + 1).collect();
+    if !cluster.fault_model.identities().are_a_quorum(&others) || !cluster.crash(leader, false) {
         return Ok(());
     }
-    cluster.witness().reached("leaders lost after the recovery");
-    let demand = Demand::new(CORE_LIVENESS, &others, bound(plan, others.len()));
-    demand.served(cluster, client).await.map_err(|Violation { property, explanation, .. }| {
+    cluster.monitor().reached("leaders lost after the recovery");
+    let check = LivenessCheck::new(CORE_LIVENESS, &others, bound(plan, others.len()));
+    check.await_service(cluster, client).await.map_err(|Violation { property, explanation, .. }| {
         let why = format!("{explanation}; n{}, which led, was lost after everything had healed", leader + 1);
         Violation::new(property, why, [])
     })
 }
 
 /// Members that were to be removed are removed, and their nodes have stopped; their machines come back.
-async fn orders(cluster: &mut Cluster, within: Duration) -> Result<(), Violation> {
-    let demand = Demand::new(LIVENESS, &[], within);
-    while let Some((node, what)) = cluster.unfinished_order() {
+async fn await_removals(cluster: &mut SimCluster, within: Duration) -> Result<(), Violation> {
+    let check = LivenessCheck::new(LIVENESS, &[], within);
+    while let Some((node, what)) = cluster.pending_removal() {
         cluster.restart_ended();
-        if demand.is_over() {
-            return Err(demand.late(&format!("n{node} {what}")));
+        if check.is_expired() {
+            return Err(check.timed_out(&format!("n{node} {what}")));
         }
-        SimRuntime::sleep(LOOK_EVERY).await;
+        SimRuntime::sleep(POLL_INTERVAL).await;
     }
-    cluster.attend(u64::MAX);
+    cluster.poll_removals(u64::MAX);
     Ok(())
 }
 
@@ -329,90 +335,94 @@ fn is_full((_, live): &ProcessHandle) -> bool {
 }
 
 /// Something that some nodes must do in time.
-struct Demand<'a> {
+struct LivenessCheck<'a> {
     property: &'static str,
     nodes: &'a [u32],
     within: Duration,
     deadline: u64,
 }
 
-impl<'a> Demand<'a> {
+impl<'a> LivenessCheck<'a> {
     fn new(property: &'static str, nodes: &'a [u32], within: Duration) -> Self {
         Self { property, nodes, within, deadline: global_now() + within.as_nanos() as u64 }
     }
 
-    fn is_over(&self) -> bool {
+    fn is_expired(&self) -> bool {
         global_now() > self.deadline
     }
 
-    fn late(&self, what: &str) -> Violation {
+    fn timed_out(&self, what: &str) -> Violation {
         Violation::new(self.property, format!("{:?} after the healing: {what}", self.within), [])
     }
 
-    fn processes(&self, cluster: &Cluster) -> Vec<ProcessHandle> {
-        let wanted = |member: &&Member| self.nodes.contains(&member.machine.node());
-        cluster.members.iter().filter(wanted).map(Member::process).collect()
+    fn processes(&self, cluster: &SimCluster) -> Vec<ProcessHandle> {
+        let wanted = |member: &&SimMember| self.nodes.contains(&member.machine.node());
+        cluster.members.iter().filter(wanted).map(SimMember::process).collect()
     }
 
     /// The term of each node, for those that run.
-    fn terms(&self, cluster: &Cluster) -> Vec<Option<u64>> {
+    fn terms(&self, cluster: &SimCluster) -> Vec<Option<u64>> {
         let term =
             |(_, live): &ProcessHandle| live().map(|live| live.node.raft().metrics().borrow_watched().current_term);
         self.processes(cluster).iter().map(term).collect()
     }
 
     /// Starts every node again that has ended by itself.
-    fn restart_ended(&self, cluster: &mut Cluster) {
+    fn restart_ended(&self, cluster: &mut SimCluster) {
         match self.property {
             LIVENESS => cluster.restart_ended(),
             _ => cluster.restart_ended_of(|index| self.nodes.contains(&(index as u32 + 1))),
         };
     }
 
-    async fn served<S: Subject>(&self, cluster: &mut Cluster, client: &mut Client<S>) -> Result<(), Violation> {
+    async fn await_service<S: Subject>(
+        &self,
+        cluster: &mut SimCluster,
+        client: &mut SimClient<S>,
+    ) -> Result<(), Violation> {
         let processes = self.processes(cluster);
         for process in &processes {
             let write = client.probe_write();
-            self.answered(cluster, client, process, Some(write)).await?;
+            self.await_success(cluster, client, process, Some(write)).await?;
         }
         for process in &processes {
             let read = client.probe_read();
-            self.answered(cluster, client, process, read).await?;
+            self.await_success(cluster, client, process, read).await?;
         }
-        self.level(cluster, &processes).await?;
+        self.await_convergence(cluster, &processes).await?;
         for process in &processes {
-            self.ready(cluster, client, process).await?;
+            self.await_ready(cluster, client, process).await?;
         }
         Ok(())
     }
 
     /// A node that serves must say that it is ready.
-    async fn ready<S: Subject>(
+    async fn await_ready<S: Subject>(
         &self,
-        cluster: &mut Cluster,
-        client: &Client<S>,
+        cluster: &mut SimCluster,
+        client: &SimClient<S>,
         process: &ProcessHandle,
     ) -> Result<(), Violation> {
         loop {
             self.restart_ended(cluster);
-            let health = client.probe(process, PROBE_WITHIN).await;
+            let health = client.probe(process, PROBE_TIMEOUT).await;
             if health.as_ref().is_some_and(|health| health.live.is_ok() && health.ready.is_ok()) {
                 return Ok(());
             }
-            if self.is_over() {
+            if self.is_expired() {
                 return Err(
-                    self.late(&format!("n{} serves, but says that it is not ready: {health:?}", process.0.node()))
+                    self.timed_out(&format!("n{} serves, but says that it is not ready: {health:?}", process.0.node()))
                 );
             }
-            SimRuntime::sleep(LOOK_EVERY).await;
+            SimRuntime::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// An operation must succeed through a node.
-    async fn answered<S: Subject>(
+    async fn await_success<S: Subject>(
         &self,
-        cluster: &mut Cluster,
-        client: &mut Client<S>,
+        cluster: &mut SimCluster,
+        client: &mut SimClient<S>,
         process: &ProcessHandle,
         op: Option<S::Op>,
     ) -> Result<(), Violation> {
@@ -421,24 +431,24 @@ impl<'a> Demand<'a> {
             self.restart_ended(cluster);
             let is_write = S::is_write(&op);
             if let Some(live) = process.1() {
-                if S::fate(&client.perform(process, &live, op).await) == Fate::Done {
+                if S::fate(&client.perform(process, &live, op).await) == OpStatus::Done {
                     return Ok(());
                 }
-                let again = if is_write { Some(client.probe_write()) } else { client.probe_read() };
-                let Some(again) = again else { return Ok(()) };
-                op = again;
+                let retry = if is_write { Some(client.probe_write()) } else { client.probe_read() };
+                let Some(retry) = retry else { return Ok(()) };
+                op = retry;
             }
-            if self.is_over() {
+            if self.is_expired() {
                 let what = if is_write { "write" } else { "read" };
-                return Err(self.late(&format!("no {what} through n{} succeeds", process.0.node())));
+                return Err(self.timed_out(&format!("no {what} through n{} succeeds", process.0.node())));
             }
-            SimRuntime::sleep(LOOK_EVERY).await;
+            SimRuntime::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// All nodes must have applied the same log.
-    async fn level(&self, cluster: &mut Cluster, processes: &[ProcessHandle]) -> Result<(), Violation> {
-        let spread_ns = global_now() + LAST_PROBE_SPREADS_WITHIN.as_nanos() as u64;
+    async fn await_convergence(&self, cluster: &mut SimCluster, processes: &[ProcessHandle]) -> Result<(), Violation> {
+        let spread_ns = global_now() + PROBE_REPLICATION_TIME.as_nanos() as u64;
         loop {
             self.restart_ended(cluster);
             let applied: Vec<_> =
@@ -446,10 +456,10 @@ impl<'a> Demand<'a> {
             if applied.windows(2).all(|pair| pair[0] == pair[1] && pair[0].is_some()) {
                 return Ok(());
             }
-            if self.is_over() && global_now() > spread_ns {
-                return Err(self.late(&format!("nodes have applied different logs: {applied:?}")));
+            if self.is_expired() && global_now() > spread_ns {
+                return Err(self.timed_out(&format!("nodes have applied different logs: {applied:?}")));
             }
-            SimRuntime::sleep(LOOK_EVERY).await;
+            SimRuntime::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -19,9 +19,9 @@ use crate::platform::global_now;
 use crate::trace::{Event, Trace};
 
 /// Prints the run's time, and the machine whose code runs.
-struct RunTime;
+struct LogTimer;
 
-impl FormatTime for RunTime {
+impl FormatTime for LogTimer {
     fn format_time(&self, w: &mut Writer<'_>) -> fmt::Result {
         let now = global_now();
         // Outside of a run, code belongs to no machine.
@@ -53,7 +53,7 @@ impl FromStr for Filter {
 
 /// From now on this process prints these log lines of production code.
 pub fn show(filter: Filter) {
-    let lines = tracing_subscriber::fmt::layer().with_timer(RunTime).with_ansi(false).log_internal_errors(false);
+    let lines = tracing_subscriber::fmt::layer().with_timer(LogTimer).with_ansi(false).log_internal_errors(false);
     // If another subscriber is set already, it stays.
     let _ = tracing_subscriber::registry().with(lines.with_filter(filter.0)).try_init();
 }
@@ -64,12 +64,12 @@ pub(crate) fn record(trace: &Trace) -> (DefaultGuard, Dispatch) {
     // statement stays disabled for this one, too.
     let second = Dispatch::new(NoSubscriber::new());
     let wanted = Targets::new().with_target("quorate", LevelFilter::INFO);
-    (tracing_subscriber::registry().with(Recording(trace.clone()).with_filter(wanted)).set_default(), second)
+    (tracing_subscriber::registry().with(RecordingLayer(trace.clone()).with_filter(wanted)).set_default(), second)
 }
 
-struct Recording(Trace);
+struct RecordingLayer(Trace);
 
-impl<S: Subscriber> Layer<S> for Recording {
+impl<S: Subscriber> Layer<S> for RecordingLayer {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
         let mut line = LogLine::default();
         event.record(&mut line);

@@ -13,15 +13,15 @@ use quorate_core::NodeId;
 use quorate_core::disk::Wake;
 
 use crate::identities::Identities;
+use crate::monitor::RunMonitor;
 use crate::platform::{SimRuntime, SimWake};
 use crate::process::ProcessHandle;
-use crate::property::MEMBERS_AS_TOLD;
-use crate::witness::Witness;
+use crate::property::FAILED_REMOVAL_INVISIBLE;
 
 /// The time between two attempts.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long an operator waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// The operator gives up after this many attempts: the cluster had many times the time that it may need to recover.
 const ATTEMPTS: u32 = 1_000;
 
@@ -35,60 +35,60 @@ enum RemovalOutcome {
 
 /// The order to remove a member, pending or done.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct MemberRemoval {
     /// The index of its machine.
     pub(crate) index: usize,
     /// The node id of the member.
     member: Option<u64>,
     /// When its machine starts again with an empty disk, in nanoseconds.
-    pub(crate) back_ns: u64,
+    pub(crate) rejoin_ns: u64,
     /// Whether the member is removed.
     done: Arc<AtomicBool>,
 }
 
-impl Order {
+impl MemberRemoval {
     /// An order for a machine whose member is gone already.
-    pub(crate) fn fulfilled(index: usize) -> Self {
-        Self { index, member: None, back_ns: 0, done: Arc::new(true.into()) }
+    pub(crate) fn completed(index: usize) -> Self {
+        Self { index, member: None, rejoin_ns: 0, done: Arc::new(true.into()) }
     }
 
     /// Begins to ask for the removal of a member. Wakes `bell` when it is done.
-    pub(crate) fn remove(
+    pub(crate) fn start(
         index: usize,
-        back_ns: u64,
+        rejoin_ns: u64,
         member: u64,
         processes: Vec<ProcessHandle>,
         identities: Identities,
-        (bell, witness): (SimWake, Witness),
+        (wake, monitor): (SimWake, RunMonitor),
     ) -> Self {
-        identities.dismiss(member);
+        identities.record_removal(member);
         let done = Arc::new(AtomicBool::new(false));
-        let told = done.clone();
+        let task_done = done.clone();
         drop(SimRuntime::spawn(async move {
             // Whether a request that was sent may still take effect.
-            let mut is_under_way = false;
+            let mut is_in_flight = false;
             for attempt in 0..ATTEMPTS {
                 let process = &processes[(index + attempt as usize) % processes.len()];
                 let was_member = identities.is_member(member);
-                let answer = ask(process, member, &identities).await;
-                is_under_way |= answer == RemovalOutcome::Unknown;
-                if answer == RemovalOutcome::Removed {
+                let response = request_removal(process, member, &identities).await;
+                is_in_flight |= response == RemovalOutcome::Unknown;
+                if response == RemovalOutcome::Removed {
                     identities.set_leaving(None);
-                    told.store(true, Ordering::Relaxed);
-                    bell.wake();
+                    task_done.store(true, Ordering::Relaxed);
+                    wake.wake();
                     return;
                 }
-                SimRuntime::sleep(ASK_EVERY).await;
+                SimRuntime::sleep(RETRY_INTERVAL).await;
                 // A member that has lost its disk is replaced by the new one of its machine, without an operator.
-                let is_there = identities.present_id(index as u32 + 1) == Some(member);
-                if was_member && is_there && !is_under_way && !identities.is_member(member) {
+                let is_there = identities.current_id(index as u32 + 1) == Some(member);
+                if was_member && is_there && !is_in_flight && !identities.is_member(member) {
                     let text =
                         format!("n{} is no member any more, and the operator was told \"not applied\"", index + 1);
-                    witness.report(Violation::new(MEMBERS_AS_TOLD, text, []));
+                    monitor.report(Violation::new(FAILED_REMOVAL_INVISIBLE, text, []));
                 }
             }
         }));
-        Self { index, member: Some(member), back_ns, done }
+        Self { index, member: Some(member), rejoin_ns, done }
     }
 
     /// Forgets the removed member if it has joined again, and returns whether it has. A node that never learned of its admission
@@ -99,13 +99,13 @@ impl Order {
 
     /// Whether another node has become a member on this machine meanwhile. This can happen without an operator if the machine had
     /// lost its disk before its member was removed.
-    pub(crate) fn is_overtaken(&self, machine: u32, identities: &Identities) -> bool {
-        let present = identities.present_id(machine);
-        present.is_some() && present != self.member && !identities.is_nobody(machine)
+    pub(crate) fn is_superseded(&self, machine: u32, identities: &Identities) -> bool {
+        let present = identities.current_id(machine);
+        present.is_some() && present != self.member && !identities.is_non_member(machine)
     }
 
     /// Whether the order is to remove this member.
-    pub(crate) fn is_of(&self, member: u64) -> bool {
+    pub(crate) fn removes(&self, member: u64) -> bool {
         self.member == Some(member)
     }
 
@@ -116,17 +116,17 @@ impl Order {
 }
 
 /// Asks a node to remove the member.
-async fn ask(process: &ProcessHandle, member: u64, identities: &Identities) -> RemovalOutcome {
+async fn request_removal(process: &ProcessHandle, member: u64, identities: &Identities) -> RemovalOutcome {
     let Some(live) = process.1() else { return RemovalOutcome::NotApplied };
     let (sender, receiver) = oneshot::channel();
-    let asked = process.0.spawn(async move {
+    let task = process.0.spawn(async move {
         // The caller may have given up.
         let _ = sender.send(live.node.remove_member(&NodeId(member).to_string(), false).await);
     });
-    if asked.is_none() {
+    if task.is_none() {
         return RemovalOutcome::NotApplied;
     }
-    match SimRuntime::timeout(PATIENCE, receiver).await {
+    match SimRuntime::timeout(REQUEST_TIMEOUT, receiver).await {
         Ok(Ok(Ok(_))) => RemovalOutcome::Removed,
         // A leader that was deposed, and does not know it yet, may not have learned of the member.
         Ok(Ok(Err(MemberError::NotFound(_)))) if !identities.is_member(member) => RemovalOutcome::Removed,

@@ -11,15 +11,15 @@ mod clock;
 mod connection;
 mod core;
 mod disk;
+mod disk_speed;
+mod dns;
 mod draw;
 mod first_node;
 mod incident;
 mod maintenance;
 mod member;
 mod mistake;
-mod names;
 mod slow_command;
-mod speed;
 mod text;
 
 use std::fmt;
@@ -361,7 +361,7 @@ impl FaultKind {
 }
 
 /// At most about this much waits to be sent on a connection: a window of appends, and one of snapshot chunks.
-const UNDER_WAY_KIB_MAX: u64 = 1 << 10;
+const IN_FLIGHT_KIB_MAX: u64 = 1 << 10;
 
 /// Every mistake of operators that occurs in some run.
 pub fn mistakes() -> impl Iterator<Item = &'static str> {
@@ -393,7 +393,7 @@ pub fn fault_classes() -> Vec<&'static str> {
     classes.push(bandwidth::CLASS);
     classes.extend(clock::CLASSES);
     classes.extend(connection::CLASSES);
-    classes.extend(names::CLASSES);
+    classes.extend(dns::CLASSES);
     classes.extend(member::CLASSES);
     classes.extend(disk::CLASSES.iter().filter(|(_, most)| *most > 0).map(|(class, _)| *class));
     classes.extend([disk::SLOW_SYNCS, slow_command::CLASS]);
@@ -431,8 +431,8 @@ impl Plan {
         // given, by a factor of up to three.
         // A subject with another interface may keep all that was ever written.
         let operations = self.workload.operations();
-        let kept = if self.workload.api.is_empty() { 0 } else { operations };
-        let kib = value_kib * (operations + 2 * 3 * (u64::from(self.workload.keys + 1) + kept));
+        let retained = if self.workload.api.is_empty() { 0 } else { operations };
+        let kib = value_kib * (operations + 2 * 3 * (u64::from(self.workload.keys + 1) + retained));
         let slowest = self.setup.disks_kib_per_s.iter().filter(|rate| **rate > 0).min();
         slowest.map_or(0, |rate| kib * 1_000 / rate)
     }
@@ -440,7 +440,7 @@ impl Plan {
     /// How long the bytes may take that are under way when the slowest link heals, in milliseconds.
     pub fn slowest_link_ms(&self) -> u64 {
         let rate = |fault: &Fault| if let FaultKind::SlowLink(_, kib) = fault.kind { Some(kib) } else { None };
-        self.faults.iter().filter_map(rate).min().map_or(0, |kib_per_s| UNDER_WAY_KIB_MAX * 1_000 / kib_per_s)
+        self.faults.iter().filter_map(rate).min().map_or(0, |kib_per_s| IN_FLIGHT_KIB_MAX * 1_000 / kib_per_s)
     }
 
     /// The longest time before the healing in which nothing is wrong, in milliseconds.
@@ -573,12 +573,12 @@ impl fmt::Display for FaultKind {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::draw::keep_quiet;
+    use super::draw::add_quiet_period;
     use super::*;
     use crate::SplitMix;
 
     #[test]
-    fn a_seed_is_one_plan_and_seeds_differ() {
+    fn plan_is_a_function_of_its_seed() {
         assert_eq!(Plan::draw(7), Plan::draw(7));
         let distinct: BTreeSet<String> = (0..100).map(|seed| Plan::draw(seed).to_string()).collect();
         assert_eq!(distinct.len(), 100);
@@ -610,19 +610,19 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_stretch_has_no_fault() {
+    fn quiet_period_has_no_fault() {
         let kill = |at_ms, for_ms| Fault { at_ms, for_ms, kind: FaultKind::KillAll };
-        let mut kept = 0;
+        let mut retained = 0;
         for seed in 0..200 {
             let faults: Vec<Fault> = (0..100).map(|n| kill(n * 100, 250)).collect();
             let mut plan = Plan { heal_ms: 10_250, faults: faults.clone(), ..Plan::draw(seed) };
             assert_eq!(plan.quiet_ms(), 100);
-            keep_quiet(&mut SplitMix::new(seed), &mut plan.faults, plan.heal_ms);
-            kept += u32::from(plan.faults == faults);
+            add_quiet_period(&mut SplitMix::new(seed), &mut plan.faults, plan.heal_ms);
+            retained += u32::from(plan.faults == faults);
             assert!(plan.faults == faults || plan.quiet_ms() >= 1_000, "{:?}", plan.faults);
             assert!(plan.check().is_ok());
         }
-        assert!((80..160).contains(&kept), "{kept} of 200");
+        assert!((80..160).contains(&retained), "{retained} of 200");
     }
 
     #[test]

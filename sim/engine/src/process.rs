@@ -8,7 +8,7 @@ use crate::platform::{Machine, SimPlatform};
 
 /// A process that is up.
 #[derive(Clone)]
-pub struct Live {
+pub struct LiveNode {
     /// Production's node.
     pub node: Node<SimPlatform>,
     /// The number of this process on its machine, from 1.
@@ -16,4 +16,4 @@ pub struct Live {
 }
 
 /// A machine, and the process that is up on it, if any.
-pub type ProcessHandle = (Machine, Arc<dyn Fn() -> Option<Live> + Send + Sync>);
+pub type ProcessHandle = (Machine, Arc<dyn Fn() -> Option<LiveNode> + Send + Sync>);

@@ -23,13 +23,13 @@ pub const REPLICAS_AGREE: &str = "no node finds that another has a different sta
 pub const STEADY: &str = "a leader stays while nothing is wrong";
 
 /// An orderly stop finishes what is under way, and a hand-over answers what the old leader had taken.
-pub const ANSWERS_ALL_WRITES: &str = "while nothing goes wrong, every write is answered";
+pub const ALL_WRITES_COMPLETE: &str = "while nothing goes wrong, every write is answered";
 
 /// Nodes that are missing or down are nobody's business as long as the others are a quorum.
 pub const SERVES_WITH_A_QUORUM: &str = "a quorum that is there serves";
 
 /// As for writes: an operator who is told that nothing was done may remove another member instead.
-pub const MEMBERS_AS_TOLD: &str = "a change of members that was not applied is not visible";
+pub const FAILED_REMOVAL_INVISIBLE: &str = "a change of members that was not applied is not visible";
 
 /// A node that gets many snapshots must not fill its disk with the states before them.
 pub const DELETES_OLD_STORES: &str = "a node deletes the store that it replaced";
@@ -56,13 +56,13 @@ pub const READINESS: &str = "a node is ready while it is led";
 pub const STOPS_WHEN_DISK_FAILS: &str = "a node whose write or sync failed stops";
 
 /// Data that was durable is never lost silently: what is damaged is found before it is used.
-pub const DAMAGE_IS_FOUND: &str = "damage to durable data is found, named, and not used";
+pub const CORRUPTION_IS_DETECTED: &str = "damage to durable data is found, named, and not used";
 
 /// A store is whole after any crash: a node builds its store again only if it was damaged.
 pub const KEEPS_WHOLE_STORES: &str = "a node gives up its store only when it is damaged";
 
 /// Snapshots of disks get old and copies of disks run, and no acknowledged write is lost because of that.
-pub const DOUBLES_ARE_REFUSED: &str = "a node whose disk was restored or copied is refused, and stops";
+pub const COPIES_ARE_REJECTED: &str = "a node whose disk was restored or copied is refused, and stops";
 
 /// Votes and log are promises of an identity (Raft §5.1, §6). Two nodes with one identity, or a node that comes back without its
 /// promises, can make a second majority.
@@ -77,7 +77,7 @@ pub const NO_INTRUDERS: &str = "nobody becomes a member whom nobody has ordered"
 
 /// A survivor leaves its cluster and makes one of its own only if an operator asks for it and a majority of the old one has been
 /// unreachable for about 10 s.
-pub const NEVER_ALONE: &str = "no node goes on alone while a majority of its cluster is there";
+pub const NO_FORCED_SPLIT: &str = "no node goes on alone while a majority of its cluster is there";
 
 /// All later commands wait for the one that is being applied.
 pub const COMMAND_IS_BOUNDED: &str = "a command stays within its work limit";

@@ -15,7 +15,7 @@ use crate::shrink::Failure;
 const CLOSE_MS: u64 = 20;
 
 /// If the share does not rise between this many moments, there are no more of them.
-const LEVEL_MOMENTS: usize = 4;
+const FLAT_MOMENTS: usize = 4;
 
 /// The futures from one moment on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,12 +43,12 @@ pub fn rewind<C: PartialEq + Sync>(
     (class, by_ms): (&C, u64),
     (moments, futures): (usize, u64),
     jobs: usize,
-    judge: impl Fn(&Plan) -> Option<Failure<C>> + Sync,
+    check: impl Fn(&Plan) -> Option<Failure<C>> + Sync,
 ) -> Vec<Moment> {
     let last = by_ms.min(plan.heal_ms);
     let count = |at_ms| {
         let plans: Vec<Plan> = (1..=futures).map(|number| other_future(plan, at_ms, number)).collect();
-        let fails = |plan: &Plan| judge(plan).is_some_and(|failure| failure.class == *class);
+        let fails = |plan: &Plan| check(plan).is_some_and(|failure| failure.class == *class);
         plans.chunks(jobs.max(1)).map(|plans| in_parallel(plans, &fails)).sum::<u64>()
     };
     let mut known: BTreeMap<u64, u64> = [0, last].into_iter().map(|at_ms| (at_ms, count(at_ms))).collect();
@@ -57,7 +57,7 @@ pub fn rewind<C: PartialEq + Sync>(
         let apart = pairs.filter(|((from, _), (to, _))| **to - **from > CLOSE_MS);
         // The steepest rise. Once a few moments have the same share, the others have it, too.
         let steepest = apart.map(|((from, before), (to, after))| (after.saturating_sub(*before), to - from, *from));
-        let steepest = steepest.max().filter(|(rise, ..)| *rise > 0 || known.len() < LEVEL_MOMENTS);
+        let steepest = steepest.max().filter(|(rise, ..)| *rise > 0 || known.len() < FLAT_MOMENTS);
         let Some(middle) = steepest.map(|(_, apart, from)| from + apart / 2) else { break };
         known.insert(middle, count(middle));
     }
@@ -67,8 +67,8 @@ pub fn rewind<C: PartialEq + Sync>(
 /// How many plans fail, each on its own thread.
 fn in_parallel(plans: &[Plan], fails: &(impl Fn(&Plan) -> bool + Sync)) -> u64 {
     std::thread::scope(|scope| {
-        let judged: Vec<_> = plans.iter().map(|plan| scope.spawn(|| fails(plan))).collect();
-        judged.into_iter().map(|fails| u64::from(fails.join().unwrap_or(false))).sum()
+        let handles: Vec<_> = plans.iter().map(|plan| scope.spawn(|| fails(plan))).collect();
+        handles.into_iter().map(|fails| u64::from(fails.join().unwrap_or(false))).sum()
     })
 }
 
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     /// A bug that a quarter of the futures meet, until it happens at 2,345 ms.
-    fn judge(plan: &Plan) -> Option<Failure<()>> {
+    fn check(plan: &Plan) -> Option<Failure<()>> {
         let other = plan.faults.iter().find_map(|fault| match fault.kind {
             FaultKind::OtherFuture(number) => Some((fault.at_ms, number)),
             _ => None,
@@ -96,9 +96,9 @@ mod tests {
     }
 
     #[test]
-    fn the_moment_of_the_decision_is_found() {
+    fn rewind_finds_when_the_violation_became_certain() {
         let plan = Plan { faults: vec![], heal_ms: 9_000, ..Plan::draw(1) };
-        let moments = rewind(&plan, (&(), 4_000), (10, 12), 2, judge);
+        let moments = rewind(&plan, (&(), 4_000), (10, 12), 2, check);
         assert_eq!(moments.len(), 10);
         assert_eq!(moments.first(), Some(&Moment { at_ms: 0, failed: 3, futures: 12 }));
         assert_eq!(moments.last(), Some(&Moment { at_ms: 4_000, failed: 12, futures: 12 }));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_with_another_future_can_be_run_and_read() {
+    fn forked_plan_is_valid_and_round_trips() {
         let plan = other_future(&Plan::draw(5), 1_700, 3);
         assert!(plan.check().is_ok());
         assert_eq!(Plan::parse(&plan.to_text()).expect("it is a plan"), plan);

@@ -10,27 +10,27 @@ use openraft_rt::AsyncRuntime;
 use quorate_check::history::{Operation, Violation};
 use quorate_core::StateMachine;
 
-use crate::allowed_damage::AllowedDamage;
-use crate::client::{Client, History, Journal};
-use crate::cluster::{Cluster, Member};
+use crate::abbreviate::{collapse_runs, shorten};
+use crate::client::{ClientJournal, OpHistory, SimClient};
+use crate::cluster::{SimCluster, SimMember};
+use crate::fault_model::FaultModel;
 use crate::identities::Identities;
-use crate::long_text::{brief, shorten};
+use crate::monitor::{MonitorStats, RunMonitor, VersionedMachine};
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
 use crate::platform::{DiskCounters, NetCounters, SimRuntime, global_now, meter, run as in_simulation};
 use crate::process::ProcessHandle;
 use crate::property::NO_PANIC;
 use crate::scenario::{self, Step};
-use crate::subject::{Fate, Subject, Words};
+use crate::subject::{Formatters, OpStatus, Subject};
 use crate::trace::{Recorded, Trace};
-use crate::witness::{Release, Witness, Witnessed};
-use crate::{liveness, log, promises};
+use crate::{guarantees, liveness, log};
 
 /// Longer lines of a description are shortened.
 const LINE_CHARS_MAX: usize = 1_000;
 
 /// How long a client waits before it goes on, if no process runs on the node that it asked.
-const REFUSED: Duration = Duration::from_millis(5);
+const RECONNECT_DELAY: Duration = Duration::from_millis(5);
 
 /// The result of a run, in numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -128,15 +128,15 @@ impl<O: Display> Report<O> {
             return format!("{name}: clean, hash {:016x}", self.hash);
         };
         let lines = violation.render(&self.history);
-        let lines: String = lines.lines().map(|line| shorten(&brief(line), LINE_CHARS_MAX) + "\n").collect();
+        let lines: String = lines.lines().map(|line| shorten(&collapse_runs(line), LINE_CHARS_MAX) + "\n").collect();
         format!("{name} violates: {}\n{lines}reproduce: {again}\n", violation.property)
     }
 }
 
 fn run_into<S: Subject>(subject: &S, plan: &Plan, steps: Vec<Step>, trace: &Trace) -> ReportOf<S> {
     let identities = Identities::default();
-    let witness = Witness::new(identities.clone(), trace.clone(), Words::of::<S>());
-    let (subject, seed, run, observers) = (subject.clone(), plan.seed, plan.clone(), (witness.clone(), trace.clone()));
+    let monitor = RunMonitor::new(identities.clone(), trace.clone(), Formatters::of::<S>());
+    let (subject, seed, run, observers) = (subject.clone(), plan.seed, plan.clone(), (monitor.clone(), trace.clone()));
     let caught = catch_unwind(AssertUnwindSafe(move || {
         in_simulation(seed, move || async move {
             let _lines = observers.1.is_recording().then(|| log::record(&observers.1));
@@ -147,7 +147,7 @@ fn run_into<S: Subject>(subject: &S, plan: &Plan, steps: Vec<Step>, trace: &Trac
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();
         // The violation that was seen before the panic is its cause.
-        let (violation, violated_ns) = witness.violation().unzip();
+        let (violation, violated_ns) = monitor.violation().unzip();
         let violation = violation.or_else(|| Some(Violation::new(NO_PANIC, text, vec![])));
         let stats = Stats::default();
         let (hash, events, tail) = (trace.hash(), trace.events(), trace.tail());
@@ -161,17 +161,17 @@ async fn execute<S: Subject>(
     plan: Plan,
     steps: &[Step],
     identities: Identities,
-    (witness, trace): (Witness, Trace),
+    (monitor, trace): (RunMonitor, Trace),
 ) -> ReportOf<S> {
-    let allowed_damage = AllowedDamage::new(plan.nodes, plan.setup.memory, identities);
+    let fault_model = FaultModel::new(plan.nodes, plan.setup.memory, identities);
     let machines = subject.clone();
-    let observers = (witness.clone(), allowed_damage);
+    let observers = (monitor.clone(), fault_model);
     let machines = move |newer| -> Arc<dyn StateMachine> {
-        Arc::new(Release { machine: machines.machine(), version: machines.first_version() + newer })
+        Arc::new(VersionedMachine { machine: machines.machine(), version: machines.first_version() + newer })
     };
-    let mut cluster = Cluster::new(&plan, Box::new(machines), observers, trace.clone());
+    let mut cluster = SimCluster::new(&plan, Box::new(machines), observers, trace.clone());
     if subject.costs().needs_meter() {
-        let (limits, reporter) = (subject.clone(), witness.clone());
+        let (limits, reporter) = (subject.clone(), monitor.clone());
         meter::start(subject.costs(), move |violation| reporter.report(violation));
         cluster.limit_commands(Arc::new(move |call| limits.work_max(call)));
     }
@@ -180,31 +180,31 @@ async fn execute<S: Subject>(
         && plan.faults.is_empty()
         && plan.maintenance().is_some()
     {
-        drop(SimRuntime::spawn(keep_first_leader(witness.clone(), Duration::from_millis(plan.setup.heartbeat_ms))));
+        drop(SimRuntime::spawn(keep_first_leader(monitor.clone(), Duration::from_millis(plan.setup.heartbeat_ms))));
     }
-    let journal = Journal::<S>::new(trace.clone(), witness.working());
+    let journal = ClientJournal::<S>::new(trace.clone(), monitor.in_flight());
     let mut nemesis = Nemesis::new(&plan, &mut cluster);
     nemesis.boot(&mut cluster);
     let until_ns = plan.heal_ms * 1_000_000;
     let clients: Vec<_> = (0..u64::from(plan.workload.clients))
         .map(|number| {
-            let mut client = Client::new(subject.clone(), plan.seed, number + 1, journal.clone());
-            client.crashes(plan.workload.crash_per_mille);
-            SimRuntime::spawn(work(
+            let mut client = SimClient::new(subject.clone(), plan.seed, number + 1, journal.clone());
+            client.set_crash_rate(plan.workload.crash_per_mille);
+            SimRuntime::spawn(run_client(
                 client,
                 plan.clone(),
-                cluster.members.iter().map(Member::process).collect(),
+                cluster.members.iter().map(SimMember::process).collect(),
                 until_ns,
             ))
         })
         .collect();
     nemesis.inject_faults(&mut cluster).await;
-    let mut last = Client::new(subject.clone(), plan.seed, 0, journal.clone());
+    let mut last = SimClient::new(subject.clone(), plan.seed, 0, journal.clone());
     if let Err(violation) = scenario::play(steps, &mut cluster, &mut last).await {
-        witness.report(violation);
+        monitor.report(violation);
     }
-    if let Err(violation) = liveness::of_core(&mut nemesis, &mut cluster, &mut last, &plan, &witness).await {
-        witness.report(violation);
+    if let Err(violation) = liveness::check_core(&mut nemesis, &mut cluster, &mut last, &plan, &monitor).await {
+        monitor.report(violation);
     }
     nemesis.heal(&mut cluster);
     let faults = std::mem::take(&mut nemesis.counts);
@@ -212,58 +212,58 @@ async fn execute<S: Subject>(
         // The client's task cannot fail; if it did, the simulation would have panicked.
         let _ = client.await;
     }
-    let mut converged = liveness::of_all(&mut cluster, &mut last, &plan).await;
-    last.hang_up();
+    let mut converged = liveness::check_all(&mut cluster, &mut last, &plan).await;
+    last.disconnect();
     cluster.inspect().await;
     if converged.is_ok() {
-        converged = liveness::at_rest(&mut cluster, &plan).await;
+        converged = liveness::await_quiescence(&mut cluster, &plan).await;
     }
-    for member in cluster.sound() {
+    for member in cluster.healthy() {
         let node = member.machine.node();
         if !plan.setup.memory {
-            witness.medium(node, member.machine.drive());
+            monitor.check_durable(node, member.machine.drive());
         }
         if let Some(live) = member.live().filter(|_| converged.is_ok()) {
-            witness.at_rest(node, live.node.store().applied().map(|applied| applied.index));
+            monitor.check_quiescent(node, live.node.store().applied().map(|applied| applied.index));
         }
     }
     if let Err(violation) = converged {
-        witness.report(violation);
+        monitor.report(violation);
     }
     let simulated_ns = global_now();
     let history = journal.finish();
-    let log = witness.all_applied();
-    let judgement = subject.judge_with_versions(&history, &log, &witness.versions());
-    if let Some(violation) = judgement.violation {
-        witness.report(violation);
+    let log = monitor.all_applied();
+    let result = subject.check_with_versions(&history, &log, &monitor.versions());
+    if let Some(violation) = result.violation {
+        monitor.report(violation);
     }
-    if let Err(violation) = promises::check::<S>(&plan, &history) {
-        witness.report(violation);
+    if let Err(violation) = guarantees::check::<S>(&plan, &history) {
+        monitor.report(violation);
     }
-    if let Err(violation) = promises::time_is_right::<S>(&plan, &history, &judgement.written, &log) {
-        witness.report(violation);
+    if let Err(violation) = guarantees::check_time::<S>(&plan, &history, &result.written, &log) {
+        monitor.report(violation);
     }
     let mut stats = Stats { simulated_ns, faults, restarts: cluster.restarts(), ..Stats::default() };
     for operation in &history {
         match S::fate(&operation.outcome) {
-            Fate::NotApplied => stats.not_applied += 1,
-            Fate::Unknown => stats.unknown += 1,
+            OpStatus::NotApplied => stats.not_applied += 1,
+            OpStatus::Unknown => stats.unknown += 1,
             // Client 0 only checks whether the cluster has healed.
-            Fate::Done => stats.acknowledged += u64::from(operation.client != 0),
+            OpStatus::Done => stats.acknowledged += u64::from(operation.client != 0),
         }
     }
-    stats.reached = reached(&witness.witnessed(), &journal, plan.nodes);
+    stats.reached = reached(&monitor.stats(), &journal, plan.nodes);
     stats.reached.insert("runs with a quiet second", u64::from(plan.quiet_ms() >= 1_000));
     stats.reached.insert("runs in memory", u64::from(plan.setup.memory));
     stats.reached.insert("runs of maintenance", u64::from(plan.maintenance().is_some()));
     let by_a_part = cluster
-        .allowed_damage
+        .fault_model
         .identities()
         .initial_members()
         .is_some_and(|initial_members| initial_members < plan.nodes as usize && !plan.setup.others_join);
     stats.reached.insert("clusters bootstrapped by a part of the list", by_a_part.into());
-    stats.reached.extend(cluster.allowed_damage.counts());
-    stats.reached.extend(judgement.reached);
+    stats.reached.extend(cluster.fault_model.counts());
+    stats.reached.extend(result.reached);
     stats.reached.insert("ticks", log.ticks.len() as u64);
     for drive in cluster.drives() {
         let counters = drive.counters();
@@ -273,23 +273,23 @@ async fn execute<S: Subject>(
     add_net(&mut stats.net, &cluster.world.network().counters());
     cluster.shut_down().await;
     let (hash, events, tail) = (trace.hash(), trace.events(), trace.tail());
-    let (violation, violated_ns) = witness.violation().unzip();
-    let history: History<S> = if violation.is_some() || trace.is_recording() { history } else { Vec::new() };
+    let (violation, violated_ns) = monitor.violation().unzip();
+    let history: OpHistory<S> = if violation.is_some() || trace.is_recording() { history } else { Vec::new() };
     Report { seed: plan.seed, plan, file: None, hash, events, violation, violated_ns, history, stats, tail }
 }
 
 /// No load is a reason for an election.
-async fn keep_first_leader(witness: Witness, heartbeat: Duration) {
-    while witness.witnessed().leaders.is_empty() {
+async fn keep_first_leader(monitor: RunMonitor, heartbeat: Duration) {
+    while monitor.stats().leaders.is_empty() {
         SimRuntime::sleep(heartbeat).await;
     }
     // The first election may still be contested.
     SimRuntime::sleep(10 * heartbeat).await;
-    witness.reached("runs in which load must not depose the leader");
-    witness.demand_steady();
+    monitor.reached("runs in which load must not depose the leader");
+    monitor.require_stable_leader();
 }
 
-async fn work<S: Subject>(mut client: Client<S>, plan: Plan, processes: Vec<ProcessHandle>, until_ns: u64) {
+async fn run_client<S: Subject>(mut client: SimClient<S>, plan: Plan, processes: Vec<ProcessHandle>, until_ns: u64) {
     for begins_ms in &plan.workload.bursts_ms {
         let rest = (begins_ms * 1_000_000).saturating_sub(global_now());
         SimRuntime::sleep(Duration::from_nanos(rest)).await;
@@ -300,12 +300,12 @@ async fn work<S: Subject>(mut client: Client<S>, plan: Plan, processes: Vec<Proc
             SimRuntime::sleep(client.pause(&plan.workload)).await;
             let process = &processes[client.node(processes.len())];
             let Some(live) = process.1() else {
-                SimRuntime::sleep(REFUSED).await;
+                SimRuntime::sleep(RECONNECT_DELAY).await;
                 continue;
             };
             let op = client.draw(&plan.workload);
             let outcome = client.perform(process, &live, op.clone()).await;
-            if let Some(op) = client.again(op, &outcome, &plan.workload) {
+            if let Some(op) = client.retry(op, &outcome, &plan.workload) {
                 let process = &processes[client.node(processes.len())];
                 if let Some(live) = process.1() {
                     client.perform(process, &live, op).await;
@@ -315,17 +315,17 @@ async fn work<S: Subject>(mut client: Client<S>, plan: Plan, processes: Vec<Proc
     }
 }
 
-fn reached<S: Subject>(witnessed: &Witnessed, journal: &Journal<S>, nodes: u32) -> BTreeMap<&'static str, u64> {
+fn reached<S: Subject>(stats: &MonitorStats, journal: &ClientJournal<S>, nodes: u32) -> BTreeMap<&'static str, u64> {
     let mut reached = BTreeMap::from([
         ("runs with one node", u64::from(nodes == 1)),
         ("runs with 3 nodes", u64::from(nodes == 3)),
         ("runs with 5 nodes", u64::from(nodes == 5)),
         ("forwarded writes", journal.forwarded()),
-        ("writes refused for a full disk", journal.refused()),
+        ("writes refused for a full disk", journal.rejected()),
         ("operations of clients that crashed", journal.crashed()),
         ("writes that clients sent again", journal.retried()),
     ]);
-    reached.extend(witnessed.counts());
+    reached.extend(stats.counts());
     reached
 }
 

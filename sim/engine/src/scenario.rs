@@ -10,21 +10,21 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt::AsyncRuntime;
 use quorate_check::history::Violation;
 
-use crate::allowed_damage::ExitCause;
-use crate::client::Client;
-use crate::cluster::{Cluster, Member};
+use crate::client::SimClient;
+use crate::cluster::{SimCluster, SimMember};
+use crate::fault_model::ExitCause;
 use crate::nemesis::fill;
 use crate::plan::{Core, Place, Plan, Rot, Setup, Workload};
 use crate::platform::{FileClass, OperationKind, SimRuntime, Trap, TrapKind, global_now};
-use crate::subject::{Fate, Subject};
+use crate::subject::{OpStatus, Subject};
 
 /// The property that a run violates if a step cannot be done, or its state does not come.
 pub const AS_WRITTEN: &str = "a scenario goes as it is written";
 
 /// A step that waits gives up after this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two looks at a state.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// This many entries stay in a log below its snapshot.
 const KEEP_ENTRIES: u64 = 5;
 
@@ -116,60 +116,63 @@ pub(crate) fn plan(seed: u64, nodes: u32) -> Plan {
 /// Does the steps in order. Without steps nothing is awaited, so a run from a seed is not changed.
 pub(crate) async fn play<S: Subject>(
     steps: &[Step],
-    cluster: &mut Cluster,
-    client: &mut Client<S>,
+    cluster: &mut SimCluster,
+    client: &mut SimClient<S>,
 ) -> Result<(), Violation> {
     if steps.is_empty() {
         return Ok(());
     }
     let all = |state| (1..=cluster.members.len() as u32).map(move |node| Step::Until(node, state));
     let opening = all(NodeState::Votes).chain([Step::HandOverTo(1), Step::Write(1, 5)]).chain(all(NodeState::CaughtUp));
-    let mut player = Player { cluster, client, exits: BTreeMap::new(), deadline_ns: 0 };
+    let mut runner = ScenarioRunner { cluster, client, exits: BTreeMap::new(), deadline_ns: 0 };
     let numbered = (1..).zip(steps).map(|(number, step)| (format!("step {number}"), *step));
     for (name, step) in opening.map(|step| ("the opening".to_owned(), step)).chain(numbered) {
-        player.take(step).await.map_err(|why| Violation::new(AS_WRITTEN, format!("{name}, {step:?}: {why}"), []))?;
+        runner
+            .run_step(step)
+            .await
+            .map_err(|why| Violation::new(AS_WRITTEN, format!("{name}, {step:?}: {why}"), []))?;
     }
     Ok(())
 }
 
-struct Player<'a, S: Subject> {
-    cluster: &'a mut Cluster,
-    client: &'a mut Client<S>,
+struct ScenarioRunner<'a, S: Subject> {
+    cluster: &'a mut SimCluster,
+    client: &'a mut SimClient<S>,
     /// The nodes that have ended by themselves, and why.
     exits: BTreeMap<u32, ExitCause>,
     /// When the present step gives up.
     deadline_ns: u64,
 }
 
-impl<S: Subject> Player<'_, S> {
-    async fn take(&mut self, step: Step) -> Result<(), String> {
-        self.deadline_ns = global_now() + PATIENCE.as_nanos() as u64;
+impl<S: Subject> ScenarioRunner<'_, S> {
+    async fn run_step(&mut self, step: Step) -> Result<(), String> {
+        self.deadline_ns = global_now() + STEP_TIMEOUT.as_nanos() as u64;
         match step {
             Step::Start(node) => self.start(node)?,
             Step::Stop(node) => self.stop(node).await?,
-            Step::Kill(node) => allowed(self.cluster.end(index(node), false))?,
-            Step::PowerLoss(node) => allowed(self.cluster.end(index(node), true))?,
+            Step::Kill(node) => allowed(self.cluster.crash(index(node), false))?,
+            Step::PowerLoss(node) => allowed(self.cluster.crash(index(node), true))?,
             Step::Pause(node) => self.member(node).machine.pause(),
             Step::Resume(node) => self.member(node).machine.resume(),
             Step::CutOff(node) => self.cut_off(node),
             Step::Reconnect => self.cluster.world.network().heal_all(),
-            Step::Damage(node, place) => self.damage(node, place)?,
+            Step::Damage(node, place) => self.corrupt(node, place)?,
             Step::Wipe(node) => {
-                allowed(self.cluster.allowed_damage.may_wipe(&self.cluster.drives(), node))?;
+                allowed(self.cluster.fault_model.may_wipe(&self.cluster.drives(), node))?;
                 self.cluster.wipe(index(node));
             }
             Step::FillDisk(node) => fill(self.cluster, index(node), 0),
-            Step::FreeDisk(node) => self.cluster.limit(index(node), None),
+            Step::FreeDisk(node) => self.cluster.set_capacity(index(node), None),
             Step::FailSync(node) => {
                 let kind = TrapKind::Fail { act: OperationKind::Sync, class: Some(FileClass::Segment) };
                 self.member(node).machine.drive().set_trap(Trap { nth: 1, kind });
             }
             Step::Move(node) => self.cluster.change_addresses(&[index(node)]),
-            Step::Remove(node) => allowed(self.cluster.order_removal(index(node), u64::MAX))?,
-            Step::Replace(node) => allowed(self.cluster.order_replacement(index(node)))?,
+            Step::Remove(node) => allowed(self.cluster.request_removal(index(node), u64::MAX))?,
+            Step::Replace(node) => allowed(self.cluster.request_replacement(index(node)))?,
             Step::HandOverTo(node) => {
                 while !self.is(node, NodeState::Leads).await {
-                    self.cluster.ask_to_lead(node);
+                    self.cluster.request_transfer(node);
                     self.wait().await?;
                 }
             }
@@ -205,10 +208,10 @@ impl<S: Subject> Player<'_, S> {
             NodeState::Follows => {
                 leader.is_some() && live.is_some_and(|live| !live.node.leadership().current().is_local)
             }
-            NodeState::Votes => live.is_some() && self.cluster.allowed_damage.identities().votes(node),
+            NodeState::Votes => live.is_some() && self.cluster.fault_model.identities().is_voter(node),
             NodeState::CaughtUp => {
                 let applied = live.and_then(|live| live.node.store().applied());
-                applied.is_some_and(|last| Some(last.index) >= self.cluster.witness().furthest_applied())
+                applied.is_some_and(|last| Some(last.index) >= self.cluster.monitor().furthest_applied())
             }
             NodeState::Purged => live.is_some_and(|live| {
                 let metrics = live.node.raft().metrics();
@@ -219,19 +222,19 @@ impl<S: Subject> Player<'_, S> {
                     .is_some_and(|(purged, last)| purged.index + KEEP_ENTRIES >= last.index)
             }),
             NodeState::NotReady => {
-                let health = self.client.probe(&self.member(node).process(), LOOK_EVERY).await;
+                let health = self.client.probe(&self.member(node).process(), POLL_INTERVAL).await;
                 health.is_some_and(|health| health.ready.is_err())
             }
             NodeState::DiskFull => live.is_some_and(|live| live.node.disk_full()),
             NodeState::DiskFailed => ended(ExitCause::DiskFailed),
             NodeState::Removed => ended(ExitCause::Removed),
-            NodeState::StaysOut => ended(ExitCause::Gone),
+            NodeState::StaysOut => ended(ExitCause::Retired),
         }
     }
 
     /// Lets a moment pass. A process whose node has ended is not started again: that is for a step to do.
     async fn wait(&mut self) -> Result<(), String> {
-        SimRuntime::sleep(LOOK_EVERY).await;
+        SimRuntime::sleep(POLL_INTERVAL).await;
         for member in &mut self.cluster.members {
             if let Some(cause) = member.take_exit_cause() {
                 member.machine.kill();
@@ -240,15 +243,18 @@ impl<S: Subject> Player<'_, S> {
                 self.exits.remove(&member.machine.node());
             }
         }
-        self.cluster.attend(global_now());
+        self.cluster.poll_removals(global_now());
         if global_now() > self.deadline_ns {
             let leader = self.cluster.leader().map(|index| index + 1);
-            return Err(format!("not within {PATIENCE:?}; leader: {leader:?}, ended by themselves: {:?}", self.exits));
+            return Err(format!(
+                "not within {STEP_TIMEOUT:?}; leader: {leader:?}, ended by themselves: {:?}",
+                self.exits
+            ));
         }
         Ok(())
     }
 
-    fn member(&self, node: u32) -> &Member {
+    fn member(&self, node: u32) -> &SimMember {
         &self.cluster.members[index(node)]
     }
 
@@ -262,7 +268,7 @@ impl<S: Subject> Player<'_, S> {
     }
 
     async fn stop(&mut self, node: u32) -> Result<(), String> {
-        self.cluster.ask_to_stop(index(node)).ok_or("it is not up")?;
+        self.cluster.request_stop(index(node)).ok_or("it is not up")?;
         while !self.member(node).has_stopped() {
             self.wait().await?;
         }
@@ -278,7 +284,7 @@ impl<S: Subject> Player<'_, S> {
         }
     }
 
-    fn damage(&self, node: u32, place: Place) -> Result<(), &'static str> {
+    fn corrupt(&self, node: u32, place: Place) -> Result<(), &'static str> {
         let mut picks = match place {
             // Both copies of the header, which has two blocks: every start reads it.
             Place::Store | Place::RunningStore => 0..3,
@@ -287,12 +293,12 @@ impl<S: Subject> Player<'_, S> {
             Place::Identity => 0..1,
         };
         let drives = self.cluster.drives();
-        picks.try_for_each(|pick| self.cluster.allowed_damage.damage(&drives, node, place, Rot::NoiseSector, pick))
+        picks.try_for_each(|pick| self.cluster.fault_model.corrupt(&drives, node, place, Rot::NoiseSector, pick))
     }
 
     fn counted(&self, what: &str, expected: u64) -> Result<(), String> {
-        let mut counts = self.cluster.witness().witnessed().counts();
-        counts.extend(self.cluster.allowed_damage.counts());
+        let mut counts = self.cluster.monitor().stats().counts();
+        counts.extend(self.cluster.fault_model.counts());
         if counts.get(what) == Some(&expected) { Ok(()) } else { Err(format!("the counts are {counts:?}")) }
     }
 
@@ -309,7 +315,7 @@ impl<S: Subject> Player<'_, S> {
     /// `None` if the node could not be asked.
     async fn succeeds(&mut self, node: u32, op: S::Op) -> Option<bool> {
         let (process, live) = (self.member(node).process(), self.member(node).live()?);
-        Some(S::fate(&self.client.perform(&process, &live, op).await) == Fate::Done)
+        Some(S::fate(&self.client.perform(&process, &live, op).await) == OpStatus::Done)
     }
 }
 

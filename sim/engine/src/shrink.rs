@@ -38,7 +38,7 @@ const SETTLED_MS: u64 = 1_500;
 
 /// One kind of simplification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pass {
+enum ShrinkPass {
     /// Removes a random part of the faults and bursts, one of this many, under another seed.
     Part {
         one_in: u64,
@@ -84,7 +84,7 @@ fn smaller(number: u64, least: u64) -> Vec<u64> {
     numbers
 }
 
-impl Pass {
+impl ShrinkPass {
     /// All passes that have something to remove.
     fn round(plan: &Plan) -> VecDeque<Self> {
         let parts = [2, 4, 8].into_iter().filter(|_| plan.faults.len() > FEW_FAULTS);
@@ -156,7 +156,7 @@ fn ended_at(plan: &Plan, by_ms: u64) -> Plan {
 }
 
 /// Each plan with other seeds.
-fn elsewhere(plans: Vec<Plan>) -> Vec<Plan> {
+fn reseeded(plans: Vec<Plan>) -> Vec<Plan> {
     let under = |plan: &Plan, n| Plan { seed: plan.seed.wrapping_add(n), ..plan.clone() };
     plans.iter().flat_map(|plan| (1..=OTHER_SEEDS).map(move |n| under(plan, n))).collect()
 }
@@ -266,21 +266,21 @@ fn workloads(plan: &Plan) -> Vec<Plan> {
 pub struct Shrinking {
     /// The smallest violating plan so far.
     best: Plan,
-    passes: VecDeque<Pass>,
+    passes: VecDeque<ShrinkPass>,
     candidates: Vec<Plan>,
     /// The index of the next candidate.
     next: usize,
     /// Whether the round has changed anything.
     changed: bool,
     /// Whether this is the round with other seeds.
-    elsewhere: bool,
+    reseeded: bool,
 }
 
 impl Shrinking {
     /// Begins with a plan that violates a property.
     pub fn new(plan: Plan) -> Self {
-        let passes = Pass::round(&plan);
-        let mut new = Self { best: plan, passes, candidates: vec![], next: 0, changed: false, elsewhere: false };
+        let passes = ShrinkPass::round(&plan);
+        let mut new = Self { best: plan, passes, candidates: vec![], next: 0, changed: false, reseeded: false };
         new.list();
         new.advance();
         new
@@ -307,7 +307,7 @@ impl Shrinking {
         let Some(plan) = self.candidates.get(self.next) else { return };
         self.best = plan.clone();
         self.changed = true;
-        if matches!(self.passes.front(), Some(Pass::Part { .. })) {
+        if matches!(self.passes.front(), Some(ShrinkPass::Part { .. })) {
             // These are random: there are new ones.
             self.next = 0;
         }
@@ -327,8 +327,8 @@ impl Shrinking {
 
     fn list(&mut self) {
         self.candidates = self.passes.front().map_or(vec![], |pass| pass.candidates(&self.best));
-        if self.elsewhere {
-            self.candidates = elsewhere(std::mem::take(&mut self.candidates));
+        if self.reseeded {
+            self.candidates = reseeded(std::mem::take(&mut self.candidates));
         }
     }
 
@@ -337,13 +337,13 @@ impl Shrinking {
         while self.next >= self.candidates.len() {
             self.passes.pop_front();
             if self.passes.is_empty() {
-                if self.elsewhere && !self.changed {
+                if self.reseeded && !self.changed {
                     (self.candidates, self.next) = (vec![], 0);
                     return;
                 }
-                self.elsewhere = !self.changed;
+                self.reseeded = !self.changed;
                 self.changed = false;
-                self.passes = Pass::round(&self.best);
+                self.passes = ShrinkPass::round(&self.best);
             }
             self.list();
             self.next = 0;
@@ -396,20 +396,20 @@ pub fn shrink<C: PartialEq + Send + Sync>(
     plan: &Plan,
     runs: u64,
     jobs: usize,
-    judge: impl Fn(&Plan) -> Option<Failure<C>> + Sync,
+    check: impl Fn(&Plan) -> Option<Failure<C>> + Sync,
     mut progress: impl FnMut(u64, &Plan),
 ) -> Option<Shrunk<C>> {
-    let Failure { class, by_ms } = judge(plan)?;
+    let Failure { class, by_ms } = check(plan)?;
     let (mut spent, mut shrinking) = (1, Shrinking::new(plan.clone()));
     by_ms.into_iter().for_each(|by_ms| shrinking.cut(by_ms));
     while spent < runs && !shrinking.upcoming().is_empty() {
         let left = usize::try_from(runs - spent).unwrap_or(usize::MAX);
         let batch = &shrinking.upcoming()[..jobs.max(1).min(left).min(shrinking.upcoming().len())];
         let failures: Vec<_> = std::thread::scope(|scope| {
-            let judged: Vec<_> =
-                batch.iter().map(|plan| scope.spawn(|| judge(plan).filter(|failure| failure.class == class))).collect();
+            let checked: Vec<_> =
+                batch.iter().map(|plan| scope.spawn(|| check(plan).filter(|failure| failure.class == class))).collect();
             // A judge that panics counts as no violation.
-            judged.into_iter().map(|failure| failure.join().ok().flatten()).collect()
+            checked.into_iter().map(|failure| failure.join().ok().flatten()).collect()
         });
         let good = failures.iter().take_while(|failure| failure.is_none()).count();
         shrinking.reject(good);
@@ -434,7 +434,7 @@ mod tests {
     const PROPERTY: &str = "a planted property";
 
     /// Violates if two particular faults are there, and clients that do something.
-    fn judge(plan: &Plan) -> Option<Failure<&'static str>> {
+    fn check(plan: &Plan) -> Option<Failure<&'static str>> {
         let has = |wanted: &FaultKind| plan.faults.iter().any(|fault| fault.kind == *wanted);
         let bad = has(&FaultKind::PowerLossAll) && has(&FaultKind::IsolateLeader) && plan.workload.clients >= 2;
         bad.then_some(Failure { class: PROPERTY, by_ms: None })
@@ -442,14 +442,14 @@ mod tests {
 
     fn bad_plan() -> Plan {
         let mut plans = (0..10_000).map(Plan::draw);
-        plans.find(|plan| plan.nodes == 5 && plan.faults.len() > 20 && judge(plan).is_some()).expect("there is one")
+        plans.find(|plan| plan.nodes == 5 && plan.faults.len() > 20 && check(plan).is_some()).expect("there is one")
     }
 
     #[test]
-    fn only_what_it_takes_is_left() {
+    fn shrinking_keeps_only_what_the_failure_needs() {
         let plan = bad_plan();
-        let Shrunk { plan: least, class, runs } = shrink(&plan, 10_000, 1, judge, |_, _| ()).expect("it is bad");
-        assert!(class == PROPERTY && judge(&least).is_some());
+        let Shrunk { plan: least, class, runs } = shrink(&plan, 10_000, 1, check, |_, _| ()).expect("it is bad");
+        assert!(class == PROPERTY && check(&least).is_some());
         assert_eq!((least.faults.len(), least.workload.clients, least.workload.burst_ops, least.nodes), (2, 2, 1, 1));
         assert_eq!((least.setup, least.workload.bursts_ms.len()), (Setup::default(), 0));
         assert!(least.faults.iter().all(|fault| fault.for_ms <= SHORT_MS), "{:?}", least.faults);
@@ -457,24 +457,24 @@ mod tests {
     }
 
     #[test]
-    fn threads_change_nothing_and_the_runs_are_bounded() {
+    fn result_is_independent_of_threads_and_runs_are_bounded() {
         let plan = bad_plan();
-        let judged = AtomicU64::new(0);
+        let checked = AtomicU64::new(0);
         let counting = |plan: &Plan| {
-            judged.fetch_add(1, Ordering::Relaxed);
-            judge(plan)
+            checked.fetch_add(1, Ordering::Relaxed);
+            check(plan)
         };
-        let alone = shrink(&plan, 40, 1, counting, |_, _| ()).expect("it is bad");
-        assert_eq!((alone.runs, judged.into_inner()), (40, 40));
+        let serial = shrink(&plan, 40, 1, counting, |_, _| ()).expect("it is bad");
+        assert_eq!((serial.runs, checked.into_inner()), (40, 40));
         let mut steps = Vec::new();
-        let together = shrink(&plan, 40, 3, judge, |runs, plan| steps.push((runs, plan.clone())));
-        assert_eq!(together, Some(alone.clone()));
+        let parallel = shrink(&plan, 40, 3, check, |runs, plan| steps.push((runs, plan.clone())));
+        assert_eq!(parallel, Some(serial.clone()));
         assert!(steps.is_sorted_by_key(|(runs, _)| *runs));
-        assert_eq!(steps.last().map(|(_, plan)| plan), Some(&alone.plan));
+        assert_eq!(steps.last().map(|(_, plan)| plan), Some(&serial.plan));
     }
 
     #[test]
-    fn panics_and_stops_are_told_apart_by_what_is_said() {
+    fn panics_and_stops_are_classified_by_message() {
         let class = |property, text: &str| class(&Violation::new(property, text.to_owned(), []));
         let stop = |text| class(NO_SPONTANEOUS_STOP, text);
         assert_eq!(
@@ -489,30 +489,30 @@ mod tests {
     #[test]
     fn another_property_does_not_count_and_a_clean_plan_does_not_shrink() {
         let plan = bad_plan();
-        let fickle = |plan: &Plan| match plan.nodes {
-            5 => judge(plan),
-            _ => judge(plan).map(|failure| Failure { class: "another property", ..failure }),
+        let other_property = |plan: &Plan| match plan.nodes {
+            5 => check(plan),
+            _ => check(plan).map(|failure| Failure { class: "another property", ..failure }),
         };
-        assert_eq!(shrink(&plan, 10_000, 1, fickle, |_, _| ()).map(|shrunk| shrunk.plan.nodes), Some(5));
+        assert_eq!(shrink(&plan, 10_000, 1, other_property, |_, _| ()).map(|shrunk| shrunk.plan.nodes), Some(5));
         assert_eq!(shrink(&plan, 10_000, 1, |_| None::<Failure<&str>>, |_, _| ()), None);
     }
 
     /// A bug that depends on timing: once anything is removed, only some seeds show it.
     #[test]
-    fn other_seeds_are_tried_when_nothing_goes() {
+    fn other_seeds_are_tried_when_shrinking_stalls() {
         let plan = bad_plan();
         let (seed, faults) = (plan.seed, plan.faults.len());
-        let moody = |plan: &Plan| {
+        let flaky = |plan: &Plan| {
             let lucky = plan.faults.len() == faults || (plan.seed != seed && plan.faults.len() >= 3);
-            judge(plan).filter(|_| lucky)
+            check(plan).filter(|_| lucky)
         };
-        let shrunk = shrink(&plan, 10_000, 1, moody, |_, _| ()).expect("it is bad");
+        let shrunk = shrink(&plan, 10_000, 1, flaky, |_, _| ()).expect("it is bad");
         assert_eq!(shrunk.plan.faults.len(), 3);
         assert_ne!(shrunk.plan.seed, seed);
     }
 
     #[test]
-    fn nodes_that_a_fault_names_stay() {
+    fn nodes_named_by_a_fault_are_kept() {
         let mut plan = bad_plan();
         plan.faults.iter_mut().for_each(|fault| {
             if fault.kind == FaultKind::IsolateLeader {
@@ -528,25 +528,25 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_the_violation_is_cut_off_at_once() {
+    fn plan_is_first_truncated_at_the_violation() {
         let plan = bad_plan();
         let last = plan.faults.iter().rposition(|fault| fault.kind == FaultKind::PowerLossAll).expect("it is bad");
         let by_ms = plan.faults[last].at_ms;
-        let timed = |plan: &Plan| judge(plan).map(|failure| Failure { by_ms: Some(by_ms), ..failure });
+        let timed = |plan: &Plan| check(plan).map(|failure| Failure { by_ms: Some(by_ms), ..failure });
         let mut steps = Vec::new();
         let cut = ended_at(&plan, by_ms);
         assert!(cut.faults.len() < plan.faults.len() && cut.faults.iter().all(|fault| fault.at_ms <= by_ms));
         shrink(&plan, 3, 1, timed, |_, plan| steps.push(plan.clone()));
-        assert_eq!(steps.first(), judge(&cut).map(|_| cut).as_ref());
+        assert_eq!(steps.first(), check(&cut).map(|_| cut).as_ref());
     }
 
     /// Each run meets the bug in one of eight cases, whatever else is in the plan: one fault at a time, that would take thousands.
     #[test]
-    fn a_bug_that_shows_now_and_then_is_found_again_in_a_part_of_the_faults() {
+    fn intermittent_bug_shrinks_by_random_subsets() {
         let plan = bad_plan();
         let rare = |tried: &Plan| {
             let lucky = *tried == plan || SplitMix::labelled(tried.seed, &tried.to_text()).chance(125);
-            judge(tried).filter(|_| lucky)
+            check(tried).filter(|_| lucky)
         };
         let shrunk = shrink(&plan, 500, 1, rare, |_, _| ()).expect("it is bad");
         assert!(shrunk.plan.faults.len() <= 5, "{} of {} faults are left", shrunk.plan.faults.len(), plan.faults.len());

@@ -41,7 +41,7 @@ impl Strategy for Plans {
 
     fn new_tree(&self, runner: &mut TestRunner) -> NewTree<Self> {
         let plan = Plan::draw(any::<u64>().new_tree(runner)?.current());
-        Ok(PlanTree { shrinking: Shrinking::new(plan), asked: false })
+        Ok(PlanTree { shrinking: Shrinking::new(plan), is_candidate: false })
     }
 }
 
@@ -50,13 +50,13 @@ impl Strategy for Plans {
 pub struct PlanTree {
     shrinking: Shrinking,
     /// Whether the plan that is judged is the first of the upcoming ones, rather than the best so far.
-    asked: bool,
+    is_candidate: bool,
 }
 
 impl PlanTree {
-    fn ask(&mut self) -> bool {
-        self.asked = !self.shrinking.upcoming().is_empty();
-        self.asked
+    fn next_candidate(&mut self) -> bool {
+        self.is_candidate = !self.shrinking.upcoming().is_empty();
+        self.is_candidate
     }
 }
 
@@ -64,22 +64,22 @@ impl ValueTree for PlanTree {
     type Value = Plan;
 
     fn current(&self) -> Plan {
-        let upcoming = self.shrinking.upcoming().first().filter(|_| self.asked);
+        let upcoming = self.shrinking.upcoming().first().filter(|_| self.is_candidate);
         upcoming.unwrap_or(self.shrinking.best()).clone()
     }
 
     fn simplify(&mut self) -> bool {
-        if self.asked {
+        if self.is_candidate {
             self.shrinking.accept();
         }
-        self.ask()
+        self.next_candidate()
     }
 
     fn complicate(&mut self) -> bool {
-        if self.asked {
+        if self.is_candidate {
             self.shrinking.reject(1);
         }
-        self.ask()
+        self.next_candidate()
     }
 }
 
@@ -94,7 +94,7 @@ mod tests {
     proptest! {
         /// Drawn from the whole range of seeds, and in every form that shrinking gives it.
         #[test]
-        fn a_plan_and_its_simpler_forms_are_their_texts(plan in plans(), accepted in any::<u64>()) {
+        fn shrunk_plans_round_trip_through_text(plan in plans(), accepted in any::<u64>()) {
             let mut shrinking = Shrinking::new(plan.clone());
             for bit in 0..64 {
                 let next = shrinking.upcoming().first().unwrap_or(&plan).clone();
@@ -106,7 +106,7 @@ mod tests {
 
         /// Whatever a person changes in a plan's file, the file is read or refused, without a panic.
         #[test]
-        fn a_text_that_was_changed_is_a_plan_that_can_be_run_or_is_refused(
+        fn edited_text_is_a_valid_plan_or_is_rejected(
             plan in plans(),
             changes in proptest::collection::vec((any::<prop::sample::Index>(), "[-0-9a-zA-Z()\\[\\],:. ]{0,3}"), 1..4),
         ) {

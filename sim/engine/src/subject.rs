@@ -16,7 +16,7 @@ use quorate_check::history::{Operation, Violation};
 use quorate_core::{LogId, StateMachine, Work};
 
 use crate::SplitMix;
-use crate::cost::{Call, Costs};
+use crate::cost::{ApplyCall, Costs};
 use crate::plan::Workload;
 use crate::platform::SimPlatform;
 
@@ -43,7 +43,7 @@ impl Serials {
 
 /// What a client may conclude from an outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum OpStatus {
     /// It was answered.
     Done,
     /// It had no effect and never will have.
@@ -54,7 +54,7 @@ pub enum Fate {
 
 /// What a node answered.
 #[derive(Clone, Debug)]
-pub struct Answer<A> {
+pub struct OpResponse<A> {
     /// What the client learnt.
     pub outcome: A,
     /// Whether a write was refused because a disk was full.
@@ -84,11 +84,11 @@ pub struct Applied {
 }
 
 /// The [version](quorate_core::Context::version) that the members had agreed on at each command and tick, by its index in the log.
-pub type Versions = BTreeMap<u64, u32>;
+pub type VersionsByIndex = BTreeMap<u64, u32>;
 
 /// The result of judging a history.
 #[derive(Clone, Debug, Default)]
-pub struct Judgement {
+pub struct CheckResult {
     /// The first property that does not hold.
     pub violation: Option<Violation>,
     /// How often clients met a situation that a sweep must have reached.
@@ -129,7 +129,7 @@ pub trait Subject: Clone + Send + Sync + 'static {
 
     /// The work limit of one call of the state machine, for a subject whose limit depends on the command. It is only checked if
     /// [`costs`](Self::costs) sets a price or a limit.
-    fn work_max(&self, _call: &Call<'_>) -> Work {
+    fn work_max(&self, _call: &ApplyCall<'_>) -> Work {
         self.costs().command_max
     }
 
@@ -160,10 +160,10 @@ pub trait Subject: Clone + Send + Sync + 'static {
     fn is_write(op: &Self::Op) -> bool;
 
     /// What a client may conclude from an outcome.
-    fn fate(outcome: &Self::Outcome) -> Fate;
+    fn fate(outcome: &Self::Outcome) -> OpStatus;
 
     /// Asks a node. Runs in its process.
-    fn ask(service: Self::Service, op: Self::Op) -> impl Future<Output = Answer<Self::Outcome>> + Send + 'static;
+    fn ask(service: Self::Service, op: Self::Op) -> impl Future<Output = OpResponse<Self::Outcome>> + Send + 'static;
 
     /// What an orchestrator learns that asks the node whether to restart it, and whether to send it requests; `None` if there is no
     /// answer. Runs in its process.
@@ -186,27 +186,27 @@ pub trait Subject: Clone + Send + Sync + 'static {
     }
 
     /// Judges what clients saw by the commands that were applied, in the order of the log.
-    fn judge(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &Applied) -> Judgement;
+    fn judge(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &Applied) -> CheckResult;
 
     /// The same, for a subject that also needs the version of the machine at each command and tick.
-    fn judge_with_versions(
+    fn check_with_versions(
         &self,
         history: &[Operation<Self::Op, Self::Outcome>],
         log: &Applied,
-        _versions: &Versions,
-    ) -> Judgement {
+        _versions: &VersionsByIndex,
+    ) -> CheckResult {
         self.judge(history, log)
     }
 }
 
 /// The commands and responses of replicas, in the words of a [`Subject`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Words {
+pub(crate) struct Formatters {
     pub(crate) command: fn(&Bytes) -> String,
     pub(crate) response: fn(&Bytes) -> String,
 }
 
-impl Words {
+impl Formatters {
     pub(crate) fn of<S: Subject>() -> Self {
         Self { command: S::command_in_words, response: S::response_in_words }
     }

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_and_the_order_count() {
+    fn hash_depends_on_every_field_and_on_order() {
         let base = hash(&[(1, 1, b"a"), (2, 2, b"b")]);
         assert_eq!(base, hash(&[(1, 1, b"a"), (2, 2, b"b")]));
         for other in [
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_of_what_is_long_counts_and_so_does_its_place() {
+    fn hash_depends_on_every_payload_byte_and_its_position() {
         let payload: Vec<u8> = (0..200).collect();
         let mut hashes: Vec<u64> = vec![hash(&[(1, 1, &payload)])];
         for at in 0..200 {
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_keeps_what_others_only_hash() {
+    fn recording_keeps_events_and_has_the_same_hash() {
         let (plain, recording) = (Trace::new(0), Trace::recording());
         let event = Event { at: 7, node: 1, kind: "test", subject: "it", numbers: [1, 2], payload: b"p" };
         for trace in [&plain, &recording] {

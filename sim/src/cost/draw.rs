@@ -12,23 +12,23 @@ use quorate_sim::SplitMix;
 use quorate_sim::plan::{Core, Plan, Setup, Workload};
 
 use super::limits::{BATCH_KEYS, BUDGET, DATA_KEYS};
-use super::op::{Herd, Keys, Kind, Scan, Watcher, Way};
+use super::op::{Herd, KeySet, OpKind, Scan, ScanMode, WatcherSpec};
 
 /// About so many operations a run has. This and `WATCHERS_MAX` decide what it costs.
 const OPERATIONS: u32 = 72;
 const CLIENTS_MAX: u32 = 4;
 const WATCHERS_MAX: u64 = 20;
 /// This many of 1000 runs have no faults, so the leader must stay.
-const CALM_PER_MILLE: u32 = 350;
+const FAULT_FREE_PER_MILLE: u32 = 350;
 /// The most revisions that a watcher or a read goes back.
-const BACK_MAX: u64 = 24;
+const LAG_MAX: u64 = 24;
 /// A transaction that is far above the budget has so many times as many rows.
-const FAR_ABOVE: u64 = 12;
+const OVERSIZE_FACTOR: u64 = 12;
 
 /// Replaces the workload of a seed, and the faults of some.
 pub(crate) fn adapt(plan: &mut Plan) {
     let mut rng = SplitMix::labelled(plan.seed, "cost");
-    if rng.chance(CALM_PER_MILLE) {
+    if rng.chance(FAULT_FREE_PER_MILLE) {
         let Setup { snapshot_every_entries, keep_entries, .. } = plan.setup;
         plan.setup = Setup { snapshot_every_entries, keep_entries, ..Setup::default() };
         (plan.nodes, plan.spares, plan.heal_ms) = (3, 0, 5_000);
@@ -57,29 +57,29 @@ pub(crate) fn adapt(plan: &mut Plan) {
     };
 }
 
-pub(super) fn draw(workload: &Workload, rng: &mut SplitMix) -> Kind {
+pub(super) fn draw(workload: &Workload, rng: &mut SplitMix) -> OpKind {
     if rng.chance(workload.read_per_mille) {
-        return if rng.chance(workload.revalidate_per_mille) { Kind::Watch(herd(rng)) } else { read(rng) };
+        return if rng.chance(workload.revalidate_per_mille) { OpKind::Watch(herd(rng)) } else { read(rng) };
     }
     if rng.chance(workload.delete_per_mille) {
-        return Kind::Delete(if rng.chance(600) { Keys::Data(0..DATA_KEYS) } else { batches(rng, 4) });
+        return OpKind::Delete(if rng.chance(600) { KeySet::Data(0..DATA_KEYS) } else { batches(rng, 4) });
     }
     if rng.chance(workload.conditional_per_mille) {
-        return Kind::Scan(scan(rng));
+        return OpKind::Scan(scan(rng));
     }
     match rng.below(100) {
-        0..40 => Kind::Load { keys: batches(rng, 2), lease: 0 },
-        40..55 => Kind::Grant { ttl_s: if rng.chance(300) { 1 } else { 600 } },
-        55..60 => Kind::Compact { revision: rng.below(BACK_MAX) },
-        60..68 => Kind::Defragment,
-        _ => Kind::Put,
+        0..40 => OpKind::Load { keys: batches(rng, 2), lease: 0 },
+        40..55 => OpKind::Grant { ttl_s: if rng.chance(300) { 1 } else { 600 } },
+        55..60 => OpKind::Compact { revision: rng.below(LAG_MAX) },
+        60..68 => OpKind::Defragment,
+        _ => OpKind::Put,
     }
 }
 
-fn batches(rng: &mut SplitMix, count_max: u64) -> Keys {
+fn batches(rng: &mut SplitMix, count_max: u64) -> KeySet {
     let count = rng.between(1, count_max) as u32;
     let first = rng.below(u64::from(DATA_KEYS / BATCH_KEYS - count + 1)) as u32;
-    Keys::Data(first * BATCH_KEYS..(first + count) * BATCH_KEYS)
+    KeySet::Data(first * BATCH_KEYS..(first + count) * BATCH_KEYS)
 }
 
 fn scan(rng: &mut SplitMix) -> Scan {
@@ -87,17 +87,18 @@ fn scan(rng: &mut SplitMix) -> Scan {
         0..30 => BUDGET.rows,
         30..55 => BUDGET.rows + 1,
         55..80 => rng.between(BUDGET.rows / 2, 2 * BUDGET.rows),
-        _ => FAR_ABOVE * BUDGET.rows,
+        _ => OVERSIZE_FACTOR * BUDGET.rows,
     };
-    let way = [Way::Compare, Way::Count, Way::FirstKey, Way::Past(rng.below(BACK_MAX))][rng.below(4) as usize];
+    let way = [ScanMode::Compare, ScanMode::Count, ScanMode::FirstKey, ScanMode::Past(rng.below(LAG_MAX))]
+        [rng.below(4) as usize];
     Scan { rows, way, is_nested: rng.chance(300), is_direct: rng.chance(300) }
 }
 
 /// All keys fit into a request's memory twice.
-fn read(rng: &mut SplitMix) -> Kind {
+fn read(rng: &mut SplitMix) -> OpKind {
     let times = [1, 1, 2, 3, 16, 32][rng.below(6) as usize];
-    let revision = if rng.chance(250) { rng.between(1, BACK_MAX) } else { 0 };
-    if times == 1 { Kind::List { limit: 0, revision } } else { Kind::Read { times, revision } }
+    let revision = if rng.chance(250) { rng.between(1, LAG_MAX) } else { 0 };
+    if times == 1 { OpKind::List { limit: 0, revision } } else { OpKind::Read { times, revision } }
 }
 
 /// The first watcher wants all data keys, and the others a few.
@@ -105,12 +106,12 @@ fn herd(rng: &mut SplitMix) -> Herd {
     let count = rng.between(WATCHERS_MAX / 2, WATCHERS_MAX);
     let watcher = |number| {
         let (first, keys) = (rng.below(DATA_KEYS.into()) as u32, rng.skewed(1, 60) as u32);
-        Watcher {
-            keys: Keys::Data(if number == 0 { 0..DATA_KEYS } else { first..first + keys }),
-            from: rng.below(if number == 0 { BACK_MAX / 3 } else { BACK_MAX }),
-            takes_fragments: rng.chance(500),
+        WatcherSpec {
+            keys: KeySet::Data(if number == 0 { 0..DATA_KEYS } else { first..first + keys }),
+            from: rng.below(if number == 0 { LAG_MAX / 3 } else { LAG_MAX }),
+            fragment: rng.chance(500),
             prev_kv: rng.chance(500),
         }
     };
-    Herd { watchers: (0..count).map(watcher).collect(), listens_ms: rng.between(1, 200) }
+    Herd { watchers: (0..count).map(watcher).collect(), duration_ms: rng.between(1, 200) }
 }

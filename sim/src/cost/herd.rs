@@ -10,36 +10,36 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate_sim::platform::{SimPlatform, SimRuntime};
 
-use super::op::{End, Herd, Outcome, Received, Watcher};
-use crate::grpc::{Answers, frame, open};
+use super::op::{Herd, Outcome, WatchEnd, WatcherLog, WatcherSpec};
+use crate::grpc::{ResponseFrames, frame, open};
 use crate::messages::{WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 
-const ASKS_EVERY: Duration = Duration::from_millis(50);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 /// Then the client leaves with what it has.
-const UP_TO_DATE_WITHIN: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The id in a response about all watchers, and in a refusal.
 const NO_WATCHER: i64 = -1;
 
-pub(super) async fn follow(etcd: &Router, herd: &Herd) -> Outcome {
+pub(super) async fn watch(etcd: &Router, herd: &Herd) -> Outcome {
     let mut responses = open(etcd, "Watch/Watch", Body::from_stream(requests(herd))).await;
-    let mut received = vec![Received::default(); herd.watchers.len()];
-    let progress = SimRuntime::timeout(UP_TO_DATE_WITHIN, listen(&mut responses, &mut received)).await;
+    let mut received = vec![WatcherLog::default(); herd.watchers.len()];
+    let progress = SimRuntime::timeout(CATCH_UP_TIMEOUT, receive(&mut responses, &mut received)).await;
     Outcome::Watched { received: received.into(), progress: progress.ok().flatten() }
 }
 
 /// The watchers have ids from 1 on.
 fn requests(herd: &Herd) -> impl Stream<Item = std::io::Result<Bytes>> + Send + use<> {
     let creates: Vec<_> = herd.watchers.iter().zip(1..).map(|(watcher, id)| create(watcher, id)).collect();
-    let progress = stream::unfold(Duration::from_millis(herd.listens_ms), |pause| async move {
+    let progress = stream::unfold(Duration::from_millis(herd.duration_ms), |pause| async move {
         SimRuntime::sleep(pause).await;
-        Some((WatchKind::Progress(WatchProgress {}), ASKS_EVERY))
+        Some((WatchKind::Progress(WatchProgress {}), PROGRESS_INTERVAL))
     });
     stream::iter(creates).chain(progress).map(|kind| Ok(frame(&WatchRequest { kind: Some(kind) })))
 }
 
-fn create(watcher: &Watcher, watch_id: i64) -> WatchKind {
+fn create(watcher: &WatcherSpec, watch_id: i64) -> WatchKind {
     let ((key, range_end), start_revision) = (watcher.keys.bounds(), watcher.from.cast_signed());
-    let (prev_kv, fragment) = (watcher.prev_kv, watcher.takes_fragments);
+    let (prev_kv, fragment) = (watcher.prev_kv, watcher.fragment);
     WatchKind::Create(WatchCreate {
         key,
         range_end,
@@ -52,7 +52,7 @@ fn create(watcher: &Watcher, watch_id: i64) -> WatchKind {
 }
 
 /// Returns the revision of the first progress notification, if one comes.
-async fn listen(responses: &mut Answers, received: &mut [Received]) -> Option<u64> {
+async fn receive(responses: &mut ResponseFrames, received: &mut [WatcherLog]) -> Option<u64> {
     let mut created = 0;
     while received.iter().any(|watcher| watcher.end.is_none()) {
         let response: WatchResponse = responses.next().await.ok()??;
@@ -64,10 +64,10 @@ async fn listen(responses: &mut Answers, received: &mut [Received]) -> Option<u6
         };
         watcher.events.extend(response.events);
         match response.compact_revision.unsigned_abs() {
-            0 if response.canceled => watcher.end = Some(End::Canceled(response.cancel_reason)),
+            0 if response.canceled => watcher.end = Some(WatchEnd::Canceled(response.cancel_reason)),
             0 if response.fragment => watcher.fragments += 1,
-            0 => watcher.whole_at.push(watcher.events.len()),
-            begins => watcher.end = Some(End::Compacted(begins)),
+            0 => watcher.boundaries.push(watcher.events.len()),
+            compacted => watcher.end = Some(WatchEnd::Compacted(compacted)),
         }
         // The client shares a task with the server's handler, whose next step is a poll of its own.
         SimPlatform::yield_now().await;

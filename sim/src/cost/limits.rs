@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::Work;
 use quorate_kv::Action;
 use quorate_server::Budgets;
-use quorate_sim::cost::{Call, Costs};
+use quorate_sim::cost::{ApplyCall, Costs};
 
 /// Keys that are loaded once and never deleted, so the work of a transaction over them is known.
 pub(super) const FIXED_KEYS: u32 = 200;
@@ -68,7 +68,7 @@ pub(super) fn costs() -> Costs {
     costs
 }
 
-pub(super) fn work_max(call: &Call<'_>) -> Work {
+pub(super) fn work_max(call: &ApplyCall<'_>) -> Work {
     let own = match call.command.map(Action::decode) {
         None => TICK_ROWS,
         Some(Ok(Action::Txn(txn))) if txn.is_small() => PART_ROWS * txn.size().rows,

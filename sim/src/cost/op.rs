@@ -14,14 +14,14 @@ pub(super) type Operation = quorate_check::history::Operation<Op, Outcome>;
 pub struct Op {
     pub(super) client: u64,
     pub(super) serial: u64,
-    pub(super) kind: Kind,
+    pub(super) kind: OpKind,
     /// An earlier operation of the client has called for it.
     pub(super) is_follow_up: bool,
 }
 
 /// A revision is drawn as a distance into the past, and the client's memory turns it into a revision.
 #[derive(Clone, Debug)]
-pub(super) enum Kind {
+pub(super) enum OpKind {
     /// Sets the work budget, and the limit of the history.
     Configure {
         limits_history: bool,
@@ -32,10 +32,10 @@ pub(super) enum Kind {
     Get,
     /// Puts keys in batches. A lease of 0 is none.
     Load {
-        keys: Keys,
+        keys: KeySet,
         lease: i64,
     },
-    Delete(Keys),
+    Delete(KeySet),
     /// Reads the first so many of all keys; all of them if it is 0. Revision 0 is the current one.
     List {
         limit: i64,
@@ -63,7 +63,7 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Keys {
+pub(super) enum KeySet {
     Fixed(Range<u32>),
     Data(Range<u32>),
 }
@@ -73,14 +73,14 @@ pub(super) enum Keys {
 pub(super) struct Scan {
     /// What it counts against the budget once those keys are loaded.
     pub(super) rows: u64,
-    pub(super) way: Way,
+    pub(super) way: ScanMode,
     pub(super) is_nested: bool,
     /// It is proposed without the node's own check, as if the state had grown since that.
     pub(super) is_direct: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum ScanMode {
     Compare,
     Count,
     FirstKey,
@@ -91,16 +91,16 @@ pub(super) enum Way {
 /// Watchers on one stream.
 #[derive(Clone, Debug)]
 pub(super) struct Herd {
-    pub(super) watchers: Vec<Watcher>,
+    pub(super) watchers: Vec<WatcherSpec>,
     /// So long the client listens before it asks for progress.
-    pub(super) listens_ms: u64,
+    pub(super) duration_ms: u64,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Watcher {
-    pub(super) keys: Keys,
+pub(super) struct WatcherSpec {
+    pub(super) keys: KeySet,
     pub(super) from: u64,
-    pub(super) takes_fragments: bool,
+    pub(super) fragment: bool,
     pub(super) prev_kv: bool,
 }
 
@@ -124,23 +124,23 @@ pub enum Outcome {
     Refused(String),
     /// What each watcher got, and the revision up to which the node said that this is all.
     Watched {
-        received: Arc<[Received]>,
+        received: Arc<[WatcherLog]>,
         progress: Option<u64>,
     },
 }
 
 /// What a watcher got.
 #[derive(Clone, Debug, Default)]
-pub struct Received {
+pub struct WatcherLog {
     pub(super) events: Vec<Event>,
     /// How many events there were after each response that was not a fragment.
-    pub(super) whole_at: Vec<usize>,
+    pub(super) boundaries: Vec<usize>,
     pub(super) fragments: u64,
-    pub(super) end: Option<End>,
+    pub(super) end: Option<WatchEnd>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum End {
+pub(super) enum WatchEnd {
     /// The history begins at this revision.
     Compacted(u64),
     Canceled(String),
@@ -151,7 +151,7 @@ pub(super) fn revision(event: &Event) -> u64 {
 }
 
 impl Op {
-    pub(super) fn new(kind: Kind, serials: &mut Serials) -> Self {
+    pub(super) fn new(kind: OpKind, serials: &mut Serials) -> Self {
         Self { client: serials.client, serial: serials.take(), kind, is_follow_up: false }
     }
 
@@ -165,7 +165,7 @@ impl Op {
     }
 }
 
-impl Keys {
+impl KeySet {
     pub(super) fn numbers(&self) -> Range<u32> {
         let (Self::Fixed(numbers) | Self::Data(numbers)) = self;
         numbers.clone()
@@ -185,7 +185,7 @@ impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}: ", self.client, self.serial)?;
         match &self.kind {
-            Kind::Watch(Herd { watchers, .. }) => {
+            OpKind::Watch(Herd { watchers, .. }) => {
                 let from = watchers.iter().map(|watcher| watcher.from).min().unwrap_or(0);
                 write!(f, "{} watchers from revision {from} or later", watchers.len())
             }

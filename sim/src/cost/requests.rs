@@ -8,7 +8,7 @@ use quorate_kv::api::{
 };
 
 use super::limits::{BATCH_KEYS, FIXED_KEYS, VALUE_BYTES};
-use super::op::{Keys, Op, Scan, Way};
+use super::op::{KeySet, Op, Scan, ScanMode};
 
 /// What the budget counts for a put, and for beginning a scan: see [`quorate_kv::txn_work`].
 const PUT_ROWS: u64 = 7;
@@ -18,13 +18,13 @@ pub(super) fn put_own(op: &Op) -> TxnRequest {
     txn([put(op, op.own_key(), 0)])
 }
 
-pub(super) fn batches(op: &Op, keys: &Keys, lease: i64) -> Vec<TxnRequest> {
+pub(super) fn batches(op: &Op, keys: &KeySet, lease: i64) -> Vec<TxnRequest> {
     let numbers: Vec<_> = keys.numbers().collect();
     let batch = |numbers: &[u32]| txn(numbers.iter().map(|number| put(op, keys.key(*number), lease)));
     numbers.chunks(BATCH_KEYS as usize).map(batch).collect()
 }
 
-pub(super) fn delete(keys: &Keys) -> TxnRequest {
+pub(super) fn delete(keys: &KeySet) -> TxnRequest {
     let (key, range_end) = keys.bounds();
     txn([Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })])
 }
@@ -40,13 +40,13 @@ pub(super) fn scan(op: &Op, Scan { rows, way, is_nested, .. }: Scan) -> TxnReque
     let ranges = rows.div_ceil(overhead + u64::from(FIXED_KEYS));
     let (keys, mut scans) = (rows - ranges * overhead, TxnRequest::default());
     for number in 0..ranges {
-        let (key, range_end) = Keys::Fixed(0..((keys + number) / ranges) as u32).bounds();
+        let (key, range_end) = KeySet::Fixed(0..((keys + number) / ranges) as u32).bounds();
         let range = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
         match way {
-            Way::Compare => scans.compare.push(all_exist(range)),
-            Way::Count => scans.success.push(Request::Range(RangeRequest { count_only: true, ..range }).into()),
-            Way::FirstKey => scans.success.push(Request::Range(range).into()),
-            Way::Past(at) => {
+            ScanMode::Compare => scans.compare.push(all_exist(range)),
+            ScanMode::Count => scans.success.push(Request::Range(RangeRequest { count_only: true, ..range }).into()),
+            ScanMode::FirstKey => scans.success.push(Request::Range(range).into()),
+            ScanMode::Past(at) => {
                 scans.success.push(Request::Range(RangeRequest { revision: at.cast_signed(), ..range }).into())
             }
         }
@@ -60,7 +60,7 @@ pub(super) fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
     TxnRequest { success: requests.into_iter().map(RequestOp::from).collect(), ..TxnRequest::default() }
 }
 
-pub(super) fn in_words(command: &Bytes) -> String {
+pub(super) fn describe(command: &Bytes) -> String {
     match Action::decode(command) {
         Ok(Action::Txn(TxnRequest { compare, success, .. })) => {
             let (conditions, operations, last) =

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use quorate_check::history::Violation;
-use quorate_kv::Refusal;
-use quorate_sim::subject::{Applied, Judgement, Versions};
+use quorate_kv::KvError;
+use quorate_sim::subject::{Applied, CheckResult, VersionsByIndex};
 
 use super::limits::{BUDGET, DATA_KEYS, READ_ONLY_ROWS};
-use super::op::{Keys, Kind, Op, Operation, Outcome, Received, Scan, Way, revision};
-use super::past::{CHANGES_NOTHING, Past, Wrong};
+use super::mvcc::{CHANGES_NOTHING, EventHistory, RuleError};
+use super::op::{KeySet, Op, OpKind, Operation, Outcome, Scan, ScanMode, WatcherLog, revision};
 use super::watchers;
 
 /// How often clients must have met each situation in a thousand seeds.
-pub const REACHED: [(&str, u64); 15] = [
+pub const COVERAGE_MIN: [(&str, u64); 15] = [
     (AT_BUDGET, 300),
-    (REFUSED_BY_NODE, 500),
-    (REFUSED_BY_APPLY, 200),
+    (REJECTED_BY_NODE, 500),
+    (REJECTED_BY_APPLY, 200),
     (LARGE_READS, 300),
     (OVER_MEMORY, 200),
     (LARGE_DELETES, 200),
@@ -31,8 +31,8 @@ pub const REACHED: [(&str, u64); 15] = [
 ];
 
 const AT_BUDGET: &str = "transactions that used the whole work budget";
-const REFUSED_BY_NODE: &str = "transactions that a node refused for the work budget";
-const REFUSED_BY_APPLY: &str = "transactions that apply refused for the work budget";
+const REJECTED_BY_NODE: &str = "transactions that a node refused for the work budget";
+const REJECTED_BY_APPLY: &str = "transactions that apply refused for the work budget";
 const LARGE_READS: &str = "reads of all keys";
 const OVER_MEMORY: &str = "reads refused for their memory";
 const OLD_READS_OVER_BUDGET: &str = "reads of an old revision refused for the work budget";
@@ -47,30 +47,30 @@ const UP_TO_DATE: &str = "resuming watchers that caught up";
 const FRAGMENTS: &str = "fragments of revisions";
 const LARGE_REVISIONS: &str = "watchers that got a revision of hundreds of keys";
 
-const REFUSES_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
-const LISTS_ARE_WHOLE: &str = "a list has and counts exactly the keys of its revision";
+const REJECTS_AT_LIMIT: &str = "a request is refused for a limit exactly if it exceeds it";
+const LISTS_ARE_COMPLETE: &str = "a list has and counts exactly the keys of its revision";
 
 /// A revision with so many events has more rows than a node publishes on the consensus thread.
 const LARGE_EVENTS: usize = DATA_KEYS as usize / 2;
 /// What clients may be told because of other clients, or of their own retries.
-const EXPECTED: [Refusal; 3] = [Refusal::Compacted, Refusal::FutureRevision, Refusal::LeaseNotFound];
+const EXPECTED: [KvError; 3] = [KvError::Compacted, KvError::FutureRevision, KvError::LeaseNotFound];
 
-pub(super) fn judge(history: &[Operation], log: &Applied, versions: &Versions) -> Judgement {
-    let mut reached = REACHED.iter().map(|(what, _)| (*what, 0)).collect();
-    let checked = Past::of(log, versions).and_then(|past| {
-        count(&past, history, &mut reached);
+pub(super) fn check_run(history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> CheckResult {
+    let mut reached = COVERAGE_MIN.iter().map(|(what, _)| (*what, 0)).collect();
+    let checked = EventHistory::of(log, versions).and_then(|mvcc| {
+        count(&mvcc, history, &mut reached);
         let loaded_ns = history.iter().filter(|it| has_loaded_fixed_keys(it)).filter_map(|it| it.complete_ns).min();
         history.iter().enumerate().try_for_each(|(index, Operation { op, outcome, invoke_ns, complete_ns, .. })| {
             let is_loaded = loaded_ns.is_some_and(|loaded_ns| loaded_ns < *invoke_ns);
-            check(&past, op, outcome, is_loaded, || revision_max_at(history, *complete_ns))
+            check(&mvcc, op, outcome, is_loaded, || revision_max_at(history, *complete_ns))
                 .map_err(|(property, what)| Violation::new(property, what, [index]))
         })
     });
-    Judgement { violation: checked.err(), reached, written: Vec::new() }
+    CheckResult { violation: checked.err(), reached, written: Vec::new() }
 }
 
 fn has_loaded_fixed_keys(Operation { op, outcome, .. }: &Operation) -> bool {
-    matches!((&op.kind, outcome), (Kind::Load { keys: Keys::Fixed(_), .. }, Outcome::Done { .. }))
+    matches!((&op.kind, outcome), (OpKind::Load { keys: KeySet::Fixed(_), .. }, Outcome::Done { .. }))
 }
 
 /// The store's revision at a time is at most that of any operation that began later.
@@ -84,39 +84,39 @@ fn revision_max_at(history: &[Operation], time_ns: Option<u64>) -> u64 {
 }
 
 fn check(
-    past: &Past,
+    mvcc: &EventHistory,
     op: &Op,
     outcome: &Outcome,
     is_loaded: bool,
     revision_max: impl Fn() -> u64,
-) -> Result<(), Wrong> {
-    let wrong = |what: &str| Err((REFUSES_AT_LIMIT, format!("{what}; the work budget is {BUDGET}")));
+) -> Result<(), RuleError> {
+    let wrong = |what: &str| Err((REJECTS_AT_LIMIT, format!("{what}; the work budget is {BUDGET}")));
     match (&op.kind, outcome) {
-        (Kind::Scan(scan), Outcome::Done { .. }) if is_loaded && scan.rows > BUDGET.rows => wrong("it was applied"),
-        (Kind::Scan(Scan { rows, way, .. }), Outcome::OverBudget)
-            if *rows > BUDGET.rows || matches!(way, Way::Past(_)) =>
+        (OpKind::Scan(scan), Outcome::Done { .. }) if is_loaded && scan.rows > BUDGET.rows => wrong("it was applied"),
+        (OpKind::Scan(Scan { rows, way, .. }), Outcome::OverBudget)
+            if *rows > BUDGET.rows || matches!(way, ScanMode::Past(_)) =>
         {
             let key = op.own_key();
-            let put = past.events.iter().find(|event| event.kv.as_ref().is_some_and(|kv| kv.key == key));
+            let put = mvcc.events.iter().find(|event| event.kv.as_ref().is_some_and(|kv| kv.key == key));
             put.map_or(Ok(()), |put| Err((CHANGES_NOTHING, format!("its key was put at revision {}", revision(put)))))
         }
-        (Kind::List { limit, .. }, Outcome::Listed { revision, keys, count }) => {
-            let all = past.keys_at(*revision);
+        (OpKind::List { limit, .. }, Outcome::Listed { revision, keys, count }) => {
+            let all = mvcc.keys_at(*revision);
             let is_whole = (*keys, *count) == (if *limit > 0 { all.min(*limit) } else { all }, all);
-            is_whole.then_some(()).ok_or_else(|| (LISTS_ARE_WHOLE, format!("the store had {all} keys")))
+            is_whole.then_some(()).ok_or_else(|| (LISTS_ARE_COMPLETE, format!("the store had {all} keys")))
         }
-        (Kind::Read { .. }, Outcome::OverMemory) => Ok(()),
-        (Kind::Read { times, revision: revision @ 1.. }, Outcome::OverBudget)
-            if *times as u64 * past.rows_to_read(*revision, revision_max()) > READ_ONLY_ROWS =>
+        (OpKind::Read { .. }, Outcome::OverMemory) => Ok(()),
+        (OpKind::Read { times, revision: revision @ 1.. }, Outcome::OverBudget)
+            if *times as u64 * mvcc.rows_to_read(*revision, revision_max()) > READ_ONLY_ROWS =>
         {
             Ok(())
         }
         (_, Outcome::OverBudget) => wrong("it was refused for its work"),
         (_, Outcome::OverMemory) => wrong("it was refused for its memory"),
-        (_, Outcome::Refused(why)) if !EXPECTED.iter().any(|refusal| refusal.to_string() == *why) => wrong(why),
-        (Kind::Watch(herd), Outcome::Watched { received, progress }) => {
+        (_, Outcome::Refused(why)) if !EXPECTED.iter().any(|error| error.to_string() == *why) => wrong(why),
+        (OpKind::Watch(herd), Outcome::Watched { received, progress }) => {
             herd.watchers.iter().zip(received.iter()).try_for_each(|(watcher, received)| {
-                let checked = watchers::check(past, watcher, received, *progress);
+                let checked = watchers::check(mvcc, watcher, received, *progress);
                 checked.map_err(|(property, what)| (property, format!("{watcher:?}: {what}")))
             })
         }
@@ -124,29 +124,29 @@ fn check(
     }
 }
 
-fn count(past: &Past, history: &[Operation], reached: &mut BTreeMap<&'static str, u64>) {
+fn count(mvcc: &EventHistory, history: &[Operation], reached: &mut BTreeMap<&'static str, u64>) {
     let mut add = |what, count: u64| *reached.entry(what).or_default() += count;
     let large = |events: &[_]| {
         events.chunk_by(|a, b| revision(a) == revision(b)).filter(|events| events.len() >= LARGE_EVENTS).count() as u64
     };
-    add(PACED, past.paced_batches);
-    add(PUTS_IN_SWEEP, past.puts_in_sweep);
-    add(DELETES_IN_SWEEP, past.deletes_in_sweep);
-    add(REVOKED, past.revoked_leases);
-    add(LARGE_DELETES, large(&past.events));
+    add(PACED, mvcc.paced_batches);
+    add(PUTS_IN_SWEEP, mvcc.puts_in_sweep);
+    add(DELETES_IN_SWEEP, mvcc.deletes_in_sweep);
+    add(REVOKED, mvcc.revoked_leases);
+    add(LARGE_DELETES, large(&mvcc.events));
     for Operation { op, outcome, .. } in history {
         match (&op.kind, outcome) {
-            (Kind::Scan(scan), Outcome::Done { .. }) => add(AT_BUDGET, (scan.rows == BUDGET.rows).into()),
-            (Kind::Scan(scan), Outcome::OverBudget) => {
-                add(if scan.is_direct { REFUSED_BY_APPLY } else { REFUSED_BY_NODE }, 1)
+            (OpKind::Scan(scan), Outcome::Done { .. }) => add(AT_BUDGET, (scan.rows == BUDGET.rows).into()),
+            (OpKind::Scan(scan), Outcome::OverBudget) => {
+                add(if scan.is_direct { REJECTED_BY_APPLY } else { REJECTED_BY_NODE }, 1)
             }
-            (Kind::Read { .. }, Outcome::Done { .. }) | (_, Outcome::Listed { .. }) => add(LARGE_READS, 1),
-            (Kind::Read { .. }, Outcome::OverMemory) => add(OVER_MEMORY, 1),
-            (Kind::Read { .. }, Outcome::OverBudget) => add(OLD_READS_OVER_BUDGET, 1),
-            (Kind::Compact { .. }, Outcome::Done { .. }) => add(COMPACTIONS, op.is_follow_up.into()),
-            (Kind::Defragment, Outcome::Done { .. }) => add(DEFRAGMENTED, 1),
+            (OpKind::Read { .. }, Outcome::Done { .. }) | (_, Outcome::Listed { .. }) => add(LARGE_READS, 1),
+            (OpKind::Read { .. }, Outcome::OverMemory) => add(OVER_MEMORY, 1),
+            (OpKind::Read { .. }, Outcome::OverBudget) => add(OLD_READS_OVER_BUDGET, 1),
+            (OpKind::Compact { .. }, Outcome::Done { .. }) => add(COMPACTIONS, op.is_follow_up.into()),
+            (OpKind::Defragment, Outcome::Done { .. }) => add(DEFRAGMENTED, 1),
             (_, Outcome::Watched { received, progress }) => {
-                for Received { events, fragments, end, .. } in received.iter() {
+                for WatcherLog { events, fragments, end, .. } in received.iter() {
                     add(UP_TO_DATE, (progress.is_some() && end.is_none()).into());
                     add(FRAGMENTS, *fragments);
                     add(LARGE_REVISIONS, large(events).min(1));

@@ -1,15 +1,20 @@
 //! A watcher gets exactly the events of the log.
 
-use quorate_check::etcd::watches::{GAPS_ARE_TOLD, PROGRESS_IS_TRUE, TELLS_CHANGES, WHOLE_REVISIONS};
+use quorate_check::etcd::watches::{DELIVERS_CHANGES, GAPS_ARE_REPORTED, PROGRESS_IS_TRUE, WHOLE_REVISIONS};
 use quorate_kv::api::Event;
 
-use super::op::{End, Received, Watcher, revision};
-use super::past::{Past, Wrong};
+use super::mvcc::{EventHistory, RuleError};
+use super::op::{WatchEnd, WatcherLog, WatcherSpec, revision};
 
 /// `progress` is the revision up to which the node has said that its watchers have everything.
-pub(super) fn check(past: &Past, watcher: &Watcher, received: &Received, progress: Option<u64>) -> Result<(), Wrong> {
+pub(super) fn check(
+    mvcc: &EventHistory,
+    watcher: &WatcherSpec,
+    received: &WatcherLog,
+    progress: Option<u64>,
+) -> Result<(), RuleError> {
     let (first, end) = watcher.keys.bounds();
-    let since = &past.events[past.events.partition_point(|event| revision(event) < watcher.from)..];
+    let since = &mvcc.events[mvcc.events.partition_point(|event| revision(event) < watcher.from)..];
     let is_wanted = |event: &&Event| event.kv.as_ref().is_some_and(|kv| first <= kv.key && kv.key < end);
     let expected: Vec<_> = since.iter().filter(is_wanted).collect();
     for (number, event) in received.events.iter().enumerate() {
@@ -19,25 +24,30 @@ pub(super) fn check(past: &Past, watcher: &Watcher, received: &Received, progres
         };
         if !expected.get(number).is_some_and(is_same) {
             return Err((
-                TELLS_CHANGES,
+                DELIVERS_CHANGES,
                 format!("event {number} is {event:?}, and the log has {:?}", expected.get(number)),
             ));
         }
     }
     let next = |count: usize| expected.get(count).map(|event| revision(event));
-    if let Some(count) = received.whole_at.iter().find(|count| **count > 0 && next(**count - 1) == next(**count)) {
+    if let Some(count) = received.boundaries.iter().find(|count| **count > 0 && next(**count - 1) == next(**count)) {
         return Err((WHOLE_REVISIONS, format!("a response that is no fragment ends before {:?}", expected[*count])));
     }
-    if received.fragments > 0 && !watcher.takes_fragments {
+    if received.fragments > 0 && !watcher.fragment {
         return Err((WHOLE_REVISIONS, "it got a fragment".to_owned()));
     }
     match (&received.end, next(received.events.len()).zip(progress)) {
-        (Some(End::Compacted(begins)), _) if !(watcher.from + 1..=past.compacted()).contains(begins) => Err((
-            GAPS_ARE_TOLD,
-            format!("it was told that the history begins at {begins}; at the end it begins at {}", past.compacted()),
-        )),
-        (Some(End::Canceled(why)), _) if !why.contains("ResourceExhausted") => {
-            Err((GAPS_ARE_TOLD, format!("it was canceled: {why}")))
+        (Some(WatchEnd::Compacted(compacted)), _) if !(watcher.from + 1..=mvcc.compacted()).contains(compacted) => {
+            Err((
+                GAPS_ARE_REPORTED,
+                format!(
+                    "it was told that the history begins at {compacted}; at the end it begins at {}",
+                    mvcc.compacted()
+                ),
+            ))
+        }
+        (Some(WatchEnd::Canceled(why)), _) if !why.contains("ResourceExhausted") => {
+            Err((GAPS_ARE_REPORTED, format!("it was canceled: {why}")))
         }
         (None, Some((missing, progress))) if missing <= progress => {
             Err((PROGRESS_IS_TRUE, format!("it lacks an event of revision {missing} after progress up to {progress}")))

@@ -37,48 +37,48 @@ pub(crate) struct Sector {
 }
 
 /// A sector; `None` if it is all zero.
-pub(crate) type Cell = Option<Arc<Sector>>;
+pub(crate) type SectorRef = Option<Arc<Sector>>;
 
-pub(crate) fn cell(bytes: [u8; SECTOR_BYTES]) -> Cell {
+pub(crate) fn to_sector(bytes: [u8; SECTOR_BYTES]) -> SectorRef {
     let zero = bytes.iter().all(|byte| *byte == 0);
     (!zero).then(|| Arc::new(Sector { hash: hash_bytes(&bytes), bytes }))
 }
 
-pub(crate) fn bytes_of(cell: &Cell) -> [u8; SECTOR_BYTES] {
-    cell.as_ref().map_or([0; SECTOR_BYTES], |sector| sector.bytes)
+pub(crate) fn bytes_of(slot: &SectorRef) -> [u8; SECTOR_BYTES] {
+    slot.as_ref().map_or([0; SECTOR_BYTES], |sector| sector.bytes)
 }
 
-pub(crate) fn hash_of(cell: &Cell) -> u128 {
-    cell.as_ref().map_or(0, |sector| sector.hash)
+pub(crate) fn hash_of(slot: &SectorRef) -> u128 {
+    slot.as_ref().map_or(0, |sector| sector.hash)
 }
 
 /// A file's bytes, sparse, with a running hash. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Content {
+pub(crate) struct SparseFile {
     len: u64,
-    cells: Vec<Cell>,
+    sectors: Vec<SectorRef>,
     sum: u128,
 }
 
-impl Content {
+impl SparseFile {
     pub(crate) fn len(&self) -> u64 {
         self.len
     }
 
-    pub(crate) fn cell(&self, at: usize) -> Cell {
-        self.cells.get(at).cloned().flatten()
+    pub(crate) fn sector(&self, at: usize) -> SectorRef {
+        self.sectors.get(at).cloned().flatten()
     }
 
-    pub(crate) fn put(&mut self, at: usize, new: Cell) {
-        if at >= self.cells.len() {
+    pub(crate) fn put(&mut self, at: usize, new: SectorRef) {
+        if at >= self.sectors.len() {
             if new.is_none() {
                 return;
             }
-            self.cells.resize(at + 1, None);
+            self.sectors.resize(at + 1, None);
         }
-        let term = |cell: &Cell| cell.as_ref().map_or(0, |sector| combine(sector.hash, at as u128 + 1));
-        self.sum ^= term(&self.cells[at]) ^ term(&new);
-        self.cells[at] = new;
+        let term = |slot: &SectorRef| slot.as_ref().map_or(0, |sector| combine(sector.hash, at as u128 + 1));
+        self.sum ^= term(&self.sectors[at]) ^ term(&new);
+        self.sectors[at] = new;
     }
 
     pub(crate) fn read(&self, offset: u64, buf: &mut [u8]) -> usize {
@@ -87,7 +87,7 @@ impl Content {
         while done < got {
             let (at, within) = split(offset + done as u64);
             let take = (SECTOR_BYTES - within).min(got - done);
-            match self.cells.get(at).and_then(Option::as_ref) {
+            match self.sectors.get(at).and_then(Option::as_ref) {
                 Some(sector) => buf[done..done + take].copy_from_slice(&sector.bytes[within..within + take]),
                 None => buf[done..done + take].fill(0),
             }
@@ -102,9 +102,9 @@ impl Content {
         while done < data.len() {
             let (at, within) = split(offset + done as u64);
             let take = (SECTOR_BYTES - within).min(data.len() - done);
-            let mut bytes = bytes_of(&self.cell(at));
+            let mut bytes = bytes_of(&self.sector(at));
             bytes[within..within + take].copy_from_slice(&data[done..done + take]);
-            self.put(at, cell(bytes));
+            self.put(at, to_sector(bytes));
             written.push(at);
             done += take;
         }
@@ -115,11 +115,11 @@ impl Content {
     /// Returns the sectors that lost bytes.
     pub(crate) fn set_len(&mut self, len: u64) -> Vec<usize> {
         let (first, within) = split(len);
-        let lost: Vec<usize> = (first..self.cells.len()).filter(|at| self.cells[*at].is_some()).collect();
+        let lost: Vec<usize> = (first..self.sectors.len()).filter(|at| self.sectors[*at].is_some()).collect();
         for &at in &lost {
-            let mut bytes = bytes_of(&self.cell(at));
+            let mut bytes = bytes_of(&self.sector(at));
             bytes[if at == first { within } else { 0 }..].fill(0);
-            self.put(at, cell(bytes));
+            self.put(at, to_sector(bytes));
         }
         self.len = len;
         lost
@@ -142,9 +142,9 @@ fn split(offset: u64) -> (usize, usize) {
 
 /// All files by directory and name: the content of a disk when no operation is in progress.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Image(pub(crate) BTreeMap<PathBuf, BTreeMap<String, Arc<Content>>>);
+pub(crate) struct CrashImage(pub(crate) BTreeMap<PathBuf, BTreeMap<String, Arc<SparseFile>>>);
 
-impl Image {
+impl CrashImage {
     /// A hash: equal images have equal keys.
     pub(crate) fn key(&self) -> u128 {
         let mut key = 0;
@@ -157,11 +157,11 @@ impl Image {
         key
     }
 
-    pub(crate) fn files(&self) -> impl Iterator<Item = (PathBuf, &Arc<Content>)> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = (PathBuf, &Arc<SparseFile>)> {
         self.0.iter().flat_map(|(dir, names)| names.iter().map(move |(name, content)| (dir.join(name), content)))
     }
 
-    pub(crate) fn file_mut(&mut self, path: &Path) -> Option<&mut Content> {
+    pub(crate) fn file_mut(&mut self, path: &Path) -> Option<&mut SparseFile> {
         let names = self.0.get_mut(path.parent()?)?;
         names.get_mut(path.file_name()?.to_str()?).map(Arc::make_mut)
     }

@@ -1,7 +1,7 @@
 //! A disk that takes no time and remembers every state of its medium.
 //!
 //! A worker runs at once, inside the call that wakes it, so a script decides the order of everything. After each
-//! operation the disk keeps a [`Point`]: the medium with all unsynced changes. The legal states after a
+//! operation the disk keeps a [`PowerLossPoint`]: the medium with all unsynced changes. The legal states after a
 //! power loss follow from it.
 
 use std::collections::BTreeSet;
@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_core::disk::{Disk, File, OpenMode, Step, Wake, Worker};
 use quorate_core::log::format::{BATCH_HEADER_BYTES, BatchKind, decode_batch_header, parse_segment_name};
 
-use super::Plant;
-use super::content::Image;
-use super::medium::Medium;
+use super::PlantedBug;
+use super::content::CrashImage;
+use super::medium::CrashMedium;
 
 fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -23,45 +23,45 @@ fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// A moment at which the power may be lost.
 #[derive(Clone, Debug)]
-pub(crate) struct Point {
+pub(crate) struct PowerLossPoint {
     /// The last operation.
     pub(crate) what: String,
     /// The disk at that moment.
-    pub(crate) medium: Medium,
+    pub(crate) medium: CrashMedium,
     /// How many of the recorder's marks had been made by then.
     pub(crate) marks: usize,
 }
 
 #[derive(Default)]
-struct State {
-    medium: Medium,
+struct RecordingState {
+    medium: CrashMedium,
     /// The number of the present process. Handles of earlier ones return errors.
     process: u64,
     /// This many operations take effect yet; then the process is dead.
-    fuse: Option<u64>,
+    kill_after: Option<u64>,
     /// The sync after this many more fails.
     fail_sync: Option<u64>,
     record: bool,
-    points: Vec<Point>,
+    points: Vec<PowerLossPoint>,
     marks: usize,
     operations: u64,
     locked: BTreeSet<PathBuf>,
     /// While this is set, workers wait here until they are released.
-    held: Option<Vec<Arc<dyn Run>>>,
+    held: Option<Vec<Arc<dyn Runnable>>>,
 }
 
 type Hook = Arc<dyn Fn() + Send + Sync>;
 
-struct Shared {
-    state: Mutex<State>,
-    plant: Option<Plant>,
+struct SharedDisk {
+    state: Mutex<RecordingState>,
+    bug: Option<PlantedBug>,
     hook: Mutex<Option<Hook>>,
 }
 
 /// A process's handle on the disk.
 #[derive(Clone)]
 pub(crate) struct RecordingDisk {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDisk>,
     process: u64,
 }
 
@@ -72,12 +72,12 @@ impl fmt::Debug for RecordingDisk {
 }
 
 impl RecordingDisk {
-    pub(crate) fn new(image: &Image, plant: Option<Plant>) -> Self {
-        let state = State { medium: Medium::from_image(image), ..State::default() };
-        Self { shared: Arc::new(Shared { state: Mutex::new(state), plant, hook: Mutex::new(None) }), process: 0 }
+    pub(crate) fn new(image: &CrashImage, bug: Option<PlantedBug>) -> Self {
+        let state = RecordingState { medium: CrashMedium::from_image(image), ..RecordingState::default() };
+        Self { shared: Arc::new(SharedDisk { state: Mutex::new(state), bug, hook: Mutex::new(None) }), process: 0 }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, RecordingState> {
         lock(&self.shared.state)
     }
 
@@ -85,7 +85,7 @@ impl RecordingDisk {
     pub(crate) fn kill(&self) -> Self {
         let mut state = self.lock();
         state.process += 1;
-        (state.fuse, state.fail_sync) = (None, None);
+        (state.kill_after, state.fail_sync) = (None, None);
         state.locked.clear();
         let held = state.held.take();
         let process = state.process;
@@ -96,9 +96,9 @@ impl RecordingDisk {
     }
 
     /// The disk for the next process, after a power loss that left `image`.
-    pub(crate) fn power_loss(&self, image: &Image) -> Self {
+    pub(crate) fn power_loss(&self, image: &CrashImage) -> Self {
         let disk = self.kill();
-        disk.lock().medium = Medium::from_image(image);
+        disk.lock().medium = CrashMedium::from_image(image);
         disk
     }
 
@@ -116,11 +116,11 @@ impl RecordingDisk {
         state.point(|| what.to_owned());
     }
 
-    pub(crate) fn take_points(&self) -> Vec<Point> {
+    pub(crate) fn take_points(&self) -> Vec<PowerLossPoint> {
         std::mem::take(&mut self.lock().points)
     }
 
-    pub(crate) fn medium(&self) -> Medium {
+    pub(crate) fn medium(&self) -> CrashMedium {
         self.lock().medium.clone()
     }
 
@@ -131,7 +131,7 @@ impl RecordingDisk {
 
     /// The process dies after this many more operations.
     pub(crate) fn kill_after(&self, operations: u64) {
-        self.lock().fuse = Some(operations);
+        self.lock().kill_after = Some(operations);
     }
 
     /// The sync after this many more, of files and directories, fails: what it should have written counts as clean in the
@@ -156,18 +156,18 @@ impl RecordingDisk {
         held.into_iter().flatten().rev().for_each(|worker| worker.run());
     }
 
-    fn planted(&self, plant: Plant) -> bool {
-        self.shared.plant == Some(plant)
+    fn has_bug(&self, bug: PlantedBug) -> bool {
+        self.shared.bug == Some(bug)
     }
 
     fn change<T>(
         &self,
         what: impl FnOnce() -> String,
-        change: impl FnOnce(&mut State) -> io::Result<T>,
+        change: impl FnOnce(&mut RecordingState) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.lock();
         self.alive(&state)?;
-        if let Some(left) = &mut state.fuse {
+        if let Some(left) = &mut state.kill_after {
             if *left == 0 {
                 state.process += 1;
                 return Err(dead());
@@ -180,7 +180,7 @@ impl RecordingDisk {
         Ok(done)
     }
 
-    fn alive(&self, state: &State) -> io::Result<()> {
+    fn alive(&self, state: &RecordingState) -> io::Result<()> {
         if state.process == self.process { Ok(()) } else { Err(dead()) }
     }
 }
@@ -189,7 +189,7 @@ fn dead() -> io::Error {
     io::Error::other("this process is dead")
 }
 
-impl State {
+impl RecordingState {
     fn sync_fails(&mut self) -> bool {
         let left = self.fail_sync;
         self.fail_sync = left.and_then(|left| left.checked_sub(1));
@@ -198,7 +198,7 @@ impl State {
 
     fn point(&mut self, what: impl FnOnce() -> String) {
         if self.record {
-            self.points.push(Point { what: what(), medium: self.medium.clone(), marks: self.marks });
+            self.points.push(PowerLossPoint { what: what(), medium: self.medium.clone(), marks: self.marks });
         }
     }
 }
@@ -231,7 +231,7 @@ impl RecordingFile {
     fn change<T>(
         &self,
         what: impl FnOnce(&str) -> String,
-        change: impl FnOnce(&mut State) -> io::Result<T>,
+        change: impl FnOnce(&mut RecordingState) -> io::Result<T>,
     ) -> io::Result<T> {
         if !self.writable {
             return Err(io::ErrorKind::PermissionDenied.into());
@@ -240,15 +240,15 @@ impl RecordingFile {
     }
 
     /// Whether a broken disk loses this write.
-    fn swallows(&self, state: &State, offset: u64, data: &[u8]) -> bool {
+    fn drops_write(&self, state: &RecordingState, offset: u64, data: &[u8]) -> bool {
         let Some(segment) = self.segment().filter(|_| state.record) else { return false };
-        if self.disk.planted(Plant::SealsAreLost) && data.len() >= BATCH_HEADER_BYTES {
+        if self.disk.has_bug(PlantedBug::SealsAreLost) && data.len() >= BATCH_HEADER_BYTES {
             let mut uuid = [0; 16];
             uuid.copy_from_slice(&data[8..24]);
             let header = decode_batch_header(u128::from_le_bytes(uuid), segment, offset, data);
             return header.is_ok_and(|header| header.kind == BatchKind::Seal && offset > 3 * 4096);
         }
-        if self.disk.planted(Plant::RewritesAreSkipped) {
+        if self.disk.has_bug(PlantedBug::RewritesAreSkipped) {
             let mut there = vec![0; data.len()];
             let got = state.medium.content(self.inode).read(offset, &mut there);
             return got == data.len() && there == data;
@@ -267,7 +267,7 @@ impl File for RecordingFile {
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let what = |name: &str| format!("{name}: write {} bytes at {offset}", data.len());
         self.change(what, |state| {
-            if !self.swallows(state, offset, data) {
+            if !self.drops_write(state, offset, data) {
                 state.medium.write(self.inode, offset, data);
             }
             Ok(())
@@ -309,10 +309,10 @@ impl File for RecordingFile {
                 return Err(io::Error::other("the sync failed"));
             }
             let log = self.segment().is_some();
-            match self.disk.shared.plant.filter(|_| state.record) {
-                Some(Plant::LogSyncsAreLies) if log => {}
-                Some(Plant::StoreSyncsAreLies) if !log => {}
-                Some(Plant::SyncForgetsASector) if log => state.medium.sync_badly(self.inode),
+            match self.disk.shared.bug.filter(|_| state.record) {
+                Some(PlantedBug::LogSyncIsNoop) if log => {}
+                Some(PlantedBug::StoreSyncIsNoop) if !log => {}
+                Some(PlantedBug::SyncSkipsSector) if log => state.medium.sync_all_but_one(self.inode),
                 _ => state.medium.sync(self.inode),
             }
             Ok(())
@@ -400,7 +400,7 @@ impl Disk for RecordingDisk {
                     state.medium.sync_dir_failed(dir);
                     return Err(io::Error::other("the sync of the directory failed"));
                 }
-                let lie = state.record && self.planted(Plant::DirectorySyncsAreLies);
+                let lie = state.record && self.has_bug(PlantedBug::DirSyncIsNoop);
                 if lie || state.medium.sync_dir(dir) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
             },
         )
@@ -413,20 +413,21 @@ impl Disk for RecordingDisk {
     }
 
     fn start<W: Worker>(&self, _name: &str, worker: W) -> RunWorker {
-        let runner = Runner { worker: Mutex::new(Some(worker)), turn: Mutex::new(Turn::Rests), disk: self.clone() };
-        let rouse = RunWorker(Arc::new(runner));
-        rouse.wake();
-        rouse
+        let runner =
+            InlineWorker { worker: Mutex::new(Some(worker)), state: Mutex::new(RunState::Idle), disk: self.clone() };
+        let waker = RunWorker(Arc::new(runner));
+        waker.wake();
+        waker
     }
 }
 
-trait Run: Send + Sync {
+trait Runnable: Send + Sync {
     fn run(self: Arc<Self>);
 }
 
 /// Wakes a worker by running it at once.
 #[derive(Clone)]
-pub(crate) struct RunWorker(Arc<dyn Run>);
+pub(crate) struct RunWorker(Arc<dyn Runnable>);
 
 impl fmt::Debug for RunWorker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -441,24 +442,24 @@ impl Wake for RunWorker {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Turn {
-    Rests,
-    Runs,
+enum RunState {
+    Idle,
+    Running,
     /// It was woken while it ran, by itself.
-    Again,
+    Rewoken,
 }
 
-struct Runner<W> {
+struct InlineWorker<W> {
     worker: Mutex<Option<W>>,
-    turn: Mutex<Turn>,
+    state: Mutex<RunState>,
     disk: RecordingDisk,
 }
 
-impl<W: Worker> Runner<W> {
+impl<W: Worker> InlineWorker<W> {
     fn work(&self) {
         let mut slot = lock(&self.worker);
         while let Some(worker) = slot.as_mut() {
-            *lock(&self.turn) = Turn::Runs;
+            *lock(&self.state) = RunState::Running;
             match worker.work() {
                 Step::Done(done) => {
                     worker.done(done);
@@ -467,7 +468,7 @@ impl<W: Worker> Runner<W> {
                         hook();
                     }
                 }
-                Step::Idle if *lock(&self.turn) == Turn::Again => {}
+                Step::Idle if *lock(&self.state) == RunState::Rewoken => {}
                 Step::Idle => return,
                 Step::Stop => {
                     let gone = slot.take();
@@ -480,21 +481,21 @@ impl<W: Worker> Runner<W> {
     }
 }
 
-impl<W: Worker> Run for Runner<W> {
+impl<W: Worker> Runnable for InlineWorker<W> {
     fn run(self: Arc<Self>) {
         if let Some(held) = &mut self.disk.lock().held {
             held.push(self.clone());
             return;
         }
         {
-            let mut turn = lock(&self.turn);
-            if *turn != Turn::Rests {
-                *turn = Turn::Again;
+            let mut state = lock(&self.state);
+            if *state != RunState::Idle {
+                *state = RunState::Rewoken;
                 return;
             }
-            *turn = Turn::Runs;
+            *state = RunState::Running;
         }
         self.work();
-        *lock(&self.turn) = Turn::Rests;
+        *lock(&self.state) = RunState::Idle;
     }
 }

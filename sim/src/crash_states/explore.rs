@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 
-use super::content::Image;
-use super::disk::{Point, RecordingDisk};
-use super::medium::Choices;
-use super::model::Model;
-use super::node::{CrashPlatform, Recovered, Storage, fresh};
-use super::script::{History, go_on, record};
-use super::{Effort, Plant};
+use super::content::CrashImage;
+use super::disk::{PowerLossPoint, RecordingDisk};
+use super::medium::CrashChoices;
+use super::model::DurabilityModel;
+use super::node::{CrashPlatform, NodeStorage, RecoveredState, fresh_identity};
+use super::script::{CrashHistory, record, write_more};
+use super::{CrashEffort, PlantedBug};
 use quorate_sim::SplitMix;
 use quorate_sim::platform::SimRuntime;
 
@@ -53,24 +53,24 @@ impl fmt::Display for CrashReport {
 }
 
 /// What recovery found in an image, or why it failed.
-type Outcome = Result<Recovered, String>;
+type RecoveryResult = Result<RecoveredState, String>;
 
 struct Explorer {
     with_store: bool,
-    effort: Effort,
+    effort: CrashEffort,
     rng: SplitMix,
     report: CrashReport,
-    first: BTreeMap<u128, Outcome>,
-    second: BTreeMap<u128, Outcome>,
+    first: BTreeMap<u128, RecoveryResult>,
+    second: BTreeMap<u128, RecoveryResult>,
     starts: u64,
 }
 
 pub(super) async fn explore(
-    history: &'static History,
-    effort: Effort,
-    plant: Option<Plant>,
+    history: &'static CrashHistory,
+    effort: CrashEffort,
+    bug: Option<PlantedBug>,
 ) -> Result<CrashReport, String> {
-    let recording = record(history, plant).await?;
+    let recording = record(history, bug).await?;
     let mut explorer = Explorer {
         with_store: history.store,
         effort,
@@ -81,14 +81,14 @@ pub(super) async fn explore(
         starts: 1000,
     };
     explorer.report.operations = recording.operations;
-    let mut model = Model::new(history.store);
-    let mut told = 0;
+    let mut model = DurabilityModel::new(history.store);
+    let mut applied = 0;
     let mut checked = BTreeSet::new();
     for (number, point) in recording.points.iter().enumerate() {
-        recording.marks[told..point.marks].iter().for_each(|mark| model.mark(mark));
-        if told != point.marks {
+        recording.marks[applied..point.marks].iter().for_each(|mark| model.mark(mark));
+        if applied != point.marks {
             checked.clear();
-            told = point.marks;
+            applied = point.marks;
         }
         if let Err(what) = explorer.point(point, &model, &mut checked).await {
             let after = recording.points[..=number].iter().rev().take(12).rev();
@@ -103,14 +103,14 @@ pub(super) async fn explore(
 
 /// The states to try at a point. Equal states come once, by key; those in `known` come without their image.
 fn states(
-    choices: &Choices<'_>,
+    choices: &CrashChoices<'_>,
     limit: u64,
     samples: usize,
     rng: &mut SplitMix,
-    known: &BTreeMap<u128, Outcome>,
-) -> (u64, bool, BTreeMap<u128, Option<Image>>) {
+    known: &BTreeMap<u128, RecoveryResult>,
+) -> (u64, bool, BTreeMap<u128, Option<CrashImage>>) {
     let (mut built, mut found) = (0, BTreeMap::new());
-    let mut each = |image: Image| {
+    let mut each = |image: CrashImage| {
         built += 1;
         let key = image.key();
         found.entry(key).or_insert_with(|| (!known.contains_key(&key)).then_some(image));
@@ -125,7 +125,12 @@ fn states(
 }
 
 impl Explorer {
-    async fn point(&mut self, point: &Point, model: &Model, checked: &mut BTreeSet<u128>) -> Result<(), String> {
+    async fn point(
+        &mut self,
+        point: &PowerLossPoint,
+        model: &DurabilityModel,
+        checked: &mut BTreeSet<u128>,
+    ) -> Result<(), String> {
         let choices = point.medium.choices();
         let limit = if self.with_store { self.effort.exhaustive_store_max } else { self.effort.exhaustive_max };
         let (built, exhaustive, found) = states(&choices, limit, self.effort.samples, &mut self.rng, &self.first);
@@ -152,20 +157,20 @@ impl Explorer {
         CrashPlatform::new(disk.clone())
     }
 
-    async fn start(&mut self, disk: &RecordingDisk) -> Result<(Storage, Recovered), String> {
+    async fn start(&mut self, disk: &RecordingDisk) -> Result<(NodeStorage, RecoveredState), String> {
         self.starts += 1;
         if self.starts.is_multiple_of(64) {
             // Lets the tasks and timers of dropped nodes end.
             SimRuntime::sleep(Duration::from_millis(50)).await;
         }
-        let opened = Storage::open(Self::platform(disk), self.with_store, fresh(self.starts)).await;
-        let storage = opened.map_err(|refusal| format!("the node refuses to start: {}", refusal.text))?;
+        let opened = NodeStorage::open(Self::platform(disk), self.with_store, fresh_identity(self.starts)).await;
+        let storage = opened.map_err(|error| format!("the node refuses to start: {}", error.text))?;
         let recovered = storage.recovered().await?;
         Ok((storage, recovered))
     }
 
     /// Inspects an image, starts a node on it, writes to it, kills it and starts it again.
-    async fn examine(&mut self, image: &Image) -> Outcome {
+    async fn examine(&mut self, image: &CrashImage) -> RecoveryResult {
         let disk = RecordingDisk::new(image, None);
         let every = if self.with_store { self.effort.second_level_every } else { 1 };
         let deeper = self.report.recovered.is_multiple_of(every);
@@ -174,13 +179,14 @@ impl Explorer {
         }
         if self.with_store
             && let Ok(inspection) = quorate::inside::inspect_on(&disk, super::node::data_dir(), false)
-            && let Some(damage) = inspection.damage
+            && let Some(corruption) = inspection.damage
         {
-            return Err(format!("`quorate inspect` calls it damaged: {damage}"));
+            return Err(format!("`quorate inspect` calls it damaged: {corruption}"));
         }
         let (storage, recovered) = self.start(&disk).await?;
         let points = disk.take_points();
-        let expected = go_on(&storage, &recovered).await.map_err(|e| format!("it recovers and cannot go on: {e}"))?;
+        let expected =
+            write_more(&storage, &recovered).await.map_err(|e| format!("it recovers and cannot go on: {e}"))?;
         let again = disk.kill();
         drop(storage);
         let (storage, after) = self.start(&again).await.map_err(|e| format!("at the next start, {e}"))?;
@@ -192,14 +198,14 @@ impl Explorer {
             return Err(format!("it recovers, goes on to {expected:?}, and is then {after:?}"));
         }
         if deeper {
-            self.power_lost_again(&points, &recovered).await?;
+            self.crash_in_recovery(&points, &recovered).await?;
         }
         Ok(recovered)
     }
 
     /// The power is lost again while a node recovers: the next start must find the same.
-    async fn power_lost_again(&mut self, points: &[Point], recovered: &Recovered) -> Result<(), String> {
-        let new_identity = recovered.identity == fresh(self.starts - 1);
+    async fn crash_in_recovery(&mut self, points: &[PowerLossPoint], recovered: &RecoveredState) -> Result<(), String> {
+        let new_identity = recovered.identity == fresh_identity(self.starts - 1);
         let limit = if self.with_store { 16 } else { self.effort.exhaustive_max };
         let mut checked = BTreeSet::new();
         for (number, point) in points.iter().enumerate() {

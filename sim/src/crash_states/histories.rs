@@ -1,29 +1,34 @@
 //! The scripts. A segment has eight blocks, and its header, base and seal leave only two for data, so histories
 //! soon use a second segment.
 
-use super::script::End::{Closed, Killed, PowerLost};
-use super::script::Step::{
-    Abandon, Append, Apply, Blank, Bootstrap, BootstrapInFormerFile, Committed, DiesAfter, Idle, Install, Membership,
-    Next, Purge, Restart, Rewrite, RewriteSome, Snapshot, SyncFails, Together, Truncate, Upgrade, Vote,
+use super::script::ScriptStep::{
+    Abandon, Append, AppendNext, Apply, Batch, Blank, Bootstrap, BootstrapInFormerFile, Committed, DiesAfter, Idle,
+    Install, Membership, Purge, Restart, Rewrite, RewriteSome, Snapshot, SyncFails, Truncate, Upgrade, Vote,
 };
-use super::script::{History, Step};
+use super::script::Shutdown::{Closed, Killed, PowerLost};
+use super::script::{CrashHistory, ScriptStep};
 
-const fn log(name: &'static str, setup: &'static [Step], steps: &'static [Step]) -> History {
-    History { name, store: false, setup: Some(setup), steps }
+const fn log(name: &'static str, setup: &'static [ScriptStep], steps: &'static [ScriptStep]) -> CrashHistory {
+    CrashHistory { name, store: false, setup: Some(setup), steps }
 }
 
-const fn node(name: &'static str, setup: &'static [Step], steps: &'static [Step]) -> History {
-    History { name, store: true, setup: Some(setup), steps }
+const fn node(name: &'static str, setup: &'static [ScriptStep], steps: &'static [ScriptStep]) -> CrashHistory {
+    CrashHistory { name, store: true, setup: Some(setup), steps }
 }
 
-const SNAPSHOT: &[Step] = &[Append(1, 0, 5, 60), Apply(0), Snapshot, Apply(2)];
-const INSTALL: &[Step] = &[Append(1, 0, 3, 60), Apply(2), Snapshot];
-const FORMAT_2: &[Step] = &[Upgrade(1, 0), Append(1, 1, 10, 60), Apply(0), Rewrite, Apply(2), Snapshot];
-const ROLL: &[Step] = &[Vote(1, 1, true), Append(1, 0, 2, 60), Append(1, 2, 3, 5000), Append(1, 3, 4, 5000)];
+const SNAPSHOT: &[ScriptStep] = &[Append(1, 0, 5, 60), Apply(0), Snapshot, Apply(2)];
+const INSTALL: &[ScriptStep] = &[Append(1, 0, 3, 60), Apply(2), Snapshot];
+const FORMAT_2: &[ScriptStep] = &[Upgrade(1, 0), Append(1, 1, 10, 60), Apply(0), Rewrite, Apply(2), Snapshot];
+const ROLLOVER: &[ScriptStep] = &[Vote(1, 1, true), Append(1, 0, 2, 60), Append(1, 2, 3, 5000), Append(1, 3, 4, 5000)];
 
 /// All histories.
-pub(crate) const ALL: &[History] = &[
-    History { name: "first start of a log", store: false, setup: None, steps: &[Restart(Killed), Append(1, 0, 1, 60)] },
+pub(crate) const ALL: &[CrashHistory] = &[
+    CrashHistory {
+        name: "first start of a log",
+        store: false,
+        setup: None,
+        steps: &[Restart(Killed), Append(1, 0, 1, 60)],
+    },
     log("append", &[], &[Append(1, 0, 1, 60), Append(1, 1, 3, 90), Idle]),
     log("batches", &[], &[Append(1, 0, 1, 700), Append(1, 1, 2, 60), Append(1, 2, 5, 900), Idle]),
     log("vote", &[], &[Vote(1, 1, false), Vote(1, 1, true), Vote(2, 2, false)]),
@@ -36,8 +41,8 @@ pub(crate) const ALL: &[History] = &[
         "group commit",
         &[Append(1, 0, 1, 60)],
         &[
-            Together(&[Append(1, 1, 2, 60), Append(1, 2, 3, 300), Vote(3, 2, false), Append(1, 3, 4, 60)]),
-            Together(&[Vote(4, 1, true), Truncate(Some((1, 2))), Append(4, 3, 4, 60), Committed(1, 2)]),
+            Batch(&[Append(1, 1, 2, 60), Append(1, 2, 3, 300), Vote(3, 2, false), Append(1, 3, 4, 60)]),
+            Batch(&[Vote(4, 1, true), Truncate(Some((1, 2))), Append(4, 3, 4, 60), Committed(1, 2)]),
             Append(4, 4, 5, 60),
         ],
     ),
@@ -100,12 +105,12 @@ pub(crate) const ALL: &[History] = &[
         "kill in a roll",
         &[Vote(1, 1, true), Append(1, 0, 2, 60), Append(1, 2, 3, 5000), Append(1, 3, 4, 5000)],
         &[
-            DiesAfter(5, &Next(1, 1, 5000)),
+            DiesAfter(5, &AppendNext(1, 1, 5000)),
             Restart(Killed),
-            Next(1, 3, 5000),
-            DiesAfter(8, &Next(1, 1, 9000)),
+            AppendNext(1, 3, 5000),
+            DiesAfter(8, &AppendNext(1, 1, 9000)),
             Restart(Killed),
-            Next(1, 1, 60),
+            AppendNext(1, 1, 60),
         ],
     ),
     log(
@@ -130,7 +135,7 @@ pub(crate) const ALL: &[History] = &[
             Restart(Killed),
         ],
     ),
-    History {
+    CrashHistory {
         name: "first start of a node",
         store: true,
         setup: None,
@@ -145,7 +150,7 @@ pub(crate) const ALL: &[History] = &[
     node(
         "snapshot of entries that are not durable yet",
         &[Append(1, 0, 2, 60)],
-        &[Together(&[Append(1, 2, 4, 60), Apply(3), Snapshot]), Purge(1, 3), Append(1, 4, 5, 60)],
+        &[Batch(&[Append(1, 2, 4, 60), Apply(3), Snapshot]), Purge(1, 3), Append(1, 4, 5, 60)],
     ),
     node(
         "snapshot then purge",
@@ -304,27 +309,27 @@ pub(crate) const ALL: &[History] = &[
     ),
     log(
         "failed sync of a roll 0",
-        ROLL,
+        ROLLOVER,
         &[SyncFails(0, &Append(1, 4, 5, 5000)), Restart(Killed), Blank(2, 4), Restart(PowerLost)],
     ),
     log(
         "failed sync of a roll 1",
-        ROLL,
+        ROLLOVER,
         &[SyncFails(1, &Append(1, 4, 5, 5000)), Restart(Killed), Blank(2, 4), Restart(PowerLost)],
     ),
     log(
         "failed sync of a roll 2",
-        ROLL,
+        ROLLOVER,
         &[SyncFails(2, &Append(1, 4, 5, 5000)), Restart(Killed), Blank(2, 4), Restart(PowerLost)],
     ),
     log(
         "failed sync of a roll 3",
-        ROLL,
+        ROLLOVER,
         &[SyncFails(3, &Append(1, 4, 5, 5000)), Restart(Killed), Blank(2, 4), Restart(PowerLost)],
     ),
     log(
         "failed syncs of starts",
-        ROLL,
+        ROLLOVER,
         &[
             SyncFails(0, &Restart(Killed)),
             SyncFails(1, &Restart(Killed)),
@@ -354,7 +359,7 @@ pub(crate) const ALL: &[History] = &[
             Restart(PowerLost),
         ],
     ),
-    History {
+    CrashHistory {
         name: "failed syncs of first starts",
         store: true,
         setup: None,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::content::{Cell, Content, Image, SECTOR_BYTES, bytes_of, cell, hash_of};
+use super::content::{CrashImage, SECTOR_BYTES, SectorRef, SparseFile, bytes_of, hash_of, to_sector};
 use quorate_sim::SplitMix;
 
 /// A sector that was being written may be torn at every multiple of this many bytes.
@@ -12,7 +12,7 @@ const TEAR_BYTES: usize = 64;
 
 /// The value at the last sync, and the values since.
 #[derive(Clone, Debug)]
-struct Versions<T> {
+struct Unflushed<T> {
     /// The first value is durable.
     list: Vec<T>,
     /// Whether the next sync makes the last value durable. After a failed sync it does not: the pages then count as
@@ -20,7 +20,7 @@ struct Versions<T> {
     dirty: bool,
 }
 
-impl<T> Versions<T> {
+impl<T> Unflushed<T> {
     fn durable(value: T) -> Self {
         Self { list: vec![value], dirty: false }
     }
@@ -30,7 +30,7 @@ impl<T> Versions<T> {
         self.dirty = true;
     }
 
-    fn settle(&mut self) {
+    fn flush(&mut self) {
         if self.dirty {
             self.list.drain(..self.list.len() - 1);
             self.dirty = false;
@@ -39,25 +39,25 @@ impl<T> Versions<T> {
 }
 
 #[derive(Clone, Debug)]
-struct Inode {
-    cache: Arc<Content>,
-    durable: Arc<Content>,
-    cells: BTreeMap<usize, Versions<Cell>>,
-    lens: Versions<u64>,
+struct CachedInode {
+    cache: Arc<SparseFile>,
+    durable: Arc<SparseFile>,
+    sectors: BTreeMap<usize, Unflushed<SectorRef>>,
+    lens: Unflushed<u64>,
 }
 
-impl Inode {
-    fn new(content: Arc<Content>) -> Self {
-        let lens = Versions::durable(content.len());
-        Self { durable: content.clone(), cache: content, cells: BTreeMap::new(), lens }
+impl CachedInode {
+    fn new(content: Arc<SparseFile>) -> Self {
+        let lens = Unflushed::durable(content.len());
+        Self { durable: content.clone(), cache: content, sectors: BTreeMap::new(), lens }
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Content) -> Vec<usize>) {
+    fn change(&mut self, change: impl FnOnce(&mut SparseFile) -> Vec<usize>) {
         let cache = Arc::make_mut(&mut self.cache);
         let len = cache.len();
         for at in change(cache) {
             let durable = &self.durable;
-            self.cells.entry(at).or_insert_with(|| Versions::durable(durable.cell(at))).push(cache.cell(at));
+            self.sectors.entry(at).or_insert_with(|| Unflushed::durable(durable.sector(at))).push(cache.sector(at));
         }
         if cache.len() != len {
             self.lens.push(cache.len());
@@ -66,13 +66,13 @@ impl Inode {
 
     /// `keep` is a sector that a broken disk does not write.
     fn sync(&mut self, keep: Option<usize>) {
-        self.lens.settle();
+        self.lens.flush();
         let durable = Arc::make_mut(&mut self.durable);
-        self.cells.retain(|at, versions| {
+        self.sectors.retain(|at, versions| {
             if Some(*at) == keep {
                 return true;
             }
-            versions.settle();
+            versions.flush();
             if let [only] = &versions.list[..] {
                 durable.put(*at, only.clone());
             }
@@ -85,26 +85,26 @@ impl Inode {
 
     fn sync_failed(&mut self) {
         self.lens.dirty = false;
-        self.cells.values_mut().for_each(|versions| versions.dirty = false);
+        self.sectors.values_mut().for_each(|versions| versions.dirty = false);
     }
 }
 
 /// A disk at one moment: what a process sees, and what of it may survive a power loss.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Medium {
-    inodes: BTreeMap<u64, Inode>,
-    dirs: BTreeMap<PathBuf, BTreeMap<String, Versions<Option<u64>>>>,
+pub(crate) struct CrashMedium {
+    inodes: BTreeMap<u64, CachedInode>,
+    dirs: BTreeMap<PathBuf, BTreeMap<String, Unflushed<Option<u64>>>>,
     next: u64,
 }
 
-impl Medium {
-    pub(crate) fn from_image(image: &Image) -> Self {
+impl CrashMedium {
+    pub(crate) fn from_image(image: &CrashImage) -> Self {
         let mut medium = Self::default();
         for (dir, names) in &image.0 {
             let entries = names.iter().map(|(name, content)| {
                 medium.next += 1;
-                medium.inodes.insert(medium.next, Inode::new(content.clone()));
-                (name.clone(), Versions::durable(Some(medium.next)))
+                medium.inodes.insert(medium.next, CachedInode::new(content.clone()));
+                (name.clone(), Unflushed::durable(Some(medium.next)))
             });
             let entries = entries.collect();
             medium.dirs.insert(dir.clone(), entries);
@@ -113,7 +113,7 @@ impl Medium {
     }
 
     /// What a process sees.
-    pub(crate) fn cached(&self) -> Image {
+    pub(crate) fn cached(&self) -> CrashImage {
         let dirs = self.dirs.iter().map(|(dir, entries)| {
             let names = entries.iter().filter_map(|(name, versions)| {
                 let inode = (*versions.list.last()?)?;
@@ -121,7 +121,7 @@ impl Medium {
             });
             (dir.clone(), names.collect())
         });
-        Image(dirs.collect())
+        CrashImage(dirs.collect())
     }
 
     pub(crate) fn make_dir(&mut self, dir: &Path) {
@@ -141,17 +141,17 @@ impl Medium {
     /// Changes the file of a name. Returns false if there is no such directory.
     pub(crate) fn link(&mut self, dir: &Path, name: &str, inode: Option<u64>) -> bool {
         let Some(entries) = self.dirs.get_mut(dir) else { return false };
-        entries.entry(name.to_owned()).or_insert_with(|| Versions::durable(None)).push(inode);
+        entries.entry(name.to_owned()).or_insert_with(|| Unflushed::durable(None)).push(inode);
         true
     }
 
     pub(crate) fn create(&mut self) -> u64 {
         self.next += 1;
-        self.inodes.insert(self.next, Inode::new(Arc::default()));
+        self.inodes.insert(self.next, CachedInode::new(Arc::default()));
         self.next
     }
 
-    pub(crate) fn content(&self, inode: u64) -> &Content {
+    pub(crate) fn content(&self, inode: u64) -> &SparseFile {
         &self.inodes[&inode].cache
     }
 
@@ -168,9 +168,9 @@ impl Medium {
     }
 
     /// A sync that does not write one sector.
-    pub(crate) fn sync_badly(&mut self, inode: u64) {
+    pub(crate) fn sync_all_but_one(&mut self, inode: u64) {
         let inode = self.inode(inode);
-        let changed = inode.cells.iter().find(|(_, v)| v.list.first().map(hash_of) != v.list.last().map(hash_of));
+        let changed = inode.sectors.iter().find(|(_, v)| v.list.first().map(hash_of) != v.list.last().map(hash_of));
         let keep = changed.map(|(at, _)| *at);
         inode.sync(keep);
     }
@@ -180,24 +180,24 @@ impl Medium {
         self.inode(inode).sync_failed();
     }
 
-    /// The same as [`Medium::sync_failed`], for names.
+    /// The same as [`CrashMedium::sync_failed`], for names.
     pub(crate) fn sync_dir_failed(&mut self, dir: &Path) {
         self.dirs.get_mut(dir).into_iter().flat_map(BTreeMap::values_mut).for_each(|versions| versions.dirty = false);
     }
 
     pub(crate) fn sync_dir(&mut self, dir: &Path) -> bool {
         let Some(entries) = self.dirs.get_mut(dir) else { return false };
-        entries.values_mut().for_each(Versions::settle);
+        entries.values_mut().for_each(Unflushed::flush);
         entries.retain(|_, versions| versions.list[..] != [None]);
         true
     }
 
-    fn inode(&mut self, inode: u64) -> &mut Inode {
+    fn inode(&mut self, inode: u64) -> &mut CachedInode {
         self.inodes.get_mut(&inode).expect("only this medium gives out numbers of inodes")
     }
 
     /// Everything that a power loss decides, each with all its possible results.
-    pub(crate) fn choices(&self) -> Choices<'_> {
+    pub(crate) fn choices(&self) -> CrashChoices<'_> {
         let mut all = Vec::new();
         let mut reachable = BTreeSet::new();
         for (dir, entries) in &self.dirs {
@@ -205,7 +205,7 @@ impl Medium {
                 reachable.extend(versions.list.iter().flatten().copied());
                 let options = distinct(&versions.list, |inode| *inode);
                 if options.len() > 1 {
-                    all.push(Choice { what: What::Entry(dir, name, options), torn: Vec::new() });
+                    all.push(CrashChoice { target: Alternatives::Entry(dir, name, options), torn: Vec::new() });
                 }
             }
         }
@@ -213,17 +213,17 @@ impl Medium {
             let inode = &self.inodes[&number];
             let lens = distinct(&inode.lens.list, |len| *len);
             if lens.len() > 1 {
-                all.push(Choice { what: What::Len(number, lens), torn: Vec::new() });
+                all.push(CrashChoice { target: Alternatives::Len(number, lens), torn: Vec::new() });
             }
-            for (&at, versions) in &inode.cells {
+            for (&at, versions) in &inode.sectors {
                 let options = distinct(&versions.list, hash_of);
                 if options.len() > 1 {
                     let torn = torn(&versions.list, &options);
-                    all.push(Choice { what: What::Cell(number, at, options), torn });
+                    all.push(CrashChoice { target: Alternatives::Sector(number, at, options), torn });
                 }
             }
         }
-        Choices { medium: self, all }
+        CrashChoices { medium: self, all }
     }
 }
 
@@ -242,7 +242,7 @@ fn distinct<T: Clone, K: Ord>(list: &[T], key: impl Fn(&T) -> K) -> Vec<T> {
 }
 
 /// What may be left of a sector if its newest write is cut.
-fn torn(versions: &[Cell], options: &[Cell]) -> Vec<Cell> {
+fn torn(versions: &[SectorRef], options: &[SectorRef]) -> Vec<SectorRef> {
     let [.., before, newest] = versions else { return Vec::new() };
     let (before, newest) = (bytes_of(before), bytes_of(newest));
     let mut seen: BTreeSet<u128> = options.iter().map(hash_of).collect();
@@ -250,30 +250,30 @@ fn torn(versions: &[Cell], options: &[Cell]) -> Vec<Cell> {
     let torn = cuts.filter_map(|cut| {
         let mut bytes = before;
         bytes[..cut].copy_from_slice(&newest[..cut]);
-        let torn = cell(bytes);
+        let torn = to_sector(bytes);
         seen.insert(hash_of(&torn)).then_some(torn)
     });
     torn.collect()
 }
 
-enum What<'a> {
+enum Alternatives<'a> {
     Entry(&'a Path, &'a str, Vec<Option<u64>>),
     Len(u64, Vec<u64>),
-    Cell(u64, usize, Vec<Cell>),
+    Sector(u64, usize, Vec<SectorRef>),
 }
 
-struct Choice<'a> {
-    what: What<'a>,
+struct CrashChoice<'a> {
+    target: Alternatives<'a>,
     /// More possible contents of a sector if it was being written.
-    torn: Vec<Cell>,
+    torn: Vec<SectorRef>,
 }
 
-impl Choice<'_> {
+impl CrashChoice<'_> {
     fn options(&self) -> usize {
-        match &self.what {
-            What::Entry(_, _, options) => options.len(),
-            What::Len(_, options) => options.len(),
-            What::Cell(_, _, options) => options.len(),
+        match &self.target {
+            Alternatives::Entry(_, _, options) => options.len(),
+            Alternatives::Len(_, options) => options.len(),
+            Alternatives::Sector(_, _, options) => options.len(),
         }
     }
 
@@ -283,12 +283,12 @@ impl Choice<'_> {
 }
 
 /// The legal states of a medium after a power loss.
-pub(crate) struct Choices<'a> {
-    medium: &'a Medium,
-    all: Vec<Choice<'a>>,
+pub(crate) struct CrashChoices<'a> {
+    medium: &'a CrashMedium,
+    all: Vec<CrashChoice<'a>>,
 }
 
-impl Choices<'_> {
+impl CrashChoices<'_> {
     /// How many combinations there are, including torn sectors.
     pub(crate) fn count(&self) -> u64 {
         let whole = self.all.iter().fold(1_u64, |n, choice| n.saturating_mul(choice.options() as u64));
@@ -300,12 +300,12 @@ impl Choices<'_> {
     }
 
     /// The state in which all unsynced changes are lost.
-    pub(crate) fn all_lost(&self) -> Image {
+    pub(crate) fn all_lost(&self) -> CrashImage {
         self.build(&vec![0; self.all.len()], None)
     }
 
     /// Calls `each` with every combination.
-    pub(crate) fn each(&self, each: &mut dyn FnMut(Image)) {
+    pub(crate) fn each(&self, each: &mut dyn FnMut(CrashImage)) {
         let mut picks = vec![0; self.all.len()];
         loop {
             each(self.build(&picks, None));
@@ -323,9 +323,9 @@ impl Choices<'_> {
 
     /// Calls `each` with all changes lost, all kept, every single one lost or kept or torn, pairs if there are few, and random
     /// combinations.
-    pub(crate) fn sample(&self, random: usize, rng: &mut SplitMix, each: &mut dyn FnMut(Image)) {
+    pub(crate) fn sample(&self, random: usize, rng: &mut SplitMix, each: &mut dyn FnMut(CrashImage)) {
         let lost = vec![0; self.all.len()];
-        let kept: Vec<usize> = self.all.iter().map(Choice::newest).collect();
+        let kept: Vec<usize> = self.all.iter().map(CrashChoice::newest).collect();
         each(self.build(&lost, None));
         each(self.build(&kept, None));
         for (at, choice) in self.all.iter().enumerate() {
@@ -360,20 +360,20 @@ impl Choices<'_> {
         }
     }
 
-    fn build(&self, picks: &[usize], torn: Option<(usize, usize)>) -> Image {
-        let mut changed: BTreeMap<u64, Arc<Content>> = BTreeMap::new();
+    fn build(&self, picks: &[usize], torn: Option<(usize, usize)>) -> CrashImage {
+        let mut changed: BTreeMap<u64, Arc<SparseFile>> = BTreeMap::new();
         let content = |inode: &u64| self.medium.inodes[inode].durable.clone();
         let mut lens = Vec::new();
         let mut names: BTreeMap<(&Path, &str), Option<u64>> = BTreeMap::new();
         for (at, (choice, &pick)) in self.all.iter().zip(picks).enumerate() {
             let variant = torn.filter(|(torn, _)| *torn == at).map(|(_, variant)| &choice.torn[variant]);
-            match &choice.what {
-                What::Entry(dir, name, options) => drop(names.insert((dir, name), options[pick])),
-                What::Len(inode, options) => lens.push((*inode, options[pick])),
-                What::Cell(inode, sector, options) => {
+            match &choice.target {
+                Alternatives::Entry(dir, name, options) => drop(names.insert((dir, name), options[pick])),
+                Alternatives::Len(inode, options) => lens.push((*inode, options[pick])),
+                Alternatives::Sector(inode, sector, options) => {
                     let value = variant.unwrap_or(&options[pick]).clone();
                     let file = changed.entry(*inode).or_insert_with(|| content(inode));
-                    if hash_of(&file.cell(*sector)) != hash_of(&value) {
+                    if hash_of(&file.sector(*sector)) != hash_of(&value) {
                         Arc::make_mut(file).put(*sector, value);
                     }
                 }
@@ -395,11 +395,11 @@ impl Choices<'_> {
             });
             (dir.clone(), files.collect())
         });
-        Image(dirs.collect())
+        CrashImage(dirs.collect())
     }
 }
 
-impl Choice<'_> {
+impl CrashChoice<'_> {
     fn pick(&self, per_eight: u64, rng: &mut SplitMix) -> usize {
         match self.options() {
             2 => usize::from(rng.below(8) < per_eight),
@@ -412,7 +412,7 @@ impl Choice<'_> {
 mod tests {
     use super::*;
 
-    fn images(medium: &Medium) -> Vec<Image> {
+    fn images(medium: &CrashMedium) -> Vec<CrashImage> {
         let (mut all, mut keys) = (Vec::new(), BTreeSet::new());
         let choices = medium.choices();
         choices.each(&mut |image| {
@@ -423,8 +423,8 @@ mod tests {
         all
     }
 
-    fn dir() -> (Medium, PathBuf) {
-        let mut medium = Medium::default();
+    fn dir() -> (CrashMedium, PathBuf) {
+        let mut medium = CrashMedium::default();
         medium.make_dir(Path::new("d"));
         (medium, PathBuf::from("d"))
     }
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_leaves_pages_that_no_later_sync_writes() {
+    fn pages_of_a_failed_sync_are_not_written_by_later_syncs() {
         let (mut medium, dir) = dir();
         let inode = medium.create();
         assert!(medium.link(&dir, "f", Some(inode)) && medium.sync_dir(&dir));

@@ -20,7 +20,7 @@
 //! everything is durable: then nothing may be lost or invented without a report of damage.
 
 mod content;
-mod damage;
+mod corruption;
 mod disk;
 mod explore;
 mod histories;
@@ -34,34 +34,34 @@ use std::fmt;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
-pub use damage::DamageReport;
+pub use corruption::CorruptionReport;
 pub use explore::CrashReport;
-use script::History;
+use script::CrashHistory;
 
 use quorate_sim::platform::run;
 
 /// A planted bug. Each must be found; otherwise the enumeration proves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plant {
+pub enum PlantedBug {
     /// Syncs of the log do nothing: acknowledged records are not durable.
-    LogSyncsAreLies,
+    LogSyncIsNoop,
     /// Syncs of everything else do nothing.
-    StoreSyncsAreLies,
+    StoreSyncIsNoop,
     /// Syncs of directories do nothing, as if no code called them.
-    DirectorySyncsAreLies,
+    DirSyncIsNoop,
     /// One sector of each sync of the log is not written.
-    SyncForgetsASector,
+    SyncSkipsSector,
     /// Writes of bytes that the cache has already are skipped: a recovered batch is not written again.
     RewritesAreSkipped,
     /// Seals after data are never written.
     SealsAreLost,
     /// A damaged log is cut at the damage, and used.
-    DamageIsCut,
+    TruncatesCorruption,
 }
 
 /// How much is tried.
 #[derive(Clone, Copy, Debug)]
-pub struct Effort {
+pub struct CrashEffort {
     /// All combinations of a point are tried if there are at most this many.
     pub exhaustive_max: u64,
     /// The same for histories with a store, which takes longer to open.
@@ -76,10 +76,10 @@ pub struct Effort {
     pub flip_every: usize,
     /// One of this many ways to damage a medium with a store is tried. It must not divide the number of blocks, so that all kinds
     /// and places are tried.
-    pub damage_store_every: u64,
+    pub corrupt_store_every: u64,
 }
 
-impl Effort {
+impl CrashEffort {
     /// For every build: less than a minute on two cores, with this workspace's code not optimised.
     pub const CI: Self = Self {
         exhaustive_max: 1 << 12,
@@ -88,7 +88,7 @@ impl Effort {
         second_level_every: 64,
         second_level_samples: 2,
         flip_every: 61,
-        damage_store_every: 23,
+        corrupt_store_every: 23,
     };
     /// Takes some minutes.
     pub const THOROUGH: Self = Self {
@@ -98,7 +98,7 @@ impl Effort {
         second_level_every: 16,
         second_level_samples: 16,
         flip_every: 7,
-        damage_store_every: 1,
+        corrupt_store_every: 1,
     };
 }
 
@@ -107,7 +107,7 @@ pub fn histories() -> Vec<&'static str> {
     histories::ALL.iter().map(|history| history.name).collect()
 }
 
-fn find(name: &str) -> Option<&'static History> {
+fn find(name: &str) -> Option<&'static CrashHistory> {
     histories::ALL.iter().find(|history| history.name == name)
 }
 
@@ -116,46 +116,46 @@ fn find(name: &str) -> Option<&'static History> {
 /// # Errors
 /// If there is no such history, or it could not be recorded: production refused a step, or a restart within it recovered
 /// a state that is not allowed.
-pub fn crash(name: &'static str, effort: Effort, plant: Option<Plant>) -> Result<CrashReport, String> {
+pub fn crash(name: &'static str, effort: CrashEffort, bug: Option<PlantedBug>) -> Result<CrashReport, String> {
     let history = find(name).ok_or_else(|| format!("no history is called {name:?}"))?;
-    run(1, move || explore::explore(history, effort, plant))
+    run(1, move || explore::explore(history, effort, bug))
 }
 
 /// Records a history, makes everything durable, and damages the medium block by block.
 ///
 /// # Errors
 /// The same as those of [`crash`].
-pub fn damage(name: &'static str, effort: Effort, plant: Option<Plant>) -> Result<DamageReport, String> {
+pub fn corrupt(name: &'static str, effort: CrashEffort, bug: Option<PlantedBug>) -> Result<CorruptionReport, String> {
     let history = find(name).ok_or_else(|| format!("no history is called {name:?}"))?;
-    run(1, move || damage::damage(history, effort, plant))
+    run(1, move || corruption::corrupt(history, effort, bug))
 }
 
 /// Runs all histories in both modes on this many threads. `each` is called with the text of every report.
 ///
 /// # Errors
 /// Every violation, and every history that could not be recorded.
-pub fn all(effort: Effort, threads: usize, each: impl Fn(&str) + Sync) -> Result<Totals, Vec<String>> {
+pub fn all(effort: CrashEffort, threads: usize, each: impl Fn(&str) + Sync) -> Result<CrashTotals, Vec<String>> {
     run_all(&histories(), effort, threads, each)
 }
 
 fn run_all(
     names: &[&'static str],
-    effort: Effort,
+    effort: CrashEffort,
     threads: usize,
     each: impl Fn(&str) + Sync,
-) -> Result<Totals, Vec<String>> {
+) -> Result<CrashTotals, Vec<String>> {
     let jobs: VecDeque<(&'static str, bool)> = names.iter().flat_map(|&name| [(name, true), (name, false)]).collect();
     let jobs = Mutex::new(jobs);
-    let totals = Mutex::new((Totals::default(), Vec::new()));
+    let totals = Mutex::new((CrashTotals::default(), Vec::new()));
     let lock = |queue: &Mutex<VecDeque<_>>| queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
             scope.spawn(|| {
                 while let Some((name, crashes)) = lock(&jobs) {
                     let line = if crashes {
-                        crash(name, effort, None).map(Line::Crash)
+                        crash(name, effort, None).map(JobReport::Crash)
                     } else {
-                        damage(name, effort, None).map(Line::Damage)
+                        corrupt(name, effort, None).map(JobReport::Damage)
                     };
                     let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
                     match line {
@@ -190,7 +190,7 @@ pub struct CrashStatesArgs {
 
 /// The command `sim crash-states`. Exit code 1: there is a violation; 2: there is no such history.
 pub fn main(args: &CrashStatesArgs) -> ExitCode {
-    let effort = if args.thorough { Effort::THOROUGH } else { Effort::CI };
+    let effort = if args.thorough { CrashEffort::THOROUGH } else { CrashEffort::CI };
     let names = histories().into_iter().filter(|name| args.history.as_ref().is_none_or(|only| only == name));
     let names: Vec<&'static str> = names.collect();
     if names.is_empty() {
@@ -209,12 +209,12 @@ pub fn main(args: &CrashStatesArgs) -> ExitCode {
     }
 }
 
-enum Line {
+enum JobReport {
     Crash(CrashReport),
-    Damage(DamageReport),
+    Damage(CorruptionReport),
 }
 
-impl Line {
+impl JobReport {
     fn violation(&self) -> Option<&String> {
         match self {
             Self::Crash(report) => report.violation.as_ref(),
@@ -223,7 +223,7 @@ impl Line {
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for JobReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Crash(report) => report.fmt(f),
@@ -234,7 +234,7 @@ impl fmt::Display for Line {
 
 /// The sum over all histories.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Totals {
+pub struct CrashTotals {
     /// At how many moments the power was lost.
     pub points: u64,
     /// For how many of them all legal states were tried; for the others there was a sample.
@@ -246,37 +246,37 @@ pub struct Totals {
     /// How many different states there were after a power loss during one of those recoveries. All of these were recovered, too.
     pub second_level: u64,
     /// How many damaged media a start was tried on.
-    pub damaged: u64,
+    pub corrupted: u64,
     /// How many of them the start refused. The others had lost nothing.
-    pub refused: u64,
+    pub rejected: u64,
 }
 
-impl Totals {
-    fn add(&mut self, line: &Line) {
+impl CrashTotals {
+    fn add(&mut self, line: &JobReport) {
         match line {
-            Line::Crash(report) => {
+            JobReport::Crash(report) => {
                 self.points += report.points;
                 self.exhaustive += report.exhaustive;
                 self.states += report.states;
                 self.recovered += report.recovered;
                 self.second_level += report.second_level;
             }
-            Line::Damage(report) => {
-                self.damaged += report.damaged;
-                self.refused += report.refused;
+            JobReport::Damage(report) => {
+                self.corrupted += report.corrupted;
+                self.rejected += report.rejected;
             }
         }
     }
 }
 
-impl fmt::Display for Totals {
+impl fmt::Display for CrashTotals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
             "power lost at {} points ({} exhaustively): {} legal states, {} different ones recovered and gone on with, \
              {} different ones after a power loss during recovery; {} damaged media, {} of them refused, the others \
              recovered whole",
-            self.points, self.exhaustive, self.states, self.recovered, self.second_level, self.damaged, self.refused
+            self.points, self.exhaustive, self.states, self.recovered, self.second_level, self.corrupted, self.rejected
         )
     }
 }

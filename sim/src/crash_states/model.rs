@@ -8,36 +8,36 @@ use quorate_core::log::format::LogIdentity;
 use quorate_core::log::record::Record;
 use quorate_core::{Entry, LogId, Payload};
 
-use super::node::{LogState, Recovered, StoreState, changes};
+use super::node::{LogContent, RecoveredState, StoreContent, changes};
 
 /// Something that the outside did, or that was reported to it.
 #[derive(Clone, Debug)]
-pub(crate) enum Mark {
+pub(crate) enum ScriptMark {
     /// These records were passed to the log.
     Pushed(Vec<Record>),
     /// This many of the records of this process are durable.
     Acknowledged(usize),
     /// The store begins to make this state durable.
-    StoreBegun { state: StoreState, installed: bool },
+    StoreStarted { state: StoreContent, installed: bool },
     /// That state is durable.
     StoreDone,
     /// This bootstrap record is about to be written.
-    BootstrapBegun(BootstrapRecord),
+    BootstrapStarted(BootstrapRecord),
     /// That record is durable.
     BootstrapDone,
     /// A start found this state; its identity and epoch have been visible since.
-    Started(Box<Recovered>),
+    Started(Box<RecoveredState>),
 }
 
-impl fmt::Display for Mark {
+impl fmt::Display for ScriptMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Pushed(records) => write!(f, "({} records are pushed)", records.len()),
             Self::Acknowledged(through) => write!(f, "(acknowledged up to record {through})"),
-            Self::StoreBegun { state, installed: false } => write!(f, "(a snapshot at {:?} is begun)", state.applied),
-            Self::StoreBegun { state, .. } => write!(f, "(a snapshot at {:?} is being installed)", state.applied),
+            Self::StoreStarted { state, installed: false } => write!(f, "(a snapshot at {:?} is begun)", state.applied),
+            Self::StoreStarted { state, .. } => write!(f, "(a snapshot at {:?} is being installed)", state.applied),
             Self::StoreDone => f.write_str("(it is durable)"),
-            Self::BootstrapBegun(_) => f.write_str("(a bootstrap record is to be kept)"),
+            Self::BootstrapStarted(_) => f.write_str("(a bootstrap record is to be kept)"),
             Self::BootstrapDone => f.write_str("(the bootstrap record is kept)"),
             Self::Started(recovered) => write!(f, "(the start with epoch {} returns)", recovered.boot_epoch),
         }
@@ -45,7 +45,7 @@ impl fmt::Display for Mark {
 }
 
 /// Applies a record to the model of a log.
-fn push(log: &mut LogState, record: &Record) {
+fn push(log: &mut LogContent, record: &Record) {
     match record {
         Record::Entry(entry) => {
             log.entries.push(entry.clone());
@@ -57,16 +57,16 @@ fn push(log: &mut LogState, record: &Record) {
             log.entries.retain(|entry| Some(entry.log_id.index) <= after.map(|id| id.index));
             log.last = log.entries.last().map(|entry| entry.log_id).or(log.purged);
         }
-        Record::Purge(upto) => {
-            log.entries.retain(|entry| entry.log_id.index > upto.index);
-            log.purged = Some(*upto);
+        Record::Purge(up_to) => {
+            log.entries.retain(|entry| entry.log_id.index > up_to.index);
+            log.purged = Some(*up_to);
             log.last = log.entries.last().map(|entry| entry.log_id).or(log.purged);
         }
     }
 }
 
 /// Applies an entry to the model of a state.
-pub(crate) fn apply_entry(state: &mut StoreState, entry: &Entry) {
+pub(crate) fn apply_entry(state: &mut StoreContent, entry: &Entry) {
     match &entry.payload {
         Payload::Blank => {}
         Payload::Command(command) => changes(&command.bytes).for_each(|(key, value)| match value {
@@ -81,59 +81,59 @@ pub(crate) fn apply_entry(state: &mut StoreState, entry: &Entry) {
     state.applied = Some(entry.log_id);
 }
 
-fn holds(log: &LogState, id: LogId) -> bool {
+fn contains(log: &LogContent, id: LogId) -> bool {
     log.purged == Some(id) || log.entries.iter().any(|entry| entry.log_id == id)
 }
 
 #[derive(Clone, Debug)]
-struct Candidate {
-    state: StoreState,
+struct StoreCandidate {
+    state: StoreContent,
     installed: bool,
 }
 
 /// Everything that was pushed and reported up to some moment.
 #[derive(Clone, Debug)]
-pub(crate) struct Model {
+pub(crate) struct DurabilityModel {
     /// The log as the present process found it.
-    base: LogState,
+    base: LogContent,
     records: Vec<Record>,
     acknowledged: usize,
     /// The durable state, then those that were begun since; empty without a store.
-    stores: Vec<Candidate>,
-    shown: Option<(LogIdentity, u64)>,
+    stores: Vec<StoreCandidate>,
+    exposed: Option<(LogIdentity, u64)>,
     bootstraps: Vec<Option<BootstrapRecord>>,
 }
 
-impl Model {
+impl DurabilityModel {
     pub(crate) fn new(with_store: bool) -> Self {
-        let stores = with_store.then(|| Candidate { state: StoreState::default(), installed: false });
+        let stores = with_store.then(|| StoreCandidate { state: StoreContent::default(), installed: false });
         Self {
-            base: LogState::default(),
+            base: LogContent::default(),
             records: Vec::new(),
             acknowledged: 0,
             stores: stores.into_iter().collect(),
-            shown: None,
+            exposed: None,
             bootstraps: vec![None],
         }
     }
 
-    pub(crate) fn mark(&mut self, mark: &Mark) {
+    pub(crate) fn mark(&mut self, mark: &ScriptMark) {
         match mark {
-            Mark::Pushed(records) => self.records.extend(records.iter().cloned()),
-            Mark::Acknowledged(through) => self.acknowledged = self.acknowledged.max(*through),
-            Mark::StoreBegun { state, installed } => {
-                self.stores.push(Candidate { state: state.clone(), installed: *installed });
+            ScriptMark::Pushed(records) => self.records.extend(records.iter().cloned()),
+            ScriptMark::Acknowledged(through) => self.acknowledged = self.acknowledged.max(*through),
+            ScriptMark::StoreStarted { state, installed } => {
+                self.stores.push(StoreCandidate { state: state.clone(), installed: *installed });
             }
-            Mark::StoreDone => drop(self.stores.drain(..self.stores.len() - 1)),
-            Mark::BootstrapBegun(record) => self.bootstraps.push(Some(record.clone())),
-            Mark::BootstrapDone => drop(self.bootstraps.drain(..self.bootstraps.len() - 1)),
-            Mark::Started(recovered) => {
+            ScriptMark::StoreDone => drop(self.stores.drain(..self.stores.len() - 1)),
+            ScriptMark::BootstrapStarted(record) => self.bootstraps.push(Some(record.clone())),
+            ScriptMark::BootstrapDone => drop(self.bootstraps.drain(..self.bootstraps.len() - 1)),
+            ScriptMark::Started(recovered) => {
                 self.base = recovered.log.clone();
                 self.records.clear();
                 self.acknowledged = 0;
-                let state = recovered.store.clone().map(|state| Candidate { state, installed: false });
+                let state = recovered.store.clone().map(|state| StoreCandidate { state, installed: false });
                 self.stores = state.into_iter().collect();
-                self.shown = Some((recovered.identity, recovered.boot_epoch));
+                self.exposed = Some((recovered.identity, recovered.boot_epoch));
                 self.bootstraps = vec![recovered.bootstrap.clone()];
             }
         }
@@ -145,14 +145,14 @@ impl Model {
     }
 
     /// The log with everything that was pushed so far.
-    pub(crate) fn log(&self) -> LogState {
+    pub(crate) fn log(&self) -> LogContent {
         let mut log = self.base.clone();
         self.records.iter().for_each(|record| push(&mut log, record));
         log
     }
 
     /// The logs and stores that a start may find.
-    fn allowed(&self) -> Vec<(LogState, Option<StoreState>)> {
+    fn allowed(&self) -> Vec<(LogContent, Option<StoreContent>)> {
         let mut log = self.base.clone();
         let mut allowed = Vec::new();
         for through in 0..=self.records.len() {
@@ -165,9 +165,9 @@ impl Model {
             if self.stores.is_empty() {
                 allowed.push((log.clone(), None));
             }
-            for Candidate { state, installed } in &self.stores {
+            for StoreCandidate { state, installed } in &self.stores {
                 let mut log = log.clone();
-                if let Some(applied) = state.applied.filter(|applied| !holds(&log, *applied)) {
+                if let Some(applied) = state.applied.filter(|applied| !contains(&log, *applied)) {
                     if !installed {
                         // Entries that the node applied itself were durable in its log before they were in its store.
                         continue;
@@ -187,8 +187,8 @@ impl Model {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn check(&self, found: &Recovered) -> Result<(), String> {
-        if let Some((identity, epoch)) = self.shown {
+    pub(crate) fn check(&self, found: &RecoveredState) -> Result<(), String> {
+        if let Some((identity, epoch)) = self.exposed {
             if found.identity != identity {
                 return Err(format!("the identity {identity:?} was shown, and now it is {:?}", found.identity));
             }
@@ -212,7 +212,7 @@ impl Model {
     }
 }
 
-fn show_log(log: &LogState) -> String {
+fn show_log(log: &LogContent) -> String {
     let first = log.entries.first().map(|entry| entry.log_id.to_string());
     let id = |id: Option<LogId>| id.map(|id| id.to_string());
     format!(
@@ -225,6 +225,6 @@ fn show_log(log: &LogState) -> String {
     )
 }
 
-fn show_store(store: &StoreState) -> String {
+fn show_store(store: &StoreContent) -> String {
     format!("state at {:?} with {} pairs", store.applied.map(|id| id.to_string()), store.pairs.len())
 }

@@ -13,7 +13,7 @@ use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
 use quorate::inside::raft::log_store::{self, LogConfig, LogDir, LogStore, OpenError};
-use quorate::inside::raft::state_machine::{Location, Snapshot, StateMachineStore};
+use quorate::inside::raft::state_machine::{Snapshot, StateMachineStore, StoreLocation};
 use quorate::inside::raft::types::{
     Types, entry_from, entry_to, log_id_from, log_id_to, raft, stored_membership_from, vote_from, vote_to,
 };
@@ -80,7 +80,7 @@ impl CrashPlatform {
 }
 
 /// A command is a list of `key=value` and `-key`, separated by `;`.
-struct Script;
+struct PairMachine;
 
 /// What a command changes.
 pub(crate) fn changes(command: &[u8]) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> {
@@ -93,7 +93,7 @@ pub(crate) fn changes(command: &[u8]) -> impl Iterator<Item = (Vec<u8>, Option<V
     })
 }
 
-impl StateMachine for Script {
+impl StateMachine for PairMachine {
     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
         for (key, value) in changes(command) {
             match value {
@@ -117,17 +117,17 @@ fn log_config() -> LogConfig {
 
 /// What a started node has recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredState {
     pub(crate) identity: LogIdentity,
     pub(crate) boot_epoch: u64,
-    pub(crate) log: LogState,
-    pub(crate) store: Option<StoreState>,
+    pub(crate) log: LogContent,
+    pub(crate) store: Option<StoreContent>,
     pub(crate) bootstrap: Option<BootstrapRecord>,
 }
 
 /// The content of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LogState {
+pub(crate) struct LogContent {
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
@@ -137,7 +137,7 @@ pub(crate) struct LogState {
 
 /// The durable content of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct StoreState {
+pub(crate) struct StoreContent {
     /// The last entry that is in the durable state.
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
@@ -146,21 +146,21 @@ pub(crate) struct StoreState {
 
 /// Why a node refuses to start.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct OpenFailure {
     pub(crate) text: String,
     /// The damage in the log: segment and offset.
-    pub(crate) damage: Option<(u64, u64)>,
+    pub(crate) corruption: Option<(u64, u64)>,
 }
 
-impl Refusal {
+impl OpenFailure {
     fn new(error: impl fmt::Display) -> Self {
-        Self { text: error.to_string(), damage: None }
+        Self { text: error.to_string(), corruption: None }
     }
 }
 
 /// A node's storage.
 #[derive(Clone)]
-pub(crate) struct Storage {
+pub(crate) struct NodeStorage {
     log: LogStore<CrashPlatform>,
     store: Option<StateMachineStore<CrashPlatform>>,
     jobs: Jobs<RecordingDisk>,
@@ -169,54 +169,58 @@ pub(crate) struct Storage {
     bootstrap: Option<BootstrapRecord>,
 }
 
-impl Storage {
+impl NodeStorage {
     /// Starts as a node does. `fresh` is the identity that an empty directory gets.
     ///
     /// # Errors
     /// Why the node refuses.
-    pub(crate) async fn open(platform: CrashPlatform, with_store: bool, fresh: LogIdentity) -> Result<Self, Refusal> {
+    pub(crate) async fn open(
+        platform: CrashPlatform,
+        with_store: bool,
+        fresh: LogIdentity,
+    ) -> Result<Self, OpenFailure> {
         let disk = platform.disk().clone();
         let jobs = Jobs::start(&disk, "store");
         let locked = jobs.run(|disk| {
             disk.create_dir_all(data_dir())?;
             disk.lock(data_dir())
         });
-        locked.await.map_err(Refusal::new)?.map_err(Refusal::new)?;
+        locked.await.map_err(OpenFailure::new)?.map_err(OpenFailure::new)?;
         let reserve = jobs.run(|disk| Reserve::open(disk, data_dir(), RESERVE_BYTES, RESERVE_BYTES)).await;
-        let reserve = reserve.map_err(Refusal::new)?.map_err(Refusal::new)?;
+        let reserve = reserve.map_err(OpenFailure::new)?.map_err(OpenFailure::new)?;
         let bootstrap = read_bootstrap::<CrashPlatform>(&jobs, data_dir(), &reserve).await;
-        let bootstrap = bootstrap.map_err(Refusal::new)?;
+        let bootstrap = bootstrap.map_err(OpenFailure::new)?;
         let (durable, watch) = C::watch_channel(None::<LogId>);
         let store = if with_store {
-            let home = StoreDirectory {
+            let directory = StoreDirectory {
                 jobs: jobs.clone(),
                 dir: store_dir(),
                 reserve: Some(reserve.clone()),
                 cache_bytes: CACHE_BYTES,
                 thresholds: THRESHOLDS,
             };
-            let location = Location::Dir(home);
+            let location = StoreLocation::Dir(directory);
             let store = StateMachineStore::open(
                 Jobs::start(&disk, "apply"),
                 location,
                 DIRTY_BYTES_MAX,
-                Arc::new(Script),
+                Arc::new(PairMachine),
                 watch,
             )
             .await;
-            Some(store.map_err(Refusal::new)?)
+            Some(store.map_err(OpenFailure::new)?)
         } else {
             None
         };
         let readers = Jobs::start(&disk, "log reads");
         let applied = store.as_ref().and_then(StateMachineStore::durable);
-        let place = LogDir { disk: &disk, jobs: &readers, path: data_dir(), reserve: &reserve };
-        let opened = log_store::open::<CrashPlatform>(place, log_config(), fresh, applied, durable);
+        let dir = LogDir { disk: &disk, jobs: &readers, path: data_dir(), reserve: &reserve };
+        let opened = log_store::open::<CrashPlatform>(dir, log_config(), fresh, applied, durable);
         let opened = opened.await.map_err(|error| match &error {
-            OpenError::Damage { damage, .. } => {
-                Refusal { text: error.to_string(), damage: Some((damage.segment, damage.offset)) }
+            OpenError::Damage { damage: corruption, .. } => {
+                OpenFailure { text: error.to_string(), corruption: Some((corruption.segment, corruption.offset)) }
             }
-            _ => Refusal::new(error),
+            _ => OpenFailure::new(error),
         })?;
         let (identity, boot_epoch) = (opened.identity, opened.boot_epoch);
         Ok(Self { log: opened.store, store, jobs, identity, boot_epoch, bootstrap })
@@ -226,12 +230,12 @@ impl Storage {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub(crate) async fn recovered(&self) -> Result<Recovered, String> {
+    pub(crate) async fn recovered(&self) -> Result<RecoveredState, String> {
         let mut log = self.log.clone();
         let mut reader = log.get_log_reader().await;
         let state = log.get_log_state().await.map_err(text)?;
         let entries = reader.try_get_log_entries(..).await.map_err(text)?;
-        let log = LogState {
+        let log = LogContent {
             vote: reader.read_vote().await.map_err(text)?.as_ref().map(vote_from),
             committed: log.read_committed().await.map_err(text)?.as_ref().map(log_id_from),
             purged: state.last_purged_log_id.as_ref().map(log_id_from),
@@ -240,7 +244,7 @@ impl Storage {
         };
         let store = self.store.as_ref().map(store_state).transpose()?;
         let (identity, boot_epoch) = (self.identity, self.boot_epoch);
-        Ok(Recovered { identity, boot_epoch, log, store, bootstrap: self.bootstrap.clone() })
+        Ok(RecoveredState { identity, boot_epoch, log, store, bootstrap: self.bootstrap.clone() })
     }
 
     pub(crate) async fn append(&self, entries: Vec<Entry>) -> io::Result<()> {
@@ -263,8 +267,8 @@ impl Storage {
         self.log.clone().truncate_after(after.map(log_id_to)).await
     }
 
-    pub(crate) async fn purge(&self, upto: LogId) -> io::Result<()> {
-        self.log.clone().purge(log_id_to(upto)).await
+    pub(crate) async fn purge(&self, up_to: LogId) -> io::Result<()> {
+        self.log.clone().purge(log_id_to(up_to)).await
     }
 
     pub(crate) async fn apply(&self, entries: Vec<Entry>) -> io::Result<()> {
@@ -286,7 +290,7 @@ impl Storage {
     /// Receives the state after `entries` as a peer's snapshot, and installs it unless it is `abandoned`.
     pub(crate) async fn install(&self, entries: Vec<Entry>, abandoned: bool) -> io::Result<()> {
         let mut store = self.store.clone().ok_or_else(|| io::Error::other("there is no store"))?;
-        let snapshot = foreign(self.jobs.clone(), entries).await?;
+        let snapshot = peer_snapshot(self.jobs.clone(), entries).await?;
         let manifest = Manifest {
             applied: snapshot.meta.last_log_id.as_ref().map(log_id_from),
             membership: stored_membership_from(&snapshot.meta.last_membership),
@@ -305,10 +309,10 @@ impl Storage {
     }
 
     /// Writes a bootstrap record to a file of this name.
-    pub(crate) async fn keep_bootstrap(&self, name: &'static str, record: &BootstrapRecord) -> io::Result<()> {
+    pub(crate) async fn write_bootstrap(&self, name: &'static str, record: &BootstrapRecord) -> io::Result<()> {
         let bytes = record.to_file();
-        let kept = self.jobs.run(move |disk| replace_file(disk, &data_dir().join(name), &bytes));
-        kept.await.map_err(io::Error::other)?
+        let written = self.jobs.run(move |disk| replace_file(disk, &data_dir().join(name), &bytes));
+        written.await.map_err(io::Error::other)?
     }
 
     pub(crate) async fn close(&self) -> io::Result<()> {
@@ -320,7 +324,7 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-fn store_state(store: &StateMachineStore<CrashPlatform>) -> Result<StoreState, String> {
+fn store_state(store: &StateMachineStore<CrashPlatform>) -> Result<StoreContent, String> {
     let view = store.view();
     let mut pairs = Pairs::new();
     view.range(Bound::Unbounded, Bound::Unbounded, &mut |key, value| {
@@ -328,7 +332,7 @@ fn store_state(store: &StateMachineStore<CrashPlatform>) -> Result<StoreState, S
         true
     });
     view.check().and_then(|()| view.verify()).map_err(text)?;
-    Ok(StoreState { applied: view.applied(), membership: view.membership().clone(), pairs })
+    Ok(StoreContent { applied: view.applied(), membership: view.membership().clone(), pairs })
 }
 
 async fn apply_to(store: &mut StateMachineStore<CrashPlatform>, entries: Vec<Entry>) -> io::Result<()> {
@@ -338,9 +342,9 @@ async fn apply_to(store: &mut StateMachineStore<CrashPlatform>, entries: Vec<Ent
 }
 
 /// A snapshot that another node has built.
-async fn foreign(applier: Jobs<RecordingDisk>, entries: Vec<Entry>) -> io::Result<Snapshot> {
+async fn peer_snapshot(applier: Jobs<RecordingDisk>, entries: Vec<Entry>) -> io::Result<Snapshot> {
     let (durable, watch) = C::watch_channel(Some(LogId::new(u64::MAX, u64::MAX)));
-    let opened = StateMachineStore::open(applier, Location::Memory, DIRTY_BYTES_MAX, Arc::new(Script), watch);
+    let opened = StateMachineStore::open(applier, StoreLocation::Memory, DIRTY_BYTES_MAX, Arc::new(PairMachine), watch);
     let mut store = opened.await.map_err(io::Error::other)?;
     apply_to(&mut store, entries).await?;
     let snapshot = store.get_snapshot_builder().await.build_snapshot().await;
@@ -349,6 +353,6 @@ async fn foreign(applier: Jobs<RecordingDisk>, entries: Vec<Entry>) -> io::Resul
 }
 
 /// The identity that the `n`-th start of an empty directory would get.
-pub(crate) fn fresh(n: u64) -> LogIdentity {
+pub(crate) fn fresh_identity(n: u64) -> LogIdentity {
     LogIdentity { uuid: 0x5eed_0000_0000_0000_0000_0000 + u128::from(n), node_id: NodeId(100 + n) }
 }

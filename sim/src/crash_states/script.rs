@@ -13,16 +13,16 @@ use quorate_core::bootstrap::{BootstrapRecord, FILE_NAME, FORMER_FILE_NAME};
 use quorate_core::log::record::Record;
 use quorate_core::{Entry, FEATURE_LEVEL, LogId, Member, Membership, NodeId, Payload, Vote};
 
-use super::Plant;
-use super::content::Image;
-use super::disk::{Point, RecordingDisk};
-use super::model::{Mark, Model, apply_entry};
-use super::node::{CrashPlatform, Recovered, Storage, StoreState, fresh};
+use super::PlantedBug;
+use super::content::CrashImage;
+use super::disk::{PowerLossPoint, RecordingDisk};
+use super::model::{DurabilityModel, ScriptMark, apply_entry};
+use super::node::{CrashPlatform, NodeStorage, RecoveredState, StoreContent, fresh_identity};
 use quorate_sim::platform::SimRuntime;
 
 /// How a process ends before the next one starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum Shutdown {
     /// The process closes its log.
     Closed,
     /// The process is killed; its writes stay in the cache.
@@ -33,11 +33,11 @@ pub(crate) enum End {
 
 /// A step of a script. Entries are written as (term, index).
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Step {
+pub(crate) enum ScriptStep {
     /// Appends commands of one term from the first index to before the second, each of about this many bytes.
     Append(u64, u64, u64, usize),
     /// Appends this many commands of one term at the end of the log, each of about this many bytes.
-    Next(u64, u64, usize),
+    AppendNext(u64, u64, usize),
     /// Appends a leader's blank entry.
     Blank(u64, u64),
     /// Appends a membership.
@@ -71,48 +71,48 @@ pub(crate) enum Step {
     /// Does nothing until the log has been sealed.
     Idle,
     /// Passes all of these to the log before its worker runs.
-    Together(&'static [Step]),
+    Batch(&'static [ScriptStep]),
     /// Ends the process and starts the next.
-    Restart(End),
+    Restart(Shutdown),
     /// The process dies this many operations after this step began.
-    DiesAfter(u64, &'static Step),
+    DiesAfter(u64, &'static ScriptStep),
     /// The sync after this many others in this step, of files and directories, fails.
-    SyncFails(u64, &'static Step),
+    SyncFails(u64, &'static ScriptStep),
 }
 
 /// A script with its name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct History {
+pub(crate) struct CrashHistory {
     pub(crate) name: &'static str,
     /// Whether there is a store, or only a log.
     pub(crate) store: bool,
     /// The steps between the first start and the beginning of the recording; `None` if the recording begins with the first start.
-    pub(crate) setup: Option<&'static [Step]>,
-    pub(crate) steps: &'static [Step],
+    pub(crate) setup: Option<&'static [ScriptStep]>,
+    pub(crate) steps: &'static [ScriptStep],
 }
 
 /// A history that has been run.
-pub(crate) struct Recording {
-    pub(crate) points: Vec<Point>,
-    pub(crate) marks: Vec<Mark>,
+pub(crate) struct ScriptRun {
+    pub(crate) points: Vec<PowerLossPoint>,
+    pub(crate) marks: Vec<ScriptMark>,
     /// How many operations on the disk were recorded.
     pub(crate) operations: u64,
     /// The disk in the end, once the log was idle, as the last process left it in the cache.
-    pub(crate) end: Image,
+    pub(crate) end: CrashImage,
 }
 
 #[derive(Clone)]
-struct Marks {
+struct MarkLog {
     disk: RecordingDisk,
-    list: Arc<Mutex<Vec<Mark>>>,
+    list: Arc<Mutex<Vec<ScriptMark>>>,
 }
 
 fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Marks {
-    fn push(&self, mark: Mark) {
+impl MarkLog {
+    fn push(&self, mark: ScriptMark) {
         let text = mark.to_string();
         lock(&self.list).push(mark);
         self.disk.mark(&text);
@@ -120,17 +120,17 @@ impl Marks {
 }
 
 /// An unfinished step, and what is reported to the outside when it is done.
-type Task = (Pin<Box<dyn Future<Output = io::Result<()>> + Send>>, Option<Mark>);
+type PendingStep = (Pin<Box<dyn Future<Output = io::Result<()>> + Send>>, Option<ScriptMark>);
 
-struct Driver {
+struct ScriptDriver {
     disk: RecordingDisk,
-    marks: Marks,
-    storage: Option<Storage>,
+    marks: MarkLog,
+    storage: Option<NodeStorage>,
     with_store: bool,
     /// The expected state of the log and the store.
-    model: Model,
+    model: DurabilityModel,
     /// The state that is applied.
-    applied: StoreState,
+    applied: StoreContent,
     starts: u64,
 }
 
@@ -138,16 +138,16 @@ struct Driver {
 ///
 /// # Errors
 /// A text, if production code refused a step, or lost something in a restart.
-pub(crate) async fn record(history: &History, plant: Option<Plant>) -> Result<Recording, String> {
-    let disk = RecordingDisk::new(&Image::default(), plant);
-    let marks = Marks { disk: disk.clone(), list: Arc::default() };
-    let mut driver = Driver {
+pub(crate) async fn record(history: &CrashHistory, bug: Option<PlantedBug>) -> Result<ScriptRun, String> {
+    let disk = RecordingDisk::new(&CrashImage::default(), bug);
+    let marks = MarkLog { disk: disk.clone(), list: Arc::default() };
+    let mut driver = ScriptDriver {
         disk: disk.clone(),
         marks,
         storage: None,
         with_store: history.store,
-        model: Model::new(history.store),
-        applied: StoreState::default(),
+        model: DurabilityModel::new(history.store),
+        applied: StoreContent::default(),
         starts: 0,
     };
     if let Some(setup) = history.setup {
@@ -163,134 +163,136 @@ pub(crate) async fn record(history: &History, plant: Option<Plant>) -> Result<Re
     }
     let (points, operations) = (disk.take_points(), disk.operations() - before);
     // Now the last batch is sealed, too, in the image that is to be damaged.
-    driver.step(&Step::Idle).await.map_err(|e| e.to_string())?;
+    driver.step(&ScriptStep::Idle).await.map_err(|e| e.to_string())?;
     driver.disk.kill();
     drop(driver.storage.take());
     let end = disk.medium().cached();
     let marks = std::mem::take(&mut *lock(&driver.marks.list));
-    Ok(Recording { points, marks, operations, end })
+    Ok(ScriptRun { points, marks, operations, end })
 }
 
-impl Driver {
+impl ScriptDriver {
     async fn start(&mut self) -> Result<(), String> {
         self.starts += 1;
         let platform = CrashPlatform::new(self.disk.clone());
-        let storage = Storage::open(platform, self.with_store, fresh(self.starts)).await;
+        let storage = NodeStorage::open(platform, self.with_store, fresh_identity(self.starts)).await;
         let storage = storage.map_err(|e| format!("start {}: {}", self.starts, e.text))?;
         let recovered = storage.recovered().await?;
         self.model.check(&recovered).map_err(|e| format!("start {}: {e}", self.starts))?;
-        self.mark(Mark::Started(Box::new(recovered.clone())));
+        self.mark(ScriptMark::Started(Box::new(recovered.clone())));
         self.applied = recovered.store.clone().unwrap_or_default();
         self.storage = Some(storage);
         Ok(())
     }
 
-    fn mark(&mut self, mark: Mark) {
+    fn mark(&mut self, mark: ScriptMark) {
         self.model.mark(&mark);
         self.marks.push(mark);
     }
 
-    fn storage(&self) -> io::Result<&Storage> {
+    fn storage(&self) -> io::Result<&NodeStorage> {
         self.storage.as_ref().ok_or_else(|| io::Error::other("there is no process"))
     }
 
     fn push(&mut self, records: Vec<Record>) -> usize {
-        self.mark(Mark::Pushed(records));
+        self.mark(ScriptMark::Pushed(records));
         self.model.pushed()
     }
 
     /// What a step pushes to the log, and the future that ends when it is done.
-    fn log_step(&mut self, step: &Step) -> io::Result<Option<Task>> {
+    fn log_step(&mut self, step: &ScriptStep) -> io::Result<Option<PendingStep>> {
         let (records, entries) = match *step {
-            Step::Append(term, from, to, bytes) => (Vec::new(), (from..to).map(|i| command(term, i, bytes)).collect()),
-            Step::Next(term, count, bytes) => {
+            ScriptStep::Append(term, from, to, bytes) => {
+                (Vec::new(), (from..to).map(|i| command(term, i, bytes)).collect())
+            }
+            ScriptStep::AppendNext(term, count, bytes) => {
                 let from = self.model.log().last.map_or(0, |id| id.index + 1);
                 (Vec::new(), (from..from + count).map(|i| command(term, i, bytes)).collect())
             }
-            Step::Blank(term, index) => (Vec::new(), vec![entry(term, index, Payload::Blank)]),
-            Step::Membership(term, index) => {
+            ScriptStep::Blank(term, index) => (Vec::new(), vec![entry(term, index, Payload::Blank)]),
+            ScriptStep::Membership(term, index) => {
                 (Vec::new(), vec![entry(term, index, Payload::Membership(membership(index, 0)))])
             }
-            Step::Upgrade(term, index) => (Vec::new(), vec![upgrade(term, index)]),
-            Step::Vote(term, node, won) => {
+            ScriptStep::Upgrade(term, index) => (Vec::new(), vec![upgrade(term, index)]),
+            ScriptStep::Vote(term, node, won) => {
                 (vec![Record::Vote(Vote { term, node: NodeId(node), committed: won })], vec![])
             }
-            Step::Committed(term, index) => (vec![Record::Committed(LogId::new(term, index))], vec![]),
-            Step::Truncate(after) => (vec![Record::Truncate(after.map(|(t, i)| LogId::new(t, i)))], vec![]),
-            Step::Purge(term, index) => (vec![Record::Purge(LogId::new(term, index))], vec![]),
+            ScriptStep::Committed(term, index) => (vec![Record::Committed(LogId::new(term, index))], vec![]),
+            ScriptStep::Truncate(after) => (vec![Record::Truncate(after.map(|(t, i)| LogId::new(t, i)))], vec![]),
+            ScriptStep::Purge(term, index) => (vec![Record::Purge(LogId::new(term, index))], vec![]),
             _ => return Ok(None),
         };
         let storage = self.storage()?.clone();
         let pushed: Vec<Record> = records.iter().cloned().chain(entries.iter().cloned().map(Record::Entry)).collect();
-        let done = Some(Mark::Acknowledged(self.push(pushed)));
-        let task: Task = match records.into_iter().next() {
+        let done = Some(ScriptMark::Acknowledged(self.push(pushed)));
+        let task: PendingStep = match records.into_iter().next() {
             None => (Box::pin(async move { storage.append(entries).await }), done),
             Some(Record::Vote(vote)) => (Box::pin(async move { storage.vote(vote).await }), done),
             // These only get their place in the stream: when they return, nothing is durable yet.
             Some(Record::Committed(id)) => (Box::pin(async move { storage.committed(id).await }), None),
             Some(Record::Truncate(after)) => (Box::pin(async move { storage.truncate(after).await }), None),
-            Some(Record::Purge(upto)) => (Box::pin(async move { storage.purge(upto).await }), None),
+            Some(Record::Purge(up_to)) => (Box::pin(async move { storage.purge(up_to).await }), None),
             Some(Record::Entry(_)) => return Ok(None),
         };
         Ok(Some(task))
     }
 
-    async fn step(&mut self, step: &Step) -> io::Result<()> {
+    async fn step(&mut self, step: &ScriptStep) -> io::Result<()> {
         if let Some((task, done)) = self.log_step(step)? {
-            settle(task).await?;
+            with_timeout(task).await?;
             done.into_iter().for_each(|mark| self.mark(mark));
             return Ok(());
         }
         match *step {
-            Step::Apply(upto) => settle(self.apply(upto)?).await,
-            Step::Snapshot => {
+            ScriptStep::Apply(up_to) => with_timeout(self.apply(up_to)?).await,
+            ScriptStep::Snapshot => {
                 let (task, done) = self.snapshot()?;
-                settle(task).await?;
+                with_timeout(task).await?;
                 done.into_iter().for_each(|mark| self.mark(mark));
                 Ok(())
             }
-            Step::Install(term, index) => {
+            ScriptStep::Install(term, index) => {
                 let mut entries: Vec<Entry> = (0..=index).map(|i| command(term, i, 40)).collect();
                 if self.applied.membership.membership.feature_level() > 0 {
                     entries[0] = upgrade(term, 0);
                 }
-                let mut state = StoreState::default();
+                let mut state = StoreContent::default();
                 entries.iter().for_each(|entry| apply_entry(&mut state, entry));
                 self.applied = state.clone();
-                self.mark(Mark::StoreBegun { state, installed: true });
-                settle(self.storage()?.install(entries, false)).await?;
-                self.mark(Mark::StoreDone);
+                self.mark(ScriptMark::StoreStarted { state, installed: true });
+                with_timeout(self.storage()?.install(entries, false)).await?;
+                self.mark(ScriptMark::StoreDone);
                 Ok(())
             }
-            Step::RewriteSome => settle(self.storage()?.rewrite(false)).await,
-            Step::Rewrite => settle(self.storage()?.rewrite(true)).await,
-            Step::Abandon(term, index) => {
+            ScriptStep::RewriteSome => with_timeout(self.storage()?.rewrite(false)).await,
+            ScriptStep::Rewrite => with_timeout(self.storage()?.rewrite(true)).await,
+            ScriptStep::Abandon(term, index) => {
                 let entries = (0..=index).map(|i| command(term, i, 40)).collect();
-                settle(self.storage()?.install(entries, true)).await
+                with_timeout(self.storage()?.install(entries, true)).await
             }
-            Step::Bootstrap(bootstrapped) => self.bootstrap(FILE_NAME, bootstrapped).await,
-            Step::BootstrapInFormerFile => self.bootstrap(FORMER_FILE_NAME, true).await,
-            Step::Idle => {
+            ScriptStep::Bootstrap(bootstrapped) => self.bootstrap(FILE_NAME, bootstrapped).await,
+            ScriptStep::BootstrapInFormerFile => self.bootstrap(FORMER_FILE_NAME, true).await,
+            ScriptStep::Idle => {
                 SimRuntime::sleep(Duration::from_millis(50)).await;
                 Ok(())
             }
-            Step::Together(steps) => self.together(steps),
-            Step::Restart(end) => self.restart(end).await,
-            Step::DiesAfter(operations, Step::Restart(end)) => {
+            ScriptStep::Batch(steps) => self.batch(steps),
+            ScriptStep::Restart(end) => self.restart(end).await,
+            ScriptStep::DiesAfter(operations, ScriptStep::Restart(end)) => {
                 self.end(*end).await?;
                 self.disk.kill_after(operations);
                 expect_failure(self.start().await)
             }
-            Step::DiesAfter(operations, step) => {
+            ScriptStep::DiesAfter(operations, step) => {
                 self.disk.kill_after(operations);
                 expect_failure(Box::pin(self.step(step)).await)
             }
-            Step::SyncFails(syncs, Step::Restart(end)) => {
+            ScriptStep::SyncFails(syncs, ScriptStep::Restart(end)) => {
                 self.end(*end).await?;
                 self.disk.fail_sync_after(syncs);
                 expect_failure(self.start().await)
             }
-            Step::SyncFails(syncs, step) => {
+            ScriptStep::SyncFails(syncs, step) => {
                 self.disk.fail_sync_after(syncs);
                 expect_failure(Box::pin(self.step(step)).await)
             }
@@ -300,35 +302,35 @@ impl Driver {
 
     async fn bootstrap(&mut self, name: &'static str, bootstrapped: bool) -> io::Result<()> {
         let record = bootstrap(bootstrapped);
-        self.mark(Mark::BootstrapBegun(record.clone()));
-        settle(self.storage()?.keep_bootstrap(name, &record)).await?;
-        self.mark(Mark::BootstrapDone);
+        self.mark(ScriptMark::BootstrapStarted(record.clone()));
+        with_timeout(self.storage()?.write_bootstrap(name, &record)).await?;
+        self.mark(ScriptMark::BootstrapDone);
         Ok(())
     }
 
-    fn apply(&mut self, upto: u64) -> io::Result<impl Future<Output = io::Result<()>> + Send + use<>> {
+    fn apply(&mut self, up_to: u64) -> io::Result<impl Future<Output = io::Result<()>> + Send + use<>> {
         let mut new = self.model.log().entries;
         let applied = self.applied.applied.map(|id| id.index);
-        new.retain(|entry| Some(entry.log_id.index) > applied && entry.log_id.index <= upto);
+        new.retain(|entry| Some(entry.log_id.index) > applied && entry.log_id.index <= up_to);
         new.iter().for_each(|entry| apply_entry(&mut self.applied, entry));
         let storage = self.storage()?.clone();
         Ok(async move { storage.apply(new).await })
     }
 
-    fn snapshot(&mut self) -> io::Result<Task> {
+    fn snapshot(&mut self) -> io::Result<PendingStep> {
         let storage = self.storage()?.clone();
-        self.mark(Mark::StoreBegun { state: self.applied.clone(), installed: false });
-        Ok((Box::pin(async move { storage.build_snapshot().await }), Some(Mark::StoreDone)))
+        self.mark(ScriptMark::StoreStarted { state: self.applied.clone(), installed: false });
+        Ok((Box::pin(async move { storage.build_snapshot().await }), Some(ScriptMark::StoreDone)))
     }
 
-    fn together(&mut self, steps: &[Step]) -> io::Result<()> {
+    fn batch(&mut self, steps: &[ScriptStep]) -> io::Result<()> {
         self.disk.hold();
-        let mut tasks: Vec<Task> = Vec::new();
+        let mut tasks: Vec<PendingStep> = Vec::new();
         for step in steps {
             let task = match *step {
-                Step::Apply(upto) => Some((Box::pin(self.apply(upto)?) as Pin<Box<_>>, None)),
+                ScriptStep::Apply(up_to) => Some((Box::pin(self.apply(up_to)?) as Pin<Box<_>>, None)),
                 // openraft asks for it after what was applied before.
-                Step::Snapshot => {
+                ScriptStep::Snapshot => {
                     let (snapshot, done) = self.snapshot()?;
                     let applied = tasks.pop_if(|(_, done)| done.is_none());
                     let both = async move {
@@ -347,37 +349,37 @@ impl Driver {
             }
         }
         let tasks = Arc::new(Mutex::new(tasks));
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let (marks, waiting, tell) = (self.marks.clone(), tasks.clone(), told.clone());
+        let reported = Arc::new(Mutex::new(Vec::new()));
+        let (marks, waiting, sink) = (self.marks.clone(), tasks.clone(), reported.clone());
         self.disk.set_hook(Arc::new(move || {
             let Ok(mut tasks) = waiting.try_lock() else { return };
             tasks.retain_mut(|(task, done)| {
                 let ready = task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
                 if let Some(mark) = done.take_if(|_| ready) {
                     marks.push(mark.clone());
-                    lock(&tell).push(mark);
+                    lock(&sink).push(mark);
                 }
                 !ready
             });
         }));
         self.disk.release();
         self.disk.set_hook(Arc::new(|| {}));
-        lock(&told).iter().for_each(|mark| self.model.mark(mark));
+        lock(&reported).iter().for_each(|mark| self.model.mark(mark));
         let left = lock(&tasks).len();
         if left == 0 { Ok(()) } else { Err(io::Error::other("a step that ran together with others does not finish")) }
     }
 
-    async fn restart(&mut self, end: End) -> io::Result<()> {
+    async fn restart(&mut self, end: Shutdown) -> io::Result<()> {
         self.end(end).await?;
         self.start().await.map_err(io::Error::other)
     }
 
-    async fn end(&mut self, end: End) -> io::Result<()> {
-        if end == End::Closed {
-            settle(self.storage()?.close()).await?;
+    async fn end(&mut self, end: Shutdown) -> io::Result<()> {
+        if end == Shutdown::Closed {
+            with_timeout(self.storage()?.close()).await?;
         }
         self.disk = match end {
-            End::PowerLost => {
+            Shutdown::PowerLost => {
                 let image = self.disk.medium().choices().all_lost();
                 self.disk.power_loss(&image)
             }
@@ -398,13 +400,13 @@ fn expect_failure<E>(result: Result<(), E>) -> io::Result<()> {
 }
 
 /// Nothing in a script takes long, so a timeout means that it hangs.
-pub(crate) async fn settle<T>(what: impl Future<Output = io::Result<T>> + Send) -> io::Result<T> {
+pub(crate) async fn with_timeout<T>(what: impl Future<Output = io::Result<T>> + Send) -> io::Result<T> {
     let done = SimRuntime::timeout(Duration::from_secs(60), what).await;
     done.unwrap_or_else(|_| Err(io::Error::other("it did not finish in time")))
 }
 
 /// Continues after a recovery: writes an entry and a vote. Returns the state that must be there afterwards.
-pub(crate) async fn go_on(storage: &Storage, recovered: &Recovered) -> io::Result<Recovered> {
+pub(crate) async fn write_more(storage: &NodeStorage, recovered: &RecoveredState) -> io::Result<RecoveredState> {
     let mut after = recovered.clone();
     let vote_term = recovered.log.vote.map_or(0, |vote| vote.term);
     let term = recovered.log.last.map_or(0, |id| id.term).max(vote_term) + 1;
@@ -413,8 +415,8 @@ pub(crate) async fn go_on(storage: &Storage, recovered: &Recovered) -> io::Resul
     after.log.entries.push(entry.clone());
     let vote = Vote { term, node: NodeId(77), committed: false };
     after.log.vote = Some(vote);
-    settle(storage.append(vec![entry])).await?;
-    settle(storage.vote(vote)).await?;
+    with_timeout(storage.append(vec![entry])).await?;
+    with_timeout(storage.vote(vote)).await?;
     Ok(after)
 }
 
@@ -445,7 +447,7 @@ fn membership(index: u64, feature_level: u32) -> Membership {
 }
 
 fn bootstrap(bootstrapped: bool) -> BootstrapRecord {
-    let mut record = BootstrapRecord::alone("t", "n1", NodeId(101), &["n1:1".to_owned()]);
+    let mut record = BootstrapRecord::single_node("t", "n1", NodeId(101), &["n1:1".to_owned()]);
     record.bootstrapped = bootstrapped;
     record
 }

@@ -6,7 +6,7 @@ use axum::Router;
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 use quorate::{Node, Reason, WriteError};
-use quorate_check::etcd::request::{Answer, Done, Range, Span, Step, Write};
+use quorate_check::etcd::request::{Range, Span, Step, Write, WriteOutput, WriteResponse};
 use quorate_check::etcd::store::COMPACTED;
 use quorate_check::etcd::{Op, Outcome, Page};
 use quorate_kv::api::{DeleteRangeResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnResponse};
@@ -15,10 +15,11 @@ use quorate_sim::platform::{SimPlatform, SimRuntime};
 use quorate_sim::subject;
 
 use super::translate::{
-    answer, delete_request, did, did_delete, did_put, found, put_request, range_request, retain, revision, txn_request,
+    delete_request, delete_result, put_request, put_result, range_request, range_result, retain, revision, txn_request,
+    txn_result, write_response,
 };
-use super::{Services, renewal, watch};
-use crate::grpc::{Code, Status, call, frame, open};
+use super::{EtcdServices, keep_alive, watch};
+use crate::grpc::{GrpcCode, GrpcStatus, call, frame, open};
 use crate::messages::{CompactionRequest, HeaderOnly, LeaseGrantRequest, LeaseId, LeaseTtl};
 
 /// A list has fewer pages than this.
@@ -27,72 +28,75 @@ const PAGES_MAX: usize = 1_000;
 const CHUNK_PAUSE: Duration = Duration::from_millis(30);
 
 /// Sends the requests of an operation, and says what the client learned.
-pub(super) async fn ask(services: Services, op: Op) -> subject::Answer<Outcome> {
-    let Services { node, etcd: services } = services;
+pub(super) async fn execute(services: EtcdServices, op: Op) -> subject::OpResponse<Outcome> {
+    let EtcdServices { node, etcd: services } = services;
     let outcome = match &op {
-        Op::Write(Write::Retain(seconds)) => return limit(&node, *seconds).await,
-        Op::Write(asked) => match write(&services, asked).await {
-            Ok(answer) => Outcome::Written(answer),
-            Err(status) => return after_error(status),
+        Op::Write(Write::Retain(seconds)) => return set_retention(&node, *seconds).await,
+        Op::Write(wanted) => match write(&services, wanted).await {
+            Ok(response) => Outcome::Written(response),
+            Err(status) => return error_result(status),
         },
         Op::Read { range, stale } => read(&services, range, *stale).await.map_or(Outcome::NotApplied, Outcome::Read),
-        Op::Watch(asked) => watch::follow(&services, asked).await,
+        Op::Watch(wanted) => watch::run(&services, wanted).await,
     };
-    subject::Answer { outcome, disk_full: false }
+    subject::OpResponse { outcome, disk_full: false }
 }
 
 /// etcd's API has no such request, so the node is asked as the REST API asks it.
-async fn limit(node: &Node<SimPlatform>, seconds: u64) -> subject::Answer<Outcome> {
+async fn set_retention(node: &Node<SimPlatform>, seconds: u64) -> subject::OpResponse<Outcome> {
     let (outcome, disk_full) = match node.write(Action::Retain(retain(seconds)).encode()).await {
         Ok(response) => {
-            let told = kv::Answer::decode(&response.response).ok().and_then(|told| answer(&told));
-            (Outcome::Written(told.expect("an answer to this action")), false)
+            let decoded = kv::Answer::decode(&response.response).ok().and_then(|decoded| write_response(&decoded));
+            (Outcome::Written(decoded.expect("an answer to this action")), false)
         }
         Err(WriteError::NotApplied(reason)) => (Outcome::NotApplied, matches!(reason, Reason::DiskFull(_))),
         Err(WriteError::Unknown(_)) => (Outcome::Unknown, false),
     };
-    subject::Answer { outcome, disk_full }
+    subject::OpResponse { outcome, disk_full }
 }
 
-fn after_error(status: Status) -> subject::Answer<Outcome> {
+fn error_result(status: GrpcStatus) -> subject::OpResponse<Outcome> {
     let (outcome, disk_full) = match status.code {
-        Code::ResourceExhausted => (Outcome::NotApplied, status.text.ends_with("space exceeded")),
-        Code::Unavailable if status.is_not_applied() => (Outcome::NotApplied, false),
-        Code::Unavailable => (Outcome::Unknown, false),
-        Code::Other(_) => (Outcome::Refused(status.text), false),
+        GrpcCode::ResourceExhausted => (Outcome::NotApplied, status.text.ends_with("space exceeded")),
+        GrpcCode::Unavailable if status.is_not_applied() => (Outcome::NotApplied, false),
+        GrpcCode::Unavailable => (Outcome::Unknown, false),
+        GrpcCode::Other(_) => (Outcome::Refused(status.text), false),
     };
-    subject::Answer { outcome, disk_full }
+    subject::OpResponse { outcome, disk_full }
 }
 
-async fn write(services: &Router, asked: &Write) -> Result<Answer, Status> {
-    let done = |header: Option<ResponseHeader>, done| Answer { revision: revision(header.as_ref()), outcome: Ok(done) };
-    Ok(match asked {
+async fn write(services: &Router, wanted: &Write) -> Result<WriteResponse, GrpcStatus> {
+    let done =
+        |header: Option<ResponseHeader>, done| WriteResponse { revision: revision(header.as_ref()), outcome: Ok(done) };
+    Ok(match wanted {
         Write::Txn(txn) => match &txn.then[..] {
             [Step::Put(put)] if txn.conditions.is_empty() => {
                 let put: PutResponse = call(services, "KV/Put", &put_request(put)).await?;
-                done(put.header, Done::Txn(true, vec![did_put(&put)]))
+                done(put.header, WriteOutput::Txn(true, vec![put_result(&put)]))
             }
             [Step::Delete(delete)] if txn.conditions.is_empty() => {
                 let delete: DeleteRangeResponse = call(services, "KV/DeleteRange", &delete_request(delete)).await?;
-                done(delete.header, Done::Txn(true, vec![did_delete(&delete)]))
+                done(delete.header, WriteOutput::Txn(true, vec![delete_result(&delete)]))
             }
             _ => {
                 let response: TxnResponse = call(services, "KV/Txn", &txn_request(txn)).await?;
-                done(response.header, did(&response).expect("an answer to this transaction"))
+                done(response.header, txn_result(&response).expect("an answer to this transaction"))
             }
         },
         Write::Compact(revision) => {
             let request = CompactionRequest { revision: i64::try_from(*revision).unwrap_or(i64::MAX) };
-            done(header_only(services, "KV/Compact", &request).await?, Done::Done)
+            done(header_only(services, "KV/Compact", &request).await?, WriteOutput::Done)
         }
         Write::Grant { id, ttl_s } => {
             let request = LeaseGrantRequest { id: *id, ttl: *ttl_s };
             let granted: LeaseTtl = call(services, "Lease/LeaseGrant", &request).await?;
             assert_eq!(granted.id, *id, "the client chose the id");
-            done(granted.header, Done::Ttls(vec![granted.ttl]))
+            done(granted.header, WriteOutput::Ttls(vec![granted.ttl]))
         }
-        Write::Renew(ids) => renewal::renew(services, ids).await?,
-        Write::Revoke(id) => done(header_only(services, "Lease/LeaseRevoke", &LeaseId { id: *id }).await?, Done::Done),
+        Write::Renew(ids) => keep_alive::renew(services, ids).await?,
+        Write::Revoke(id) => {
+            done(header_only(services, "Lease/LeaseRevoke", &LeaseId { id: *id }).await?, WriteOutput::Done)
+        }
         Write::Begin(_) | Write::Retain(_) => unreachable!("not a request of etcd's API"),
     })
 }
@@ -101,12 +105,12 @@ async fn header_only(
     services: &Router,
     method: &str,
     request: &impl Message,
-) -> Result<Option<ResponseHeader>, Status> {
+) -> Result<Option<ResponseHeader>, GrpcStatus> {
     Ok(call::<HeaderOnly>(services, method, request).await?.header)
 }
 
 /// Merges the chunks of a `RangeStream`.
-async fn streamed(services: &Router, request: &RangeRequest) -> Result<RangeResponse, Status> {
+async fn streamed(services: &Router, request: &RangeRequest) -> Result<RangeResponse, GrpcStatus> {
     #[derive(prost::Message)]
     struct Chunk {
         #[prost(message, required, tag = "1")]
@@ -139,13 +143,13 @@ async fn read(services: &Router, first: &Range, stale: bool) -> Option<Vec<Page>
     while pages.len() < PAGES_MAX {
         let request = range_request(&range, stale);
         // Every second list is streamed; both methods must return the same.
-        let answer = match (range.span.first.len() + range.limit as usize).is_multiple_of(2) && !range.newest_first {
+        let response = match (range.span.first.len() + range.limit as usize).is_multiple_of(2) && !range.newest_first {
             true => streamed(services, &request).await,
             false => call::<RangeResponse>(services, "KV/Range", &request).await,
         };
-        let found = match answer {
-            Ok(response) => Ok(found(&response)),
-            Err(Status { code: Code::Other(_), text }) => Err(text),
+        let found = match response {
+            Ok(response) => Ok(range_result(&response)),
+            Err(GrpcStatus { code: GrpcCode::Other(_), text }) => Err(text),
             Err(_) => return None,
         };
         let next = found.as_ref().ok().and_then(|found| {

@@ -2,12 +2,12 @@
 
 use quorate_check::etcd::Op;
 use quorate_check::etcd::request::{Condition, Delete, Put, Range, Span, Step, Txn, Write};
-use quorate_check::etcd::watches::{Tape, Until, Watch};
+use quorate_check::etcd::watches::{Until, Watch, WatchLog};
 use quorate_sim::SplitMix;
 use quorate_sim::plan::Workload;
 use quorate_sim::subject::Serials;
 
-use super::memory::{COMPACTED_KEY, Memory};
+use super::client_state::{COMPACTED_KEY, ClientState};
 
 /// A client that has no lease asks for this one, which nobody has.
 pub(super) const NO_LEASE: i64 = i64::MAX;
@@ -21,7 +21,7 @@ const WATCH_MS_MAX: u64 = 4_000;
 /// The longest time to live of a lease, in seconds.
 const TTL_S_MAX: u64 = 3;
 
-/// Draws an operation. Where it depends on what the client knows, [`hang`] fills that in.
+/// Draws an operation. Where it depends on what the client knows, [`fill_in`] fills that in.
 pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Op {
     if rng.chance(workload.read_per_mille) {
         return read(workload, rng);
@@ -34,28 +34,28 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &mut Serial
         1 => Write::Grant { id: lease_id(serials), ttl_s: rng.between(1, TTL_S_MAX).cast_signed() },
         2 | 3 => Write::Renew(vec![0]),
         4 => Write::Revoke(0),
-        5 => alone(Step::Delete(Delete { span: Span::key(key), wants_before: rng.chance(500) })),
+        5 => single(Step::Delete(Delete { span: Span::key(key), wants_before: rng.chance(500) })),
         6 if rng.chance(200) => {
             let span = Span::prefix(PREFIXES[rng.below(3) as usize]);
-            alone(Step::Delete(Delete { span, wants_before: rng.chance(500) }))
+            single(Step::Delete(Delete { span, wants_before: rng.chance(500) }))
         }
         6 | 7 => {
             let value = value(serials, workload.padding_bytes);
-            alone(Step::Put(Put { key, value, wants_before: rng.chance(500), ..Put::default() }))
+            single(Step::Put(Put { key, value, wants_before: rng.chance(500), ..Put::default() }))
         }
-        8 => together(key, workload, serials),
+        8 => multi_put(key, workload, serials),
         _ => create(Put { key, value: value(serials, workload.padding_bytes), ..Put::default() }),
     })
 }
 
 /// Two keys change in one revision, or none. The second one may get a lease that has expired.
-fn together(key: String, workload: &Workload, serials: &mut Serials) -> Write {
+fn multi_put(key: String, workload: &Workload, serials: &mut Serials) -> Write {
     let (first, second) = (value(serials, workload.padding_bytes), value(serials, 0));
-    let look = Range { span: Span::prefix("/"), keys_only: true, ..Range::default() };
+    let get = Range { span: Span::prefix("/"), keys_only: true, ..Range::default() };
     let steps = [
         Step::Put(Put { key: format!("{key}/status"), value: second, wants_before: true, ..Put::default() }),
         Step::Put(Put { key, value: first, ..Put::default() }),
-        Step::Range(look),
+        Step::Range(get),
     ];
     Write::Txn(Txn { then: steps.into(), ..Txn::default() })
 }
@@ -68,7 +68,7 @@ fn read(workload: &Workload, rng: &mut SplitMix) -> Op {
             true => Until::UpToDate,
             false => Until::Passed(rng.skewed(5, WATCH_MS_MAX)),
         };
-        return Op::Watch(Watch { span, from: 0, wants_before: rng.chance(900), until, told: Tape::default() });
+        return Op::Watch(Watch { span, from: 0, wants_before: rng.chance(900), until, told: WatchLog::default() });
     }
     let limit = if workload.page_items > 0 { workload.page_items.into() } else { PAGE_ITEMS };
     let list = Range { span, limit, ..Range::default() };
@@ -87,26 +87,28 @@ fn read(workload: &Workload, rng: &mut SplitMix) -> Op {
 }
 
 /// Fills in what the client knows: what it has seen of a key, how far it has watched, its leases.
-pub(super) fn hang(op: Op, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Op {
+pub(super) fn fill_in(op: Op, state: &ClientState, workload: &Workload, rng: &mut SplitMix) -> Op {
     match op {
-        Op::Write(_) if memory.compacts.is_some() => Op::Write(Write::Compact(memory.compacts.unwrap_or_default())),
-        // What happened at exactly that revision must still be told.
-        Op::Write(Write::Compact(_)) if memory.removed > memory.begins && rng.chance(400) => {
-            Op::Write(Write::Compact(memory.removed))
+        Op::Write(_) if state.compact_next.is_some() => {
+            Op::Write(Write::Compact(state.compact_next.unwrap_or_default()))
         }
-        Op::Write(Write::Compact(_)) => Op::Write(take_turn(memory)),
-        Op::Write(Write::Renew(_)) => Op::Write(Write::Renew(vec![one_of(&memory.leases, rng)])),
-        Op::Write(Write::Revoke(_)) => Op::Write(Write::Revoke(one_of(&memory.leases, rng))),
-        Op::Write(Write::Txn(txn)) => Op::Write(as_known(txn, memory, workload, rng)),
+        // What happened at exactly that revision must still be told.
+        Op::Write(Write::Compact(_)) if state.removed > state.compacted && rng.chance(400) => {
+            Op::Write(Write::Compact(state.removed))
+        }
+        Op::Write(Write::Compact(_)) => Op::Write(claim_compaction(state)),
+        Op::Write(Write::Renew(_)) => Op::Write(Write::Renew(vec![one_of(&state.leases, rng)])),
+        Op::Write(Write::Revoke(_)) => Op::Write(Write::Revoke(one_of(&state.leases, rng))),
+        Op::Write(Write::Txn(txn)) => Op::Write(fill_in_txn(txn, state, workload, rng)),
         Op::Read { range, stale } if range.revision > 0 => {
-            let revision = rng.between(1, memory.newest.max(1));
+            let revision = rng.between(1, state.newest.max(1));
             Op::Read { range: Range { revision, ..range }, stale }
         }
         Op::Watch(watch) => {
             let from = match rng.below(20) {
-                0 => rng.between(1, memory.newest.max(1)),
-                1..6 if memory.begins > 0 => memory.begins,
-                _ => memory.next.get(&watch.span).copied().unwrap_or_default(),
+                0 => rng.between(1, state.newest.max(1)),
+                1..6 if state.compacted > 0 => state.compacted,
+                _ => state.next.get(&watch.span).copied().unwrap_or_default(),
             };
             Op::Watch(Watch { from, ..watch })
         }
@@ -119,29 +121,29 @@ fn one_of(leases: &[i64], rng: &mut SplitMix) -> i64 {
 }
 
 /// Kubernetes lets those compact whose transaction is the first since they looked last.
-fn take_turn(memory: &Memory) -> Write {
-    let (time, revision) = memory.compactions;
+fn claim_compaction(state: &ClientState) -> Write {
+    let (time, revision) = state.compactions;
     let put = Put { key: COMPACTED_KEY.to_owned(), value: revision.to_string(), ..Put::default() };
-    if_it_is(Condition::Version(time), Step::Put(put), COMPACTED_KEY)
+    compare_or_get(Condition::Version(time), Step::Put(put), COMPACTED_KEY)
 }
 
 /// The last put may get a lease. A transaction that creates a key becomes one that changes or removes it, if the client knows the key.
-fn as_known(mut txn: Txn, memory: &Memory, workload: &Workload, rng: &mut SplitMix) -> Write {
-    let lease = memory.leases.last().copied().filter(|_| rng.chance(250));
+fn fill_in_txn(mut txn: Txn, state: &ClientState, workload: &Workload, rng: &mut SplitMix) -> Write {
+    let lease = state.leases.last().copied().filter(|_| rng.chance(250));
     let last = txn.then.iter_mut().rev().find_map(|step| if let Step::Put(put) = step { Some(put) } else { None });
     let Some(put) = last else { return Write::Txn(txn) };
     put.lease = lease.unwrap_or_default();
     let (key, put) = (put.key.clone(), put.clone());
-    let seen = memory.keys.get(&key).copied().filter(|_| !txn.conditions.is_empty() && rng.chance(950));
+    let seen = state.keys.get(&key).copied().filter(|_| !txn.conditions.is_empty() && rng.chance(950));
     let Some(seen) = seen else { return Write::Txn(txn) };
     let change = match rng.chance(workload.delete_per_mille) {
         true => Step::Delete(Delete { span: Span::key(&key), wants_before: false }),
         false => Step::Put(put),
     };
-    if_it_is(Condition::Changed(seen), change, &key)
+    compare_or_get(Condition::Changed(seen), change, &key)
 }
 
-fn alone(step: Step) -> Write {
+fn single(step: Step) -> Write {
     Write::Txn(Txn { then: vec![step], ..Txn::default() })
 }
 
@@ -151,13 +153,13 @@ fn create(put: Put) -> Write {
 }
 
 /// Does something if a condition holds for a key, and otherwise reads the key.
-fn if_it_is(condition: Condition, then: Step, key: &str) -> Write {
-    let look = Step::Range(Range { span: Span::key(key), ..Range::default() });
-    Write::Txn(Txn { conditions: vec![(key.to_owned(), condition)], then: vec![then], otherwise: vec![look] })
+fn compare_or_get(condition: Condition, then: Step, key: &str) -> Write {
+    let get = Step::Range(Range { span: Span::key(key), ..Range::default() });
+    Write::Txn(Txn { conditions: vec![(key.to_owned(), condition)], then: vec![then], otherwise: vec![get] })
 }
 
 /// The same with new values, since the old ones may still be written.
-pub(super) fn again(op: Op, workload: &Workload, serials: &mut Serials) -> Op {
+pub(super) fn retry(op: Op, workload: &Workload, serials: &mut Serials) -> Op {
     let Op::Write(Write::Txn(mut txn)) = op else { return op };
     for step in &mut txn.then {
         if let Step::Put(put) = step
@@ -170,7 +172,7 @@ pub(super) fn again(op: Op, workload: &Workload, serials: &mut Serials) -> Op {
 }
 
 pub(super) fn probe_write(serials: &mut Serials) -> Op {
-    Op::Write(alone(Step::Put(Put { key: "alive".to_owned(), value: value(serials, 0), ..Put::default() })))
+    Op::Write(single(Step::Put(Put { key: "alive".to_owned(), value: value(serials, 0), ..Put::default() })))
 }
 
 /// Everything that there is, or everything that ever happened.
@@ -178,7 +180,9 @@ pub(super) fn probe_read(rng: &mut SplitMix) -> Op {
     let span = Span::all();
     match rng.chance(500) {
         true => Op::Read { range: Range { span, ..Range::default() }, stale: false },
-        false => Op::Watch(Watch { span, from: 1, wants_before: true, until: Until::UpToDate, told: Tape::default() }),
+        false => {
+            Op::Watch(Watch { span, from: 1, wants_before: true, until: Until::UpToDate, told: WatchLog::default() })
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_check::etcd::request::{
-    Answer, Condition, Delete, Did, Done, Found, KeyValue, Put, Range, Span, Step, Txn, Write,
+    Condition, Delete, Found, KeyValue, Put, Range, Span, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
 };
 use quorate_check::etcd::watches::Event;
 use quorate_kv::{Action, Retention, api};
@@ -172,7 +172,7 @@ pub(super) fn key_value(kv: &api::KeyValue) -> KeyValue {
     }
 }
 
-pub(super) fn found(response: &api::RangeResponse) -> Found {
+pub(super) fn range_result(response: &api::RangeResponse) -> Found {
     Found {
         revision: revision(response.header.as_ref()),
         items: response.kvs.iter().map(key_value).collect(),
@@ -181,12 +181,12 @@ pub(super) fn found(response: &api::RangeResponse) -> Found {
     }
 }
 
-pub(super) fn did_put(response: &api::PutResponse) -> Did {
-    Did::Put { revision: revision(response.header.as_ref()), before: response.prev_kv.as_ref().map(key_value) }
+pub(super) fn put_result(response: &api::PutResponse) -> StepResult {
+    StepResult::Put { revision: revision(response.header.as_ref()), before: response.prev_kv.as_ref().map(key_value) }
 }
 
-pub(super) fn did_delete(response: &api::DeleteRangeResponse) -> Did {
-    Did::Delete {
+pub(super) fn delete_result(response: &api::DeleteRangeResponse) -> StepResult {
+    StepResult::Delete {
         revision: revision(response.header.as_ref()),
         deleted: number(response.deleted),
         before: response.prev_kvs.iter().map(key_value).collect(),
@@ -194,26 +194,26 @@ pub(super) fn did_delete(response: &api::DeleteRangeResponse) -> Did {
 }
 
 /// What a transaction did; `None` if no simulated client asks for such a one.
-pub(super) fn did(response: &api::TxnResponse) -> Option<Done> {
+pub(super) fn txn_result(response: &api::TxnResponse) -> Option<WriteOutput> {
     let step = |op: &api::ResponseOp| match op.response.as_ref()? {
-        api::Response::Range(range) => Some(Did::Range(found(range))),
-        api::Response::Put(put) => Some(did_put(put)),
-        api::Response::DeleteRange(delete) => Some(did_delete(delete)),
+        api::Response::Range(range) => Some(StepResult::Range(range_result(range))),
+        api::Response::Put(put) => Some(put_result(put)),
+        api::Response::DeleteRange(delete) => Some(delete_result(delete)),
         api::Response::Txn(_) => None,
     };
-    Some(Done::Txn(response.succeeded, response.responses.iter().map(step).collect::<Option<_>>()?))
+    Some(WriteOutput::Txn(response.succeeded, response.responses.iter().map(step).collect::<Option<_>>()?))
 }
 
 /// The answer of the machine to an action.
-pub(super) fn answer(answer: &quorate_kv::Answer) -> Option<Answer> {
-    let outcome = match &answer.outcome {
-        Ok(quorate_kv::Done::Done) => Ok(Done::Done),
-        Ok(quorate_kv::Done::Txn(response)) => Ok(did(response)?),
-        Ok(quorate_kv::Done::Ttls(ttls)) => Ok(Done::Ttls(ttls.clone())),
+pub(super) fn write_response(response: &quorate_kv::Answer) -> Option<WriteResponse> {
+    let outcome = match &response.outcome {
+        Ok(quorate_kv::Done::Done) => Ok(WriteOutput::Done),
+        Ok(quorate_kv::Done::Txn(response)) => Ok(txn_result(response)?),
+        Ok(quorate_kv::Done::Ttls(ttls)) => Ok(WriteOutput::Ttls(ttls.clone())),
         Ok(_) => return None,
-        Err(refusal) => Err(refusal.to_string()),
+        Err(error) => Err(error.to_string()),
     };
-    Some(Answer { revision: answer.revision, outcome })
+    Some(WriteResponse { revision: response.revision, outcome })
 }
 
 /// An event of a watch; `None` if it lacks what every event has.

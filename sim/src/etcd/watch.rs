@@ -8,35 +8,35 @@ use futures_util::{Stream, stream};
 use openraft_rt::AsyncRuntime;
 use quorate_check::etcd::Outcome;
 use quorate_check::etcd::request::{Range, Span};
-use quorate_check::etcd::watches::{Message, Says, Until, Watch};
+use quorate_check::etcd::watches::{Message, MessageKind, Until, Watch};
 use quorate_kv::api::RangeResponse;
 use quorate_sim::platform::{SimRuntime, global_now};
 
-use super::translate::{event, found, number, range_request, revision};
-use crate::grpc::{Answers, call, frame, open};
+use super::translate::{event, number, range_request, range_result, revision};
+use crate::grpc::{ResponseFrames, call, frame, open};
 use crate::messages::{WatchCancel, WatchCreate, WatchKind, WatchProgress, WatchRequest, WatchResponse};
 
 /// The time between two questions how far the watch is.
-const ASKS_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// A client gives up if it is not up to date after this long.
-const UP_TO_DATE_WITHIN: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The id of an answer that is about all watches of a stream.
 const ALL: i64 = -1;
 /// The time between two requests of a client that has another watch on the stream.
-const BETWEEN: Duration = Duration::from_millis(5);
+const REQUEST_PAUSE: Duration = Duration::from_millis(5);
 
 /// Watches until the client has had enough, or the watch ends.
-pub(super) async fn follow(services: &Router, watch: &Watch) -> Outcome {
-    let (lasts, upto) = match watch.until {
+pub(super) async fn run(services: &Router, watch: &Watch) -> Outcome {
+    let (duration, up_to) = match watch.until {
         Until::Passed(ms) => (Duration::from_millis(ms), None),
         Until::UpToDate => match revision_now(services).await {
-            Some(now) => (UP_TO_DATE_WITHIN, Some(now)),
+            Some(now) => (CATCH_UP_TIMEOUT, Some(now)),
             None => return Outcome::NotApplied,
         },
     };
-    let mut answers = open(services, "Watch/Watch", Body::from_stream(requests(watch))).await;
-    let ended = SimRuntime::timeout(lasts, listen(&mut answers, watch, upto)).await;
-    match (ended, upto) {
+    let mut responses = open(services, "Watch/Watch", Body::from_stream(requests(watch))).await;
+    let ended = SimRuntime::timeout(duration, receive(&mut responses, watch, up_to)).await;
+    match (ended, up_to) {
         (Err(_), Some(_)) | (Ok(false), _) => Outcome::NotApplied,
         _ => Outcome::Watched(watch.told.messages().len()),
     }
@@ -45,8 +45,8 @@ pub(super) async fn follow(services: &Router, watch: &Watch) -> Outcome {
 /// The header of a read of a key that is not there: so clients learn the store's revision.
 async fn revision_now(services: &Router) -> Option<u64> {
     let range = Range { span: Span::key("nothing"), ..Range::default() };
-    let answer = call::<RangeResponse>(services, "KV/Range", &range_request(&range, false)).await.ok()?;
-    Some(found(&answer).revision)
+    let response = call::<RangeResponse>(services, "KV/Range", &range_request(&range, false)).await.ok()?;
+    Some(range_result(&response).revision)
 }
 
 /// Whether the stream has another watch first, of a key that is never there, from the first revision on. It ends soon if the history begins later. The
@@ -75,44 +75,46 @@ fn requests(watch: &Watch) -> impl Stream<Item = Result<bytes::Bytes, std::io::E
             SimRuntime::sleep(pause).await;
         }
         let kind = first.next().unwrap_or(WatchKind::Progress(WatchProgress {}));
-        let pause = if first.len() > 0 { BETWEEN } else { ASKS_EVERY };
+        let pause = if first.len() > 0 { REQUEST_PAUSE } else { PROGRESS_INTERVAL };
         Some((Ok(frame(&WatchRequest { kind: Some(kind) })), (first, Some(pause))))
     })
 }
 
 /// Takes down what it is told, until it knows everything up to a revision, or the watch ends. Returns whether it ended as it may: with all that was
 /// wanted, or since the history is gone.
-async fn listen(answers: &mut Answers, watch: &Watch, upto: Option<u64>) -> bool {
+async fn receive(responses: &mut ResponseFrames, watch: &Watch, up_to: Option<u64>) -> bool {
     let id = i64::from(is_second(watch));
     loop {
-        let (at, says) = match answers.next::<WatchResponse>().await {
+        let (at, says) = match responses.next::<WatchResponse>().await {
             Ok(Some(response)) if response.watch_id != id && response.watch_id != ALL => continue,
-            Ok(Some(response)) => (revision(response.header.as_ref()), understood(&response)),
-            Ok(None) => (0, Says::Ended("it was closed".to_owned())),
-            Err(status) => (0, Says::Ended(status.text)),
+            Ok(Some(response)) => (revision(response.header.as_ref()), message_kind(&response)),
+            Ok(None) => (0, MessageKind::Ended("it was closed".to_owned())),
+            Err(status) => (0, MessageKind::Ended(status.text)),
         };
         let ends = match &says {
-            Says::Compacted(_) => Some(true),
-            Says::Ended(_) => Some(false),
-            Says::Begun | Says::Changes(_) | Says::Progress => None,
+            MessageKind::Compacted(_) => Some(true),
+            MessageKind::Ended(_) => Some(false),
+            MessageKind::Begun | MessageKind::Changes(_) | MessageKind::Progress => None,
         };
         watch.told.push(Message { at_ns: global_now(), revision: at, says });
-        let knows_all = upto.is_some_and(|upto| watch.next().is_some_and(|next| next > upto));
-        if let Some(ended) = ends.or(knows_all.then_some(true)) {
+        let caught_up = up_to.is_some_and(|up_to| watch.next().is_some_and(|next| next > up_to));
+        if let Some(ended) = ends.or(caught_up.then_some(true)) {
             return ended;
         }
     }
 }
 
-fn understood(response: &WatchResponse) -> Says {
+fn message_kind(response: &WatchResponse) -> MessageKind {
     match response {
-        WatchResponse { canceled: true, compact_revision: 0, cancel_reason, .. } => Says::Ended(cancel_reason.clone()),
-        WatchResponse { canceled: true, compact_revision, .. } => Says::Compacted(number(*compact_revision)),
-        WatchResponse { created: true, .. } => Says::Begun,
-        WatchResponse { events, .. } if events.is_empty() => Says::Progress,
+        WatchResponse { canceled: true, compact_revision: 0, cancel_reason, .. } => {
+            MessageKind::Ended(cancel_reason.clone())
+        }
+        WatchResponse { canceled: true, compact_revision, .. } => MessageKind::Compacted(number(*compact_revision)),
+        WatchResponse { created: true, .. } => MessageKind::Begun,
+        WatchResponse { events, .. } if events.is_empty() => MessageKind::Progress,
         WatchResponse { events, .. } => {
             let events = events.iter().map(event).collect::<Option<_>>();
-            Says::Changes(events.expect("every event has a key, and a removed one has nothing else"))
+            MessageKind::Changes(events.expect("every event has a key, and a removed one has nothing else"))
         }
     }
 }

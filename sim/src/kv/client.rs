@@ -11,7 +11,7 @@ use quorate::Health;
 use quorate_check::history::{Condition, Consistency, Item, ListVia, Op, Outcome};
 use quorate_core::snapshot::{ChunkVerifier, Part, PartReader, SnapshotError};
 use quorate_kv::Scan;
-use quorate_sim::subject::Answer;
+use quorate_sim::subject::OpResponse;
 use serde_json::Value;
 use tower::ServiceExt;
 
@@ -22,27 +22,28 @@ use crate::percent::decoded;
 const CHANGES_MAX: u32 = 100;
 
 /// Sends the requests of an operation, and says what the client learned.
-pub(super) async fn ask(app: Router, op: Op) -> Answer<Outcome> {
-    let read = |outcome: Option<Outcome>| Answer { outcome: outcome.unwrap_or(Outcome::NotApplied), disk_full: false };
+pub(super) async fn execute(app: Router, op: Op) -> OpResponse<Outcome> {
+    let read =
+        |outcome: Option<Outcome>| OpResponse { outcome: outcome.unwrap_or(Outcome::NotApplied), disk_full: false };
     let (method, uri, body) = match &op {
         Op::Put { key, value, .. } => ("PUT", path(key), value.clone()),
         Op::Delete { key, .. } => ("DELETE", path(key), String::new()),
         Op::Get { key, revalidates: true, .. } => return read(revalidate(&app, &op, &path(key)).await),
         Op::Get { key, consistency, .. } => {
-            ("GET", format!("{}?consistency={}", path(key), word(*consistency)), String::new())
+            ("GET", format!("{}?consistency={}", path(key), query_value(*consistency)), String::new())
         }
         Op::List { via: ListVia::Pages(items), .. } => return read(list(&app, &op, *items).await),
         Op::List { via: ListVia::Backup, .. } => return read(back_up(&app, &op).await),
     };
     let condition = op.condition().map(precondition);
     let Some((head, body)) = send(&app, method, &uri, condition, body).await else {
-        return Answer { outcome: lost(&op), disk_full: false };
+        return OpResponse { outcome: no_response(&op), disk_full: false };
     };
     if op.is_write() && head.status == StatusCode::INSUFFICIENT_STORAGE {
         // Whatever the body says: with a full disk the command is refused before it is proposed.
-        return Answer { outcome: Outcome::NotApplied, disk_full: true };
+        return OpResponse { outcome: Outcome::NotApplied, disk_full: true };
     }
-    Answer { outcome: learn_or_panic(&op, &head, &body), disk_full: false }
+    OpResponse { outcome: parse_or_panic(&op, &head, &body), disk_full: false }
 }
 
 /// Sends a request. `None` if a part of the answer is missing: that counts as no answer.
@@ -66,11 +67,11 @@ async fn send(
 pub(super) async fn probe(app: &Router) -> Option<Health> {
     let (live, why_not_live) = send(app, "GET", "/livez", None, String::new()).await?;
     let (ready, why_not_ready) = send(app, "GET", "/readyz", None, String::new()).await?;
-    let answer = |head: response::Parts, why: Bytes| match head.status {
+    let response = |head: response::Parts, why: Bytes| match head.status {
         StatusCode::OK => Ok(()),
         _ => Err(String::from_utf8_lossy(&why).into_owned()),
     };
-    Some(Health::new(answer(live, why_not_live), answer(ready, why_not_ready)))
+    Some(Health::new(response(live, why_not_live), response(ready, why_not_ready)))
 }
 
 /// As a cache does it: the client has a copy, here any that this node has, and asks whether it still holds.
@@ -80,11 +81,11 @@ async fn revalidate(app: &Router, op: &Op, path: &str) -> Option<Outcome> {
     let condition = tag.map(|tag| (header::IF_NONE_MATCH.as_str(), tag));
     let (mut head, body) = send(app, "GET", path, condition, String::new()).await?;
     if head.status != StatusCode::NOT_MODIFIED {
-        return Some(learn_or_panic(op, &head, &body));
+        return Some(parse_or_panic(op, &head, &body));
     }
     // The copy's document, with what this answer says about it.
     head.status = StatusCode::OK;
-    Some(learn_or_panic(op, &head, &document))
+    Some(parse_or_panic(op, &head, &document))
 }
 
 /// Reads all pages of a list. Each page is right on its own, so if the store changes meanwhile, the client begins again.
@@ -94,21 +95,21 @@ async fn list(app: &Router, op: &Op, page_items: Option<u32>) -> Option<Outcome>
         "/kv?prefix={}&limit={}&consistency={}",
         encoded(prefix),
         page_items.unwrap_or(1_000),
-        word(*consistency)
+        query_value(*consistency)
     );
     let (mut uri, mut all, mut changes) = (first.clone(), None, 0);
     while changes < CHANGES_MAX {
         let (head, body) = send(app, "GET", &uri, None, String::new()).await?;
-        let Outcome::List { revision, items } = learn_or_panic(op, &head, &body) else { return None };
+        let Outcome::List { revision, items } = parse_or_panic(op, &head, &body) else { return None };
         let (at, listed) = all.get_or_insert((revision, Vec::new()));
         if *at != revision {
             (uri, all, changes) = (first.clone(), None, changes + 1);
             continue;
         }
-        let begins = items.first().map(|item| item.key.clone());
+        let first_key = items.first().map(|item| item.key.clone());
         let last = listed.last().map(|item: &Item| item.key.clone());
         // Otherwise a list may never end.
-        assert!(last < begins || begins.is_none(), "{op}: the page after {last:?} begins with {begins:?}");
+        assert!(last < first_key || first_key.is_none(), "{op}: the page after {last:?} begins with {first_key:?}");
         listed.extend(items);
         let page: Value = serde_json::from_slice(&body).ok()?;
         match page.get("next").and_then(Value::as_str) {
@@ -122,10 +123,10 @@ async fn list(app: &Router, op: &Op, page_items: Option<u32>) -> Option<Outcome>
 /// Takes a backup, restores it into a state in memory, and lists that.
 async fn back_up(app: &Router, op: &Op) -> Option<Outcome> {
     let Op::List { prefix, consistency, .. } = op else { return None };
-    let uri = format!("/cluster/snapshot?consistency={}", word(*consistency));
+    let uri = format!("/cluster/snapshot?consistency={}", query_value(*consistency));
     let (head, body) = send(app, "GET", &uri, None, String::new()).await?;
     if head.status != StatusCode::OK {
-        return learn(op, &head, &body);
+        return parse_outcome(op, &head, &body);
     }
     let state = restored(&body).unwrap_or_else(|error| panic!("{op} was answered with a backup of which {error}"));
     let scan = Scan { prefix: prefix.as_bytes(), after: None, items_max: usize::MAX, bytes_max: usize::MAX };
@@ -153,8 +154,8 @@ fn restored(backup: &[u8]) -> Result<BTreeMap<Bytes, Bytes>, SnapshotError> {
     parts.finish().map(|()| state)
 }
 
-fn learn_or_panic(op: &Op, head: &response::Parts, body: &Bytes) -> Outcome {
-    learn(op, head, body)
+fn parse_or_panic(op: &Op, head: &response::Parts, body: &Bytes) -> Outcome {
+    parse_outcome(op, head, body)
         .unwrap_or_else(|| panic!("{op} was answered {} with an unexpected body: {body:?}", head.status))
 }
 
@@ -169,7 +170,7 @@ fn encoded(text: &str) -> String {
     text.bytes().map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
-fn word(consistency: Consistency) -> &'static str {
+fn query_value(consistency: Consistency) -> &'static str {
     match consistency {
         Consistency::Linearizable => "linearizable",
         Consistency::Stale => "stale",
@@ -177,12 +178,12 @@ fn word(consistency: Consistency) -> &'static str {
 }
 
 /// The outcome of an operation without an answer.
-fn lost(op: &Op) -> Outcome {
+fn no_response(op: &Op) -> Outcome {
     if op.is_write() { Outcome::Unknown } else { Outcome::NotApplied }
 }
 
 /// The outcome that a response reports; `None` if the server never gives such a response.
-fn learn(op: &Op, head: &response::Parts, body: &[u8]) -> Option<Outcome> {
+fn parse_outcome(op: &Op, head: &response::Parts, body: &[u8]) -> Option<Outcome> {
     let header = |name: &str| head.headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
     let found = head.status == StatusCode::OK;
     let absent = head.status == StatusCode::NOT_FOUND && matches!(op, Op::Get { .. });
@@ -198,7 +199,7 @@ fn learn(op: &Op, head: &response::Parts, body: &[u8]) -> Option<Outcome> {
             return Some(Outcome::Missed { revision: problem.get("revision")?.as_u64()?, mod_revision });
         }
         return match problem.get("outcome").map(Value::as_str) {
-            None => (!op.is_write()).then(|| lost(op)),
+            None => (!op.is_write()).then(|| no_response(op)),
             Some(Some("not-applied")) => Some(Outcome::NotApplied),
             Some(Some("unknown")) => Some(Outcome::Unknown),
             Some(_) => None,

@@ -4,14 +4,14 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, response};
 use http_body_util::BodyExt;
-use quorate_sim::subject::Answer;
+use quorate_sim::subject::OpResponse;
 use serde_json::Value;
 use tower::ServiceExt;
 
-use super::op::{Item, Kind, Op, Outcome, Said, Write};
+use super::op::{KeyedWrite, ListedKey, Op, Outcome, WriteKind, WriteReply};
 
 /// Runs in the node's process.
-pub(super) async fn ask(app: Router, op: Op) -> Answer<Outcome> {
+pub(super) async fn execute(app: Router, op: Op) -> OpResponse<Outcome> {
     let request = match op {
         Op::Write(write) => request(write),
         Op::Reuse(write) => request(write.other()),
@@ -22,40 +22,40 @@ pub(super) async fn ask(app: Router, op: Op) -> Answer<Outcome> {
     let outcome = match body.collect().await {
         Ok(body) => {
             let body = body.to_bytes();
-            let outcome = serde_json::from_slice(&body).ok().and_then(|json| learn(op, &head, json));
+            let outcome = serde_json::from_slice(&body).ok().and_then(|json| parse_outcome(op, &head, json));
             outcome.unwrap_or_else(|| panic!("{op} was answered {} with an unexpected body: {body:?}", head.status))
         }
         // Only a listing is streamed.
         Err(_) => Outcome::Failed,
     };
-    Answer { outcome, disk_full: head.status == 507 }
+    OpResponse { outcome, disk_full: head.status == 507 }
 }
 
-fn request(write: Write) -> Result<Request<Body>, axum::http::Error> {
+fn request(write: KeyedWrite) -> Result<Request<Body>, axum::http::Error> {
     let name = write.name();
     let value = Body::from(format!("\"{name}{}\"", "x".repeat(write.padding_bytes)));
     let (request, body) = match write.kind {
-        Kind::Put => (Request::put(format!("/kv/own/{name}")), value),
-        Kind::PutWithTtl => (Request::put(format!("/kv/own/{name}?ttl=1")), value),
-        Kind::Create => (Request::put("/kv/shared").header("if-none-match", "*"), value),
-        Kind::Delete => (Request::delete("/kv/shared"), Body::empty()),
-        Kind::DeleteAll => (Request::delete("/kv?prefix=sh"), Body::empty()),
+        WriteKind::Put => (Request::put(format!("/kv/own/{name}")), value),
+        WriteKind::PutWithTtl => (Request::put(format!("/kv/own/{name}?ttl=1")), value),
+        WriteKind::Create => (Request::put("/kv/shared").header("if-none-match", "*"), value),
+        WriteKind::Delete => (Request::delete("/kv/shared"), Body::empty()),
+        WriteKind::DeleteAll => (Request::delete("/kv?prefix=sh"), Body::empty()),
     };
     request.header("idempotency-key", name).body(body)
 }
 
 /// `None` if the server never gives such an answer.
-fn learn(op: Op, head: &response::Parts, body: Value) -> Option<Outcome> {
+fn parse_outcome(op: Op, head: &response::Parts, body: Value) -> Option<Outcome> {
     let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
     let item = |item: &Value| {
         let (mod_revision, version) = (item["mod_revision"].as_u64()?, item["version"].as_u64()?);
-        Some((item["key"].as_str()?.strip_prefix("own/")?.to_owned(), Item { mod_revision, version }))
+        Some((item["key"].as_str()?.strip_prefix("own/")?.to_owned(), ListedKey { mod_revision, version }))
     };
     Some(match (op, head.status.as_u16()) {
         (Op::List, 200) => Outcome::Listed(body["items"].as_array()?.iter().map(item).collect::<Option<_>>()?),
         (Op::List, 500..) => Outcome::Failed,
-        (_, status @ (200 | 412)) => Outcome::Answered {
-            said: Said { status, etag: header("etag").map(str::to_owned), body },
+        (_, status @ (200 | 412)) => Outcome::Responded {
+            response: WriteReply { status, etag: header("etag").map(str::to_owned), body },
             is_replayed: header("idempotency-replayed") == Some("true"),
         },
         (_, 422) => Outcome::Reused,

@@ -9,24 +9,24 @@ pub(super) type Operation = quorate_check::history::Operation<Op, Outcome>;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Op {
-    Write(Write),
+    Write(KeyedWrite),
     /// Another request under the key of a write that was answered.
-    Reuse(Write),
+    Reuse(KeyedWrite),
     /// Lists the keys that only one write has.
     List,
 }
 
 /// A request, with all of its copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Write {
+pub struct KeyedWrite {
     client: u64,
     serial: u64,
-    pub(super) kind: Kind,
+    pub(super) kind: WriteKind,
     pub(super) padding_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum WriteKind {
     /// Puts a key that no other request writes.
     Put,
     /// The same with a new lease, which ends soon.
@@ -39,21 +39,21 @@ pub enum Kind {
     DeleteAll,
 }
 
-impl Kind {
+impl WriteKind {
     pub(super) const ALL: [Self; 6] =
         [Self::Put, Self::Put, Self::PutWithTtl, Self::Create, Self::Delete, Self::DeleteAll];
 }
 
 #[derive(Clone, Debug, Default)]
 pub enum Outcome {
-    Answered {
-        said: Said,
+    Responded {
+        response: WriteReply,
         is_replayed: bool,
     },
     /// 422.
     Reused,
     /// By the name of their write.
-    Listed(BTreeMap<String, Item>),
+    Listed(BTreeMap<String, ListedKey>),
     /// This copy had no effect.
     Failed,
     #[default]
@@ -62,26 +62,26 @@ pub enum Outcome {
 
 /// An answer with the status 200 or 412.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct WriteReply {
     pub(super) status: u16,
     pub(super) etag: Option<String>,
     pub(super) body: serde_json::Value,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Item {
+pub struct ListedKey {
     pub(super) mod_revision: u64,
     pub(super) version: u64,
 }
 
-impl Write {
-    pub(super) fn new(kind: Kind, serials: &mut Serials, padding_bytes: usize) -> Self {
+impl KeyedWrite {
+    pub(super) fn new(kind: WriteKind, serials: &mut Serials, padding_bytes: usize) -> Self {
         Self { client: serials.client, serial: serials.take(), kind, padding_bytes }
     }
 
     /// Another request with the same name.
     pub(super) fn other(self) -> Self {
-        Self { kind: Kind::Put, padding_bytes: self.padding_bytes + 1, ..self }
+        Self { kind: WriteKind::Put, padding_bytes: self.padding_bytes + 1, ..self }
     }
 
     /// Its `Idempotency-Key`.
@@ -103,8 +103,8 @@ impl fmt::Display for Op {
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Answered { said, is_replayed } => {
-                write!(f, "{} {}{}", said.status, said.body, if *is_replayed { ", replayed" } else { "" })
+            Self::Responded { response, is_replayed } => {
+                write!(f, "{} {}{}", response.status, response.body, if *is_replayed { ", replayed" } else { "" })
             }
             Self::Listed(items) => write!(f, "{} keys", items.len()),
             other => write!(f, "{other:?}"),

@@ -6,15 +6,15 @@ use openraft_rt::{AsyncRuntime, Instant as _};
 use quorate::WriteError;
 use quorate_kv::{Action, Settings};
 use quorate_sim::platform::{SimInstant, SimRuntime};
-use quorate_sim::subject::Answer;
+use quorate_sim::subject::OpResponse;
 use serde_json::{Value, json};
 
-use super::gateway::{Gateway, decoded, encoded, next, number, text};
+use super::gateway::{GatewayClient, decoded, encoded, next, number, text};
 use super::op::{Claim, ELECTION, Held, LOCK, List, Member, Op, Outcome};
 
 /// Runs in the node's process.
-pub(super) async fn ask(gateway: Gateway, op: Op) -> Answer<Outcome> {
-    gateway.begin_duties();
+pub(super) async fn execute(gateway: GatewayClient, op: Op) -> OpResponse<Outcome> {
+    gateway.start_leader_tasks();
     let (outcome, disk_full) = match attempt(&gateway, &op).await {
         Err(Outcome::Unknown) if !op.is_write() => (Outcome::Failed, false),
         // No quota or alarm forbids the others.
@@ -23,15 +23,15 @@ pub(super) async fn ask(gateway: Gateway, op: Op) -> Answer<Outcome> {
         }
         Ok(outcome) | Err(outcome) => (outcome, false),
     };
-    Answer { outcome, disk_full }
+    OpResponse { outcome, disk_full }
 }
 
-async fn attempt(gateway: &Gateway, op: &Op) -> Result<Outcome, Outcome> {
+async fn attempt(gateway: &GatewayClient, op: &Op) -> Result<Outcome, Outcome> {
     let alarm = |action, id| ("maintenance/alarm", json!({ "action": action, "memberID": id, "alarm": "NOSPACE" }));
     let (path, request) = match op {
         Op::Acquire(claim) => return acquire(gateway, *claim).await,
         Op::Observe { name, lasts_ms } => return Ok(observe(gateway, name, *lasts_ms).await),
-        Op::Quota(bytes) => return Ok(limit(gateway, *bytes).await),
+        Op::Quota(bytes) => return Ok(set_quota(gateway, *bytes).await),
         Op::List => return list(gateway).await.map(Outcome::Listed),
         Op::Unlock(key) => ("lock/unlock", json!({ "key": encoded(key) })),
         Op::Resign(held) => ("election/resign", json!({ "leader": leader(held) })),
@@ -47,36 +47,36 @@ async fn attempt(gateway: &Gateway, op: &Op) -> Result<Outcome, Outcome> {
         Op::Promote(id) => ("cluster/member/promote", json!({ "ID": id })),
         Op::Remove(id) => ("cluster/member/remove", json!({ "ID": id })),
     };
-    let answer = gateway.call(path, request).await?;
+    let response = gateway.call(path, request).await?;
     Ok(match op {
-        Op::Add { .. } => Outcome::Added(number(&answer["member"]["ID"])),
-        Op::Put { key, .. } => read_back(gateway, key, revision(&answer)).await,
+        Op::Add { .. } => Outcome::Added(number(&response["member"]["ID"])),
+        Op::Put { key, .. } => read_back(gateway, key, revision(&response)).await,
         Op::Hash(_) => {
             let [revision, compacted, hash] =
-                ["hash_revision", "compact_revision", "hash"].map(|name| number(&answer[name]));
+                ["hash_revision", "compact_revision", "hash"].map(|name| number(&response[name]));
             Outcome::Hashed { revision, compacted, hash }
         }
-        _ => Outcome::Done(revision(&answer)),
+        _ => Outcome::Done(revision(&response)),
     })
 }
 
 /// A node that has waited long for the write may do without it. Its own clock counts, which may jump.
-async fn read_back(gateway: &Gateway, key: &str, written: u64) -> Outcome {
-    let begun = SimInstant::now();
+async fn read_back(gateway: &GatewayClient, key: &str, written: u64) -> Outcome {
+    let start = SimInstant::now();
     match gateway.call("kv/range", json!({ "key": encoded(key), "serializable": true })).await {
-        Ok(read) if revision(&read) < written && begun.elapsed() < Duration::from_millis(300) => {
+        Ok(read) if revision(&read) < written && start.elapsed() < Duration::from_millis(300) => {
             Outcome::Unseen(written)
         }
         _ => Outcome::Done(written),
     }
 }
 
-async fn acquire(gateway: &Gateway, claim: Claim) -> Result<Outcome, Outcome> {
+async fn acquire(gateway: &GatewayClient, claim: Claim) -> Result<Outcome, Outcome> {
     match gateway.call("lease/grant", json!({ "ID": claim.lease, "TTL": claim.ttl_s })).await {
         Ok(_) | Err(Outcome::Refused(_)) => {}
         Err(outcome) => return Err(outcome),
     }
-    let mut call = Box::pin(queue_up(gateway.clone(), claim));
+    let mut call = Box::pin(enqueue(gateway.clone(), claim));
     if let Ok(held) = SimRuntime::timeout(Duration::from_millis(claim.waits_ms), &mut call).await {
         return held.map(Outcome::Holds);
     }
@@ -84,19 +84,19 @@ async fn acquire(gateway: &Gateway, claim: Claim) -> Result<Outcome, Outcome> {
     Ok(Outcome::GaveUp)
 }
 
-async fn queue_up(gateway: Gateway, Claim { name, lease, .. }: Claim) -> Result<Held, Outcome> {
+async fn enqueue(gateway: GatewayClient, Claim { name, lease, .. }: Claim) -> Result<Held, Outcome> {
     let path = if name == LOCK { "lock/lock" } else { "election/campaign" };
-    let answer = gateway.call(path, json!({ "name": encoded(name), "lease": lease })).await?;
-    let own = answer.get("leader").unwrap_or(&answer);
-    Ok(Held { key: decoded(&own["key"]), lease, created: own.get("rev").map(number), revision: revision(&answer) })
+    let response = gateway.call(path, json!({ "name": encoded(name), "lease": lease })).await?;
+    let own = response.get("leader").unwrap_or(&response);
+    Ok(Held { key: decoded(&own["key"]), lease, created: own.get("rev").map(number), revision: revision(&response) })
 }
 
-async fn observe(gateway: &Gateway, name: &str, lasts_ms: u64) -> Outcome {
+async fn observe(gateway: &GatewayClient, name: &str, lasts_ms: u64) -> Outcome {
     let mut holders = Vec::new();
     let listen = async {
-        let mut answers = gateway.open("election/observe", json!({ "name": encoded(name) })).await;
-        while let Some(answer) = next(&mut answers).await.as_ref().and_then(|line| line.get("result")) {
-            let (kv, revision) = (&answer["kv"], revision(answer));
+        let mut responses = gateway.open("election/observe", json!({ "name": encoded(name) })).await;
+        while let Some(response) = next(&mut responses).await.as_ref().and_then(|line| line.get("result")) {
+            let (kv, revision) = (&response["kv"], revision(response));
             let created = Some(number(&kv["create_revision"]));
             holders.push(Held { key: decoded(&kv["key"]), lease: number(&kv["lease"]), created, revision });
         }
@@ -107,7 +107,7 @@ async fn observe(gateway: &Gateway, name: &str, lasts_ms: u64) -> Outcome {
 }
 
 /// etcd's API has no such request, so the node is asked as the REST API asks it.
-async fn limit(gateway: &Gateway, quota_bytes: u64) -> Outcome {
+async fn set_quota(gateway: &GatewayClient, quota_bytes: u64) -> Outcome {
     let settings = Settings::new(quota_bytes, Settings::default().txn_ops_max);
     match gateway.node.write(Action::Configure(settings).encode()).await {
         Ok(_) => Outcome::Done(0),
@@ -117,7 +117,7 @@ async fn limit(gateway: &Gateway, quota_bytes: u64) -> Outcome {
 }
 
 /// The members come first: alarms alone may be read from an old state.
-async fn list(gateway: &Gateway) -> Result<List, Outcome> {
+async fn list(gateway: &GatewayClient) -> Result<List, Outcome> {
     let members = gateway.call("cluster/member/list", json!({ "linearizable": true })).await?;
     let alarms = gateway.call("maintenance/alarm", json!({})).await?;
     let member = |member: &Value| Member {
@@ -138,6 +138,6 @@ fn leader(held: &Held) -> Value {
     json!({ "name": encoded(ELECTION), "key": encoded(&held.key), "rev": held.created, "lease": held.lease })
 }
 
-fn revision(answer: &Value) -> u64 {
-    number(&answer["header"]["revision"])
+fn revision(response: &Value) -> u64 {
+    number(&response["header"]["revision"])
 }

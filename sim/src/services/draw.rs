@@ -11,7 +11,7 @@ const WAIT_MS_MAX: u64 = 2_000;
 /// Hashes are of multiples of this revision, so that clients ask for the same ones.
 const HASHED_EVERY: u64 = 4;
 
-/// Draws an operation. [`Memory::hang`] fills in what the client knows.
+/// Draws an operation. [`ClientState::fill_in`] fills in what the client knows.
 pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &Serials) -> Op {
     let name = if rng.chance(500) { LOCK } else { ELECTION };
     // Few, so that clients want the same. No node is there.
@@ -40,7 +40,7 @@ pub(super) fn draw(workload: &Workload, rng: &mut SplitMix, serials: &Serials) -
 
 /// What a client remembers.
 #[derive(Default)]
-pub struct Memory {
+pub struct ClientState {
     /// The queue in which it may have a key.
     wanted: Option<&'static str>,
     held: Option<Held>,
@@ -51,8 +51,8 @@ pub struct Memory {
     newest: u64,
 }
 
-impl Memory {
-    pub(super) fn hang(&self, op: Op, rng: &mut SplitMix) -> Op {
+impl ClientState {
+    pub(super) fn fill_in(&self, op: Op, rng: &mut SplitMix) -> Op {
         if let Some(id) = self.alarm.filter(|_| !matches!(op, Op::List | Op::Put { .. })) {
             return Op::Disarm(id);
         }
@@ -76,7 +76,7 @@ impl Memory {
         }
     }
 
-    pub(super) fn remember(&mut self, op: &Op, outcome: &Outcome) {
+    pub(super) fn update(&mut self, op: &Op, outcome: &Outcome) {
         self.newest = self.newest.max(outcome.revision());
         self.lacks_space = matches!(outcome, Outcome::NoSpace);
         match (op, outcome) {

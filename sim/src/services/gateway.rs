@@ -19,43 +19,47 @@ use super::op::Outcome;
 const UNAVAILABLE: u64 = 14;
 
 #[derive(Clone)]
-pub struct Gateway {
+pub struct GatewayClient {
     pub(super) node: Node<SimPlatform>,
     router: Router,
-    duties: Arc<Once>,
+    leader_tasks: Arc<Once>,
 }
 
-impl Gateway {
+impl GatewayClient {
     pub(super) fn new(node: Node<SimPlatform>, budgets: Budgets) -> Self {
-        Self { router: quorate_server::etcd_within(node.clone(), budgets), node, duties: Arc::new(Once::new()) }
+        Self {
+            router: quorate_server::etcd_with_budgets(node.clone(), budgets),
+            node,
+            leader_tasks: Arc::new(Once::new()),
+        }
     }
 
     /// Starts what a server runs beside its routes, once. Call it in the node's process.
-    pub(super) fn begin_duties(&self) {
-        self.duties.call_once(|| drop(SimRuntime::spawn(quorate_server::admit_reserved(self.node.clone()))));
+    pub(super) fn start_leader_tasks(&self) {
+        self.leader_tasks.call_once(|| drop(SimRuntime::spawn(quorate_server::admit_reserved(self.node.clone()))));
     }
 
     /// The only answer to a request, or what a client concludes from the error.
     pub(super) async fn call(&self, path: &str, request: Value) -> Result<Value, Outcome> {
-        let answer = next(&mut self.open(path, request).await).await.expect("every call is answered");
-        let Some(error) = answer["error"].as_str() else { return Ok(answer) };
+        let response = next(&mut self.open(path, request).await).await.expect("every call is answered");
+        let Some(error) = response["error"].as_str() else { return Ok(response) };
         Err(match error.trim_start_matches("etcdserver: ") {
             "no leader" | "leader changed" | "server stopped" | "too many requests" => Outcome::Failed,
             "mvcc: database space exceeded" => Outcome::NoSpace,
-            _ if answer["code"] == UNAVAILABLE => Outcome::Unknown,
+            _ if response["code"] == UNAVAILABLE => Outcome::Unknown,
             why => Outcome::Refused(why.to_owned()),
         })
     }
 
     pub(super) async fn open(&self, path: &str, request: Value) -> Body {
         let request = Request::post(format!("/v3/{path}")).body(Body::from(request.to_string()));
-        let answer = self.router.clone().oneshot(request.expect("a well-formed request")).await;
-        answer.expect("the router does not fail").into_body()
+        let response = self.router.clone().oneshot(request.expect("a well-formed request")).await;
+        response.expect("the router does not fail").into_body()
     }
 }
 
-pub(super) async fn next(answers: &mut Body) -> Option<Value> {
-    let chunk = answers.frame().await?.ok()?.into_data().ok()?;
+pub(super) async fn next(responses: &mut Body) -> Option<Value> {
+    let chunk = responses.frame().await?.ok()?.into_data().ok()?;
     Some(serde_json::from_slice(&chunk).expect("each chunk is one answer"))
 }
 

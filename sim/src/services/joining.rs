@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorate::{Consistency, InitialState, NodeConfig};
-use quorate_kv::{Kv, Roll};
+use quorate_kv::{Kv, MemberRegistry};
 use quorate_server::Budgets;
 use quorate_sim::platform::{Machine, SimRuntime, World, WorldConfig, global_now, run, start};
 use quorate_sim::{SplitMix, Trace};
 
 use super::client;
-use super::gateway::Gateway;
+use super::gateway::GatewayClient;
 use super::op::{List, Op, Outcome};
 
 /// The index of the node that joins; those before it begin the cluster.
@@ -22,11 +22,11 @@ const RUN_NS_MAX: u64 = 60_000_000_000;
 
 /// How far a join is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+enum JoinStage {
     Reserved,
     Named,
     Member,
-    Taken,
+    Joined,
 }
 
 /// The node joins, is promoted if it is a learner, and is removed.
@@ -35,20 +35,20 @@ enum Step {
 /// If that does not happen, or the node ever has another id.
 pub fn join(seed: u64) {
     run(seed, move || async move {
-        let (mut scene, id) = Scene::begin(seed).await;
-        scene.restart(scene.leader().await).await;
+        let (mut fixture, id) = JoinFixture::start(seed).await;
+        fixture.restart(fixture.leader().await).await;
         let has_joined = |list: &List| {
             let member =
                 list.member(id).filter(|it| it.is_learner == is_learner(seed) && list.members.len() == NEW + 1);
             member.unwrap_or_else(|| panic!("seed {seed}: {id} was reserved: {list:?}")).name == name(NEW)
         };
-        scene.until_all_list(has_joined).await;
+        fixture.until_all_list(has_joined).await;
         if is_learner(seed) {
-            scene.until(0, Op::Promote(id), |outcome| matches!(outcome, Outcome::Done(_))).await;
+            fixture.until(0, Op::Promote(id), |outcome| matches!(outcome, Outcome::Done(_))).await;
         }
-        scene.restart(NEW).await;
-        scene.until(NEW, Op::List, |outcome| matches!(outcome, Outcome::Listed(list) if list.own_id == id)).await;
-        scene.remove(id).await;
+        fixture.restart(NEW).await;
+        fixture.until(NEW, Op::List, |outcome| matches!(outcome, Outcome::Listed(list) if list.own_id == id)).await;
+        fixture.remove(id).await;
     });
 }
 
@@ -58,20 +58,20 @@ pub fn join(seed: u64) {
 /// If the node is a member in the end.
 pub fn cancel(seed: u64) {
     run(seed, move || async move {
-        let (mut scene, id) = Scene::begin(seed).await;
-        scene.remove(id).await;
+        let (mut fixture, id) = JoinFixture::start(seed).await;
+        fixture.remove(id).await;
     });
 }
 
-struct Scene {
+struct JoinFixture {
     seed: u64,
     machines: Vec<Machine>,
-    gateways: Vec<Gateway>,
+    gateways: Vec<GatewayClient>,
 }
 
-impl Scene {
+impl JoinFixture {
     /// Reserves an id, starts the node, and returns at the step of this seed.
-    async fn begin(seed: u64) -> (Self, u64) {
+    async fn start(seed: u64) -> (Self, u64) {
         let (disk, link) = Default::default();
         let world = World::new(WorldConfig { seed, disk, link, trace: Trace::default() });
         let machines: Vec<_> = (0..=NEW).map(|index| world.machine(&name(index))).collect();
@@ -79,32 +79,32 @@ impl Scene {
         for (index, machine) in machines.iter().enumerate().take(NEW) {
             gateways.push(boot(machine, index).await);
         }
-        let mut scene = Self { seed, machines, gateways };
-        scene.until_all_list(|list| list.members.len() == NEW).await;
+        let mut fixture = Self { seed, machines, gateways };
+        fixture.until_all_list(|list| list.members.len() == NEW).await;
         let add = Op::Add { url: format!("http://{}", addr(NEW)), is_learner: is_learner(seed) };
-        let Outcome::Added(id) = scene.ask(0, add).await else { panic!("seed {seed}: no id was reserved") };
-        scene.gateways.push(boot(&scene.machines[NEW], NEW).await);
-        let step = [Step::Reserved, Step::Named, Step::Member, Step::Taken][seed as usize % 4];
-        while scene.step().await < Some(step) {
-            scene.wait(1, &format!("the join does not get to {step:?}")).await;
+        let Outcome::Added(id) = fixture.send(0, add).await else { panic!("seed {seed}: no id was reserved") };
+        fixture.gateways.push(boot(&fixture.machines[NEW], NEW).await);
+        let stage = [JoinStage::Reserved, JoinStage::Named, JoinStage::Member, JoinStage::Joined][seed as usize % 4];
+        while fixture.stage().await < Some(stage) {
+            fixture.wait(1, &format!("the join does not get to {stage:?}")).await;
         }
-        (scene, id)
+        (fixture, id)
     }
 
     /// As the leader has applied it.
-    async fn step(&self) -> Option<Step> {
+    async fn stage(&self) -> Option<JoinStage> {
         let leader = self.leader().await;
         let node = self.gateways[leader].node.clone();
-        let look = async move {
+        let query = async move {
             let view = node.read(Consistency::Stale).await.ok()?;
-            Some(match view.query(|state| Roll::read(state)).ok()?.seats.first()? {
-                seat if seat.is_taken => Step::Taken,
-                _ if view.membership().members.len() > NEW => Step::Member,
-                seat if seat.node != 0 => Step::Named,
-                _ => Step::Reserved,
+            Some(match view.query(|state| MemberRegistry::read(state)).ok()?.seats.first()? {
+                slot if slot.is_taken => JoinStage::Joined,
+                _ if view.membership().members.len() > NEW => JoinStage::Member,
+                slot if slot.node != 0 => JoinStage::Named,
+                _ => JoinStage::Reserved,
             })
         };
-        self.machines[leader].spawn(look)?.await.ok()?
+        self.machines[leader].spawn(query)?.await.ok()?
     }
 
     /// The leader dies as soon as the client is answered.
@@ -144,24 +144,24 @@ impl Scene {
         }
     }
 
-    async fn until_all_list(&self, is_so: impl Fn(&List) -> bool) {
+    async fn until_all_list(&self, predicate: impl Fn(&List) -> bool) {
         for index in 0..NEW {
-            self.until(index, Op::List, |outcome| matches!(outcome, Outcome::Listed(list) if is_so(list))).await;
+            self.until(index, Op::List, |outcome| matches!(outcome, Outcome::Listed(list) if predicate(list))).await;
         }
     }
 
-    async fn until(&self, index: usize, op: Op, is_so: impl Fn(&Outcome) -> bool) {
+    async fn until(&self, index: usize, op: Op, predicate: impl Fn(&Outcome) -> bool) {
         loop {
-            match self.ask(index, op.clone()).await {
-                outcome if is_so(&outcome) => return,
+            match self.send(index, op.clone()).await {
+                outcome if predicate(&outcome) => return,
                 outcome => self.wait(50, &format!("{} still answers {op} with {outcome}", name(index))).await,
             }
         }
     }
 
-    async fn ask(&self, index: usize, op: Op) -> Outcome {
-        let asked = self.machines[index].spawn(client::ask(self.gateways[index].clone(), op));
-        asked.expect("it runs").await.expect("nobody kills it meanwhile").outcome
+    async fn send(&self, index: usize, op: Op) -> Outcome {
+        let request = self.machines[index].spawn(client::execute(self.gateways[index].clone(), op));
+        request.expect("it runs").await.expect("nobody kills it meanwhile").outcome
     }
 
     async fn wait(&self, ms: u64, why: &str) {
@@ -170,14 +170,14 @@ impl Scene {
     }
 }
 
-impl Drop for Scene {
+impl Drop for JoinFixture {
     fn drop(&mut self) {
         self.machines.iter().for_each(Machine::kill);
     }
 }
 
 /// With the settings that `etcdctl member add` prints.
-async fn boot(machine: &Machine, index: usize) -> Gateway {
+async fn boot(machine: &Machine, index: usize) -> GatewayClient {
     let mut config = NodeConfig::durable(name(index), "/data").listen(addr(index)).advertise(addr(index));
     config.initial_cluster.members = (0..NEW).chain([index]).map(|index| (name(index), vec![addr(index)])).collect();
     config.initial_state = if index == NEW { InitialState::Existing } else { InitialState::New };
@@ -186,9 +186,11 @@ async fn boot(machine: &Machine, index: usize) -> Gateway {
     (config.command_bytes_max, config.transport.append_bytes_max) = (64 << 10, 64 << 10);
     config.transport.stream_bytes_max = 256 << 10;
     let process = machine.boot(|platform| async move {
-        let gateway =
-            Gateway::new(start(platform, config, Arc::new(Kv)).await.expect("its disk is whole"), Budgets::default());
-        gateway.begin_duties();
+        let gateway = GatewayClient::new(
+            start(platform, config, Arc::new(Kv)).await.expect("its disk is whole"),
+            Budgets::default(),
+        );
+        gateway.start_leader_tasks();
         gateway
     });
     process.await.expect("nobody kills it meanwhile")

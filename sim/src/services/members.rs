@@ -14,13 +14,13 @@ const RAISED: &str = "raised";
 
 /// Something that only clients change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Item {
-    Seat(u64),
+enum ListItem {
+    Member(u64),
     Alarm(u64),
 }
 
 /// A change of an item that was made, or may have been.
-struct Change<'a> {
+struct ItemChange<'a> {
     index: usize,
     to: Option<&'a str>,
     invoke_ns: u64,
@@ -36,17 +36,17 @@ pub(super) fn check(history: &[Operation]) -> Result<(), Violation> {
         if id != list.own_id {
             return Err(Violation::new(ID_STAYS, format!("this node had the id {id}"), [index]));
         }
-        if *nodes.entry(id).or_insert(list.node) != list.node || has_doubles(list) {
+        if *nodes.entry(id).or_insert(list.node) != list.node || has_duplicates(list) {
             return Err(Violation::new(NOTHING_TWICE, "two have the same".to_owned(), [index]));
         }
         for (item, changes) in &changes {
-            let shown = match item {
-                Item::Seat(id) => list.member(*id).map(|member| member.url.as_str()),
-                Item::Alarm(id) => list.alarms.contains(id).then_some(RAISED),
+            let listed = match item {
+                ListItem::Member(id) => list.member(*id).map(|member| member.url.as_str()),
+                ListItem::Alarm(id) => list.alarms.contains(id).then_some(RAISED),
             };
-            if !may_show(changes, operation, shown) {
+            if !may_be_listed(changes, operation, listed) {
                 let operations = changes.iter().map(|change| change.index).chain([index]);
-                return Err(Violation::new(NOTHING_LOST, format!("{item:?} is shown as {shown:?}"), operations));
+                return Err(Violation::new(NOTHING_LOST, format!("{item:?} is shown as {listed:?}"), operations));
             }
         }
     }
@@ -54,7 +54,7 @@ pub(super) fn check(history: &[Operation]) -> Result<(), Violation> {
 }
 
 /// A node that takes the place of a lost one has its name and URL, and both are members for a moment.
-fn has_doubles(list: &List) -> bool {
+fn has_duplicates(list: &List) -> bool {
     let (mut ids, mut urls) = (BTreeSet::new(), BTreeMap::new());
     list.members.iter().any(|member| {
         let other = urls.insert(&member.url, &member.name);
@@ -63,28 +63,28 @@ fn has_doubles(list: &List) -> bool {
 }
 
 /// Whether a change made it so that no other one had replaced for certain.
-fn may_show(changes: &[Change<'_>], list: &Operation, shown: Option<&str>) -> bool {
+fn may_be_listed(changes: &[ItemChange<'_>], list: &Operation, listed: Option<&str>) -> bool {
     let last_ns = changes.iter().filter(|it| it.done_ns < list.invoke_ns).map(|it| it.invoke_ns).max();
-    let may_be_last = |it: &Change<'_>| Some(it.done_ns) >= last_ns && Some(it.invoke_ns) <= list.complete_ns;
-    (last_ns.is_none() && shown.is_none()) || changes.iter().any(|it| it.to == shown && may_be_last(it))
+    let may_be_last = |it: &ItemChange<'_>| Some(it.done_ns) >= last_ns && Some(it.invoke_ns) <= list.complete_ns;
+    (last_ns.is_none() && listed.is_none()) || changes.iter().any(|it| it.to == listed && may_be_last(it))
 }
 
-fn changes(history: &[Operation]) -> BTreeMap<Item, Vec<Change<'_>>> {
+fn changes(history: &[Operation]) -> BTreeMap<ListItem, Vec<ItemChange<'_>>> {
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (index, Operation { op, outcome, invoke_ns, complete_ns, .. }) in history.iter().enumerate() {
         let (item, to) = match (op, outcome) {
             (_, Outcome::Failed | Outcome::Refused(_)) => continue,
-            (Op::Add { url, .. }, Outcome::Added(id)) => (Item::Seat(*id), Some(url.as_str())),
+            (Op::Add { url, .. }, Outcome::Added(id)) => (ListItem::Member(*id), Some(url.as_str())),
             // Nodes move and leave without a client.
-            (Op::Update { id, .. } | Op::Remove(id), _) if !all.contains_key(&Item::Seat(*id)) => continue,
-            (Op::Update { id, url }, _) => (Item::Seat(*id), Some(url.as_str())),
-            (Op::Remove(id), _) => (Item::Seat(*id), None),
-            (Op::Raise(id), _) => (Item::Alarm(*id), Some(RAISED)),
-            (Op::Disarm(id), _) => (Item::Alarm(*id), None),
+            (Op::Update { id, .. } | Op::Remove(id), _) if !all.contains_key(&ListItem::Member(*id)) => continue,
+            (Op::Update { id, url }, _) => (ListItem::Member(*id), Some(url.as_str())),
+            (Op::Remove(id), _) => (ListItem::Member(*id), None),
+            (Op::Raise(id), _) => (ListItem::Alarm(*id), Some(RAISED)),
+            (Op::Disarm(id), _) => (ListItem::Alarm(*id), None),
             _ => continue,
         };
         let done_ns = complete_ns.filter(|_| !matches!(outcome, Outcome::Unknown)).unwrap_or(u64::MAX);
-        all.entry(item).or_default().push(Change { index, to, invoke_ns: *invoke_ns, done_ns });
+        all.entry(item).or_default().push(ItemChange { index, to, invoke_ns: *invoke_ns, done_ns });
     }
     all
 }

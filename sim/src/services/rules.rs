@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use quorate_check::history::Violation;
-use quorate_sim::subject::{Applied, Judgement, Versions};
+use quorate_sim::subject::{Applied, CheckResult, VersionsByIndex};
 
+use super::mvcc::RevisionHistory;
 use super::op::{Op, Operation, Outcome};
-use super::past::Past;
 use super::{members, queues};
 
 /// How often clients must have met each situation in a thousand seeds.
-pub const REACHED: [(&str, u64); 8] = [
+pub const COVERAGE_MIN: [(&str, u64); 8] = [
     (HELD, 2_000),
     (WAITED, 300),
     (GAVE_UP, 2_000),
@@ -30,21 +30,21 @@ const NO_SPACE: &str = "requests refused for want of space";
 const CHANGED: &str = "members added, updated or removed by clients";
 const ALARMS: &str = "alarms raised";
 
-const SHOWS_OWN: &str = "a node shows the writes that it has answered";
+const READS_OWN_WRITES: &str = "a node shows the writes that it has answered";
 const HASHES_AGREE: &str = "hashes of the same revision and compaction are equal";
 
-pub(super) fn judge(history: &[Operation], log: &Applied, versions: &Versions) -> Judgement {
-    let (checked, mut reached) = (check(history, log, versions), reached(history));
+pub(super) fn check_run(history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> CheckResult {
+    let (checked, mut reached) = (check(history, log, versions), coverage(history));
     reached.insert(COMPARED, checked.as_ref().copied().unwrap_or_default());
-    Judgement { violation: checked.err(), reached, written: Vec::new() }
+    CheckResult { violation: checked.err(), reached, written: Vec::new() }
 }
 
 /// Returns how many hashes were compared.
-fn check(history: &[Operation], log: &Applied, versions: &Versions) -> Result<u64, Violation> {
-    queues::check(&Past::of(log, versions)?, history)?;
+fn check(history: &[Operation], log: &Applied, versions: &VersionsByIndex) -> Result<u64, Violation> {
+    queues::check(&RevisionHistory::of(log, versions)?, history)?;
     members::check(history)?;
     if let Some(index) = history.iter().position(|operation| matches!(operation.outcome, Outcome::Unseen(_))) {
-        return Err(Violation::new(SHOWS_OWN, "a serializable read came from before it".to_owned(), [index]));
+        return Err(Violation::new(READS_OWN_WRITES, "a serializable read came from before it".to_owned(), [index]));
     }
     compare_hashes(history)
 }
@@ -62,8 +62,8 @@ fn compare_hashes(history: &[Operation]) -> Result<u64, Violation> {
     Ok(compared)
 }
 
-fn reached(history: &[Operation]) -> BTreeMap<&'static str, u64> {
-    let mut reached: BTreeMap<_, _> = REACHED.iter().map(|(what, _)| (*what, 0)).collect();
+fn coverage(history: &[Operation]) -> BTreeMap<&'static str, u64> {
+    let mut reached: BTreeMap<_, _> = COVERAGE_MIN.iter().map(|(what, _)| (*what, 0)).collect();
     let mut count = |what| *reached.entry(what).or_default() += 1;
     for operation in history {
         match (&operation.op, &operation.outcome) {

@@ -11,16 +11,16 @@ use std::time::Duration;
 use quorate_sim::coverage::missing;
 use quorate_sim::run::Stats;
 
-use super::progress::Progress;
-use super::record::{RecordError, SweepRecord, merge};
-use super::share::Share;
-use super::tally::{by_class, figures, table};
-use super::{Order, Summary, perform};
+use super::progress::SweepProgress;
+use super::record::{SweepError, SweepRecord, merge};
+use super::shard::Shard;
+use super::summary::{by_class, stats_text, table};
+use super::{SweepConfig, SweepSummary, run_sweep};
 use crate::api::Api;
 use crate::replay::describe;
 
 /// The exit code for wrong usage, and for a simulator that failed.
-const HARNESS: u8 = 2;
+const USAGE_EXIT: u8 = 2;
 
 /// The arguments of `sim sweep`.
 #[derive(clap::Args, Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct SweepArgs {
     jobs: u64,
     /// Run only the seeds s of the range with s % N == I, written as I/N: one of N shares, for example one for each machine
     #[arg(long, default_value = "0/1")]
-    shard: Share,
+    shard: Shard,
     /// Start no new seed after this many minutes
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     minutes: Option<u64>,
@@ -70,42 +70,42 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 
 /// Runs `sim sweep`.
 pub fn main(args: &SweepArgs) -> ExitCode {
-    told(run(args))
+    exit_code(run(args))
 }
 
 /// Runs `sim merge`.
 pub fn merge_main(args: &MergeArgs) -> ExitCode {
-    told(add_up(args))
+    exit_code(merge_files(args))
 }
 
-fn told(done: Result<ExitCode, RecordError>) -> ExitCode {
+fn exit_code(done: Result<ExitCode, SweepError>) -> ExitCode {
     done.unwrap_or_else(|error| {
         eprintln!("{error}");
-        ExitCode::from(HARNESS)
+        ExitCode::from(USAGE_EXIT)
     })
 }
 
-fn at(path: &Path, what: impl std::fmt::Display) -> RecordError {
-    RecordError::new(format!("{}: {what}", path.display()))
+fn file_error(path: &Path, what: impl std::fmt::Display) -> SweepError {
+    SweepError::new(format!("{}: {what}", path.display()))
 }
 
-fn run(args: &SweepArgs) -> Result<ExitCode, RecordError> {
+fn run(args: &SweepArgs) -> Result<ExitCode, SweepError> {
     if let Some(path) = &args.json {
         // Checked now, and not after the sweep has run for hours.
         let opened = std::fs::OpenOptions::new().append(true).create(true).open(path);
-        opened.map_err(|e| at(path, format!("the result of the sweep cannot be written to this file: {e}")))?;
+        opened.map_err(|e| file_error(path, format!("the result of the sweep cannot be written to this file: {e}")))?;
     }
-    let order = Order {
+    let config = SweepConfig {
         api: args.api,
         seeds: args.seeds.clone(),
-        share: args.shard,
+        shard: args.shard,
         jobs: args.jobs,
         time_max: args.minutes.map(|minutes| Duration::from_secs(60 * minutes)),
         fail_fast: args.fail_fast,
     };
-    let all = order.share.count(&order.seeds);
-    let mut progress = Progress::new(all, order.time_max);
-    let summary = perform(&order, |report, done| {
+    let all = config.shard.count(&config.seeds);
+    let mut progress = SweepProgress::new(all, config.time_max);
+    let summary = run_sweep(&config, |report, done| {
         if args.hashes {
             println!("seed {} hash {:016x}", report.seed, report.hash);
         }
@@ -113,52 +113,52 @@ fn run(args: &SweepArgs) -> Result<ExitCode, RecordError> {
             println!("{}", describe(report));
             progress.failed += 1;
         }
-        progress.tell(done);
+        progress.report(done);
     });
     if let Some(path) = &args.json {
-        let record = SweepRecord::new(&order.seeds, order.share, &summary);
-        std::fs::write(path, record.to_json()).map_err(|e| at(path, e))?;
+        let record = SweepRecord::new(&config.seeds, config.shard, &summary);
+        std::fs::write(path, record.to_json()).map_err(|e| file_error(path, e))?;
     }
-    println!("{}", summary.figures());
-    println!("{}", covered(&order, all, &summary));
+    println!("{}", summary.stats_text());
+    println!("{}", covered(&config, all, &summary));
     let failures = summary.failures.iter().filter_map(|r| Some((r.seed, r.violation.as_ref()?.property)));
-    Ok(verdict(failures, (order.api, summary.seeds), &summary.stats, order.share == Share::WHOLE))
+    Ok(verdict(failures, (config.api, summary.seeds), &summary.stats, config.shard == Shard::ALL))
 }
 
 /// The text that says which seeds ran.
-fn covered(order: &Order, all: u64, summary: &Summary) -> String {
-    let shard = if order.share == Share::WHOLE { String::new() } else { format!(" shard {}", order.share) };
-    let (start, end) = (order.seeds.start, order.seeds.end);
+fn covered(config: &SweepConfig, all: u64, summary: &SweepSummary) -> String {
+    let shard = if config.shard == Shard::ALL { String::new() } else { format!(" shard {}", config.shard) };
+    let (start, end) = (config.seeds.start, config.seeds.end);
     if summary.seeds == all {
         return format!("ran: {start}..{end}{shard}");
     }
     let next = summary.end;
-    let mut again = format!("sim sweep --seeds {next}..{end}{}", order.api.flag());
-    if order.share != Share::WHOLE {
-        again += &format!(" --shard {}", order.share);
+    let mut again = format!("sim sweep --seeds {next}..{end}{}", config.api.flag());
+    if config.shard != Shard::ALL {
+        again += &format!(" --shard {}", config.shard);
     }
     format!("ran: {start}..{next}{shard}, {} of {all} seeds; the rest: {again}", summary.seeds)
 }
 
-fn add_up(args: &MergeArgs) -> Result<ExitCode, RecordError> {
+fn merge_files(args: &MergeArgs) -> Result<ExitCode, SweepError> {
     let read = |path: &PathBuf| {
-        let text = std::fs::read_to_string(path).map_err(|e| at(path, e))?;
-        let record = SweepRecord::from_json(&text).map_err(|e| at(path, e))?;
+        let text = std::fs::read_to_string(path).map_err(|e| file_error(path, e))?;
+        let record = SweepRecord::from_json(&text).map_err(|e| file_error(path, e))?;
         Ok((path.display().to_string(), record))
     };
     let merged = merge(args.files.iter().map(read).collect::<Result<_, _>>()?)?;
     let record = &merged.record;
     if let Some(path) = &args.output {
-        std::fs::write(path, record.to_json()).map_err(|e| at(path, e))?;
+        std::fs::write(path, record.to_json()).map_err(|e| file_error(path, e))?;
     }
-    println!("{}", figures(record.seeds, &record.stats, record.core_ms as f64 / 1e3, 1));
+    println!("{}", stats_text(record.seeds, &record.stats, record.core_ms as f64 / 1e3, 1));
     let ran: Vec<String> = record.ran.iter().map(ToString::to_string).collect();
     println!("ran: {}; hash {:016x}", ran.join(", "), record.hash);
     if merged.missing > 0 {
         println!("{} seeds between the first and the last did not run: the result is incomplete", merged.missing);
     }
     let failures = record.failures.iter().map(|failure| (failure.seed, failure.property.as_str()));
-    let verdict = verdict(failures, (Api::that_ran(&record.stats), record.seeds), &record.stats, true);
+    let verdict = verdict(failures, (Api::from_stats(&record.stats), record.seeds), &record.stats, true);
     // Seeds that did not run cannot count as clean.
     Ok(if verdict == ExitCode::SUCCESS && merged.missing > 0 { ExitCode::from(3) } else { verdict })
 }
@@ -183,7 +183,7 @@ fn verdict<'a>(
         println!("clean; `sim merge` checks what all shares reached together");
         return ExitCode::SUCCESS;
     }
-    let missing = missing(seeds, stats, &[api.reached(), api.rarer()].concat());
+    let missing = missing(seeds, stats, &[api.coverage_min(), api.coverage_overrides()].concat());
     if !missing.is_empty() {
         println!("clean, but the sweep did not reach enough of these situations:\n{}", missing.join("\n"));
         return ExitCode::from(3);

@@ -7,8 +7,8 @@ use quorate_sim::SplitMix;
 use quorate_sim::run::Stats;
 use serde_json::{Map, Value, json};
 
-use super::share::{Share, Stretch};
-use super::{Summary, add};
+use super::shard::{SeedRange, Shard};
+use super::{SweepSummary, add};
 use crate::api::Api;
 use crate::run::run;
 
@@ -17,15 +17,15 @@ const FORMAT: u64 = 1;
 
 /// Why a record cannot be read or merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordError(String);
+pub struct SweepError(String);
 
-impl RecordError {
+impl SweepError {
     pub(super) fn new(what: String) -> Self {
         Self(what)
     }
 }
 
-impl std::fmt::Display for RecordError {
+impl std::fmt::Display for SweepError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
@@ -33,7 +33,7 @@ impl std::fmt::Display for RecordError {
 
 /// A run that violated a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct SeedFailure {
     /// Its seed.
     pub seed: u64,
     /// The property.
@@ -50,7 +50,7 @@ pub struct SweepRecord {
     /// The trace hash of one seed. It is the same wherever the same code runs.
     pub fingerprint: u64,
     /// The seeds that ran, as shares of ranges.
-    pub ran: Vec<Stretch>,
+    pub ran: Vec<SeedRange>,
     /// How many seeds ran.
     pub seeds: u64,
     /// A hash over the trace hashes of all seeds, independent of their order.
@@ -60,7 +60,7 @@ pub struct SweepRecord {
     /// All figures, summed.
     pub stats: Stats,
     /// The failures, by seed.
-    pub failures: Vec<Failure>,
+    pub failures: Vec<SeedFailure>,
 }
 
 /// Identifies the code that a sweep runs: its version, and the trace hash of one seed.
@@ -70,21 +70,21 @@ fn fingerprint(api: Api) -> (String, u64) {
 
 impl SweepRecord {
     /// The record of a sweep over a share of `seeds`. Runs one more seed for the fingerprint.
-    pub fn new(seeds: &Range<u64>, share: Share, summary: &Summary) -> Self {
+    pub fn new(seeds: &Range<u64>, shard: Shard, summary: &SweepSummary) -> Self {
         let (version, fingerprint) = fingerprint(summary.api);
         let mixed = |(seed, hash): (&u64, &u64)| SplitMix::new(seed ^ hash.rotate_left(32)).next();
-        let stretch = Stretch { seeds: seeds.start..summary.end, share };
+        let part = SeedRange { seeds: seeds.start..summary.end, shard };
         let failures = summary.failures.iter().filter_map(|report| {
             let violation = report.violation.as_ref()?;
             let (property, explanation) = (violation.property.to_owned(), violation.explanation.clone());
-            Some(Failure { seed: report.seed, property, explanation })
+            Some(SeedFailure { seed: report.seed, property, explanation })
         });
-        let mut failures: Vec<Failure> = failures.collect();
+        let mut failures: Vec<SeedFailure> = failures.collect();
         failures.sort_by_key(|failure| failure.seed);
         Self {
             version,
             fingerprint,
-            ran: Some(stretch).filter(|stretch| stretch.count() > 0).into_iter().collect(),
+            ran: Some(part).filter(|part| part.count() > 0).into_iter().collect(),
             seeds: summary.seeds,
             hash: summary.hashes.iter().map(mixed).fold(0, u64::wrapping_add),
             core_ms: summary.elapsed.as_millis() as u64 * summary.jobs,
@@ -96,13 +96,13 @@ impl SweepRecord {
     /// The record as JSON.
     pub fn to_json(&self) -> String {
         let Stats { simulated_ns, acknowledged, unknown, not_applied, restarts, .. } = self.stats;
-        let stretch = |s: &Stretch| json!({ "seeds": [s.seeds.start, s.seeds.end], "shard": s.share.to_string() });
-        let failure = |f: &Failure| json!({ "seed": f.seed, "property": f.property, "explanation": f.explanation });
+        let part = |s: &SeedRange| json!({ "seeds": [s.seeds.start, s.seeds.end], "shard": s.shard.to_string() });
+        let failure = |f: &SeedFailure| json!({ "seed": f.seed, "property": f.property, "explanation": f.explanation });
         let value = json!({
             "format": FORMAT,
             "version": self.version,
             "fingerprint": format!("{:016x}", self.fingerprint),
-            "ran": self.ran.iter().map(stretch).collect::<Vec<_>>(),
+            "ran": self.ran.iter().map(part).collect::<Vec<_>>(),
             "seeds": self.seeds,
             "hash": format!("{:016x}", self.hash),
             "core_ms": self.core_ms,
@@ -124,16 +124,16 @@ impl SweepRecord {
     ///
     /// # Errors
     /// The first field that is missing or wrong.
-    pub fn from_json(text: &str) -> Result<Self, RecordError> {
-        let value: Value = serde_json::from_str(text).map_err(|e| RecordError(format!("it is not JSON: {e}")))?;
-        let top = Fields(value.as_object().ok_or_else(|| RecordError("it is not a JSON object".to_owned()))?);
+    pub fn from_json(text: &str) -> Result<Self, SweepError> {
+        let value: Value = serde_json::from_str(text).map_err(|e| SweepError(format!("it is not JSON: {e}")))?;
+        let top = JsonFields(value.as_object().ok_or_else(|| SweepError("it is not a JSON object".to_owned()))?);
         match top.number("format")? {
             FORMAT => {}
             other => {
-                return Err(RecordError(format!("it has format {other}, but this program reads only format {FORMAT}")));
+                return Err(SweepError(format!("it has format {other}, but this program reads only format {FORMAT}")));
             }
         }
-        let figures = Fields(top.object("figures")?);
+        let figures = JsonFields(top.object("figures")?);
         let stats = Stats {
             simulated_ns: figures.number("simulated_ns")?,
             acknowledged: figures.number("acknowledged")?,
@@ -149,7 +149,7 @@ impl SweepRecord {
         Ok(Self {
             version: top.text("version")?.to_owned(),
             fingerprint: top.hex("fingerprint")?,
-            ran: top.list("ran")?.iter().map(stretch).collect::<Result<_, _>>()?,
+            ran: top.list("ran")?.iter().map(seed_range).collect::<Result<_, _>>()?,
             seeds: top.number("seeds")?,
             hash: top.hex("hash")?,
             core_ms: top.number("core_ms")?,
@@ -160,38 +160,38 @@ impl SweepRecord {
 }
 
 /// The fields of a JSON object, by name.
-struct Fields<'a>(&'a Map<String, Value>);
+struct JsonFields<'a>(&'a Map<String, Value>);
 
-impl<'a> Fields<'a> {
-    fn get<T>(&self, name: &str, what: &str, read: impl FnOnce(&'a Value) -> Option<T>) -> Result<T, RecordError> {
-        let value = self.0.get(name).ok_or_else(|| RecordError(format!("it has no {name:?}")))?;
-        read(value).ok_or_else(|| RecordError(format!("its {name:?} is not {what}")))
+impl<'a> JsonFields<'a> {
+    fn get<T>(&self, name: &str, what: &str, read: impl FnOnce(&'a Value) -> Option<T>) -> Result<T, SweepError> {
+        let value = self.0.get(name).ok_or_else(|| SweepError(format!("it has no {name:?}")))?;
+        read(value).ok_or_else(|| SweepError(format!("its {name:?} is not {what}")))
     }
 
-    fn number(&self, name: &str) -> Result<u64, RecordError> {
+    fn number(&self, name: &str) -> Result<u64, SweepError> {
         self.get(name, "a number", Value::as_u64)
     }
 
-    fn text(&self, name: &str) -> Result<&'a str, RecordError> {
+    fn text(&self, name: &str) -> Result<&'a str, SweepError> {
         self.get(name, "a string", Value::as_str)
     }
 
-    fn hex(&self, name: &str) -> Result<u64, RecordError> {
+    fn hex(&self, name: &str) -> Result<u64, SweepError> {
         self.get(name, "a number of 16 hexadecimal digits", |v| u64::from_str_radix(v.as_str()?, 16).ok())
     }
 
-    fn list(&self, name: &str) -> Result<&'a Vec<Value>, RecordError> {
+    fn list(&self, name: &str) -> Result<&'a Vec<Value>, SweepError> {
         self.get(name, "a list", Value::as_array)
     }
 
-    fn object(&self, name: &str) -> Result<&'a Map<String, Value>, RecordError> {
+    fn object(&self, name: &str) -> Result<&'a Map<String, Value>, SweepError> {
         self.get(name, "an object", Value::as_object)
     }
 
-    fn counts(&self, name: &str) -> Result<BTreeMap<&'static str, u64>, RecordError> {
+    fn counts(&self, name: &str) -> Result<BTreeMap<&'static str, u64>, SweepError> {
         let counts = self.object(name)?.iter().map(|(what, count)| {
             let count =
-                count.as_u64().ok_or_else(|| RecordError(format!("{what:?} in its {name:?} is not a number")))?;
+                count.as_u64().ok_or_else(|| SweepError(format!("{what:?} in its {name:?} is not a number")))?;
             // There are few different names, and they are needed until the program ends.
             Ok((&*what.clone().leak(), count))
         });
@@ -199,30 +199,30 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn fields(value: &Value) -> Result<Fields<'_>, RecordError> {
-    value.as_object().map(Fields).ok_or_else(|| RecordError("one of its lists holds something else".to_owned()))
+fn fields(value: &Value) -> Result<JsonFields<'_>, SweepError> {
+    value.as_object().map(JsonFields).ok_or_else(|| SweepError("one of its lists holds something else".to_owned()))
 }
 
-fn stretch(value: &Value) -> Result<Stretch, RecordError> {
+fn seed_range(value: &Value) -> Result<SeedRange, SweepError> {
     let fields = fields(value)?;
     let seeds = fields.get("seeds", "two ascending numbers", |value| {
         let [start, end] = value.as_array()?.as_slice() else { return None };
         let (start, end) = (start.as_u64()?, end.as_u64()?);
         (start < end).then_some(start..end)
     })?;
-    let share = fields.text("shard")?.parse().map_err(|e| RecordError(format!("its \"shard\": {e}")))?;
-    Ok(Stretch { seeds, share })
+    let shard = fields.text("shard")?.parse().map_err(|e| SweepError(format!("its \"shard\": {e}")))?;
+    Ok(SeedRange { seeds, shard })
 }
 
-fn failure(value: &Value) -> Result<Failure, RecordError> {
+fn failure(value: &Value) -> Result<SeedFailure, SweepError> {
     let fields = fields(value)?;
     let text = |name| fields.text(name).map(str::to_owned);
-    Ok(Failure { seed: fields.number("seed")?, property: text("property")?, explanation: text("explanation")? })
+    Ok(SeedFailure { seed: fields.number("seed")?, property: text("property")?, explanation: text("explanation")? })
 }
 
 /// The sum of several sweeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Merged {
+pub struct MergedSweep {
     /// Their sum.
     pub record: SweepRecord,
     /// How many seeds between the first and the last did not run.
@@ -233,15 +233,15 @@ pub struct Merged {
 ///
 /// # Errors
 /// If there are no records, if they come from different code, or if a seed ran in two of them, or may have.
-pub fn merge(records: Vec<(String, SweepRecord)>) -> Result<Merged, RecordError> {
+pub fn merge(records: Vec<(String, SweepRecord)>) -> Result<MergedSweep, SweepError> {
     let mut records = records.into_iter();
-    let (first, mut sum) = records.next().ok_or_else(|| RecordError("there is nothing to merge".to_owned()))?;
+    let (first, mut sum) = records.next().ok_or_else(|| SweepError("there is nothing to merge".to_owned()))?;
     let mut names = vec![(first.clone(), sum.ran.clone())];
     for (name, record) in records {
         let of = |r: &SweepRecord| format!("version {} (seed 0 hashes to {:016x})", r.version, r.fingerprint);
         if (&record.version, record.fingerprint) != (&sum.version, sum.fingerprint) {
             let (one, other) = (of(&sum), of(&record));
-            return Err(RecordError(format!("{first} is of {one}, {name} of {other}: merge sweeps of the same code")));
+            return Err(SweepError(format!("{first} is of {one}, {name} of {other}: merge sweeps of the same code")));
         }
         for (earlier, ran) in &names {
             disjoint((earlier, ran), (&name, &record.ran))?;
@@ -255,23 +255,23 @@ pub fn merge(records: Vec<(String, SweepRecord)>) -> Result<Merged, RecordError>
     }
     sum.failures.sort_by_key(|failure| failure.seed);
     sum.ran = joined(names.into_iter().flat_map(|(_, ran)| ran).collect());
-    let ends = sum.ran.iter().fold(None, |ends: Option<Range<u64>>, stretch| {
-        let ends = ends.unwrap_or(stretch.seeds.clone());
-        Some(ends.start.min(stretch.seeds.start)..ends.end.max(stretch.seeds.end))
+    let ends = sum.ran.iter().fold(None, |ends: Option<Range<u64>>, part| {
+        let ends = ends.unwrap_or(part.seeds.clone());
+        Some(ends.start.min(part.seeds.start)..ends.end.max(part.seeds.end))
     });
     let missing = ends.map_or(0, |ends| (ends.end - ends.start).saturating_sub(sum.seeds));
-    Ok(Merged { record: sum, missing })
+    Ok(MergedSweep { record: sum, missing })
 }
 
-fn disjoint(one: (&str, &[Stretch]), other: (&str, &[Stretch])) -> Result<(), RecordError> {
+fn disjoint(one: (&str, &[SeedRange]), other: (&str, &[SeedRange])) -> Result<(), SweepError> {
     for a in one.1 {
-        for b in other.1.iter().filter(|b| a.touches(b)) {
+        for b in other.1.iter().filter(|b| a.overlaps(b)) {
             let both = format!("{} ran {a}, {} ran {b}", one.0, other.0);
-            if a.share.of != b.share.of {
-                return Err(RecordError(format!("{both}: all shards of a range must be shards of the same number")));
+            if a.shard.of != b.shard.of {
+                return Err(SweepError(format!("{both}: all shards of a range must be shards of the same number")));
             }
-            if a.share == b.share {
-                return Err(RecordError(format!("{both}: these overlap")));
+            if a.shard == b.shard {
+                return Err(SweepError(format!("{both}: these overlap")));
             }
         }
     }
@@ -279,24 +279,24 @@ fn disjoint(one: (&str, &[Stretch]), other: (&str, &[Stretch])) -> Result<(), Re
 }
 
 /// Replaces complete sets of shards by the range that they are shards of, and joins neighbouring ranges.
-fn joined(mut stretches: Vec<Stretch>) -> Vec<Stretch> {
-    stretches.sort_by_key(|s| (s.seeds.start, s.seeds.end, s.share.of, s.share.index));
-    let mut ranges: Vec<Vec<Stretch>> = Vec::new();
-    for stretch in stretches {
-        match ranges.last_mut().filter(|r| r[0].seeds == stretch.seeds && r[0].share.of == stretch.share.of) {
-            Some(range) => range.push(stretch),
-            None => ranges.push(vec![stretch]),
+fn joined(mut parts: Vec<SeedRange>) -> Vec<SeedRange> {
+    parts.sort_by_key(|s| (s.seeds.start, s.seeds.end, s.shard.of, s.shard.index));
+    let mut ranges: Vec<Vec<SeedRange>> = Vec::new();
+    for part in parts {
+        match ranges.last_mut().filter(|r| r[0].seeds == part.seeds && r[0].shard.of == part.shard.of) {
+            Some(range) => range.push(part),
+            None => ranges.push(vec![part]),
         }
     }
-    let whole = |range: Vec<Stretch>| match range.len() as u64 == range[0].share.of {
-        true => vec![Stretch { seeds: range[0].seeds.clone(), share: Share::WHOLE }],
+    let whole = |range: Vec<SeedRange>| match range.len() as u64 == range[0].shard.of {
+        true => vec![SeedRange { seeds: range[0].seeds.clone(), shard: Shard::ALL }],
         false => range,
     };
-    let mut joined: Vec<Stretch> = Vec::new();
-    for stretch in ranges.into_iter().flat_map(whole) {
-        match joined.last_mut().filter(|last| last.share == stretch.share && last.seeds.end == stretch.seeds.start) {
-            Some(last) => last.seeds.end = stretch.seeds.end,
-            None => joined.push(stretch),
+    let mut joined: Vec<SeedRange> = Vec::new();
+    for part in ranges.into_iter().flat_map(whole) {
+        match joined.last_mut().filter(|last| last.shard == part.shard && last.seeds.end == part.seeds.start) {
+            Some(last) => last.seeds.end = part.seeds.end,
+            None => joined.push(part),
         }
     }
     joined

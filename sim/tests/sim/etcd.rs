@@ -6,25 +6,25 @@ use sim::api::Api;
 use sim::replay::describe;
 use sim::run::run;
 use sim::services::joining;
-use sim::sweep::{Order, perform};
+use sim::sweep::{SweepConfig, run_sweep};
 
 #[test]
-fn no_seed_violates_a_property_and_every_seed_repeats() {
+fn etcd_seeds_are_clean_and_deterministic() {
     sweep(Api::Etcd);
 }
 
 #[test]
-fn nor_does_a_seed_of_the_other_services() {
+fn services_seeds_are_clean_and_deterministic() {
     sweep(Api::Services);
 }
 
 #[test]
-fn a_write_that_is_repeated_under_its_key_takes_effect_once() {
+fn write_retried_with_an_idempotency_key_applies_once() {
     sweep(Api::Retries);
 }
 
 #[test]
-fn nothing_is_served_after_the_change_that_took_its_right() {
+fn no_request_is_served_after_its_permission_is_revoked() {
     sweep(Api::Rights);
 }
 
@@ -39,17 +39,17 @@ fn a_node_gets_its_reserved_id_whenever_the_leader_dies() {
 }
 
 #[test]
-fn a_member_that_is_removed_while_it_joins_stays_out() {
+fn member_removed_while_joining_stays_removed() {
     (0..16).for_each(joining::cancel);
 }
 
 fn sweep(api: Api) {
-    let order = Order { api, ..Order::all(0..40, 2) };
-    let summary = perform(&order, |_, _| ());
+    let config = SweepConfig { api, ..SweepConfig::all(0..40, 2) };
+    let summary = run_sweep(&config, |_, _| ());
     if let Some(first) = summary.failures.iter().min_by_key(|report| report.seed) {
         panic!("{} of {} seeds failed. The first:\n{}", summary.failures.len(), summary.seeds, describe(first));
     }
-    for (what, _) in api.reached() {
+    for (what, _) in api.coverage_min() {
         assert!(summary.stats.reached.get(what).is_some_and(|count| *count > 0), "not reached: {what}");
     }
     for seed in 0..5 {
@@ -58,7 +58,7 @@ fn sweep(api: Api) {
 }
 
 #[test]
-fn a_plan_says_which_interface_its_clients_use() {
+fn plan_records_the_api_of_its_clients() {
     let plan = Api::Etcd.draw(3);
     let read = Plan::parse(&plan.to_text()).expect("it is a plan");
     assert_eq!((Api::of(&read).expect("it is known"), &read), (Api::Etcd, &plan));

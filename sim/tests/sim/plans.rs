@@ -23,8 +23,8 @@ fn scratch(name: &str) -> PathBuf {
 /// `// Misses: TEXT` is for readers only: the bug needs this, and the plan does not get there.
 fn unreached(path: &str, text: &str) -> Vec<String> {
     let demands = |label| text.lines().filter_map(|line| line.strip_prefix(label)).collect::<Vec<_>>();
-    let (mut figures, mut lines) = (demands("// Reaches: "), demands("// Logs: "));
-    if figures.is_empty() && lines.is_empty() {
+    let (mut counters, mut lines) = (demands("// Reaches: "), demands("// Logs: "));
+    if counters.is_empty() && lines.is_empty() {
         return vec![format!("{path} has no comment `// Reaches: NAME` or `// Logs: TEXT`")];
     }
     let plan = Plan::parse(text).unwrap_or_else(|error| panic!("{path}: {error}"));
@@ -32,14 +32,14 @@ fn unreached(path: &str, text: &str) -> Vec<String> {
     let (report, events) = if lines.is_empty() { (run(&plan, 0), Vec::new()) } else { record(&plan) };
     let report = Report { file: Some(path.to_owned()), ..report };
     assert!(report.violation.is_none(), "{text}\n{}", describe(&report));
-    figures.retain(|figure| !is_reached(&report.stats, figure));
+    counters.retain(|counter| !is_reached(&report.stats, counter));
     lines.retain(|line| !events.iter().any(|event| event.kind == "log" && event.subject.contains(line)));
-    figures.iter().chain(&lines).map(|what| format!("{path} does not reach: {what}")).collect()
+    counters.iter().chain(&lines).map(|what| format!("{path} does not reach: {what}")).collect()
 }
 
 /// The figures of faults do not count: a fault is in them even if it had no effect.
-fn is_reached(stats: &Stats, figure: &str) -> bool {
-    let (name, least) = figure.split_once(" >= ").unwrap_or((figure, "1"));
+fn is_reached(stats: &Stats, counter: &str) -> bool {
+    let (name, least) = counter.split_once(" >= ").unwrap_or((counter, "1"));
     let count = match name {
         "acknowledged" => Some(&stats.acknowledged),
         "unknown" => Some(&stats.unknown),
@@ -47,7 +47,7 @@ fn is_reached(stats: &Stats, figure: &str) -> bool {
         "restarts" => Some(&stats.restarts),
         _ => [&stats.reached, &stats.disk, &stats.points, &stats.net].into_iter().find_map(|counts| counts.get(name)),
     };
-    count.is_some_and(|count| *count >= least.parse().expect(figure))
+    count.is_some_and(|count| *count >= least.parse().expect(counter))
 }
 
 /// Each plan stands for a bug. A change of timing can make a plan miss its situation, and then its clean run proves nothing.
@@ -70,7 +70,7 @@ fn the_corpus_is_clean() {
 }
 
 #[test]
-fn a_plan_that_misses_its_situation_is_named() {
+fn plan_that_misses_its_coverage_goal_is_reported() {
     let plan = "(seed: 1, nodes: 3, heal_ms: 900)";
     let demands = "// Reaches: leaders\n// Reaches: leaders >= 9\n// Reaches: nodes wiped\n// Logs: no such line\n";
     let missing = ["leaders >= 9", "nodes wiped", "no such line"].map(|what| format!("x does not reach: {what}"));
@@ -79,7 +79,7 @@ fn a_plan_that_misses_its_situation_is_named() {
 }
 
 #[test]
-fn a_plan_that_was_written_runs_as_its_seed_does() {
+fn saved_plan_has_the_trace_hash_of_its_seed() {
     let file = scratch("seed-3.plan");
     let path = file.to_str().expect("its name is text");
     assert_eq!(sim(&["plan", "3", "-o", path]).status.code(), Some(0));
@@ -95,11 +95,11 @@ fn a_plan_that_was_written_runs_as_its_seed_does() {
 }
 
 #[test]
-fn a_plan_that_cannot_be_run_is_refused_by_name() {
+fn invalid_plan_is_rejected_with_its_field_or_path() {
     let file = scratch("bad.plan");
     let path = file.to_str().expect("its name is text");
     std::fs::write(&file, "(seed: 1, nodes: 3, heal_ms: 900, workload: (clients: 0))").expect("there is room");
-    for (args, says) in [
+    for (args, expected) in [
         (&["replay", path][..], "workload.clients: 0 is not in"),
         (&["plan", path], "bad.plan: workload.clients"),
         (&["replay", "no.plan"], "no.plan is no seed"),
@@ -108,7 +108,7 @@ fn a_plan_that_cannot_be_run_is_refused_by_name() {
         let output = sim(args);
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{args:?}: {error}");
-        assert!(error.contains(says), "{args:?}: {error}");
+        assert!(error.contains(expected), "{args:?}: {error}");
     }
 }
 
@@ -126,7 +126,7 @@ fn a_violation_of_a_plan_file_is_reproduced_by_the_file() {
 
 /// The planted bug needs no fault, and hardly any operation.
 #[test]
-fn a_plan_with_a_bug_on_purpose_shrinks_to_next_to_nothing() {
+fn canary_plan_shrinks_to_no_faults_and_few_operations() {
     let (file, small) = (scratch("canary-to-shrink.plan"), scratch("canary-shrunk.plan"));
     let [path, small] = [&file, &small].map(|file| file.to_str().expect("its name is text"));
     Plan { canary: true, ..Plan::draw(9) }.save(&file, "a bug on purpose").expect("there is room");
@@ -140,10 +140,10 @@ fn a_plan_with_a_bug_on_purpose_shrinks_to_next_to_nothing() {
         assert!(text.contains(part), "{part:?} is missing in:\n{text}");
     }
     let replayed = sim(&["replay", small]);
-    let told = String::from_utf8_lossy(&replayed.stdout).into_owned();
-    assert_eq!(replayed.status.code(), Some(1), "{told}");
+    let stdout = String::from_utf8_lossy(&replayed.stdout).into_owned();
+    assert_eq!(replayed.status.code(), Some(1), "{stdout}");
     let property = text.lines().next().and_then(|line| line.strip_prefix("// Violates: ")).expect("the first line");
-    assert!(told.contains(&format!("violates: {property}")), "{told}");
+    assert!(stdout.contains(&format!("violates: {property}")), "{stdout}");
 }
 
 /// One command does all that a person needs who is called at night.
@@ -176,7 +176,7 @@ fn a_failing_plan_is_explained() {
 
 /// `sim replay 3 | head -n 1`
 #[test]
-fn a_reader_may_stop_reading() {
+fn closed_stdout_exits_like_sigpipe() {
     let mut child = Command::new(env!("CARGO_BIN_EXE_sim"))
         .args(["replay", "3", "--log", "quorate=debug"])
         .stdout(Stdio::piped())

@@ -54,7 +54,7 @@ fn a_leader_that_is_killed_comes_back_as_a_follower() {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_serves_no_client() {
+fn a_partitioned_leader_serves_no_client() {
     scenario! {
         nodes: 3;
         CutOff(1);
@@ -94,7 +94,7 @@ fn a_node_that_lacks_committed_writes_is_not_elected() {
 }
 
 #[test]
-fn five_nodes_serve_without_two_but_not_without_three() {
+fn five_nodes_tolerate_two_failures_but_not_three() {
     scenario! {
         nodes: 5;
         Kill(4);
@@ -124,7 +124,7 @@ fn acknowledged_writes_survive_a_power_loss_of_all() {
 }
 
 #[test]
-fn a_damaged_store_is_rebuilt() {
+fn a_corrupt_store_is_rebuilt() {
     scenario! {
         nodes: 3;
         Write(1, 50);
@@ -138,7 +138,7 @@ fn a_damaged_store_is_rebuilt() {
 }
 
 #[test]
-fn a_node_with_a_damaged_log_stays_out_until_it_is_replaced() {
+fn a_node_with_a_corrupt_log_stays_out_until_it_is_replaced() {
     scenario! {
         nodes: 3;
         Stop(3);
@@ -153,7 +153,7 @@ fn a_node_with_a_damaged_log_stays_out_until_it_is_replaced() {
 }
 
 #[test]
-fn a_node_with_a_damaged_identity_refuses_to_start() {
+fn a_node_with_a_corrupt_identity_does_not_start() {
     scenario! {
         nodes: 3;
         Stop(1);
@@ -230,16 +230,16 @@ fn a_node_at_another_address_is_found_and_can_lead() {
 }
 
 #[test]
-fn a_step_that_does_not_hold_is_reported() {
-    for (steps, says) in [
+fn a_failed_scenario_step_is_reported() {
+    for (steps, expected) in [
         (&[Kill(3), Until(3, Leads)][..], "step 2, Until(3, Leads): not within"),
         (&[WriteFails(2)], "it succeeded"),
         (&[Wipe(2), Wipe(3)], "step 2, Wipe(3): the rules for damage do not allow it"),
         (&[Counted("stores rebuilt", 1)], "the counts are"),
     ] {
-        let violation = play(0, 3, steps).violation.expect(says);
+        let violation = play(0, 3, steps).violation.expect(expected);
         assert_eq!(violation.property, AS_WRITTEN);
-        assert!(violation.explanation.contains(says), "{violation:?}");
+        assert!(violation.explanation.contains(expected), "{violation:?}");
     }
 }
 

@@ -12,7 +12,7 @@ use quorate_check::history::{Op, Operation, Outcome, Violation};
 use quorate_sim::coverage::missing;
 use quorate_sim::plan::Plan;
 use quorate_sim::run::Stats;
-use sim::kv::{REACHED, Report, run};
+use sim::kv::{COVERAGE_MIN, Report, run};
 use sim::replay::describe;
 use sim::sweep::sweep;
 
@@ -46,19 +46,19 @@ fn no_seed_violates_a_property() {
             println!("{}", describe(report));
         }
     });
-    println!("{}", summary.figures());
+    println!("{}", summary.stats_text());
     assert_eq!(summary.seeds, count, "every seed ran once");
     assert_eq!(summary.hashes.len() as u64, count);
     let failed: Vec<u64> = summary.failures.iter().map(|report| report.seed).collect();
     if let Some(first) = summary.failures.iter().min_by_key(|report| report.seed) {
         panic!("{} of {count} seeds failed: {failed:?}. The first:\n{}", failed.len(), describe(first));
     }
-    let missing = missing(count, &summary.stats, &REACHED);
+    let missing = missing(count, &summary.stats, &COVERAGE_MIN);
     assert!(missing.is_empty(), "the seeds did not reach enough of these situations:\n{}", missing.join("\n"));
 }
 
 #[test]
-fn a_seed_repeats_with_any_number_of_jobs_and_in_another_process() {
+fn seeds_are_deterministic_across_job_counts_and_processes() {
     if number("SIM_SEED").is_some() {
         return;
     }
@@ -103,7 +103,7 @@ fn wrong_usage_is_not_a_violation() {
 }
 
 #[test]
-fn a_violation_is_reported_with_the_commands_that_repeat_it() {
+fn violation_report_has_the_commands_that_reproduce_it() {
     let operation = Operation {
         client: 1,
         invoke_ns: 5,

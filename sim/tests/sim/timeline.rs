@@ -9,11 +9,11 @@ use quorate_sim::Recorded;
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::timeline;
 use serde_json::{Value, json};
-use sim::kv::{Kv, Report, record, run};
+use sim::kv::{KvSubject, Report, record, run};
 use sim::replay::commands;
 
 fn page(report: &Report, recorded: Vec<Recorded>) -> String {
-    timeline::page::<Kv>(report, recorded, &commands(report))
+    timeline::page::<KvSubject>(report, recorded, &commands(report))
 }
 
 fn data(page: &str) -> Value {
@@ -27,7 +27,7 @@ fn rows<'a>(data: &'a Value, of: &str) -> &'a Vec<Value> {
 }
 
 /// A clean run, for which two acknowledged operations are reported as being in conflict.
-fn accused() -> (Report, Vec<Recorded>, [usize; 2]) {
+fn with_violation() -> (Report, Vec<Recorded>, [usize; 2]) {
     let (mut report, recorded) = record(&Plan::draw(3));
     let done = report.history.iter().enumerate().filter(|(_, o)| matches!(o.outcome, Outcome::Put { .. }));
     let done: Vec<usize> = done.map(|(index, _)| index).collect();
@@ -45,7 +45,7 @@ fn busy() -> Plan {
 }
 
 #[test]
-fn a_recording_is_the_run_that_a_replay_is() {
+fn recording_and_replay_produce_the_same_run() {
     for plan in [Plan::draw(5), Plan { canary: true, ..Plan::draw(2) }] {
         let (replayed, (report, recorded)) = (run(&plan, 0), record(&plan));
         assert_eq!(report.hash, replayed.hash);
@@ -94,8 +94,8 @@ fn every_operation_fault_and_boot_of_a_run_is_in_its_data() {
 }
 
 #[test]
-fn a_violated_run_marks_its_operations_and_says_what_is_wrong() {
-    let (report, recorded, pair) = accused();
+fn timeline_marks_and_explains_the_operations_of_a_violation() {
+    let (report, recorded, pair) = with_violation();
     let data = data(&page(&report, recorded));
     let violation = &data["violation"];
     assert_eq!(violation["property"], REAL_TIME);
@@ -115,19 +115,19 @@ fn a_violated_run_marks_its_operations_and_says_what_is_wrong() {
 }
 
 #[test]
-fn the_command_writes_the_page_and_tells_the_verdict() {
+fn timeline_command_writes_the_page_and_reports_the_result() {
     let sim = |args: &[&str]| {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("it is built");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     let scratch = Scratch::new("command");
     let (clean, red, plan) = (scratch.file("clean.html"), scratch.file("red.html"), scratch.file("red.plan"));
-    let (code, said) = sim(&["timeline", "5", "-o", &clean]);
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("clean; hash "), "{said}");
+    let (code, printed) = sim(&["timeline", "5", "-o", &clean]);
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(printed.contains("clean; hash "), "{printed}");
     Plan { canary: true, ..Plan::draw(2) }.save(Path::new(&plan), "a canary").expect("it can be written");
-    let (code, said) = sim(&["timeline", &plan, "-o", &red]);
-    assert_eq!(code, Some(1), "{said}");
+    let (code, printed) = sim(&["timeline", &plan, "-o", &red]);
+    assert_eq!(code, Some(1), "{printed}");
     let page = std::fs::read_to_string(&red).expect("it was written");
     assert!(page.contains("red.plan (seed: 2) violates: state machine equality</title>"));
     assert!(!page.contains("http://") && !page.contains("https://"), "it needs no network");
@@ -171,7 +171,7 @@ fn the_page_works_in_chromium() {
 }
 
 /// A number that the page reports about what it shows.
-fn shown(browser: &Browser, what: &str) -> f64 {
+fn metric(browser: &Browser, what: &str) -> f64 {
     let text = browser.run(&format!("return document.body.dataset.{what}"));
     text.as_str().and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{what} is {text}"))
 }
@@ -183,8 +183,8 @@ fn open(browser: &Browser, url: &str) {
 }
 
 fn no_errors(browser: &Browser) {
-    let said = browser.run("return document.getElementById('broken').textContent");
-    assert_eq!((shown(browser, "errors"), &said), (0.0, &json!("")));
+    let printed = browser.run("return document.getElementById('broken').textContent");
+    assert_eq!((metric(browser, "errors"), &printed), (0.0, &json!("")));
     assert_eq!(browser.severe_log_lines(), Vec::<String>::new());
 }
 
@@ -199,7 +199,7 @@ fn click(browser: &Browser, id: &str) {
 }
 
 fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
-    let (report, recorded, pair) = accused();
+    let (report, recorded, pair) = with_violation();
     let end = report.stats.simulated_ns as f64;
     let [first, last] = pair.map(|index| &report.history[index]);
     open(browser, &scratch.write("accused.html", &page(&report, recorded)));
@@ -216,17 +216,17 @@ fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
     assert!(text("facts").contains("-- replay 3"));
 
     // The page opens at the violation; from there to the whole run and back.
-    let view = || [shown(browser, "from"), shown(browser, "to")];
+    let view = || [metric(browser, "from"), metric(browser, "to")];
     let there = view();
     let (from, to) = (first.invoke_ns.min(last.invoke_ns) as f64, last.complete_ns.max(first.complete_ns));
     assert!(there[0] <= from && to.is_some_and(|to| there[1] >= to as f64), "{there:?}");
     assert!(there[1] - there[0] < end / 2.0, "{there:?} of {end}");
     click(browser, "to-all");
     assert!(view()[0] <= 0.0 && view()[1] >= end, "{:?}", view());
-    let all = shown(browser, "shown");
-    assert_eq!(all, shown(browser, "items"));
+    let all = metric(browser, "shown");
+    assert_eq!(all, metric(browser, "items"));
     click(browser, "zoom-in");
-    assert!(shown(browser, "shown") < all);
+    assert!(metric(browser, "shown") < all);
     click(browser, "to-violation");
     assert_eq!(view(), there);
     browser.key("0");
@@ -236,14 +236,14 @@ fn shows_the_violation(browser: &Browser, scratch: &Scratch) {
     // Filters.
     browser.run("document.getElementById('kinds').open = true");
     click(browser, "kind-disk");
-    let without_disks = shown(browser, "shown");
+    let without_disks = metric(browser, "shown");
     assert!(without_disks < all);
     click(browser, "node-1");
-    assert!(shown(browser, "shown") < without_disks);
+    assert!(metric(browser, "shown") < without_disks);
     assert!(text("status").contains("switched off: 1 kinds, 1 nodes"), "{}", text("status"));
     click(browser, "node-1");
     click(browser, "kind-disk");
-    assert_eq!(shown(browser, "shown"), all);
+    assert_eq!(metric(browser, "shown"), all);
     browser.run("document.getElementById('kinds').open = false");
 
     // Searching.
@@ -290,18 +290,18 @@ fn shows_hostile_values_as_text(browser: &Browser, scratch: &Scratch) {
 fn draws_ten_thousand_events(browser: &Browser, scratch: &Scratch) {
     let (report, recorded) = record(&busy());
     open(browser, &scratch.write("busy.html", &page(&report, recorded)));
-    let items = shown(browser, "items");
+    let items = metric(browser, "items");
     assert!(items >= 10_000.0, "{items} events");
     click(browser, "to-all");
-    assert_eq!(shown(browser, "shown"), items, "all are in view");
+    assert_eq!(metric(browser, "shown"), items, "all are in view");
     // Items that would cover each other are drawn as one, and the page says which are not drawn one by one.
-    assert!(shown(browser, "drawn") < items, "{} of {items}", shown(browser, "drawn"));
-    assert!(shown(browser, "arrows") <= 900.0 && shown(browser, "barred") > 0.0);
+    assert!(metric(browser, "drawn") < items, "{} of {items}", metric(browser, "drawn"));
+    assert!(metric(browser, "arrows") <= 900.0 && metric(browser, "barred") > 0.0);
     assert!(browser.text("status").contains("messages are drawn as bars"));
     for _ in 0..8 {
         click(browser, "zoom-in");
     }
-    assert!(shown(browser, "shown") < items / 20.0);
-    assert_eq!(shown(browser, "barred"), 0.0, "now each has an arrow");
+    assert!(metric(browser, "shown") < items / 20.0);
+    assert_eq!(metric(browser, "barred"), 0.0, "now each has an arrow");
     no_errors(browser);
 }

@@ -1,14 +1,14 @@
 //! Checks that some things are absent: dependencies in the wrong direction, and code that would make a run of the simulator
 //! depend on more than its seed. clippy also checks much of this, with types (see the `clippy.toml` files).
 
-mod circles;
+mod cycles;
 mod source;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use circles::{circles, module_path};
+use cycles::{cycles, module_path};
 use source::{code_of, lines_with, without_unit_tests};
 
 /// Code that may not occur in some folders.
@@ -20,7 +20,7 @@ struct Rule {
     /// Folders in `within` that are exempt.
     except: &'static [&'static str],
     /// Whether they may occur in unit tests.
-    tests_may: bool,
+    allowed_in_tests: bool,
     /// The reason, and what to do instead.
     why: &'static str,
 }
@@ -28,7 +28,7 @@ struct Rule {
 const EVERYWHERE: &[&str] = &["core", "io", "server", "sim", "tests", "fuzz"];
 const SIMULATED: &[&str] = &["core", "io/src", "sim/check/src", "sim/engine/src", "sim/src"];
 /// The binding to the real operating system, and the tests that run against it.
-const REAL: &[&str] = &["io/src/tokio"];
+const OS_BINDING: &[&str] = &["io/src/tokio"];
 
 /// Where the real clock may be read: the binding, and the sweep and its progress line, which are outside of every run.
 const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep.rs", "sim/src/sweep"];
@@ -42,7 +42,7 @@ const RULES: &[Rule] = &[
         needles: &["unsafe"],
         within: EVERYWHERE,
         except: &[],
-        tests_may: false,
+        allowed_in_tests: false,
         why: "there is no unsafe code here",
     },
     Rule {
@@ -50,63 +50,63 @@ const RULES: &[Rule] = &[
         within: SIMULATED,
         // The second one names the first as the platform of `Node::start`.
         except: &["io/src/tokio", "io/src/node/on_tokio.rs"],
-        tests_may: true,
+        allowed_in_tests: true,
         why: "go through the Runtime and Net seams: tokio's scheduler, clock, channels and sockets are not simulated",
     },
     Rule {
         needles: &["openraft", "openraft_rt"],
         within: &["io/src/node"],
         except: &[],
-        tests_may: true,
+        allowed_in_tests: true,
         why: "ask `raft/consensus.rs`: another version of openraft then changes nothing in a node",
     },
     Rule {
         needles: &["std::time::Instant", "std::time::SystemTime", "SystemTime", "UNIX_EPOCH"],
         within: SIMULATED,
         except: CLOCK,
-        tests_may: true,
+        allowed_in_tests: true,
         why: "use the Runtime seam's Instant: this clock is not simulated",
     },
     Rule {
         needles: &["std::thread", "std::fs", "std::net", "std::env", "std::process"],
         within: &["core", "io/src"],
-        except: REAL,
-        tests_may: true,
+        except: OS_BINDING,
+        allowed_in_tests: true,
         why: "go through the Runtime, Disk and Net seams, and take settings as arguments",
     },
     Rule {
         needles: &["select!", "select_biased!"],
         within: SIMULATED,
-        except: REAL,
-        tests_may: true,
+        except: OS_BINDING,
+        allowed_in_tests: true,
         why: "use the Runtime seam's select2, select3, select4: they are biased, and the macros choose at random",
     },
     Rule {
         needles: &["rand::rng", "rand::random", "rand::thread_rng", "ThreadRng", "SysRng", "OsRng", "getrandom"],
         within: SIMULATED,
-        except: REAL,
-        tests_may: true,
+        except: OS_BINDING,
+        allowed_in_tests: true,
         why: "draw from the Runtime seam's thread_rng, or take a seed: this randomness is not replayed",
     },
     Rule {
         needles: &["HashMap", "HashSet", "RandomState"],
         within: SIMULATED,
         except: &[],
-        tests_may: false,
+        allowed_in_tests: false,
         why: "its order differs from process to process: use BTreeMap or BTreeSet",
     },
     Rule {
         needles: &["static", "thread_local!"],
         within: SIMULATED,
         except: STATICS,
-        tests_may: true,
+        allowed_in_tests: true,
         why: "its value would outlive a run and change the next one",
     },
     Rule {
         needles: &["async", "await", "Mutex", "RwLock", "Condvar", "std::sync::mpsc"],
         within: &["core"],
         except: &[],
-        tests_may: true,
+        allowed_in_tests: true,
         why: "core is pure and synchronous",
     },
 ];
@@ -140,17 +140,17 @@ fn violations(rule: &Rule, path: &str, code: &str) -> Vec<String> {
     let applies = |dirs: &[&str]| {
         dirs.iter().any(|dir| path.strip_prefix(dir).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
     };
-    if !applies(rule.within) || applies(rule.except) || (rule.tests_may && is_test_file(path)) {
+    if !applies(rule.within) || applies(rule.except) || (rule.allowed_in_tests && is_test_file(path)) {
         return Vec::new();
     }
-    let code = if rule.tests_may { without_unit_tests(code) } else { code };
+    let code = if rule.allowed_in_tests { without_unit_tests(code) } else { code };
     let found = |needle: &'static str| lines_with(code, needle).into_iter().map(move |line| (line, needle));
     let lines = rule.needles.iter().copied().flat_map(found);
     lines.map(|(line, needle)| format!("{path}:{line}: `{needle}`: {}", rule.why)).collect()
 }
 
 #[test]
-fn no_source_file_has_what_must_be_absent() {
+fn no_source_file_has_forbidden_code() {
     let root = root();
     let (mut files, mut found) = (0, Vec::new());
     for path in EVERYWHERE.iter().flat_map(|dir| rust_files(&root.join(dir))) {
@@ -164,7 +164,7 @@ fn no_source_file_has_what_must_be_absent() {
 }
 
 #[test]
-fn every_rule_finds_its_words_and_only_where_it_applies() {
+fn rules_match_only_within_their_scope() {
     for rule in RULES {
         for needle in rule.needles {
             let code = format!("fn f() {{\n  {needle} x;\n}}\n");
@@ -175,7 +175,7 @@ fn every_rule_finds_its_words_and_only_where_it_applies() {
                 assert!(violations(rule, &format!("{exempt}/x.rs"), &code).is_empty(), "{needle}");
             }
             let in_test = format!("#[cfg(test)]\nmod tests {{\n{code}}}\n");
-            assert_eq!(violations(rule, &path, &in_test).is_empty(), rule.tests_may, "{needle}");
+            assert_eq!(violations(rule, &path, &in_test).is_empty(), rule.allowed_in_tests, "{needle}");
         }
     }
 }
@@ -194,7 +194,7 @@ const PACKAGES: [(&str, &[&str]); 8] = [
 
 /// Sibling modules have no import cycles, so that each can be read after those that it imports.
 #[test]
-fn no_files_side_by_side_import_each_other_in_a_circle() {
+fn sibling_modules_have_no_import_cycles() {
     for (package, known) in PACKAGES {
         let dir = root().join(package);
         let modules = rust_files(&dir).into_iter().filter_map(|path| {
@@ -202,9 +202,9 @@ fn no_files_side_by_side_import_each_other_in_a_circle() {
             let code = code_of(&fs::read_to_string(&path).expect("it can be read"));
             (!is_test_file(&format!("/{name}"))).then(|| (module_path(&name), without_unit_tests(&code).to_owned()))
         });
-        let modules: circles::Modules = modules.collect();
+        let modules: cycles::Modules = modules.collect();
         assert!(modules.len() > 1, "{package} has no files");
-        assert_eq!(circles(&modules), known, "{package}");
+        assert_eq!(cycles(&modules), known, "{package}");
     }
 }
 
@@ -230,7 +230,7 @@ fn cargo(args: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("cargo writes UTF-8")
 }
 
-fn crates_below(package: &str) -> Vec<String> {
+fn dependencies_of(package: &str) -> Vec<String> {
     let tree = cargo(&["tree", "-p", package, "-e", "normal", "--prefix", "none", "--locked", "--offline"]);
     tree.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
 }
@@ -238,7 +238,7 @@ fn crates_below(package: &str) -> Vec<String> {
 /// The pure half depends on no crate that has a scheduler, a clock, files, sockets or randomness.
 #[test]
 fn core_is_built_from_pure_crates() {
-    let crates = crates_below("quorate-core");
+    let crates = dependencies_of("quorate-core");
     assert!(crates.iter().any(|name| name == "bytes"), "{crates:?}");
     let impure = ["tokio", "madsim", "axum", "hyper", "openraft", "openraft-rt", "rand", "getrandom", "redb", "libc"];
     for name in impure.iter().chain(&["mio", "rustix", "futures-util", "futures-core", "futures-channel", "tracing"]) {
@@ -248,14 +248,14 @@ fn core_is_built_from_pure_crates() {
 
 /// The checker has no dependencies, so that it can check histories from any program.
 #[test]
-fn the_judges_are_built_from_nothing_else() {
-    assert_eq!(crates_below("quorate-check"), ["quorate-check"]);
+fn checker_crate_has_no_dependencies() {
+    assert_eq!(dependencies_of("quorate-check"), ["quorate-check"]);
 }
 
 /// A user who tests a state machine in the simulator compiles neither our state machine nor the server.
 #[test]
-fn the_simulator_of_a_user_has_no_server() {
-    let crates = crates_below("quorate-sim");
+fn public_simulator_does_not_depend_on_the_server() {
+    let crates = dependencies_of("quorate-sim");
     assert!(crates.iter().any(|name| name == "quorate"), "{crates:?}");
     for name in ["quorate-server", "quorate-kv", "axum", "hyper", "tower", "http-body-util", "clap", "mimalloc"] {
         assert!(!crates.iter().any(|found| found == name), "quorate-sim is built from {name}");
@@ -265,7 +265,7 @@ fn the_simulator_of_a_user_has_no_server() {
 /// Dependencies between packages have one direction. The server contains no code for tests.
 #[test]
 fn dependencies_point_one_way() {
-    const MAY: [(&str, &[&str]); 9] = [
+    const ALLOWED: [(&str, &[&str]); 9] = [
         ("quorate-core", &[]),
         ("quorate-kv", &["quorate-core"]),
         ("quorate", &["quorate-core", "quorate-kv"]),
@@ -283,13 +283,13 @@ fn dependencies_point_one_way() {
     let ours: Vec<_> = packages.iter().map(|package| package["name"].as_str().expect("a name")).collect();
     for package in packages {
         let name = package["name"].as_str().expect("a name");
-        let (_, may) =
-            MAY.iter().find(|(known, _)| *known == name).unwrap_or_else(|| panic!("{name} is not in the table"));
+        let (_, allowed) =
+            ALLOWED.iter().find(|(known, _)| *known == name).unwrap_or_else(|| panic!("{name} is not in the table"));
         for dependency in package["dependencies"].as_array().expect("a list") {
             let dependency = dependency["name"].as_str().expect("a name");
             assert!(
-                !ours.contains(&dependency) || may.contains(&dependency),
-                "{name} depends on {dependency}: dependencies point one way, {name} may have {may:?}"
+                !ours.contains(&dependency) || allowed.contains(&dependency),
+                "{name} depends on {dependency}: dependencies point one way, {name} may have {allowed:?}"
             );
         }
     }
@@ -297,7 +297,7 @@ fn dependencies_point_one_way() {
 
 #[test]
 fn the_product_has_no_test_scaffolding() {
-    let crates = crates_below("quorate-server");
+    let crates = dependencies_of("quorate-server");
     for name in ["madsim", "proptest", "libfuzzer-sys", "quorate-check", "quorate-sim", "sim", "e2e"] {
         assert!(!crates.iter().any(|found| found == name), "the server is built from {name}");
     }

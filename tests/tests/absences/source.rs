@@ -97,7 +97,7 @@ pub fn without_unit_tests(code: &str) -> &str {
 /// A path (`std::time::Instant`) is also found in a use tree (`std::time::{Duration, Instant}`) and as the beginning
 /// of a longer path. A macro is a word with its `!`.
 pub fn lines_with(code: &str, needle: &str) -> Vec<usize> {
-    let mut places = occurrences(code, needle);
+    let mut offsets = occurrences(code, needle);
     if let Some((parent, last)) = needle.rsplit_once("::") {
         for at in occurrences(code, parent) {
             let rest = code[at + parent.len()..].trim_start();
@@ -105,11 +105,11 @@ pub fn lines_with(code: &str, needle: &str) -> Vec<usize> {
                 continue;
             };
             let group_at = code.len() - group.len();
-            places.extend(top_level(group).filter(|(_, item)| is_item(item, last)).map(|(n, _)| group_at + n));
+            offsets.extend(top_level(group).filter(|(_, item)| is_item(item, last)).map(|(n, _)| group_at + n));
         }
     }
-    places.sort_unstable();
-    places.into_iter().map(|at| 1 + code[..at].matches('\n').count()).collect()
+    offsets.sort_unstable();
+    offsets.into_iter().map(|at| 1 + code[..at].matches('\n').count()).collect()
 }
 
 fn is_item(item: &str, name: &str) -> bool {
@@ -159,7 +159,7 @@ fn comments_literals_and_lifetimes_are_not_code() {
 }
 
 #[test]
-fn words_and_paths_are_found_where_they_are_meant() {
+fn search_matches_only_whole_words_and_paths() {
     assert_eq!(lines_with("unsafe {\n}\nunsafely; not_unsafe", "unsafe"), [1]);
     assert_eq!(lines_with("let x =\n std::time::Instant::now();", "std::time::Instant"), [2]);
     assert_eq!(lines_with("use std::time::{\n  Duration,\n  Instant};", "std::time::Instant"), [3]);

@@ -13,8 +13,8 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use e2e::kv::{self, Answer};
-use e2e::{Cluster, DEADLINE, Directory, Node, Random, Signal, eventually};
+use e2e::kv::{self, KvOutcome};
+use e2e::{Cluster, DEADLINE, Node, Random, Signal, TestDir, eventually};
 use quorate_check::history::{self, Condition, Consistency, Guard, ListVia, Op, Operation, Outcome, Recorder};
 use quorate_check::linearizability::{self, Verdict};
 use quorate_check::revision_order::{self, Evidence};
@@ -24,24 +24,24 @@ const KEYS: usize = 12;
 /// How often a single node is killed.
 const RESTARTS: usize = 200;
 /// How long a client waits for an answer: less than the node does, so that some answers come too late.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Limit of the search for each key.
 const STEPS_MAX: u64 = 50_000_000;
 
-fn variable(name: &str, default: impl FnOnce() -> u64) -> u64 {
+fn env_number(name: &str, default: impl FnOnce() -> u64) -> u64 {
     std::env::var(name).map_or_else(|_| default(), |value| value.parse().expect("a number"))
 }
 
 /// The history, and the clock for its times.
-struct Record {
+struct SharedHistory {
     recorder: Mutex<Recorder>,
     start: Instant,
-    over: AtomicBool,
+    is_stopped: AtomicBool,
 }
 
-impl Record {
+impl SharedHistory {
     fn new() -> Self {
-        Self { recorder: Mutex::default(), start: Instant::now(), over: AtomicBool::new(false) }
+        Self { recorder: Mutex::default(), start: Instant::now(), is_stopped: AtomicBool::new(false) }
     }
 
     fn finish(self) -> Vec<Operation> {
@@ -61,41 +61,40 @@ impl Record {
         self.recorder.lock().unwrap_or_else(PoisonError::into_inner).complete(index, at_ns, outcome);
     }
 
-    fn run(&self, client: u64, through: &mut kv::Client, op: Op) -> Outcome {
+    fn run(&self, client: u64, kv: &mut kv::Client, op: Op) -> Outcome {
         let index = self.invoke(client, op.clone());
-        let outcome = ask(through, &op);
+        let outcome = execute(kv, &op);
         self.complete(index, self.now_ns(), outcome.clone());
         outcome
     }
 }
 
-fn ask(through: &mut kv::Client, op: &Op) -> Outcome {
-    fn outcome<T>(answer: Answer<T>, done: impl FnOnce(T) -> Outcome) -> Outcome {
-        match answer {
-            Answer::Done(answer) => done(answer),
-            Answer::NotApplied(_) => Outcome::NotApplied,
-            Answer::Unknown(_) => Outcome::Unknown,
+fn execute(kv: &mut kv::Client, op: &Op) -> Outcome {
+    fn outcome<T>(response: KvOutcome<T>, done: impl FnOnce(T) -> Outcome) -> Outcome {
+        match response {
+            KvOutcome::Done(response) => done(response),
+            KvOutcome::NotApplied(_) => Outcome::NotApplied,
+            KvOutcome::Unknown(_) => Outcome::Unknown,
         }
     }
     let stale = op.is_stale_read();
     match op {
-        Op::Put { key, value, guard: None } => outcome(through.put(key, value), put),
+        Op::Put { key, value, guard: None } => outcome(kv.put(key, value), put),
         Op::Put { key, value, guard: Some(Guard { condition, .. }) } => {
             let tag = condition.mod_revision.map_or("*".to_owned(), |revision| format!("\"{revision}\""));
             let header = if condition.mod_revision.is_some() { "If-Match" } else { "If-None-Match" };
-            outcome(through.put_if(key, value, (header, &tag)), |answer| match answer {
+            outcome(kv.put_if(key, value, (header, &tag)), |response| match response {
                 Ok(done) => put(done),
-                Err(kv::Missed { revision, mod_revision }) => Outcome::Missed { revision, mod_revision },
+                Err(kv::FailedCondition { revision, mod_revision }) => Outcome::Missed { revision, mod_revision },
             })
         }
         Op::Delete { key, .. } => {
-            outcome(through.delete(key), |kv::Delete { revision, deleted }| Outcome::Delete { revision, deleted })
+            outcome(kv.delete(key), |kv::Delete { revision, deleted }| Outcome::Delete { revision, deleted })
         }
-        Op::Get { key, .. } => outcome(through.get(key, stale), |read| Outcome::Get {
-            revision: read.revision,
-            item: read.found.map(item),
-        }),
-        Op::List { prefix, .. } => outcome(through.list(prefix, stale), |read| Outcome::List {
+        Op::Get { key, .. } => {
+            outcome(kv.get(key, stale), |read| Outcome::Get { revision: read.revision, item: read.found.map(item) })
+        }
+        Op::List { prefix, .. } => outcome(kv.list(prefix, stale), |read| Outcome::List {
             revision: read.revision,
             items: read.found.into_iter().map(item).collect(),
         }),
@@ -106,7 +105,7 @@ fn put(kv::Put { revision, create_revision, version }: kv::Put) -> Outcome {
     Outcome::Put { revision, create_revision: Some(create_revision), version: Some(version) }
 }
 
-fn item(item: kv::Item) -> history::Item {
+fn item(item: kv::KvItem) -> history::Item {
     history::Item {
         create_revision: Some(item.create_revision),
         version: Some(item.version),
@@ -115,13 +114,13 @@ fn item(item: kv::Item) -> history::Item {
 }
 
 /// One client. It uses the same node until a request fails, as real clients do.
-fn client(record: &Record, number: u64, ports: &[u16], mut random: Random) {
+fn client(record: &SharedHistory, number: u64, ports: &[u16], mut random: Random) {
     let mut at = random.below(ports.len());
-    let mut through = kv::Client::new(ports[at], PATIENCE);
+    let mut kv = kv::Client::new(ports[at], TIMEOUT);
     let mut serial = 0;
     // Key → the value and the revision of the put that this client saw last.
     let mut seen = BTreeMap::new();
-    while !record.over.load(Ordering::Relaxed) {
+    while !record.is_stopped.load(Ordering::Relaxed) {
         let key = format!("k{:02}", random.below(KEYS));
         let consistency = if random.below(5) == 0 { Consistency::Stale } else { Consistency::Linearizable };
         let op = match random.below(100) {
@@ -138,7 +137,7 @@ fn client(record: &Record, number: u64, ports: &[u16], mut random: Random) {
             55..95 => Op::Get { key, consistency, revalidates: false },
             _ => Op::List { prefix: format!("k{}", random.below(2)), consistency, via: ListVia::Pages(None) },
         };
-        let outcome = record.run(number, &mut through, op.clone());
+        let outcome = record.run(number, &mut kv, op.clone());
         let items = outcome.items().iter();
         seen.extend(items.map(|item| (item.key.clone(), (item.value.clone(), item.mod_revision))));
         match (op, &outcome) {
@@ -150,7 +149,7 @@ fn client(record: &Record, number: u64, ports: &[u16], mut random: Random) {
         let failed = matches!(outcome, Outcome::NotApplied | Outcome::Unknown);
         if failed || random.below(200) == 0 {
             at = random.below(ports.len());
-            through = kv::Client::new(ports[at], PATIENCE);
+            kv = kv::Client::new(ports[at], TIMEOUT);
         }
         // Wait for a while, to limit the length of the history. Wait longer after a failure.
         e2e::pause(Duration::from_millis(if failed { 20 } else { 2 + random.number() % 6 }));
@@ -158,7 +157,7 @@ fn client(record: &Record, number: u64, ports: &[u16], mut random: Random) {
 }
 
 #[derive(Debug, Default)]
-struct Done {
+struct FaultCounts {
     kills: usize,
     kills_of_all: usize,
     terminations: usize,
@@ -166,8 +165,8 @@ struct Done {
 }
 
 /// Injects faults until the time is up. At the end all nodes run.
-fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> Done {
-    let mut done = Done::default();
+fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> FaultCounts {
+    let mut done = FaultCounts::default();
     let pause = |random: &mut Random, least_ms: u64, most_ms: u64| {
         let wait = Duration::from_millis(least_ms + random.number() % (most_ms - least_ms));
         e2e::pause(wait.min(until.saturating_duration_since(Instant::now())));
@@ -211,7 +210,7 @@ fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> Done {
             }
         }
         for node in &mut cluster.nodes {
-            let ended = node.process().ended();
+            let ended = node.process().exit_status();
             assert_eq!(ended, None, "{} ended by itself", node.name);
         }
     }
@@ -219,28 +218,33 @@ fn chaos(cluster: &mut Cluster, random: &mut Random, until: Instant) -> Done {
 }
 
 /// Runs `attack` while clients send requests.
-fn under_load<T>(record: &Record, ports: &[u16], random: &mut Random, attack: impl FnOnce(&mut Random) -> T) -> T {
+fn under_load<T>(
+    record: &SharedHistory,
+    ports: &[u16],
+    random: &mut Random,
+    nemesis: impl FnOnce(&mut Random) -> T,
+) -> T {
     let done = thread::scope(|scope| {
         for number in 0..CLIENTS {
             let number = u64::try_from(number).expect("few");
             let random = Random::new(random.number());
             scope.spawn(move || client(record, number, ports, random));
         }
-        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| attack(random)));
-        record.over.store(true, Ordering::Relaxed);
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| nemesis(random)));
+        record.is_stopped.store(true, Ordering::Relaxed);
         result
     });
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// The final state, read through each node after all other requests.
-fn read_everything<'a>(record: &Record, nodes: impl IntoIterator<Item = &'a Node>) {
+fn read_everything<'a>(record: &SharedHistory, nodes: impl IntoIterator<Item = &'a Node>) {
     let everything =
         Op::List { prefix: String::new(), consistency: Consistency::Linearizable, via: ListVia::Pages(None) };
     for (number, node) in nodes.into_iter().enumerate() {
-        let mut through = node.client();
+        let mut kv = node.client();
         let number = u64::try_from(CLIENTS + number).expect("few");
-        eventually("a list of everything", DEADLINE, || match record.run(number, &mut through, everything.clone()) {
+        eventually("a list of everything", DEADLINE, || match record.run(number, &mut kv, everything.clone()) {
             Outcome::List { .. } => Ok(()),
             failed => Err(failed.to_string()),
         });
@@ -248,14 +252,14 @@ fn read_everything<'a>(record: &Record, nodes: impl IntoIterator<Item = &'a Node
 }
 
 #[test]
-fn the_history_of_a_cluster_under_attack_is_linearizable() {
-    let secs = variable("E2E_CHAOS_SECS", || 60);
-    let seed = variable("E2E_CHAOS_SEED", Random::any_seed);
+fn history_is_linearizable_under_faults() {
+    let secs = env_number("E2E_CHAOS_SECS", || 60);
+    let seed = env_number("E2E_CHAOS_SEED", Random::any_seed);
     println!("chaos for {secs} s from seed {seed}");
     let mut random = Random::new(seed);
     let mut cluster = Cluster::started("chaos", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
-    let record = Record::new();
+    let record = SharedHistory::new();
 
     let done = under_load(&record, &ports, &mut random, |random| {
         let until = Instant::now() + Duration::from_secs(secs);
@@ -273,14 +277,14 @@ fn the_history_of_a_cluster_under_attack_is_linearizable() {
         assert!(!log.contains("panicked"), "a task of {} panicked", node.name);
     }
     let history = record.finish();
-    print(&history, &done);
-    judge(&history, cluster.directory());
+    print_summary(&history, &done);
+    check_history(&history, cluster.directory());
 }
 
 /// The node is killed at any moment: during a flush, a snapshot, or its own recovery.
 #[test]
-fn the_history_of_a_lone_node_that_is_killed_two_hundred_times_is_linearizable() {
-    let seed = variable("E2E_CHAOS_SEED", Random::any_seed);
+fn single_node_history_is_linearizable_across_200_kills() {
+    let seed = env_number("E2E_CHAOS_SEED", Random::any_seed);
     println!("{RESTARTS} kills from seed {seed}");
     let mut random = Random::new(seed);
     let mut cluster = Cluster::new("restarts", 1);
@@ -289,8 +293,8 @@ fn the_history_of_a_lone_node_that_is_killed_two_hundred_times_is_linearizable()
     cluster.start(0);
     cluster.wait_leader();
     let ports = [cluster.nodes[0].api_port];
-    let record = Record::new();
-    let mut done = Done::default();
+    let record = SharedHistory::new();
+    let mut done = FaultCounts::default();
     under_load(&record, &ports, &mut random, |random| {
         for _ in 0..RESTARTS {
             let node = &mut cluster.nodes[0];
@@ -299,7 +303,7 @@ fn the_history_of_a_lone_node_that_is_killed_two_hundred_times_is_linearizable()
                 node.wait_ready();
             }
             e2e::pause(Duration::from_millis(random.number() % 200));
-            assert_eq!(node.process().ended(), None, "{} ended by itself", node.name);
+            assert_eq!(node.process().exit_status(), None, "{} ended by itself", node.name);
             node.kill();
             done.kills += 1;
             cluster.start(0);
@@ -311,11 +315,11 @@ fn the_history_of_a_lone_node_that_is_killed_two_hundred_times_is_linearizable()
     assert!(!log.contains("panicked"), "a task of the node panicked");
     println!("torn tails cut: {}", log.matches("cut a torn tail").count());
     let history = record.finish();
-    print(&history, &done);
-    judge(&history, cluster.directory());
+    print_summary(&history, &done);
+    check_history(&history, cluster.directory());
 }
 
-fn print(history: &[Operation], done: &Done) {
+fn print_summary(history: &[Operation], done: &FaultCounts) {
     let count = |is: &dyn Fn(&&Operation) -> bool| history.iter().filter(is).count();
     let writes = count(&|operation| operation.op.is_write());
     let unknown = count(&|operation| operation.is_unknown_write());
@@ -331,7 +335,7 @@ fn print(history: &[Operation], done: &Done) {
     println!("{done:?}");
 }
 
-fn judge(history: &[Operation], directory: &Directory) {
+fn check_history(history: &[Operation], directory: &TestDir) {
     let fail = |violation: &history::Violation| {
         let file = directory.path().join("history.txt");
         std::fs::write(&file, history::render(history)).expect("the test's directory is writable");

@@ -16,15 +16,15 @@ const INCREMENT: &str =
     "now=$(quorate get counter --with-revision) && quorate put counter $((${now#* } + 1)) --if-revision ${now% *}";
 
 #[test]
-fn sixteen_clients_count_exactly_while_leaders_are_killed() {
+fn cas_counter_is_exact_while_leaders_are_killed() {
     let mut cluster = three_nodes("cli-counter");
     let (sh, done) = (Shell::of(&cluster), AtomicUsize::new(0));
     sh.ok("quorate put counter 0");
     let client = |sh: Shell| {
         let mut codes =
-            (0..ATTEMPTS_MAX).map(|_| sh.run(INCREMENT)).inspect(|ran| assert!([0, 21].contains(&ran.code), "{ran:?}"));
+            (0..ATTEMPTS_MAX).map(|_| sh.run(INCREMENT)).inspect(|run| assert!([0, 21].contains(&run.code), "{run:?}"));
         for _ in 0..INCREMENTS {
-            assert!(codes.any(|ran| ran.code == 0), "more conflicts than increments of others");
+            assert!(codes.any(|run| run.code == 0), "more conflicts than increments of others");
             done.fetch_add(1, SeqCst);
         }
     };

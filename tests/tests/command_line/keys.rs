@@ -8,7 +8,7 @@ use e2e::{Cluster, Signal};
 use super::shell::{Shell, three_nodes};
 
 #[test]
-fn a_value_comes_back_as_it_was_put() {
+fn values_round_trip_through_put_and_get() {
     let cluster = Cluster::started("cli-values", 1);
     let sh = Shell::of(&cluster);
     let problem = r#"{"type": "urn:quorate:problem:too-many-logins"}"#;
@@ -53,7 +53,7 @@ fn conditions_old_revisions_and_transactions() {
 }
 
 #[test]
-fn a_list_has_all_its_pages() {
+fn list_follows_pagination() {
     let cluster = Cluster::started("cli-list", 1);
     let sh = Shell::of(&cluster);
     for hundred in 0..11 {
@@ -81,7 +81,7 @@ fn a_key_lives_as_long_as_its_lease() {
     let id = sh.ok("quorate lease grant 4 -o raw");
     let mut keeper = sh.start("keeper", &format!("quorate lease keep {id}"));
     sh.ok(&format!("quorate put kept 1 --lease {id} && quorate put brief 1 --ttl 5s"));
-    sh.until("quorate get brief; test $? = 20");
+    sh.wait_ok("quorate get brief; test $? = 20");
     assert_eq!(sh.ok(&format!("quorate lease show {id} -o raw; quorate lease list -o raw")), format!("kept\n{id}"));
     sh.ok(&format!("quorate lease revoke {id}"));
     assert_eq!(keeper.wait().code(), Some(20));
@@ -90,16 +90,16 @@ fn a_key_lives_as_long_as_its_lease() {
 }
 
 #[test]
-fn a_lease_is_kept_through_a_full_disk() {
+fn lease_keep_retries_on_a_full_disk() {
     let (cluster, node) = (Cluster::new("cli-full", 1), TcpListener::bind("127.0.0.1:0").expect("there is a port"));
     let api = node.local_addr().expect("it listens");
-    let answers = [
+    let responses = [
         (200, r#"{"id": "1", "ttl": 3, "remaining": 3}"#),
         (507, r#"{"type": "urn:quorate:problem:disk-full", "detail": "n1 is full", "outcome": "not-applied"}"#),
         (404, r#"{"type": "urn:quorate:problem:lease-not-found", "detail": "it was revoked"}"#),
     ];
     std::thread::spawn(move || {
-        for ((status, body), client) in answers.into_iter().zip(node.incoming().flatten()) {
+        for ((status, body), client) in responses.into_iter().zip(node.incoming().flatten()) {
             let _head =
                 BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).count();
             write!(&client, "HTTP/1.1 {status} -\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("it reads");
@@ -109,7 +109,7 @@ fn a_lease_is_kept_through_a_full_disk() {
 }
 
 #[test]
-fn a_response_that_is_not_kept_counts_as_applied_and_is_not_retried() {
+fn uncached_response_counts_as_applied_and_is_not_retried() {
     let (cluster, node) = (Cluster::new("cli-unkept", 1), TcpListener::bind("127.0.0.1:0").expect("there is a port"));
     let api = node.local_addr().expect("it listens");
     // One response for each command: a retry would take that of the next.
@@ -130,26 +130,26 @@ fn a_response_that_is_not_kept_counts_as_applied_and_is_not_retried() {
     });
     let sh = Shell::of(&cluster).with(&format!("export QUORATE_API={api}"));
     for (code, out) in [(0, "succeeded at revision 7\n"), (21, "a comparison failed at revision 7\n")] {
-        let ran = sh.run("echo '{}' | quorate txn");
-        assert!(ran.code == code && ran.out == out && ran.err.contains("warning: too large"), "{ran:?}");
+        let run = sh.run("echo '{}' | quorate txn");
+        assert!(run.code == code && run.out == out && run.err.contains("warning: too large"), "{run:?}");
     }
     assert_eq!(sh.ok("quorate put k 1 --fence l@1 -o raw"), "7");
     sh.fails("quorate put k 1 --fence l@1", 25, "nothing was changed");
 }
 
 #[test]
-fn a_write_passes_a_node_that_hangs_and_is_applied_once() {
+fn write_fails_over_from_a_hung_node_and_is_applied_once() {
     let mut cluster = three_nodes("cli-failover");
     let (sh, follower) = (Shell::of(&cluster), (cluster.wait_leader() + 1) % 3);
     cluster.nodes[follower].process().signal(Signal::STOP);
     sh.at(follower).ok("quorate put k 1");
-    let alone = format!("--api 127.0.0.1:{} --timeout 500ms", cluster.nodes[follower].api_port);
-    sh.fails(&format!("quorate put other 1 {alone}"), 23, "may have been made");
-    sh.fails(&format!("quorate get k {alone}"), 22, "no answer");
+    let one_node = format!("--api 127.0.0.1:{} --timeout 500ms", cluster.nodes[follower].api_port);
+    sh.fails(&format!("quorate put other 1 {one_node}"), 23, "may have been made");
+    sh.fails(&format!("quorate get k {one_node}"), 22, "no answer");
     // It now reads the requests that it was sent.
     cluster.nodes[follower].process().signal(Signal::CONT);
     cluster.put(follower, "later", "1");
     assert!(sh.ok("quorate get k -o json").contains(r#""version":1"#));
     cluster.nodes[follower].kill();
-    sh.fails(&format!("quorate put k 2 {alone}"), 22, "set --api");
+    sh.fails(&format!("quorate put k 2 {one_node}"), 22, "set --api");
 }

@@ -7,22 +7,22 @@ use e2e::{Cluster, Signal};
 use super::shell::{Shell, three_nodes};
 
 /// Writes the ids of three processes that ignore SIGTERM: a child, an orphan in a session of its own, and the command.
-const STUBBORN: &str =
+const IGNORES_TERM: &str =
     "sh -c 'trap \"\" TERM; sleep 60 & echo $! >> pids; (setsid sleep 60 & echo $! >> pids); echo $$ >> pids; wait'";
 
-fn living(pids: &[String]) -> Vec<&String> {
+fn running(pids: &[String]) -> Vec<&String> {
     pids.iter().filter(|pid| Path::new("/proc").join(pid).exists()).collect()
 }
 
 #[test]
-fn holders_take_turns_and_pass_on_exit_codes() {
+fn lock_is_exclusive_and_propagates_exit_codes() {
     let cluster = Cluster::started("cli-turns", 1);
     let sh = Shell::of(&cluster);
-    let turn =
+    let section =
         "quorate lock a/b -- sh -c 'mkdir inside && echo $QUORATE_LOCK_TOKEN >> tokens && sleep 0.1 && rmdir inside'";
-    let mut holders: Vec<_> = (0..4).map(|n| sh.start(&format!("holder{n}"), turn)).collect();
+    let mut holders: Vec<_> = (0..4).map(|n| sh.start(&format!("holder{n}"), section)).collect();
     assert!(holders.iter_mut().all(|holder| holder.wait().success()));
-    let tokens: Vec<u64> = sh.lines("tokens", 4).iter().map(|token| token.parse().expect("a number")).collect();
+    let tokens: Vec<u64> = sh.wait_lines("tokens", 4).iter().map(|token| token.parse().expect("a number")).collect();
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 
     assert_eq!(sh.ok("echo in | quorate lock l -- cat; quorate lock l -- sh -c 'exit 7'; echo $?"), "in\n7");
@@ -43,11 +43,11 @@ fn a_paused_holder_is_fenced_off() {
     let wait = "for _ in $(seq 600); do test -e go && break; sleep 0.1; done";
     let script = format!("{}; echo $? >> codes; {wait}; {}; echo $? >> codes; sleep 60", put("first"), put("late"));
     let mut first = sh.start("first", &format!("quorate lock l --ttl 5 -- sh -c '{script}'"));
-    assert_eq!(sh.lines("codes", 1), ["0"]);
+    assert_eq!(sh.wait_lines("codes", 1), ["0"]);
     first.signal(Signal::STOP);
     sh.at(1).ok(&format!("quorate lock l -- sh -c '{}'", put("second")));
     sh.ok("touch go");
-    assert_eq!(sh.lines("codes", 2), ["0", "25"]);
+    assert_eq!(sh.wait_lines("codes", 2), ["0", "25"]);
     assert_eq!(sh.ok("quorate get owner"), "second");
     first.signal(Signal::CONT);
     assert_eq!(first.wait().code(), Some(123));
@@ -58,49 +58,49 @@ fn a_holder_outlives_its_node_but_not_the_quorum() {
     let mut cluster = three_nodes("cli-quorum");
     let leader = cluster.wait_leader();
     let sh = Shell::of(&cluster).at(leader);
-    let mut holder = sh.start("holder", &format!("quorate lock l --ttl 10 -- {STUBBORN}"));
-    let pids = sh.lines("pids", 3);
+    let mut holder = sh.start("holder", &format!("quorate lock l --ttl 10 -- {IGNORES_TERM}"));
+    let pids = sh.wait_lines("pids", 3);
     let _waiter = sh.start("waiter", "quorate lock l -- touch second");
-    sh.until("quorate lock l --show | grep '1 waiting'");
+    sh.wait_ok("quorate lock l --show | grep '1 waiting'");
     cluster.nodes[leader].kill();
     sh.ok("quorate put clock 1 --ttl 8");
-    sh.until("quorate get clock; test $? = 20");
-    assert!(holder.ended().is_none() && living(&pids).len() == 3);
+    sh.wait_ok("quorate get clock; test $? = 20");
+    assert!(holder.exit_status().is_none() && running(&pids).len() == 3);
 
     cluster.nodes[(leader + 1) % 3].kill();
     assert_eq!(holder.wait().code(), Some(123));
-    assert_eq!(living(&pids), [""; 0]);
+    assert_eq!(running(&pids), [""; 0]);
     sh.ok("test ! -e second");
     cluster.start(leader);
-    sh.until("test -e second");
+    sh.wait_ok("test -e second");
 }
 
 #[test]
-fn the_command_ends_when_its_lock_is_taken_away_or_its_holder_is_killed() {
+fn command_is_killed_when_the_lock_is_lost_or_the_holder_dies() {
     let cluster = Cluster::started("cli-lost", 1);
     let sh = Shell::of(&cluster);
-    let mut holder = sh.start("holder", &format!("quorate lock l --ttl 8 -- {STUBBORN}"));
-    let pids = sh.lines("pids", 3);
+    let mut holder = sh.start("holder", &format!("quorate lock l --ttl 8 -- {IGNORES_TERM}"));
+    let pids = sh.wait_lines("pids", 3);
     sh.ok("rm pids; quorate del l/ --prefix");
     assert_eq!(holder.wait().code(), Some(123));
-    assert_eq!(living(&pids), [""; 0]);
+    assert_eq!(running(&pids), [""; 0]);
 
-    let mut holder = sh.start("holder", &format!("quorate lock l -- {STUBBORN}"));
-    let pids = sh.lines("pids", 3);
+    let mut holder = sh.start("holder", &format!("quorate lock l -- {IGNORES_TERM}"));
+    let pids = sh.wait_lines("pids", 3);
     holder.kill();
-    pids.iter().for_each(|pid| sh.until(&format!("test ! -e /proc/{pid}")));
+    pids.iter().for_each(|pid| sh.wait_ok(&format!("test ! -e /proc/{pid}")));
 }
 
 #[test]
-fn the_command_does_not_outlive_its_guard() {
+fn command_is_killed_when_its_supervisor_dies() {
     let cluster = Cluster::started("cli-guard", 1);
     let sh = Shell::of(&cluster);
-    let mut holder = sh.start("holder", &format!("quorate lock l --ttl 8 -- {STUBBORN}"));
-    let pids = sh.lines("pids", 3);
+    let mut holder = sh.start("holder", &format!("quorate lock l --ttl 8 -- {IGNORES_TERM}"));
+    let pids = sh.wait_lines("pids", 3);
     // The parent of the command.
     sh.ok(&format!("kill -9 $(cut -d ' ' -f 4 /proc/{}/stat)", pids[2]));
     assert_eq!(holder.wait().code(), Some(137));
-    assert_eq!(living(&pids), [""; 0]);
+    assert_eq!(running(&pids), [""; 0]);
 }
 
 #[test]
@@ -109,13 +109,13 @@ fn signals_reach_the_command() {
     let sh = Shell::of(&cluster);
     let script = "trap \"echo usr1 >> said\" USR1; trap \"exit 9\" TERM; echo up >> said; for _ in 1 2 3; do sleep 30 & wait; done";
     let mut holder = sh.start("holder", &format!("quorate lock l -- sh -c '{script}'"));
-    sh.lines("said", 1);
+    sh.wait_lines("said", 1);
     let mut waiter = sh.start("waiter", "quorate lock l -- true");
-    sh.until("quorate lock l --show | grep '1 waiting'");
+    sh.wait_ok("quorate lock l --show | grep '1 waiting'");
     waiter.signal(Signal::TERM);
     assert_eq!(waiter.wait().code(), Some(143));
     holder.signal(Signal::USR1);
-    assert_eq!(sh.lines("said", 2), ["up", "usr1"]);
+    assert_eq!(sh.wait_lines("said", 2), ["up", "usr1"]);
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(9));
     assert_eq!(sh.ok("quorate lease list"), "");

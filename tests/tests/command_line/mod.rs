@@ -1,9 +1,9 @@
 //! The commands for keys, watches, leases, locks, certificates and users, as real processes against real nodes.
 
+mod conventions;
 mod counter;
 mod keys;
 mod lock;
-mod manners;
 mod shell;
 mod tls;
 mod users;

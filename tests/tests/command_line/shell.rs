@@ -27,7 +27,7 @@ pub struct Shell {
 }
 
 #[derive(Debug)]
-pub struct Ran {
+pub struct ShellOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
@@ -53,26 +53,26 @@ impl Shell {
         Self { profile: format!("{}{line}\n", self.profile), ..self.clone() }
     }
 
-    pub fn run(&self, line: &str) -> Ran {
+    pub fn run(&self, line: &str) -> ShellOutput {
         let output = output(self.command(line));
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ran { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
+        ShellOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
     }
 
     /// The output of a line that succeeds, without its last line end.
     #[track_caller]
     pub fn ok(&self, line: &str) -> String {
-        let ran = self.run(line);
-        assert_eq!(ran.code, 0, "{line}: {ran:?}");
-        ran.out.strip_suffix('\n').unwrap_or(&ran.out).to_owned()
+        let run = self.run(line);
+        assert_eq!(run.code, 0, "{line}: {run:?}");
+        run.out.strip_suffix('\n').unwrap_or(&run.out).to_owned()
     }
 
     /// The line fails with this exit code, and its last words have this part.
     #[track_caller]
     pub fn fails(&self, line: &str, code: i32, part: &str) {
-        let ran = self.run(line);
-        let last = ran.err.lines().last().unwrap_or_default();
-        assert!(ran.code == code && last.starts_with("quorate: ") && last.contains(part), "{line}: {ran:?}");
+        let run = self.run(line);
+        let last = run.err.lines().last().unwrap_or_default();
+        assert!(run.code == code && last.starts_with("quorate: ") && last.contains(part), "{line}: {run:?}");
     }
 
     /// Starts one command. All that it prints goes to the file `log`.
@@ -81,7 +81,7 @@ impl Shell {
     }
 
     /// Waits until the file has at least so many whole lines, and returns all.
-    pub fn lines(&self, file: &str, count: usize) -> Vec<String> {
+    pub fn wait_lines(&self, file: &str, count: usize) -> Vec<String> {
         eventually(&format!("{file} has {count} lines"), DEADLINE, || {
             let text = fs::read_to_string(self.dir.join(file)).unwrap_or_default();
             if text.matches('\n').count() < count { Err(text) } else { Ok(text.lines().map(str::to_owned).collect()) }
@@ -89,10 +89,10 @@ impl Shell {
     }
 
     /// Waits until the line succeeds.
-    pub fn until(&self, line: &str) {
+    pub fn wait_ok(&self, line: &str) {
         eventually(line, DEADLINE, || match self.run(line) {
-            Ran { code: 0, .. } => Ok(()),
-            ran => Err(format!("{ran:?}")),
+            ShellOutput { code: 0, .. } => Ok(()),
+            run => Err(format!("{run:?}")),
         });
     }
 

@@ -10,10 +10,10 @@ fn with_tls(test: &str, size: usize, flags: &[&str]) -> (Cluster, Shell) {
     let sh = Shell::of(&cluster);
     sh.ok("quorate tls init --node n1 --node n2 --node n3 --client root");
     let dir = format!("--tls-dir={}", cluster.directory().path().join("tls").display());
-    let patient = ["--heartbeat-ms=200", "--election-timeout-min-ms=1200", "--election-timeout-max-ms=1800"];
-    cluster.flags = flags.iter().chain(&patient).map(|&flag| flag.to_owned()).chain([dir]).collect();
+    let timeouts = ["--heartbeat-ms=200", "--election-timeout-min-ms=1200", "--election-timeout-max-ms=1800"];
+    cluster.flags = flags.iter().chain(&timeouts).map(|&flag| flag.to_owned()).chain([dir]).collect();
     (0..size).for_each(|node| cluster.start(node));
-    sh.until("quorate ready --tls-dir tls");
+    sh.wait_ok("quorate ready --tls-dir tls");
     (cluster, sh)
 }
 
@@ -41,8 +41,8 @@ fn certificates_are_added_and_never_overwritten() {
     assert_eq!(sh.ok("sha256sum -c sums 2> /dev/null | grep FAILED; stat -c %a tls/n1.pem"), "tls/n1.pem: FAILED\n640");
     let soon = sh.run("quorate tls show tls --valid-for 30d");
     assert!(soon.code == 28 && soon.out.matches("ends in").count() == 1, "{soon:?}");
-    sh.until("quorate tls renew n2 --valid-for 1s");
-    sh.until("quorate tls show tls/n2.pem > shown; [ $? = 28 ] && grep 'expired on' shown");
+    sh.wait_ok("quorate tls renew n2 --valid-for 1s");
+    sh.wait_ok("quorate tls show tls/n2.pem > shown; [ $? = 28 ] && grep 'expired on' shown");
     sh.ok("quorate tls renew && quorate tls show --valid-for 30d");
     assert_eq!(sh.run("cp tls/n2-key.pem tls/n1-key.pem; quorate tls show tls/n1.pem").code, 28);
 
@@ -64,7 +64,7 @@ fn certificates_are_added_and_never_overwritten() {
 }
 
 #[test]
-fn every_command_speaks_tls_and_says_why_it_cannot() {
+fn every_command_supports_tls_and_explains_failures() {
     let (cluster, sh) = with_tls("cli-tls", 1, &["--client-cert-auth"]);
     let api = format!("127.0.0.1:{}", cluster.nodes[0].api_port);
     let commands = [
@@ -107,15 +107,15 @@ fn every_command_speaks_tls_and_says_why_it_cannot() {
     sh.fails("quorate get a --tls-dir tls --cert tls/root.pem --key tls/n1-key.pem", 28, "tls/n1-key.pem");
     sh.fails("quorate ready", 1, "write https://");
     sh.ok("quorate tls init --client brief --valid-for 1s");
-    sh.until("quorate get a --tls-dir tls --user brief 2>&1 | grep expired");
+    sh.wait_ok("quorate get a --tls-dir tls --user brief 2>&1 | grep expired");
     sh.ok("rm tls/n1.pem; quorate tls init --node n1=db.example");
-    sh.until("quorate get a --tls-dir tls 2>&1 | grep 'not for 127.0.0.1, but for db.example;'");
+    sh.wait_ok("quorate get a --tls-dir tls 2>&1 | grep 'not for 127.0.0.1, but for db.example;'");
     sh.ok("rm tls/n1.pem; quorate tls init --node n1 --valid-for 3s");
-    sh.until("quorate get a --tls-dir tls 2>&1 | grep 'its certificate expired on 20'");
+    sh.wait_ok("quorate get a --tls-dir tls 2>&1 | grep 'its certificate expired on 20'");
 }
 
 #[test]
-fn a_command_trusts_a_root_of_version_1_but_no_anchor_that_is_not_a_ca() {
+fn v1_root_is_trusted_but_a_non_ca_anchor_is_not() {
     let (_cluster, sh) = with_tls("cli-tls-anchors", 1, &[]);
     let subject = sh.ok("openssl x509 -in tls/ca.pem -noout -subject -nameopt compat | cut -d= -f2-");
     let again = format!("openssl req -x509 -new -config /dev/null -key tls/ca-key.pem -subj '{subject}'");
@@ -130,7 +130,7 @@ fn a_command_trusts_a_root_of_version_1_but_no_anchor_that_is_not_a_ca() {
 }
 
 #[test]
-fn a_port_without_tls_is_called_that() {
+fn plaintext_port_is_reported_as_such() {
     let cluster = Cluster::started("cli-no-tls", 1);
     let sh = Shell::of(&cluster);
     sh.ok("quorate tls init");
@@ -139,23 +139,23 @@ fn a_port_without_tls_is_called_that() {
 }
 
 #[test]
-fn the_ca_is_changed_under_a_lock_without_a_stop() {
+fn ca_rotation_does_not_interrupt_a_lock() {
     let (mut cluster, sh) = with_tls("cli-tls-ca", 3, &["--client-cert-auth"]);
     sh.ok("cp -r tls old; quorate tls renew --new-ca");
     let mut holder = sh.start("holder", "quorate lock l --tls-dir tls");
-    sh.lines("holder", 1);
+    sh.wait_lines("holder", 1);
     sh.fails("quorate tls renew --drop-old-ca", 21, "is signed by an old CA");
     sh.ok("quorate tls init --client early; quorate put a 1 --tls-dir old");
-    (0..3).for_each(|node| sh.at(node).until("quorate get a --tls-dir tls --user early --api ${QUORATE_API%%,*}"));
+    (0..3).for_each(|node| sh.at(node).wait_ok("quorate get a --tls-dir tls --user early --api ${QUORATE_API%%,*}"));
     sh.ok("quorate tls renew --new-keys && ! cmp -s tls/n1-key.pem old/n1-key.pem");
     // Each fails only if all nodes refuse it.
-    sh.until("quorate get a --tls-dir old; [ $? = 28 ]");
+    sh.wait_ok("quorate get a --tls-dir old; [ $? = 28 ]");
     sh.ok("quorate get a --tls-dir old --cacert tls/ca.pem && quorate tls renew --drop-old-ca");
-    sh.until("quorate get a --tls-dir old --cacert tls/ca.pem; [ $? = 28 ]");
+    sh.wait_ok("quorate get a --tls-dir old --cacert tls/ca.pem; [ $? = 28 ]");
     // The peers take each other on new connections, too.
     cluster.nodes[0].stop(Signal::TERM);
     cluster.start(0);
-    sh.until("quorate put a 2 --tls-dir tls --api ${QUORATE_API%%,*}");
+    sh.wait_ok("quorate put a 2 --tls-dir tls --api ${QUORATE_API%%,*}");
     sh.ok("quorate lock l --show --tls-dir tls");
     holder.signal(Signal::TERM);
     assert_eq!(holder.wait().code(), Some(0), "{}", holder.log());
@@ -163,7 +163,7 @@ fn the_ca_is_changed_under_a_lock_without_a_stop() {
 }
 
 #[test]
-fn a_certificate_is_a_user() {
+fn client_certificate_authenticates_a_user() {
     let (_cluster, sh) = with_tls("cli-tls-user", 1, &[]);
     sh.fails("quorate auth enable --no-password --cacert tls/ca.pem", 21, "root");
     let sh = sh.with("export QUORATE_TLS_DIR=tls");

@@ -7,32 +7,32 @@ use super::shell::Shell;
 /// A node with logins, and shells of nobody, of root, and of alice, who may read and write `shop/`.
 fn with_users(test: &str) -> (Cluster, [Shell; 3]) {
     let cluster = Cluster::started(test, 1);
-    let nobody = Shell::of(&cluster);
-    nobody.ok("echo 'top secret' > root.password; quorate auth enable --password-file root.password");
-    let root = nobody.with("export QUORATE_USER=root QUORATE_PASSWORD_FILE=root.password");
+    let anonymous = Shell::of(&cluster);
+    anonymous.ok("echo 'top secret' > root.password; quorate auth enable --password-file root.password");
+    let root = anonymous.with("export QUORATE_USER=root QUORATE_PASSWORD_FILE=root.password");
     root.ok("quorate role add shop && quorate role grant shop readwrite shop/ --prefix");
     root.ok("echo 'wonder:land' | quorate user add alice --role shop --new-password-file -");
-    let alice = nobody.with("export QUORATE_USER=alice QUORATE_PASSWORD=wonder:land");
-    (cluster, [nobody, root, alice])
+    let alice = anonymous.with("export QUORATE_USER=alice QUORATE_PASSWORD=wonder:land");
+    (cluster, [anonymous, root, alice])
 }
 
 #[test]
 fn users_and_roles_are_managed() {
-    let (_cluster, [nobody, root, alice]) = with_users("cli-users");
-    assert_eq!(nobody.ok("quorate auth status -o raw; quorate ready"), "on\nready");
-    assert!(nobody.ok("quorate auth enable").contains("already"));
+    let (_cluster, [anonymous, root, alice]) = with_users("cli-users");
+    assert_eq!(anonymous.ok("quorate auth status -o raw; quorate ready"), "on\nready");
+    assert!(anonymous.ok("quorate auth enable").contains("already"));
     assert_eq!(root.ok("quorate user list"), "USER   PASSWORD  ROLES\nalice  yes       shop\nroot   yes       root");
     root.ok("quorate role add 'a/b c' && quorate user grant alice 'a/b c'");
     for (access, keys) in [("read", "'k &'"), ("write", "m --to o"), ("read", "x --from-key")] {
         root.ok(&format!("quorate role grant 'a/b c' {access} {keys}"));
     }
-    let rights = alice.ok("quorate auth whoami");
+    let permissions = alice.ok("quorate auth whoami");
     for part in
         ["alice\n", "the key k &", "from m to before o", "from x on", "readwrite  the keys that begin with shop/"]
     {
-        assert!(rights.contains(part), "{rights}");
+        assert!(permissions.contains(part), "{permissions}");
     }
-    assert_eq!(root.ok("quorate user show alice"), rights);
+    assert_eq!(root.ok("quorate user show alice"), permissions);
     alice.ok("quorate put n 1");
     root.ok("quorate put 'k &' '[1.50]' --ttl 1h");
     assert_eq!(alice.ok("quorate get 'k &' -o json"), root.ok("quorate list k -o json"));
@@ -59,44 +59,44 @@ fn users_and_roles_are_managed() {
     assert_eq!(alice.ok("QUORATE_PASSWORD=new quorate auth whoami -o raw"), "alice");
     assert_eq!(root.ok("quorate user delete alice -o json; quorate user list -o raw"), "{\"user\":\"alice\"}\nroot");
     root.ok("quorate auth disable");
-    nobody.ok("quorate put a 1");
-    assert!(nobody.ok("quorate auth enable").contains("the password that it had"));
+    anonymous.ok("quorate put a 1");
+    assert!(anonymous.ok("quorate auth enable").contains("the password that it had"));
     root.ok("quorate get a");
 }
 
 #[test]
-fn every_command_logs_in_and_says_why_it_cannot() {
-    let (_cluster, [nobody, root, alice]) = with_users("cli-login");
+fn every_command_authenticates_and_explains_failures() {
+    let (_cluster, [anonymous, root, alice]) = with_users("cli-login");
     let bench = "bench --clients 2 --seconds 1 --warm-up 0";
     for command in
         ["put a 1", "list", "backup - > saved", "backup . --keep 1", "usage", "log-level", "user list", bench]
     {
-        nobody.fails(&format!("quorate {command}"), 26, "--user");
+        anonymous.fails(&format!("quorate {command}"), 26, "--user");
         alice.fails(&format!("quorate {command}"), 27, "whoami");
         root.ok(&format!("quorate {command}"));
     }
     for command in ["status", "member list", "lease grant 5s"] {
-        nobody.fails(&format!("quorate {command}"), 26, "--user");
+        anonymous.fails(&format!("quorate {command}"), 26, "--user");
         alice.ok(&format!("quorate {command}"));
     }
     let import = "quorate import copy --from $QUORATE_API";
     root.fails(import, 26, "demands a user");
-    nobody.fails(&format!("echo wonder:land | {import} --user alice --password-file -"), 27, "role root");
-    nobody.ok(&format!("{import} --user root --password-file root.password"));
-    nobody.fails("quorate get a --user root", 2, "--password-file");
-    nobody.fails("quorate status --user root --password-file nowhere", 2, "nowhere");
-    assert!(!nobody.run("quorate get a --user root:hush").err.contains("hush"));
+    anonymous.fails(&format!("echo wonder:land | {import} --user alice --password-file -"), 27, "role root");
+    anonymous.ok(&format!("{import} --user root --password-file root.password"));
+    anonymous.fails("quorate get a --user root", 2, "--password-file");
+    anonymous.fails("quorate status --user root --password-file nowhere", 2, "nowhere");
+    assert!(!anonymous.run("quorate get a --user root:hush").err.contains("hush"));
 
     assert_eq!(alice.ok("umask 0; quorate auth login --token-file token -o raw; stat -c %a token"), "600");
-    nobody.ok("quorate put shop/a 1 --token-file token");
-    nobody.ok("quorate user logout --token-file token");
-    nobody.fails("quorate get shop/a --token-file token", 26, "--token-file");
+    anonymous.ok("quorate put shop/a 1 --token-file token");
+    anonymous.ok("quorate user logout --token-file token");
+    anonymous.fails("quorate get shop/a --token-file token", 26, "--token-file");
     assert_eq!(alice.ok("quorate auth login | QUORATE_USER= quorate get shop/a --token-file -"), "1");
-    nobody.fails("QUORATE_PASSWORD=wrong quorate auth login alice", 26, "password");
+    anonymous.fails("QUORATE_PASSWORD=wrong quorate auth login alice", 26, "password");
 }
 
 #[test]
-fn a_long_command_outlives_tokens_and_ends_with_its_right() {
+fn long_command_survives_logout_but_not_permission_loss() {
     let (_cluster, [_, root, alice]) = with_users("cli-rights");
     let first = alice.ok("quorate put shop/a 1 --if-absent -o raw");
     let echo = "echo $QUORATE_USER ${QUORATE_PASSWORD-none}";
@@ -106,10 +106,10 @@ fn a_long_command_outlives_tokens_and_ends_with_its_right() {
     let mut lock = alice.start("lock", "quorate lock shop/l");
     let mut keep = alice.start("keep", "quorate lease keep $(quorate lease grant 4s -o raw)");
     for file in ["seen", "lock", "keep"] {
-        alice.lines(file, 1);
+        alice.wait_lines(file, 1);
     }
     root.ok("quorate user logout alice && quorate put shop/a 2");
-    assert_eq!(alice.lines("seen", 2), ["alice none"; 2]);
+    assert_eq!(alice.wait_lines("seen", 2), ["alice none"; 2]);
     root.ok("quorate lock shop/l --show && quorate user revoke alice shop");
     assert_eq!(watch.wait().code(), Some(27), "{}", watch.log());
     assert_eq!(lock.wait().code(), Some(123), "{}", lock.log());
@@ -119,28 +119,28 @@ fn a_long_command_outlives_tokens_and_ends_with_its_right() {
 }
 
 #[test]
-fn a_password_is_asked_for_and_not_shown() {
+fn password_prompt_does_not_echo() {
     let cluster = Cluster::started("cli-prompt", 1);
     let sh = Shell::of(&cluster);
     if sh.run("script --version").code != 0 {
         return e2e::skip("`script` (Debian: bsdutils) is not installed");
     }
     // Types each answer when its question is on the screen, and returns the screen.
-    let talk = |line: &str, answers: &[(&str, &str)]| {
+    let interact = |line: &str, responses: &[(&str, &str)]| {
         let wait = |text| format!("for i in $(seq 500); do grep -q '{text}' screen && break; sleep 0.05; done;");
-        let typing = answers.iter().map(|(question, keys)| format!("{} printf '{keys}';", wait(*question)));
+        let typing = responses.iter().map(|(prompt, keys)| format!("{} printf '{keys}';", wait(*prompt)));
         let typing = typing.collect::<String>() + &wait("speed");
         sh.ok(&format!(": > screen; ({typing}) | script -qc 'trap : INT; {line}; echo code $?; stty -a' /dev/null > screen; cat screen"))
     };
-    let screen = talk("quorate auth enable", &[("New password", "hush\\n"), ("again", "other\\n")]);
+    let screen = interact("quorate auth enable", &[("New password", "hush\\n"), ("again", "other\\n")]);
     assert!(screen.contains("differ") && screen.contains("code 2"), "{screen}");
-    let screen = talk("quorate auth enable", &[("New password", "hush\\n"), ("again", "hush\\n")]);
+    let screen = interact("quorate auth enable", &[("New password", "hush\\n"), ("again", "hush\\n")]);
     assert!(screen.contains("code 0") && !screen.contains("hush"), "{screen}");
-    let screen = talk("quorate auth whoami --user root", &[("Password of root", "hush\\n")]);
+    let screen = interact("quorate auth whoami --user root", &[("Password of root", "hush\\n")]);
     assert!(
         screen.contains("code 0") && screen.matches("Password").count() == 1 && !screen.contains("hush"),
         "{screen}"
     );
-    let screen = talk("quorate status --user root", &[("Password of root", "\\003")]);
+    let screen = interact("quorate status --user root", &[("Password of root", "\\003")]);
     assert!(screen.contains("code 1") && screen.contains(" echo "), "{screen}");
 }

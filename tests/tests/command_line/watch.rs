@@ -5,7 +5,7 @@ use e2e::{Cluster, Signal};
 use super::shell::{Shell, three_nodes};
 
 #[test]
-fn a_watch_goes_on_at_other_nodes_without_gap_or_repeat() {
+fn watch_fails_over_without_gaps_or_duplicates() {
     let mut cluster = three_nodes("cli-watch");
     let sh = Shell::of(&cluster);
     let first = sh.ok("quorate put w/0 0 --if-absent -o raw");
@@ -15,16 +15,16 @@ fn a_watch_goes_on_at_other_nodes_without_gap_or_repeat() {
         sh.at(2).ok(&format!(r#"echo '{{"then":[{puts}]}}' | quorate txn && quorate put other {n}"#));
     };
     write(1);
-    sh.lines("seen", 3);
+    sh.wait_lines("seen", 3);
     cluster.nodes[0].kill();
     write(3);
-    sh.lines("seen", 5);
+    sh.wait_lines("seen", 5);
     cluster.start(0);
     cluster.wait_leader();
     cluster.nodes[1].process().signal(Signal::STOP);
     write(5);
     write(7);
-    assert_eq!(sh.lines("seen", 9), (0..9).map(|n| n.to_string()).collect::<Vec<_>>());
+    assert_eq!(sh.wait_lines("seen", 9), (0..9).map(|n| n.to_string()).collect::<Vec<_>>());
     watch.signal(Signal::TERM);
     assert_eq!(watch.wait().code(), Some(0));
     assert!(watch.log().matches("goes on at").count() >= 2, "{}", watch.log());

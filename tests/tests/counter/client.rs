@@ -7,11 +7,11 @@ use e2e::http::{self, Response};
 use e2e::{DEADLINE, eventually};
 use serde_json::Value;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 pub struct Client {
     ports: Vec<u16>,
-    through: http::Client,
+    http: http::Client,
     /// How many answers were those of an earlier attempt.
     pub replayed: u64,
 }
@@ -19,7 +19,7 @@ pub struct Client {
 impl Client {
     /// It begins at the first of these ports.
     pub fn new(ports: &[u16]) -> Self {
-        Self { ports: ports.to_vec(), through: http::Client::new(ports[0], PATIENCE), replayed: 0 }
+        Self { ports: ports.to_vec(), http: http::Client::new(ports[0], TIMEOUT), replayed: 0 }
     }
 
     pub fn get(&mut self, target: &str) -> Response {
@@ -28,18 +28,18 @@ impl Client {
 
     /// Sends a write with an `Idempotency-Key` until it succeeds.
     pub fn post(&mut self, target: &str, key: &str, body: &Value) -> Value {
-        let answer = self.exchange(&post(target, key, body));
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        self.replayed += u64::from(answer.header("idempotency-replayed").is_some());
-        answer.json()
+        let response = self.exchange(&post(target, key, body));
+        assert_eq!(response.status, 200, "{}", response.text());
+        self.replayed += u64::from(response.header("idempotency-replayed").is_some());
+        response.json()
     }
 
     fn exchange(&mut self, request: &[u8]) -> Response {
-        eventually("a node answers", 2 * DEADLINE, || match self.through.exchange(request) {
-            Ok(answer) if answer.status < 500 => Ok(answer),
+        eventually("a node answers", 2 * DEADLINE, || match self.http.exchange(request) {
+            Ok(response) if response.status < 500 => Ok(response),
             failed => {
                 self.ports.rotate_left(1);
-                self.through = http::Client::new(self.ports[0], PATIENCE);
+                self.http = http::Client::new(self.ports[0], TIMEOUT);
                 Err(format!("{failed:?}"))
             }
         })
@@ -52,7 +52,7 @@ pub fn post(target: &str, key: &str, body: &Value) -> Vec<u8> {
 
 /// A connection on which a request was sent.
 pub fn send(port: u16, request: &[u8]) -> Option<BufReader<TcpStream>> {
-    let mut stream = http::connect(http::at(port), DEADLINE).ok()?;
+    let mut stream = http::connect(http::localhost(port), DEADLINE).ok()?;
     stream.write_all(request).ok()?;
     Some(BufReader::new(stream))
 }

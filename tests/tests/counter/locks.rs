@@ -1,12 +1,12 @@
 //! Locks and watches, when their clients and nodes fail.
 
 use e2e::http::Response;
-use e2e::{Node, Signal, done, output, quorate, start_alone};
+use e2e::{Node, Signal, cli_ok, output, quorate, start_node};
 
 use super::client::{Client, events, post, send};
 use super::*;
 
-fn until_waiting(client: &mut Client, count: u64) {
+fn wait_for_waiters(client: &mut Client, count: u64) {
     eventually(&format!("{count} wait for the lock"), DEADLINE, || match client.get("/locks/job").json() {
         lock if lock["waiting"] == count => Ok(()),
         lock => Err(lock.to_string()),
@@ -14,7 +14,7 @@ fn until_waiting(client: &mut Client, count: u64) {
 }
 
 /// Whether a write under this lock is applied.
-fn writes(client: &mut Client, key: &str, lock: &Value) -> bool {
+fn fenced_write(client: &mut Client, key: &str, lock: &Value) -> bool {
     let fence = json!({ "key": lock["key"], "create_revision": lock["token"] });
     let write = json!({ "if": [fence], "then": [{ "put": { "key": "result", "value": key } }] });
     client.post("/txn", key, &write)["succeeded"] == true
@@ -25,47 +25,47 @@ fn a_paused_holder_is_fenced_off_also_after_a_restore() {
     let cluster = Cluster::started("fence", 3);
     let [mut paused, mut next] = [0, 1].map(|node| Client::new(&[cluster.nodes[node].api_port]));
     let old = paused.post("/locks/job", "old", &json!({ "ttl": 4 }));
-    assert!(writes(&mut paused, "in time", &old));
+    assert!(fenced_write(&mut paused, "in time", &old));
     let file = cluster.directory().path().join("backup");
-    done(&cluster.nodes[2], &format!("backup {}", file.display()));
+    cli_ok(&cluster.nodes[2], &format!("backup {}", file.display()));
     // The holder renews nothing from here on, and nobody tells it of its loss.
     let new = next.post("/locks/job", "new", &json!({ "ttl": 600 }));
-    assert!(new["token"].as_u64() > old["token"].as_u64() && writes(&mut next, "new holder", &new));
-    assert!(!writes(&mut paused, "too late", &old));
+    assert!(new["token"].as_u64() > old["token"].as_u64() && fenced_write(&mut next, "new holder", &new));
+    assert!(!fenced_write(&mut paused, "too late", &old));
     assert_eq!(paused.get("/kv/result").json(), "new holder");
 
     let mut node = Node::new("restored", cluster.directory());
     let mut restore = quorate();
     restore.arg("restore").arg(&file).arg("--data-dir").arg(&node.data_dir);
     assert!(output(restore).status.success());
-    start_alone(&mut node, &[]);
+    start_node(&mut node, &[]);
     let mut later = Client::new(&[node.api_port]);
     let newest = later.post("/locks/job", "newest", &json!({ "ttl": 600 }));
     assert!(newest["token"].as_u64() > new["token"].as_u64(), "the backup knows nothing of {new}");
-    assert!(!writes(&mut later, "before the restore", &new));
+    assert!(!fenced_write(&mut later, "before the restore", &new));
 }
 
 #[test]
-fn a_waiter_keeps_its_place_when_its_node_ends_and_a_watch_is_told_to_move_on() {
+fn node_loss_keeps_lock_queue_order_and_cancels_watches() {
     let mut cluster = Cluster::started("queue", 3);
     let [killed, stopped, last] = [0, 1, 2].map(|node| cluster.nodes[node].api_port);
-    let (mut client, wish) = (Client::new(&[last]), json!({ "ttl": 600 }));
-    let holder = client.post("/locks/job", "holder", &wish);
+    let (mut client, body) = (Client::new(&[last]), json!({ "ttl": 600 }));
+    let holder = client.post("/locks/job", "holder", &body);
     let writer = client.get(&format!("/cluster/writers?revisions={}", holder["token"])).json();
     assert_eq!(writer["writers"][0]["revision"], holder["token"], "the node knows who took the lock: {writer}");
-    let _first = send(killed, &post("/locks/job", "first", &wish));
-    until_waiting(&mut client, 1);
-    let mut second = send(stopped, &post("/locks/job", "second", &wish)).expect("it connects");
-    until_waiting(&mut client, 2);
+    let _first = send(killed, &post("/locks/job", "first", &body));
+    wait_for_waiters(&mut client, 1);
+    let mut second = send(stopped, &post("/locks/job", "second", &body)).expect("it connects");
+    wait_for_waiters(&mut client, 2);
     let leaves = send(last, &e2e::http::request("POST", "/locks/job", None));
-    until_waiting(&mut client, 3);
+    wait_for_waiters(&mut client, 3);
     drop(leaves);
-    until_waiting(&mut client, 2);
+    wait_for_waiters(&mut client, 2);
 
     cluster.nodes[0].kill();
     client.post(&format!("/leases/{}/renew", holder["lease"].as_str().expect("an id")), "renew", &json!({}));
     client.post("/txn", "release", &json!({ "then": [{ "delete": { "key": holder["key"] } }] }));
-    let first = client.post("/locks/job", "first", &wish);
+    let first = client.post("/locks/job", "first", &body);
     assert_eq!(first["token"], holder["token"].as_u64().expect("a number") + 1);
 
     let mut watches = [stopped, last].map(|port| events(port, "key=quiet", ""));

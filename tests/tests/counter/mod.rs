@@ -6,35 +6,35 @@
 
 mod client;
 mod locks;
-mod repeats;
+mod retries;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use e2e::kv::{self, Answer, Item};
+use e2e::kv::{self, KvItem, KvOutcome};
 use e2e::{Cluster, DEADLINE, Random, eventually};
 use serde_json::{Value, json};
 
 const CLIENTS: usize = 16;
-const FOR: Duration = Duration::from_secs(15);
+const DURATION: Duration = Duration::from_secs(15);
 /// Shorter than the timeout of a node, so that some answers come too late.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Count {
+struct ClientCounts {
     steps: u64,
-    missed: u64,
+    conflicts: u64,
     unknown: u64,
 }
 
 /// Whether the counter has this step of a client.
-fn has(counter: Option<&Value>, client: &str, step: u64) -> bool {
+fn has_step(counter: Option<&Value>, client: &str, step: u64) -> bool {
     counter.and_then(|counter| counter["last"][client].as_u64()).unwrap_or(0) >= step
 }
 
 /// The counter with one more step of a client, and the precondition for writing it.
-fn next(present: Option<&Item>, counter: Option<Value>, client: &str, step: u64) -> (Value, (&'static str, String)) {
+fn next(present: Option<&KvItem>, counter: Option<Value>, client: &str, step: u64) -> (Value, (&'static str, String)) {
     let mut next = counter.unwrap_or_else(|| json!({ "count": 0, "last": {} }));
     next["count"] = json!(next["count"].as_u64().expect("a number") + 1);
     next["last"][client] = json!(step);
@@ -45,41 +45,41 @@ fn next(present: Option<&Item>, counter: Option<Value>, client: &str, step: u64)
     (next, precondition)
 }
 
-fn parsed(item: &Item) -> Value {
+fn parsed(item: &KvItem) -> Value {
     serde_json::from_str(&item.value).expect("the counter is JSON")
 }
 
 /// Increments the counter until the test ends, and the last step is certainly in the document.
-fn count(client: usize, ports: &[u16], over: &AtomicBool, mut random: Random) -> Count {
+fn count(client: usize, ports: &[u16], stop: &AtomicBool, mut random: Random) -> ClientCounts {
     let name = client.to_string();
-    let mut done = Count::default();
-    let mut through = kv::Client::new(ports[client % ports.len()], PATIENCE);
-    let deadline = Instant::now() + FOR + DEADLINE;
+    let mut done = ClientCounts::default();
+    let mut api = kv::Client::new(ports[client % ports.len()], TIMEOUT);
+    let deadline = Instant::now() + DURATION + DEADLINE;
     loop {
         assert!(Instant::now() < deadline, "client {client} gets no answer");
-        let answer = match through.get("counter", false) {
-            Answer::Done(read) => {
+        let response = match api.get("counter", false) {
+            KvOutcome::Done(read) => {
                 let counter = read.found.as_ref().map(parsed);
-                if has(counter.as_ref(), &name, done.steps + 1) {
+                if has_step(counter.as_ref(), &name, done.steps + 1) {
                     done.steps += 1;
-                    if over.load(Ordering::Relaxed) {
+                    if stop.load(Ordering::Relaxed) {
                         return done;
                     }
                     continue;
                 }
                 let (next, (header, tag)) = next(read.found.as_ref(), counter, &name, done.steps + 1);
-                through.put_if("counter", &next.to_string(), (header, &tag))
+                api.put_if("counter", &next.to_string(), (header, &tag))
             }
-            Answer::NotApplied(why) | Answer::Unknown(why) => Answer::NotApplied(why),
+            KvOutcome::NotApplied(why) | KvOutcome::Unknown(why) => KvOutcome::NotApplied(why),
         };
-        match answer {
+        match response {
             // The next read shows it.
-            Answer::Done(Ok(_)) => continue,
-            Answer::Done(Err(_)) => done.missed += 1,
-            Answer::NotApplied(_) => through = kv::Client::new(ports[random.below(ports.len())], PATIENCE),
-            Answer::Unknown(_) => {
+            KvOutcome::Done(Ok(_)) => continue,
+            KvOutcome::Done(Err(_)) => done.conflicts += 1,
+            KvOutcome::NotApplied(_) => api = kv::Client::new(ports[random.below(ports.len())], TIMEOUT),
+            KvOutcome::Unknown(_) => {
                 done.unknown += 1;
-                through = kv::Client::new(ports[random.below(ports.len())], PATIENCE);
+                api = kv::Client::new(ports[random.below(ports.len())], TIMEOUT);
             }
         }
         e2e::pause(Duration::from_millis(random.number() % 10));
@@ -88,7 +88,7 @@ fn count(client: usize, ports: &[u16], over: &AtomicBool, mut random: Random) ->
 
 /// Kills nodes, one or all, and starts them again.
 fn kill_some(cluster: &mut Cluster, random: &mut Random) -> usize {
-    let (until, mut kills) = (Instant::now() + FOR, 0);
+    let (until, mut kills) = (Instant::now() + DURATION, 0);
     while Instant::now() < until {
         e2e::pause(Duration::from_millis(200 + random.number() % 1000));
         let victims = match (random.below(8), cluster.leader()) {
@@ -105,32 +105,32 @@ fn kill_some(cluster: &mut Cluster, random: &mut Random) -> usize {
 }
 
 #[test]
-fn a_counter_of_many_clients_is_exact_though_nodes_are_killed() {
+fn cas_counter_is_exact_while_nodes_are_killed() {
     let seed = Random::any_seed();
     println!("from seed {seed}");
     let mut random = Random::new(seed);
     let mut cluster = Cluster::started("counter", 3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
-    let over = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     let (kills, counts) = thread::scope(|scope| {
         let start = |client| {
-            let (random, ports, over) = (Random::new(random.number()), &ports, &over);
-            scope.spawn(move || count(client, ports, over, random))
+            let (random, ports, stop) = (Random::new(random.number()), &ports, &stop);
+            scope.spawn(move || count(client, ports, stop, random))
         };
         let clients: Vec<_> = (0..CLIENTS).map(start).collect();
         let kills = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| kill_some(&mut cluster, &mut random)));
-        over.store(true, Ordering::Relaxed);
-        let counts: Vec<Count> = clients.into_iter().map(|client| client.join().expect("it counts")).collect();
+        stop.store(true, Ordering::Relaxed);
+        let counts: Vec<ClientCounts> = clients.into_iter().map(|client| client.join().expect("it counts")).collect();
         (kills.expect("nodes start again"), counts)
     });
-    let sum = |of: fn(&Count) -> u64| counts.iter().map(of).sum::<u64>();
-    let (steps, missed, unknown) = (sum(|c| c.steps), sum(|c| c.missed), sum(|c| c.unknown));
-    println!("{steps} steps, {missed} conditions that did not hold, {unknown} unknown outcomes, {kills} kills");
+    let sum = |of: fn(&ClientCounts) -> u64| counts.iter().map(of).sum::<u64>();
+    let (steps, conflicts, unknown) = (sum(|c| c.steps), sum(|c| c.conflicts), sum(|c| c.unknown));
+    println!("{steps} steps, {conflicts} conditions that did not hold, {unknown} unknown outcomes, {kills} kills");
     for node in &cluster.nodes {
         let read = eventually("the counter is read", DEADLINE, || node.client().get("counter", false).done());
         let counter = parsed(&read.found.expect("the counter exists"));
         assert_eq!(counter["count"], steps, "{} has {counter}, clients say {counts:?}", node.name);
     }
     // Otherwise the test has shown nothing.
-    assert!(steps > 30 && missed > 0 && unknown > 0);
+    assert!(steps > 30 && conflicts > 0 && unknown > 0);
 }

@@ -9,15 +9,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::glimpses::glimpses;
-use super::history::{Document, Key, Name, Operation, Outcome, Part, Sight, View, Write, or_nothing};
+use super::history::{
+    Document, Key, KeyLabel, ObservedState, Operation, SeenKey, ViewScope, Write, WriteOutcome, or_nothing,
+};
+use super::unversioned::check_unversioned;
 
 /// The operation that made each revision.
-pub type Writers<'a> = BTreeMap<u64, &'a Operation>;
+pub type WritesByRevision<'a> = BTreeMap<u64, &'a Operation>;
 
 /// What a history without a fault consists of.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Summary {
+pub struct CheckSummary {
     /// The last revision.
     pub revisions: u64,
     /// Revisions of writes whose values nobody saw.
@@ -27,19 +29,21 @@ pub struct Summary {
 }
 
 /// Returns the first broken promise as text.
-pub fn check(history: &[Operation]) -> Result<Summary, String> {
-    if let Some((operation, odd)) = history.iter().find_map(|operation| Some((operation, operation.odd.as_ref()?))) {
-        return Err(format!("{odd}: {}", operation.name));
+pub fn check(history: &[Operation]) -> Result<CheckSummary, String> {
+    if let Some((operation, malformed)) =
+        history.iter().find_map(|operation| Some((operation, operation.malformed.as_ref()?)))
+    {
+        return Err(format!("{malformed}: {}", operation.name));
     }
     let writers = writers(history)?;
-    time(history, &writers)?;
-    glimpses(history, &writers)?;
+    check_real_time(history, &writers)?;
+    check_unversioned(history, &writers)?;
     replay(history, &writers)
 }
 
 /// Finds out who made each revision: from the answers to the writes, and from the values that somebody saw.
-fn writers(history: &[Operation]) -> Result<Writers<'_>, String> {
-    let mut writers = Writers::new();
+fn writers(history: &[Operation]) -> Result<WritesByRevision<'_>, String> {
+    let mut writers = WritesByRevision::new();
     let mut by_value = BTreeMap::new();
     for operation in history {
         let Some(write) = &operation.write else { continue };
@@ -48,7 +52,7 @@ fn writers(history: &[Operation]) -> Result<Writers<'_>, String> {
         {
             return Err(format!("the test is wrong: {} and {} write the same", operation.name, other.0.name));
         }
-        if let Outcome::Applied(revision) = write.outcome
+        if let WriteOutcome::Applied(revision) = write.outcome
             && let Some(other) = writers.insert(revision, operation)
         {
             return Err(format!("revision {revision} was given twice: {}, and {}", other.name, operation.name));
@@ -56,17 +60,17 @@ fn writers(history: &[Operation]) -> Result<Writers<'_>, String> {
     }
     let mut seen_at = BTreeMap::new();
     for operation in history {
-        for (key, sight) in operation.view.iter().flat_map(|view| &view.found) {
-            let Sight::Document(document) = sight else { continue };
-            let (key, at, value) = (Name(key), document.modified, &document.value);
+        for (key, observed) in operation.view.iter().flat_map(|view| &view.found) {
+            let SeenKey::Document(document) = observed else { continue };
+            let (key, at, value) = (KeyLabel(key), document.modified, &document.value);
             let Some((writer, write)) = by_value.get(value) else {
                 return Err(format!("nobody wrote the value {value} of {key}: {}", operation.name));
             };
             let seen = format!("{} saw {key} = {value} of revision {at}", operation.name);
             match write.outcome {
-                Outcome::Applied(revision) if revision == at => {}
-                Outcome::Applied(revision) => return Err(format!("{seen}, but it was written at {revision}")),
-                Outcome::Unknown | Outcome::Acknowledged => {
+                WriteOutcome::Applied(revision) if revision == at => {}
+                WriteOutcome::Applied(revision) => return Err(format!("{seen}, but it was written at {revision}")),
+                WriteOutcome::Unknown | WriteOutcome::Acknowledged => {
                     let first = *seen_at.entry(value).or_insert(at);
                     if first != at {
                         return Err(format!("one write took effect twice, at {first} and {at}: {}", writer.name));
@@ -84,11 +88,12 @@ fn writers(history: &[Operation]) -> Result<Writers<'_>, String> {
 }
 
 /// Compares the revisions with the clock.
-fn time(history: &[Operation], writers: &Writers<'_>) -> Result<(), String> {
+fn check_real_time(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<(), String> {
     // After each answer: the highest revision so far, and who saw it.
     let mut ends: Vec<_> =
         history.iter().filter_map(|one| Some((one.ended, one.view.as_ref()?.revision, one))).collect();
-    let acknowledged = |one: &Operation| one.write.as_ref().is_some_and(|write| write.outcome == Outcome::Acknowledged);
+    let acknowledged =
+        |one: &Operation| one.write.as_ref().is_some_and(|write| write.outcome == WriteOutcome::Acknowledged);
     let placed = writers.iter().filter(|(_, writer)| acknowledged(writer));
     ends.extend(placed.map(|(revision, writer)| (writer.ended, *revision, *writer)));
     ends.sort_by_key(|(ended, ..)| *ended);
@@ -99,17 +104,17 @@ fn time(history: &[Operation], writers: &Writers<'_>) -> Result<(), String> {
     }
     // For each revision: which of the writes up to it began last.
     let mut last: Option<&Operation> = None;
-    let begun_last: Writers<'_> = writers
+    let started_last: WritesByRevision<'_> = writers
         .iter()
         .map(|(revision, writer)| {
-            let latest = last.filter(|last| last.begun > writer.begun).unwrap_or(writer);
+            let latest = last.filter(|last| last.started > writer.started).unwrap_or(writer);
             last = Some(latest);
             (*revision, latest)
         })
         .collect();
     for operation in history {
         let Some(view) = &operation.view else { continue };
-        let before = ends.partition_point(|(ended, ..)| *ended < operation.begun);
+        let before = ends.partition_point(|(ended, ..)| *ended < operation.started);
         if let Some((_, revision, earlier)) = before.checked_sub(1).map(|index| ends[index])
             && view.revision < revision
             && !view.stale
@@ -117,8 +122,8 @@ fn time(history: &[Operation], writers: &Writers<'_>) -> Result<(), String> {
             let (name, at) = (&operation.name, view.revision);
             return Err(format!("{name} went back to revision {at} after the end of {}, at {revision}", earlier.name));
         }
-        if let Some((_, writer)) = begun_last.range(..=view.revision).next_back()
-            && writer.begun > operation.ended
+        if let Some((_, writer)) = started_last.range(..=view.revision).next_back()
+            && writer.started > operation.ended
         {
             let (name, at) = (&operation.name, view.revision);
             return Err(format!("{name} ended at revision {at} before a write up to there began: {}", writer.name));
@@ -128,7 +133,7 @@ fn time(history: &[Operation], writers: &Writers<'_>) -> Result<(), String> {
 }
 
 /// Repeats the writes in the order of their revisions, and compares every answer with the state at its revision.
-fn replay(history: &[Operation], writers: &Writers<'_>) -> Result<Summary, String> {
+fn replay(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<CheckSummary, String> {
     let mut views: BTreeMap<u64, Vec<_>> = BTreeMap::new();
     for operation in history {
         if let Some(view) = &operation.view {
@@ -137,7 +142,7 @@ fn replay(history: &[Operation], writers: &Writers<'_>) -> Result<Summary, Strin
     }
     let last = views.keys().chain(writers.keys()).max().copied().unwrap_or(0);
     // Writes without a revision, and revisions without a write: they belong together, but nobody saw how.
-    let is_open = |write: &Write| matches!(write.outcome, Outcome::Unknown | Outcome::Acknowledged);
+    let is_open = |write: &Write| matches!(write.outcome, WriteOutcome::Unknown | WriteOutcome::Acknowledged);
     let open = history.iter().filter(|one| one.write.as_ref().is_some_and(is_open));
     let is_free = |operation: &&Operation| !writers.values().any(|writer| std::ptr::eq(*writer, *operation));
     let free: Vec<(&Operation, &Write)> =
@@ -148,19 +153,20 @@ fn replay(history: &[Operation], writers: &Writers<'_>) -> Result<Summary, Strin
         return Err(format!("nobody made {} revisions, and only {count} writes may have: {gaps:?}", gaps.len()));
     }
     // A delete may have found nothing.
-    let is_owed = |(_, write): &&(&Operation, &Write)| write.outcome == Outcome::Acknowledged && write.value.is_some();
+    let is_owed =
+        |(_, write): &&(&Operation, &Write)| write.outcome == WriteOutcome::Acknowledged && write.value.is_some();
     let owed = free.iter().filter(is_owed).count();
     if owed > gaps.len() {
         return Err(format!("{owed} acknowledged writes have no revision, and only {} are left", gaps.len()));
     }
-    let mut store = Store::default();
+    let mut store = ModelStore::default();
     for revision in 0..=last {
         match writers.get(&revision) {
             Some(writer) => store.apply(writer, revision)?,
             None if revision > 0 => {
-                let was_under_way = was_under_way(history, revision);
+                let was_in_flight = was_in_flight(history, revision);
                 store.guess(
-                    free.iter().filter(|(one, write)| was_under_way(one, write)).map(|(_, write)| *write),
+                    free.iter().filter(|(one, write)| was_in_flight(one, write)).map(|(_, write)| *write),
                     revision,
                 )?;
             }
@@ -170,34 +176,39 @@ fn replay(history: &[Operation], writers: &Writers<'_>) -> Result<Summary, Strin
             store.compare(operation, view)?;
         }
     }
-    Ok(Summary { revisions: last, guessed: gaps.len(), views: views.values().map(Vec::len).sum() })
+    Ok(CheckSummary { revisions: last, guessed: gaps.len(), views: views.values().map(Vec::len).sum() })
 }
 
 /// Whether a write may have made this revision, if it is compared with the clock only.
-fn was_under_way(history: &[Operation], revision: u64) -> impl Fn(&Operation, &Write) -> bool {
+fn was_in_flight(history: &[Operation], revision: u64) -> impl Fn(&Operation, &Write) -> bool {
     let views = || history.iter().filter_map(|one| Some((one, one.view.as_ref()?)));
     let with = views().filter(|(_, view)| view.revision >= revision).map(|(one, _)| one.ended).min();
-    let without = views().filter(|(_, view)| view.revision < revision && !view.stale).map(|(one, _)| one.begun).max();
-    move |one, write| Some(one.begun) <= with && (write.outcome == Outcome::Unknown || Some(one.ended) >= without)
+    let without = views().filter(|(_, view)| view.revision < revision && !view.stale).map(|(one, _)| one.started).max();
+    move |one, write| {
+        Some(one.started) <= with && (write.outcome == WriteOutcome::Unknown || Some(one.ended) >= without)
+    }
 }
 
 /// The possible states of every key that was ever written.
 #[derive(Default)]
-struct Store(BTreeMap<Key, States>);
+struct ModelStore(BTreeMap<Key, PossibleStates>);
 
-type States = BTreeSet<Option<Document>>;
+type PossibleStates = BTreeSet<Option<Document>>;
 
-impl Store {
-    fn possible(&mut self, key: &Key) -> &mut States {
-        self.0.entry(key.clone()).or_insert_with(|| States::from([None]))
+impl ModelStore {
+    fn possible(&mut self, key: &Key) -> &mut PossibleStates {
+        self.0.entry(key.clone()).or_insert_with(|| PossibleStates::from([None]))
     }
 
     fn apply(&mut self, operation: &Operation, revision: u64) -> Result<(), String> {
         let Some(write) = &operation.write else { return Ok(()) };
         let states = self.possible(&write.key);
         let changed = |state: &&Option<Document>| write.changes(state.as_ref());
-        let after =
-            states.iter().filter(changed).map(|state| write.result(state.as_ref(), revision)).collect::<States>();
+        let after = states
+            .iter()
+            .filter(changed)
+            .map(|state| write.result(state.as_ref(), revision))
+            .collect::<PossibleStates>();
         if after.is_empty() {
             return Err(format!("{} took effect at {revision}, but there was {}", operation.name, text(states)));
         }
@@ -207,7 +218,7 @@ impl Store {
 
     /// One of these writes made this revision. So each key is as before, or as one of them has made it.
     fn guess<'a>(&mut self, writes: impl Iterator<Item = &'a Write>, revision: u64) -> Result<(), String> {
-        let (before, nothing) = (self.0.clone(), States::from([None]));
+        let (before, nothing) = (self.0.clone(), PossibleStates::from([None]));
         let mut is_possible = false;
         for write in writes {
             for state in before.get(&write.key).unwrap_or(&nothing).iter().map(Option::as_ref) {
@@ -221,28 +232,28 @@ impl Store {
     }
 
     /// Keeps the states that agree with an answer. There must be one.
-    fn compare(&mut self, operation: &Operation, view: &View) -> Result<(), String> {
-        let refused = operation.write.as_ref().filter(|write| write.outcome == Outcome::ConditionFailed);
-        let asked = match &view.part {
-            Part::Key(key) => Some(key),
-            Part::Page { .. } => None,
+    fn compare(&mut self, operation: &Operation, view: &ObservedState) -> Result<(), String> {
+        let rejected = operation.write.as_ref().filter(|write| write.outcome == WriteOutcome::ConditionFailed);
+        let requested = match &view.scope {
+            ViewScope::Key(key) => Some(key),
+            ViewScope::Page { .. } => None,
         };
-        let keys = self.0.keys().chain(view.found.keys()).filter(|key| view.part.has(key)).chain(asked);
+        let keys = self.0.keys().chain(view.found.keys()).filter(|key| view.scope.contains(key)).chain(requested);
         for key in keys.cloned().collect::<BTreeSet<_>>() {
             let states = self.possible(&key);
             let (found, at) = (view.found.get(&key), view.revision);
             let agrees = |state: &Option<Document>| match (state, found) {
                 (None, None) => true,
-                (Some(document), Some(sight)) => sight.agrees(document),
+                (Some(document), Some(observed)) => observed.matches(document),
                 _ => false,
             };
             if !states.iter().any(agrees) {
-                let (name, key) = (&operation.name, Name(&key));
+                let (name, key) = (&operation.name, KeyLabel(&key));
                 let found = or_nothing(found);
                 return Err(format!("{name} saw {key} = {found} at {at}, but there was {}", text(states)));
             }
             states.retain(agrees);
-            if let Some(write) = refused
+            if let Some(write) = rejected
                 && states.iter().all(|state| write.condition.holds(state.as_ref()))
             {
                 return Err(format!("{} was refused at {at}, but there was {}", operation.name, text(states)));
@@ -252,6 +263,6 @@ impl Store {
     }
 }
 
-fn text(states: &States) -> String {
+fn text(states: &PossibleStates) -> String {
     states.iter().map(|state| or_nothing(state.as_ref())).collect::<Vec<_>>().join(" or ")
 }

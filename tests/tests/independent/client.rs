@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::answers;
-use super::choice::{Choice, document, encoded};
-use super::history::{Condition, Key, Name, Operation, Outcome, Sight, View, Write};
-use super::http::{Connection, Failure};
+use super::history::{Condition, Key, KeyLabel, ObservedState, Operation, SeenKey, Write, WriteOutcome};
+use super::http::{Connection, RequestError};
+use super::random::{Rng, document, encoded};
+use super::responses;
 
 /// A client and its part of the history.
 pub struct Client {
     name: String,
     clock: Instant,
-    choice: Choice,
+    rng: Rng,
     keys: Vec<Key>,
     nodes: Vec<Connection>,
     /// The tag of each key when this client saw it last.
@@ -25,27 +25,27 @@ pub struct Client {
 
 impl Client {
     /// A client of the nodes with these ports.
-    pub fn new(name: String, clock: Instant, choice: Choice, keys: Vec<Key>, ports: &[u16]) -> Self {
+    pub fn new(name: String, clock: Instant, rng: Rng, keys: Vec<Key>, ports: &[u16]) -> Self {
         let nodes = ports.iter().map(|port| Connection::new(*port)).collect();
-        Self { name, clock, choice, keys, nodes, tags: BTreeMap::new(), cluster: None, history: Vec::new() }
+        Self { name, clock, rng, keys, nodes, tags: BTreeMap::new(), cluster: None, history: Vec::new() }
     }
 
     /// Sends one request, or several for a listing.
     pub fn step(&mut self) {
-        let node = *self.choice.of(&(0..self.nodes.len()).collect::<Vec<_>>());
+        let node = *self.rng.pick(&(0..self.nodes.len()).collect::<Vec<_>>());
         // Half of the requests go to a few keys, so that the clients meet there.
-        let few = if self.choice.one_in(2) { 6 } else { self.keys.len() };
-        let key = self.choice.of(&self.keys[..few]).clone();
-        let stale = self.choice.one_in(4);
-        match self.choice.below(100) {
+        let few = if self.rng.one_in(2) { 6 } else { self.keys.len() };
+        let key = self.rng.pick(&self.keys[..few]).clone();
+        let stale = self.rng.one_in(4);
+        match self.rng.below(100) {
             0..45 => self.write(node, key, true),
             45..60 => self.write(node, key, false),
             60..88 => self.read(node, key, stale),
-            88..90 => self.refused(node, &key),
+            88..90 => self.invalid_write(node, &key),
             _ => {
-                let end = self.choice.below(3).min(u64::try_from(key.len()).unwrap_or(0));
+                let end = self.rng.below(3).min(u64::try_from(key.len()).unwrap_or(0));
                 let prefix = key[..usize::try_from(end).unwrap_or(0)].to_vec();
-                let limit = *self.choice.of(&[None, Some(1), Some(2), Some(7), Some(1000)]);
+                let limit = *self.rng.pick(&[None, Some(1), Some(2), Some(7), Some(1000)]);
                 self.list(node, &prefix, limit, stale);
             }
         }
@@ -56,33 +56,34 @@ impl Client {
     }
 
     /// Most requests wait for elections. Some clients give up early, so that outcomes are unknown.
-    fn patience(&mut self) -> Duration {
-        Duration::from_millis(*self.choice.of(&[50, 500, 6000, 6000]))
+    fn timeout(&mut self) -> Duration {
+        Duration::from_millis(*self.rng.pick(&[50, 500, 6000, 6000]))
     }
 
     /// A `PUT`, or a `DELETE`.
     fn write(&mut self, node: usize, key: Key, puts: bool) {
         let writer = format!("{}-{}", self.name, self.history.len());
-        let value = puts.then(|| document(&writer, &mut self.choice));
+        let value = puts.then(|| document(&writer, &mut self.rng));
         let (condition, headers) = self.condition(&key);
-        let target = format!("/kv/{}", encoded(&key, &mut self.choice));
+        let target = format!("/kv/{}", encoded(&key, &mut self.rng));
         let method = if puts { "PUT" } else { "DELETE" };
-        let patience = self.patience();
-        let begun = self.now();
-        let answer = self.nodes[node].ask(method, &target, &headers, value.as_ref().map(String::as_bytes), patience);
+        let timeout = self.timeout();
+        let started = self.now();
+        let response =
+            self.nodes[node].request(method, &target, &headers, value.as_ref().map(String::as_bytes), timeout);
         let ended = self.now();
-        let said = match answer {
-            Ok(answer) => answers::write(&answer, &key, value.as_ref()),
+        let parsed = match response {
+            Ok(response) => responses::parse_write(&response, &key, value.as_ref()),
             // The node does not run. The next request goes to another one, most of the time.
-            Err(Failure::NotSent) => return e2e::pause(Duration::from_millis(5)),
-            Err(Failure::Lost) => Ok((Outcome::Unknown, None)),
+            Err(RequestError::NotSent) => return e2e::pause(Duration::from_millis(5)),
+            Err(RequestError::Lost) => Ok((WriteOutcome::Unknown, None)),
         };
-        let odd = said.as_ref().err().cloned();
-        let (outcome, view) = said.unwrap_or((Outcome::Unknown, None));
-        self.learn(view.as_ref());
-        let name = format!("{writer} ({method} {} at node {node}, {condition:?})", Name(&key));
-        let write = Write { key, value: value.as_deref().map(answers::brief), condition, outcome };
-        self.history.push(Operation { name, begun, ended, write: Some(write), view, glimpse: None, odd });
+        let malformed = parsed.as_ref().err().cloned();
+        let (outcome, view) = parsed.unwrap_or((WriteOutcome::Unknown, None));
+        self.record_tags(view.as_ref());
+        let name = format!("{writer} ({method} {} at node {node}, {condition:?})", KeyLabel(&key));
+        let write = Write { key, value: value.as_deref().map(responses::abbreviate), condition, outcome };
+        self.history.push(Operation { name, started, ended, write: Some(write), view, unversioned: None, malformed });
     }
 
     /// A condition, and the header that says it.
@@ -90,7 +91,7 @@ impl Client {
         let tag = self.tags.get(key).copied().unwrap_or(1);
         let cluster = self.cluster.clone().unwrap_or_default();
         let (matching, other) = ("If-Match", "If-None-Match");
-        match self.choice.below(16) {
+        match self.rng.below(16) {
             0..3 => (Condition::Tag(tag), vec![(matching, format!("\"{tag}{cluster}\""))]),
             3 => (Condition::Tag(tag), vec![(matching, format!("\"{tag}\""))]),
             4 => (Condition::NotTag(tag), vec![(other, format!("\"{tag}{cluster}\""))]),
@@ -103,47 +104,47 @@ impl Client {
     }
 
     fn read(&mut self, node: usize, key: Key, stale: bool) {
-        let tag = self.tags.get(&key).copied().filter(|_| self.choice.one_in(3));
-        let header = *self.choice.of(&["If-Match", "If-None-Match"]);
+        let tag = self.tags.get(&key).copied().filter(|_| self.rng.one_in(3));
+        let header = *self.rng.pick(&["If-Match", "If-None-Match"]);
         let cluster = self.cluster.clone().unwrap_or_default();
         let headers: Vec<_> = tag.iter().map(|tag| (header, format!("\"{tag}{cluster}\""))).collect();
-        let mut target = format!("/kv/{}", encoded(&key, &mut self.choice));
+        let mut target = format!("/kv/{}", encoded(&key, &mut self.rng));
         target += if stale { "?consistency=stale" } else { "" };
-        let patience = self.patience();
-        let begun = self.now();
-        let answer = self.nodes[node].ask("GET", &target, &headers, None, patience);
+        let timeout = self.timeout();
+        let started = self.now();
+        let response = self.nodes[node].request("GET", &target, &headers, None, timeout);
         let ended = self.now();
-        let name = format!("{}-{} (GET {} at node {node}, {headers:?})", self.name, self.history.len(), Name(&key));
-        let Ok(answer) = answer else { return };
-        let said = answers::read(&answer, &key, stale);
-        let mut odd = said.as_ref().err().cloned();
-        let view = said.ok().flatten();
+        let name = format!("{}-{} (GET {} at node {node}, {headers:?})", self.name, self.history.len(), KeyLabel(&key));
+        let Ok(response) = response else { return };
+        let parsed = responses::parse_get(&response, &key, stale);
+        let mut malformed = parsed.as_ref().err().cloned();
+        let view = parsed.ok().flatten();
         // 304 and 412 are right only for such a condition, and then nothing else is.
-        let modified = view.as_ref().and_then(|view| view.found.get(&key)).map(Sight::tag);
-        let right = match (modified, tag) {
+        let modified = view.as_ref().and_then(|view| view.found.get(&key)).map(SeenKey::tag);
+        let expected = match (modified, tag) {
             (Some(modified), Some(tag)) if header == "If-None-Match" && modified == tag => 304,
             (Some(modified), Some(tag)) if header == "If-Match" && modified != tag => 412,
             (Some(_), _) => 200,
             // The page does not say what `If-Match` does if there is no such key.
-            (None, Some(_)) if header == "If-Match" && answer.status == 412 => 412,
+            (None, Some(_)) if header == "If-Match" && response.status == 412 => 412,
             (None, _) => 404,
         };
-        if view.is_some() && answer.status != right {
-            odd = odd.or(Some(format!("wrong status {} {:?}", answer.status, answer.headers)));
+        if view.is_some() && response.status != expected {
+            malformed = malformed.or(Some(format!("wrong status {} {:?}", response.status, response.headers)));
         }
-        if let Some((_, cluster)) = answer.header("etag").and_then(|tag| tag.trim_end_matches('"').split_once('-')) {
+        if let Some((_, cluster)) = response.header("etag").and_then(|tag| tag.trim_end_matches('"').split_once('-')) {
             let cluster = format!("-{cluster}");
             if *self.cluster.get_or_insert(cluster.clone()) != cluster {
-                odd = odd.or(Some(format!("an ETag of another cluster, {cluster}")));
+                malformed = malformed.or(Some(format!("an ETag of another cluster, {cluster}")));
             }
         }
-        self.learn(view.as_ref());
-        self.history.push(Operation { name, begun, ended, write: None, view, glimpse: None, odd });
+        self.record_tags(view.as_ref());
+        self.history.push(Operation { name, started, ended, write: None, view, unversioned: None, malformed });
     }
 
     /// Reads all pages, unless a request fails.
     pub fn list(&mut self, node: usize, prefix: &Key, limit: Option<usize>, stale: bool) {
-        let mut query = format!("prefix={}", encoded(prefix, &mut self.choice));
+        let mut query = format!("prefix={}", encoded(prefix, &mut self.rng));
         query += &limit.map(|limit| format!("&limit={limit}")).unwrap_or_default();
         query += if stale { "&consistency=stale" } else { "" };
         let mut after: Option<(String, Key)> = None;
@@ -151,68 +152,81 @@ impl Client {
         for _ in 0..=self.keys.len() {
             let (next, last) = after.unzip();
             let target = format!("/kv?{query}{}", next.map(|next| format!("&after={next}")).unwrap_or_default());
-            let begun = self.now();
-            let answer = self.nodes[node].ask("GET", &target, &[], None, Duration::from_secs(6));
+            let started = self.now();
+            let response = self.nodes[node].request("GET", &target, &[], None, Duration::from_secs(6));
             let ended = self.now();
-            let Ok(answer) = answer else { return };
+            let Ok(response) = response else { return };
             let name = format!("{}-{} (GET {target} at node {node})", self.name, self.history.len());
-            let said = answers::page(&answer, prefix, last, limit.unwrap_or(100), stale);
-            let odd = said.as_ref().err().cloned();
-            let (view, next) = said.ok().flatten().map(|page| (page.view, page.next)).unzip();
-            self.learn(view.as_ref());
-            self.history.push(Operation { name, begun, ended, write: None, view, glimpse: None, odd });
+            let parsed = responses::parse_page(&response, prefix, last, limit.unwrap_or(100), stale);
+            let malformed = parsed.as_ref().err().cloned();
+            let (view, next) = parsed.ok().flatten().map(|page| (page.view, page.next)).unzip();
+            self.record_tags(view.as_ref());
+            self.history.push(Operation { name, started, ended, write: None, view, unversioned: None, malformed });
             after = next.flatten();
             if after.is_none() {
                 return;
             }
         }
-        self.odd(format!("{}: a listing of {prefix:?} does not end", self.name));
+        self.record_malformed(format!("{}: a listing of {prefix:?} does not end", self.name));
     }
 
     /// A write that must be refused with 400, because "a condition is never ignored".
-    fn refused(&mut self, node: usize, key: &Key) {
+    fn invalid_write(&mut self, node: usize, key: &Key) {
         let writer = format!("{}-{}", self.name, self.history.len());
         let header = |name: &'static str, value: &str| (name, value.to_owned());
-        let headers = match self.choice.below(5) {
+        let headers = match self.rng.below(5) {
             0 => vec![header("If-Match", "*"), header("If-None-Match", "\"1\"")],
             1 => vec![header("If-Match", "1")],
             2 => vec![header("If-Modified-Since", "Sat, 01 Jan 2000 00:00:00 GMT")],
             3 => vec![header("If-Unmodified-Since", "Sat, 01 Jan 2050 00:00:00 GMT")],
             _ => vec![header("If-Range", "\"1\"")],
         };
-        let target = format!("/kv/{}", encoded(key, &mut self.choice));
-        let (begun, value) = (self.now(), format!("\"{writer}\""));
-        let answer = self.nodes[node].ask("PUT", &target, &headers, Some(value.as_bytes()), Duration::from_secs(6));
+        let target = format!("/kv/{}", encoded(key, &mut self.rng));
+        let (started, value) = (self.now(), format!("\"{writer}\""));
+        let response =
+            self.nodes[node].request("PUT", &target, &headers, Some(value.as_bytes()), Duration::from_secs(6));
         let ended = self.now();
-        let odd = match answer {
-            Ok(answer) if answer.status != 400 && answer.status != 503 => {
-                Some(format!("status {} for a condition that does not exist", answer.status))
+        let malformed = match response {
+            Ok(response) if response.status != 400 && response.status != 503 => {
+                Some(format!("status {} for a condition that does not exist", response.status))
             }
             _ => None,
         };
-        let write =
-            Write { key: key.clone(), value: Some(value), condition: Condition::None, outcome: Outcome::NotApplied };
-        let name = format!("{writer} (PUT {} at node {node}, {headers:?})", Name(key));
-        self.history.push(Operation { name, begun, ended, write: Some(write), view: None, glimpse: None, odd });
+        let write = Write {
+            key: key.clone(),
+            value: Some(value),
+            condition: Condition::None,
+            outcome: WriteOutcome::NotApplied,
+        };
+        let name = format!("{writer} (PUT {} at node {node}, {headers:?})", KeyLabel(key));
+        self.history.push(Operation {
+            name,
+            started,
+            ended,
+            write: Some(write),
+            view: None,
+            unversioned: None,
+            malformed,
+        });
     }
 
     /// Remembers tags. Those of deleted keys stay: a condition with such a tag must fail.
-    fn learn(&mut self, view: Option<&View>) {
-        for (key, sight) in view.iter().flat_map(|view| &view.found) {
-            self.tags.insert(key.clone(), sight.tag());
+    fn record_tags(&mut self, view: Option<&ObservedState>) {
+        for (key, seen) in view.iter().flat_map(|view| &view.found) {
+            self.tags.insert(key.clone(), seen.tag());
         }
     }
 
-    fn odd(&mut self, odd: String) {
+    fn record_malformed(&mut self, malformed: String) {
         let now = self.now();
         self.history.push(Operation {
             name: self.name.clone(),
-            begun: now,
+            started: now,
             ended: now,
             write: None,
             view: None,
-            glimpse: None,
-            odd: Some(odd),
+            unversioned: None,
+            malformed: Some(malformed),
         });
     }
 }

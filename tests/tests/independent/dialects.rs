@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use e2e::{Cluster, Node, Signal, free_port, pause, quorate};
 
 use super::check::check;
-use super::choice::{self, Choice};
 use super::client::Client;
-use super::guests::{DIALECTS, Guest};
+use super::dialect_client::{DIALECTS, DialectClient};
 use super::http::Connection;
+use super::random::{self, Rng};
 use super::seed;
 
-const GUESTS: u64 = 8;
+const CLIENTS: u64 = 8;
 const TIME: Duration = Duration::from_secs(8);
 
 /// The command that runs a member of the cluster with the flags of another system.
@@ -43,17 +43,17 @@ fn command(cluster: &Cluster, index: usize, port: u16) -> Command {
 }
 
 #[test]
-fn every_answer_to_programs_for_other_systems_is_true() {
+fn dialect_responses_are_consistent_while_nodes_are_killed() {
     let seed = seed();
     let mut cluster = Cluster::new("independent-dialects", 3);
     // This is where raftexample has its data.
     cluster.nodes[0].data_dir = cluster.directory().path().join("raftexample-1");
     (0..3).for_each(|index| cluster.start(index));
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
-    let doors: Vec<u16> = (0..3).map(|_| free_port()).collect();
-    for (index, door) in doors.iter().enumerate() {
+    let dialect_ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
+    for (index, port) in dialect_ports.iter().enumerate() {
         cluster.nodes[index].stop(Signal::TERM);
-        let command = command(&cluster, index, *door);
+        let command = command(&cluster, index, *port);
         cluster.nodes[index].start(command);
     }
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
@@ -61,47 +61,47 @@ fn every_answer_to_programs_for_other_systems_is_true() {
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api_port).collect();
     let clock = Instant::now();
     // `POST` names its keys in JSON, which is text.
-    let keys: Vec<_> = choice::keys().into_iter().filter(|key| std::str::from_utf8(key).is_ok()).collect();
-    let guest = |number: u64| Guest {
+    let keys: Vec<_> = random::keys().into_iter().filter(|key| std::str::from_utf8(key).is_ok()).collect();
+    let client = |number: u64| DialectClient {
         name: number.to_string(),
         clock,
-        choice: Choice::new(seed, number),
+        rng: Rng::new(seed, number),
         keys: keys.clone(),
-        doors: doors.iter().copied().map(Connection::new).collect(),
+        dialects: dialect_ports.iter().copied().map(Connection::new).collect(),
         nodes: ports.iter().copied().map(Connection::new).collect(),
         history: Vec::new(),
     };
     let mut history: Vec<_> = thread::scope(|scope| {
-        let guests: Vec<_> = (1..=GUESTS)
+        let clients: Vec<_> = (1..=CLIENTS)
             .map(|number| {
-                let mut guest = guest(number);
+                let mut client = client(number);
                 scope.spawn(move || {
                     while clock.elapsed() < TIME {
-                        guest.step();
+                        client.step();
                     }
-                    guest.history
+                    client.history
                 })
             })
             .collect();
-        let mut choice = Choice::new(seed, 0);
+        let mut rng = Rng::new(seed, 0);
         while clock.elapsed() < TIME {
-            pause(Duration::from_millis(choice.below(1000)));
-            let killed = if choice.one_in(4) { vec![0, 1, 2] } else { vec![*choice.of(&[0, 1, 2])] };
+            pause(Duration::from_millis(rng.below(1000)));
+            let killed = if rng.one_in(4) { vec![0, 1, 2] } else { vec![*rng.pick(&[0, 1, 2])] };
             killed.iter().for_each(|index| cluster.nodes[*index].kill());
-            pause(Duration::from_millis(choice.below(500)));
+            pause(Duration::from_millis(rng.below(500)));
             for index in killed {
-                let command = command(&cluster, index, doors[index]);
+                let command = command(&cluster, index, dialect_ports[index]);
                 cluster.nodes[index].start(command);
             }
             cluster.nodes.iter_mut().for_each(Node::wait_ready);
         }
-        guests.into_iter().flat_map(|guest| guest.join().expect("it does not panic")).collect()
+        clients.into_iter().flat_map(|client| client.join().expect("it does not panic")).collect()
     });
-    let mut last = Client::new("last".to_owned(), clock, Choice::new(seed, GUESTS + 1), keys.clone(), &ports);
+    let mut last = Client::new("last".to_owned(), clock, Rng::new(seed, CLIENTS + 1), keys.clone(), &ports);
     (0..3).for_each(|node| last.list(node, &Vec::new(), None, false));
     assert_eq!(last.history.iter().filter(|one| one.view.is_some()).count(), 3, "every node is ready");
     history.extend(last.history);
-    let summary = check(&history).unwrap_or_else(|broken| panic!("INDEPENDENT_SEED={seed}: {broken}"));
+    let summary = check(&history).unwrap_or_else(|violation| panic!("INDEPENDENT_SEED={seed}: {violation}"));
     println!("{} requests: {summary:?}", history.len());
     assert!(summary.revisions > 100, "{summary:?}");
 }

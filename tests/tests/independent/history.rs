@@ -12,22 +12,22 @@ pub struct Operation {
     /// The request, for the text of a complaint.
     pub name: String,
     /// When it was sent, in nanoseconds on the clock that all clients share.
-    pub begun: u64,
+    pub started: u64,
     /// When its answer was there, or when the client gave up.
     pub ended: u64,
     /// What it was to change.
     pub write: Option<Write>,
     /// What the answer says about the store at one revision. A successful write says what it has made of its key.
-    pub view: Option<View>,
+    pub view: Option<ObservedState>,
     /// What it read where answers have no revision.
-    pub glimpse: Option<Glimpse>,
+    pub unversioned: Option<UnversionedRead>,
     /// What is wrong with the form of the answer.
-    pub odd: Option<String>,
+    pub malformed: Option<String>,
 }
 
 /// A key's value, or that it is not there, at an unknown revision.
 #[derive(Clone, Debug)]
-pub struct Glimpse {
+pub struct UnversionedRead {
     pub key: Key,
     pub value: Option<String>,
 }
@@ -39,7 +39,7 @@ pub struct Write {
     /// The new value, which no other write has. `None` deletes the key.
     pub value: Option<String>,
     pub condition: Condition,
-    pub outcome: Outcome,
+    pub outcome: WriteOutcome,
 }
 
 impl Write {
@@ -57,7 +57,7 @@ impl Write {
 
 /// What became of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum WriteOutcome {
     /// It made this revision.
     Applied(u64),
     /// It was applied, but the answer has no revision: the interfaces of other systems have none.
@@ -108,18 +108,18 @@ pub struct Document {
 
 /// What an answer says about a part of the store.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct ObservedState {
     pub revision: u64,
     /// The client allowed an older state.
     pub stale: bool,
-    pub part: Part,
+    pub scope: ViewScope,
     /// Every key of that part that is there.
-    pub found: BTreeMap<Key, Sight>,
+    pub found: BTreeMap<Key, SeenKey>,
 }
 
 /// The keys that an answer is about.
 #[derive(Clone, Debug)]
-pub enum Part {
+pub enum ViewScope {
     Key(Key),
     /// The keys with a prefix that come after one key, up to another one, or to the end.
     Page {
@@ -129,8 +129,8 @@ pub enum Part {
     },
 }
 
-impl Part {
-    pub fn has(&self, key: &Key) -> bool {
+impl ViewScope {
+    pub fn contains(&self, key: &Key) -> bool {
         match self {
             Self::Key(one) => one == key,
             Self::Page { prefix, after, to } => {
@@ -144,13 +144,13 @@ impl Part {
 
 /// What an answer says about a key that is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Sight {
+pub enum SeenKey {
     /// Only its tag, as 304 and 412 do.
     Tag(u64),
     Document(Document),
 }
 
-impl Sight {
+impl SeenKey {
     pub fn tag(&self) -> u64 {
         match self {
             Self::Tag(tag) => *tag,
@@ -158,7 +158,7 @@ impl Sight {
         }
     }
 
-    pub fn agrees(&self, document: &Document) -> bool {
+    pub fn matches(&self, document: &Document) -> bool {
         match self {
             Self::Tag(tag) => *tag == document.modified,
             Self::Document(seen) => seen == document,
@@ -173,7 +173,7 @@ impl fmt::Display for Document {
     }
 }
 
-impl fmt::Display for Sight {
+impl fmt::Display for SeenKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tag(tag) => write!(f, "the tag {tag}"),
@@ -188,9 +188,9 @@ pub fn or_nothing(found: Option<impl fmt::Display>) -> String {
 }
 
 /// A key in a complaint.
-pub struct Name<'a>(pub &'a Key);
+pub struct KeyLabel<'a>(pub &'a Key);
 
-impl fmt::Display for Name<'_> {
+impl fmt::Display for KeyLabel<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = &self.0[..self.0.len().min(40)];
         write!(f, "'{}'", shown.escape_ascii())

@@ -4,11 +4,11 @@ use std::io::{self, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use e2e::http::{Response, at, connect};
+use e2e::http::{Response, connect, localhost};
 
 /// Why there is no answer.
 #[derive(Debug)]
-pub enum Failure {
+pub enum RequestError {
     /// There was no connection, so nothing was sent.
     NotSent,
     /// The request may have arrived.
@@ -28,14 +28,14 @@ impl Connection {
     }
 
     /// Sends a request and waits at most `patience` for each part of the answer.
-    pub fn ask(
+    pub fn request(
         &mut self,
         method: &str,
         target: &str,
         headers: &[(&str, String)],
         body: Option<&[u8]>,
-        patience: Duration,
-    ) -> Result<Response, Failure> {
+        timeout: Duration,
+    ) -> Result<Response, RequestError> {
         let mut request = format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\n");
         for (name, value) in headers {
             request += &format!("{name}: {value}\r\n");
@@ -47,19 +47,19 @@ impl Connection {
         let request = [request.as_bytes(), body.unwrap_or_default()].concat();
         let mut stream = match self.stream.take().filter(is_open) {
             Some(stream) => stream,
-            None => BufReader::new(connect(at(self.port), patience).map_err(|_| Failure::NotSent)?),
+            None => BufReader::new(connect(localhost(self.port), timeout).map_err(|_| RequestError::NotSent)?),
         };
-        let answer = exchange(&mut stream, &request, patience).map_err(|_| Failure::Lost)?;
-        if answer.header("connection") != Some("close") {
+        let response = exchange(&mut stream, &request, timeout).map_err(|_| RequestError::Lost)?;
+        if response.header("connection") != Some("close") {
             self.stream = Some(stream);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
-fn exchange(stream: &mut BufReader<TcpStream>, request: &[u8], patience: Duration) -> io::Result<Response> {
-    stream.get_ref().set_read_timeout(Some(patience))?;
-    stream.get_ref().set_write_timeout(Some(patience))?;
+fn exchange(stream: &mut BufReader<TcpStream>, request: &[u8], timeout: Duration) -> io::Result<Response> {
+    stream.get_ref().set_read_timeout(Some(timeout))?;
+    stream.get_ref().set_write_timeout(Some(timeout))?;
     stream.get_mut().write_all(request)?;
     Response::read(stream)
 }

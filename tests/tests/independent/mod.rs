@@ -9,41 +9,41 @@
 //! authors did not think of. Run it again with the seed of a failure: `INDEPENDENT_SEED=7 cargo test -p e2e independent`.
 //! The seed repeats the choices. The timing of real processes differs.
 
-mod answers;
 mod backup;
-mod broken;
 mod check;
-mod choice;
+mod check_tests;
 mod client;
+mod dialect_client;
 mod dialects;
-mod disorder;
-mod forms;
-mod found;
-mod glimpses;
-mod guests;
+mod faults;
 mod history;
 mod http;
 mod network;
 mod nodes;
+mod random;
+mod regressions;
+mod response_tests;
+mod responses;
+mod unversioned;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use choice::Choice;
 use client::Client;
 use e2e::{DEADLINE, eventually};
-use nodes::Nodes;
+use nodes::ProxiedCluster;
+use random::Rng;
 
 const CLIENTS: u64 = 12;
 
 #[test]
-fn every_answer_of_a_cluster_in_disorder_is_true() {
+fn responses_are_consistent_under_faults() {
     run("independent", Duration::from_secs(18));
 }
 
 #[test]
 #[ignore = "takes 5 minutes"]
-fn every_answer_of_a_cluster_in_long_disorder_is_true() {
+fn responses_are_consistent_in_a_long_run_under_faults() {
     run("independent-long", Duration::from_secs(290));
 }
 
@@ -58,10 +58,9 @@ fn seed() -> u64 {
 /// Lets clients and faults loose on a cluster for some time, and checks the history.
 fn run(test: &str, time: Duration) {
     let seed = seed();
-    let mut nodes = Nodes::start(test);
+    let mut nodes = ProxiedCluster::start(test);
     let (ports, clock) = (nodes.ports(), Instant::now());
-    let client =
-        |number: u64, name: String| Client::new(name, clock, Choice::new(seed, number), choice::keys(), &ports);
+    let client = |number: u64, name: String| Client::new(name, clock, Rng::new(seed, number), random::keys(), &ports);
     let (mut history, (faults, backups)) = thread::scope(|scope| {
         let clients: Vec<_> = (1..=CLIENTS)
             .map(|number| {
@@ -74,7 +73,7 @@ fn run(test: &str, time: Duration) {
                 })
             })
             .collect();
-        let faults = disorder::disorder(&mut nodes, &mut Choice::new(seed, 0), clock, time);
+        let faults = faults::inject_faults(&mut nodes, &mut Rng::new(seed, 0), clock, time);
         let histories = clients.into_iter().flat_map(|client| client.join().expect("it does not panic"));
         (histories.collect::<Vec<_>>(), faults)
     });
@@ -86,19 +85,19 @@ fn run(test: &str, time: Duration) {
     println!("{} backups", backups.len());
     for backup in backups {
         let restored = |ports: &[u16]| {
-            Client::new("restored".to_owned(), clock, Choice::new(seed, CLIENTS + 2), choice::keys(), ports)
+            Client::new("restored".to_owned(), clock, Rng::new(seed, CLIENTS + 2), random::keys(), ports)
         };
-        history.extend(backup.read(&nodes.directory, restored));
+        history.extend(backup.restore_and_read(&nodes.directory, restored));
     }
 
-    let summary = check::check(&history).unwrap_or_else(|broken| panic!("INDEPENDENT_SEED={seed}: {broken}"));
+    let summary = check::check(&history).unwrap_or_else(|violation| panic!("INDEPENDENT_SEED={seed}: {violation}"));
     println!("{} requests: {summary:?}", history.len());
     // Otherwise this run has shown nothing.
     assert!(summary.revisions > 100 && summary.views > 500, "{summary:?}");
 }
 
 /// In the end every member has the same state: what a linearizable read sees, each of them has itself soon after.
-fn read_everywhere(nodes: &Nodes, client: &mut Client) {
+fn read_everywhere(nodes: &ProxiedCluster, client: &mut Client) {
     let reached = |client: &Client| client.history.last().and_then(|one| Some(one.view.as_ref()?.revision));
     for node in nodes.running() {
         let linearizable = eventually("a linearizable listing", DEADLINE, || {

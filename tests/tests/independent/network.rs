@@ -16,27 +16,27 @@ const STEPS_MAX: usize = 12_000;
 
 /// One way from a node to another one.
 #[derive(Debug, Default)]
-struct Way {
+struct ProxyLink {
     is_cut: AtomicBool,
 }
 
 /// All nodes, and the ways between them.
 #[derive(Debug)]
-pub struct Network {
+pub struct ProxyNetwork {
     /// The process of each node, or 0.
     processes: Vec<AtomicU32>,
     /// By the sender, and then by the receiver.
-    ways: Vec<Vec<Way>>,
+    links: Vec<Vec<ProxyLink>>,
     ports: OnceLock<Vec<u16>>,
 }
 
-impl Network {
+impl ProxyNetwork {
     /// Opens a proxy for each node's peer port.
     pub fn open(peer_ports: &[u16]) -> Arc<Self> {
         let count = peer_ports.len();
-        let ways = (0..count).map(|_| (0..count).map(|_| Way::default()).collect()).collect();
+        let links = (0..count).map(|_| (0..count).map(|_| ProxyLink::default()).collect()).collect();
         let processes = (0..count).map(|_| AtomicU32::new(0)).collect();
-        let network = Arc::new(Self { processes, ways, ports: OnceLock::new() });
+        let network = Arc::new(Self { processes, links, ports: OnceLock::new() });
         let ports = peer_ports.iter().enumerate().map(|(node, peer_port)| {
             let port = e2e::free_port();
             let listener = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
@@ -59,18 +59,18 @@ impl Network {
     }
 
     /// Says which process a node is now.
-    pub fn runs(&self, node: usize, process: u32) {
+    pub fn set_pid(&self, node: usize, process: u32) {
         self.processes[node].store(process, Ordering::SeqCst);
     }
 
     /// Holds back what one node sends to another one.
     pub fn cut(&self, from: usize, to: usize) {
-        self.ways[from][to].is_cut.store(true, Ordering::SeqCst);
+        self.links[from][to].is_cut.store(true, Ordering::SeqCst);
     }
 
     /// Holds back all that one node sends or should receive.
     pub fn isolate(&self, node: usize) {
-        for other in 0..self.ways.len() {
+        for other in 0..self.links.len() {
             self.cut(node, other);
             self.cut(other, node);
         }
@@ -78,7 +78,7 @@ impl Network {
 
     /// Passes on everything again, and what was held back.
     pub fn heal(&self) {
-        self.ways.iter().flatten().for_each(|way| way.is_cut.store(false, Ordering::SeqCst));
+        self.links.iter().flatten().for_each(|link| link.is_cut.store(false, Ordering::SeqCst));
     }
 
     /// Joins a connection to `node` with its peer port. If a node has ended, its connections end, too.
@@ -89,7 +89,7 @@ impl Network {
         let (Ok(near_copy), Ok(far_copy)) = copies else { return };
         for (from, to, input, output) in [(peer, node, near, far), (node, peer, far_copy, near_copy)] {
             let network = self.clone();
-            thread::spawn(move || network.pass(from, to, input, output));
+            thread::spawn(move || network.forward(from, to, input, output));
         }
     }
 
@@ -107,13 +107,13 @@ impl Network {
     }
 
     /// Passes bytes on until the connection ends.
-    fn pass(&self, from: usize, to: usize, mut input: TcpStream, mut output: TcpStream) {
+    fn forward(&self, from: usize, to: usize, mut input: TcpStream, mut output: TcpStream) {
         let _ = (input.set_nodelay(true), output.set_nodelay(true));
         let mut buffer = vec![0; 64 << 10];
         loop {
             let read = input.read(&mut buffer).unwrap_or(0);
             for _ in 0..STEPS_MAX {
-                if !self.ways[from][to].is_cut.load(Ordering::SeqCst) {
+                if !self.links[from][to].is_cut.load(Ordering::SeqCst) {
                     break;
                 }
                 e2e::pause(Duration::from_millis(5));

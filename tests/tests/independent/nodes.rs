@@ -4,31 +4,31 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use e2e::{DEADLINE, Directory, Node, Signal, ask, eventually, pause, quorate};
+use e2e::{DEADLINE, Node, Signal, TestDir, eventually, pause, quorate, run_cli};
 
-use super::network::Network;
+use super::network::ProxyNetwork;
 
 /// How many nodes begin the cluster.
 pub const INITIAL: usize = 3;
 const COUNT: usize = 5;
 
 /// All nodes, those included that are not members now.
-pub struct Nodes {
+pub struct ProxiedCluster {
     pub nodes: Vec<Node>,
-    pub network: Arc<Network>,
+    pub network: Arc<ProxyNetwork>,
     /// Whether each one is a member.
     pub members: Vec<bool>,
     /// Whether it was started with the list of the initial members. After it was removed it joins instead.
     listed: Vec<bool>,
-    pub directory: Directory,
+    pub directory: TestDir,
 }
 
-impl Nodes {
+impl ProxiedCluster {
     /// Starts the initial members, and waits until they are ready.
     pub fn start(test: &str) -> Self {
-        let directory = Directory::new(test);
+        let directory = TestDir::new(test);
         let nodes: Vec<_> = (1..=COUNT).map(|number| Node::new(&format!("n{number}"), &directory)).collect();
-        let network = Network::open(&nodes.iter().map(|node| node.peer_port).collect::<Vec<_>>());
+        let network = ProxyNetwork::open(&nodes.iter().map(|node| node.peer_port).collect::<Vec<_>>());
         let is_initial: Vec<_> = (0..COUNT).map(|index| index < INITIAL).collect();
         let mut all = Self { nodes, network, members: is_initial.clone(), listed: is_initial, directory };
         (0..INITIAL).for_each(|index| all.run(index));
@@ -72,24 +72,24 @@ impl Nodes {
         command.args(["--advertise-peer-url", &format!("127.0.0.1:{}", self.network.port(index))]);
         command.arg("--data-dir").arg(&node.data_dir).args([flag, &list.join(",")]);
         node.start(command);
-        self.network.runs(index, node.process().id());
+        self.network.set_pid(index, node.process().id());
     }
 
     /// `kill -9`.
     pub fn kill(&mut self, index: usize) {
         self.nodes[index].kill();
-        self.network.runs(index, 0);
+        self.network.set_pid(index, 0);
     }
 
     /// Stops a node as an operator does.
     pub fn stop(&mut self, index: usize) {
         let status = self.nodes[index].stop(Signal::TERM);
         assert_eq!(status.code(), Some(0), "{} was asked to stop", self.nodes[index].name);
-        self.network.runs(index, 0);
+        self.network.set_pid(index, 0);
     }
 
     /// Starts all members that do not run, and waits until all are ready.
-    pub fn restore(&mut self) {
+    pub fn recover(&mut self) {
         self.network.heal();
         for index in (0..COUNT).filter(|index| self.members[*index]).collect::<Vec<_>>() {
             if !self.nodes[index].is_started() {
@@ -122,17 +122,17 @@ impl Nodes {
     /// Removes a member, and wipes its disk. All members must run.
     pub fn remove(&mut self, index: usize) {
         let name = self.nodes[index].name.clone();
-        let through = self.running().into_iter().find(|node| *node != index).expect("there are others");
+        let via = self.running().into_iter().find(|node| *node != index).expect("there are others");
         eventually(&format!("{name} is removed"), DEADLINE, || {
-            match ask(&self.nodes[through], &format!("member remove {name}")) {
+            match run_cli(&self.nodes[via], &format!("member remove {name}")) {
                 (0, ..) => Ok(()),
                 // An earlier attempt had succeeded after all.
                 (_, _, why) if why.contains("404") => Ok(()),
                 (_, _, why) => Err(why),
             }
         });
-        assert_eq!(self.nodes[index].ended().code(), Some(5), "{name} was removed");
-        self.network.runs(index, 0);
+        assert_eq!(self.nodes[index].wait_exit().code(), Some(5), "{name} was removed");
+        self.network.set_pid(index, 0);
         fs::remove_dir_all(&self.nodes[index].data_dir).expect("nobody uses it");
         (self.members[index], self.listed[index]) = (false, false);
     }
@@ -140,12 +140,12 @@ impl Nodes {
 
 /// Otherwise the nodes have found a way around the proxies, and no partition of the other tests is one.
 #[test]
-fn an_isolated_node_is_alone() {
-    let mut nodes = Nodes::start("independent-network");
+fn isolated_node_cannot_bypass_the_proxies() {
+    let mut nodes = ProxiedCluster::start("independent-network");
     nodes.network.isolate(0);
     eventually("n1 is not ready", DEADLINE, || match e2e::http::get(nodes.nodes[0].api_port, "/readyz")?.status {
         503 => Ok(()),
         status => Err(status.to_string()),
     });
-    nodes.restore();
+    nodes.recover();
 }

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use e2e::{Cluster, DEADLINE, eventually, free_port, http};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
 /// A certificate and its key, as PEM.
-pub struct Identity {
+pub struct CertAndKey {
     pub cert: String,
     pub key: String,
 }
 
-impl Authority {
+impl TestCa {
     pub fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -27,16 +27,16 @@ impl Authority {
     }
 
     /// For this name and 127.0.0.1, until that year begins.
-    pub fn issue(&self, name: &str, year: i32) -> Identity {
+    pub fn issue(&self, name: &str, year: i32) -> CertAndKey {
         let mut params = CertificateParams::new([name.to_owned(), "127.0.0.1".to_owned()]).expect("hosts");
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = date_time_ymd(year, 1, 1);
         let key = KeyPair::generate().expect("a key");
-        Identity { cert: params.signed_by(&key, &self.0).expect("a certificate").pem(), key: key.serialize_pem() }
+        CertAndKey { cert: params.signed_by(&key, &self.0).expect("a certificate").pem(), key: key.serialize_pem() }
     }
 }
 
-impl Identity {
+impl CertAndKey {
     /// Returns the paths of the certificate and of the key.
     pub fn write(&self, dir: &Path, name: &str) -> [String; 2] {
         [(".pem", &self.cert), ("-key.pem", &self.key)].map(|(end, text)| {
@@ -48,17 +48,17 @@ impl Identity {
 }
 
 /// One node with `--tls-dir`.
-pub struct Secured {
+pub struct TlsNode {
     pub cluster: Cluster,
-    pub authority: Authority,
+    pub authority: TestCa,
     pub dir: PathBuf,
     pub port: u16,
     pub metrics_port: u16,
 }
 
-impl Secured {
+impl TlsNode {
     pub fn start(test: &str, flags: &[&str]) -> Self {
-        let (mut cluster, authority, metrics_port) = (Cluster::new(test, 1), Authority::new("first"), free_port());
+        let (mut cluster, authority, metrics_port) = (Cluster::new(test, 1), TestCa::new("first"), free_port());
         let dir = cluster.directory().path().to_owned();
         fs::write(dir.join("ca.pem"), authority.pem()).expect("the directory is writable");
         authority.issue("n1", 2999).write(&dir, "n1");
@@ -77,7 +77,7 @@ impl Secured {
 
 pub fn wait_ready(port: u16) {
     eventually("it is ready", DEADLINE, || match http::get(port, "/readyz")? {
-        answer if answer.status == 200 => Ok(()),
-        answer => Err(answer.text().to_owned()),
+        response if response.status == 200 => Ok(()),
+        response => Err(response.text().to_owned()),
     });
 }

@@ -2,5 +2,5 @@
 
 mod authority;
 mod client;
-mod crowds;
+mod overload;
 mod tls;

@@ -10,10 +10,10 @@ use std::thread;
 use std::time::Instant;
 
 use e2e::http::{self, Response};
-use e2e::{DEADLINE, Directory, Process, Signal, eventually, free_port, output, quorate};
+use e2e::{DEADLINE, Process, Signal, TestDir, eventually, free_port, output, quorate};
 
-use super::authority::{Authority, Secured, wait_ready};
-use super::client::{ask, config, connect, document, secure, tcp};
+use super::authority::{TestCa, TlsNode, wait_ready};
+use super::client::{config, connect, document, handshake, send, tcp};
 
 /// What curl prints, or else its complaint. Paths are relative to `dir`.
 fn curl(dir: &Path, port: u16, path: &str, flags: &str) -> Result<String, String> {
@@ -27,7 +27,7 @@ fn curl(dir: &Path, port: u16, path: &str, flags: &str) -> Result<String, String
 
 #[test]
 fn every_version_of_tls_and_http_carries_large_values() {
-    let Secured { dir, port, cluster: _cluster, .. } = Secured::start("tls-versions", &[]);
+    let TlsNode { dir, port, cluster: _cluster, .. } = TlsNode::start("tls-versions", &[]);
     fs::write(dir.join("value"), document(1 << 20)).expect("the directory is writable");
     for tls in ["--tlsv1.3", "--tls-max 1.2"] {
         for (http, version) in [("--http1.1", "1.1"), ("--http2", "2"), ("--no-alpn", "1.1")] {
@@ -45,8 +45,8 @@ fn every_version_of_tls_and_http_carries_large_values() {
 }
 
 #[test]
-fn loopback_accepts_a_foreign_host_only_in_the_certificate_from_grpc_or_with_a_client_certificate() {
-    let Secured { dir, port, authority, cluster: _cluster, .. } = Secured::start("tls-hosts", &[]);
+fn loopback_accepts_a_foreign_host_only_by_san_grpc_or_client_cert() {
+    let TlsNode { dir, port, authority, cluster: _cluster, .. } = TlsNode::start("tls-hosts", &[]);
     authority.issue("alice", 2999).write(&dir, "alice");
     fs::write(dir.join("empty"), [0; 5]).expect("the directory is writable");
     let status = |path: &str, flags: &str| {
@@ -67,15 +67,15 @@ fn loopback_accepts_a_foreign_host_only_in_the_certificate_from_grpc_or_with_a_c
 }
 
 #[test]
-fn a_node_tells_where_tls_is_and_when_it_expires() {
-    let mut node = Secured::start("tls-told", &[]);
+fn node_reports_https_urls_and_certificate_expiry() {
+    let mut node = TlsNode::start("tls-told", &[]);
     let (port, url) = (node.port, format!("https://127.0.0.1:{}", node.port));
     for _ in 0..3 {
-        let answer = http::get(port, "/livez").expect("an answer");
-        assert_eq!((answer.status, answer.text()), (400, "this port speaks TLS: use https://\n"));
+        let response = http::get(port, "/livez").expect("an answer");
+        assert_eq!((response.status, response.text()), (400, "this port speaks TLS: use https://\n"));
     }
     let mut client = connect(1, port, Some(&config(&node.authority.pem(), None))).expect("a handshake");
-    let mut get = |path| ask(&mut client, "GET", path, None).expect("an answer").json();
+    let mut get = |path| send(&mut client, "GET", path, None).expect("an answer").json();
     assert_eq!(get("/cluster/nodes")["nodes"][0]["api_addrs"][0], url);
     let health = get("/cluster/health");
     assert_eq!(health["members"][0]["api_url"], url);
@@ -91,11 +91,11 @@ fn a_node_tells_where_tls_is_and_when_it_expires() {
 }
 
 #[test]
-fn only_a_valid_certificate_gets_in_and_the_log_says_why() {
-    let mut node = Secured::start("tls-required", &["--client-cert-auth"]);
+fn invalid_client_certificates_are_rejected_and_logged() {
+    let mut node = TlsNode::start("tls-required", &["--client-cert-auth"]);
     node.authority.issue("good", 2999).write(&node.dir, "good");
     node.authority.issue("old", 2001).write(&node.dir, "old");
-    Authority::new("other").issue("strange", 2999).write(&node.dir, "strange");
+    TestCa::new("other").issue("strange", 2999).write(&node.dir, "strange");
     for tls in ["--tlsv1.3", "--tls-max 1.2"] {
         let with =
             |name| curl(&node.dir, node.port, "/livez", &format!("{tls} --cert {name}.pem --key {name}-key.pem"));
@@ -108,8 +108,8 @@ fn only_a_valid_certificate_gets_in_and_the_log_says_why() {
 }
 
 #[test]
-fn a_bad_file_ends_the_start() {
-    let (directory, authority) = (Directory::new("tls-bad"), Authority::new("first"));
+fn invalid_certificate_file_fails_startup() {
+    let (directory, authority) = (TestDir::new("tls-bad"), TestCa::new("first"));
     let [cert, _] = authority.issue("a", 2999).write(directory.path(), "a");
     let [old, old_key] = authority.issue("b", 2001).write(directory.path(), "b");
     for (cert, why) in [(cert.as_str(), "does not match"), (&old, "expired on 2001"), ("missing", "cannot be read")] {
@@ -122,22 +122,22 @@ fn a_bad_file_ends_the_start() {
 }
 
 #[test]
-fn http_keeps_its_manners() {
-    let mut node = Secured::start("tls-manners", &[]);
+fn half_close_pipelining_and_shutdown_work_over_tls() {
+    let mut node = TlsNode::start("tls-manners", &[]);
     let trust = config(&node.authority.pem(), None);
-    let open = || secure(tcp(1, node.port).expect("it listens"), &trust).expect("a handshake");
-    for tells_tls in [true, false] {
+    let open = || handshake(tcp(1, node.port).expect("it listens"), &trust).expect("a handshake");
+    for sends_close in [true, false] {
         let mut client = open();
         client.write_all(&http::request("PUT", "/kv/a", Some(&document(1 << 20)))).expect("it is connected");
-        if tells_tls {
+        if sends_close {
             client.conn.send_close_notify();
         }
         client.flush().and_then(|()| client.sock.shutdown(Shutdown::Write)).expect("it is connected");
         assert_eq!(Response::read(&mut BufReader::new(client)).expect("an answer after the end").status, 200);
     }
-    let answer = ask(&mut open(), "GET", "/a b", None).expect("an answer");
-    assert_eq!((answer.status, answer.problem().as_deref()), (400, Some("invalid-request")));
-    assert_eq!(ask(&mut open(), "PUT", "/kv/a", Some(&document(20 << 20))).expect("an answer").status, 413);
+    let response = send(&mut open(), "GET", "/a b", None).expect("an answer");
+    assert_eq!((response.status, response.problem().as_deref()), (400, Some("invalid-request")));
+    assert_eq!(send(&mut open(), "PUT", "/kv/a", Some(&document(20 << 20))).expect("an answer").status, 413);
 
     // HTTP/2 without ALPN: the first frame of the server has its settings.
     let (mut client, mut frame) = (open(), [0; 9]);
@@ -157,45 +157,45 @@ fn http_keeps_its_manners() {
     let (mut silent, mut uploading) = (tcp(1, node.port).expect("it listens"), open());
     let request = http::request("PUT", "/kv/b", Some(b"12"));
     uploading.write_all(&request[..request.len() - 1]).expect("it is connected");
-    assert_eq!(ask(&mut open(), "GET", "/livez", None).expect("an answer").status, 200);
+    assert_eq!(send(&mut open(), "GET", "/livez", None).expect("an answer").status, 200);
     node.cluster.nodes[0].process().signal(Signal::TERM);
     assert_eq!(silent.read(&mut [0]).expect("an orderly end"), 0);
     uploading.write_all(b"2").expect("it is connected");
-    let answer = Response::read(&mut BufReader::new(uploading)).expect("an answer");
-    assert_eq!((answer.status, answer.header("connection")), (200, Some("close")));
-    assert_eq!(node.cluster.nodes[0].ended().code(), Some(0));
+    let response = Response::read(&mut BufReader::new(uploading)).expect("an answer");
+    assert_eq!((response.status, response.header("connection")), (200, Some("close")));
+    assert_eq!(node.cluster.nodes[0].wait_exit().code(), Some(0));
 }
 
 #[test]
-fn the_ca_and_all_certificates_change_under_load_and_no_request_fails() {
-    let node = Secured::start("tls-change", &["--client-cert-auth"]);
-    let (dir, port, old, new) = (&node.dir, node.port, &node.authority, Authority::new("second"));
+fn ca_and_certificate_rotation_under_load_fails_no_request() {
+    let node = TlsNode::start("tls-change", &["--client-cert-auth"]);
+    let (dir, port, old, new) = (&node.dir, node.port, &node.authority, TestCa::new("second"));
     let both = old.pem() + &new.pem();
     let of_old = config(&both, Some(&old.issue("a", 2999)));
     let of_new = config(&both, Some(&new.issue("b", 2999)));
     let only_new = config(&new.pem(), Some(&new.issue("c", 2999)));
-    let gets_in =
-        |config| connect(1, port, Some(config)).and_then(|mut client| ask(&mut client, "GET", "/livez", None));
-    let (has_moved, is_over, answered) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
-    let (begun, mut lasting) = (Instant::now(), connect(1, port, Some(&of_old)).expect("a handshake"));
+    let accepted =
+        |config| connect(1, port, Some(config)).and_then(|mut client| send(&mut client, "GET", "/livez", None));
+    let (has_moved, is_over, responded) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
+    let (started, mut lasting) = (Instant::now(), connect(1, port, Some(&of_old)).expect("a handshake"));
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_over.load(Relaxed) && begun.elapsed() < 2 * DEADLINE {
+            while !is_over.load(Relaxed) && started.elapsed() < 2 * DEADLINE {
                 let config = if has_moved.load(Relaxed) { &of_new } else { &of_old };
                 for client in [&mut lasting, &mut connect(1, port, Some(config)).expect("a handshake")] {
-                    assert_eq!(ask(client, "PUT", "/kv/a", Some(b"1")).expect("an answer").status, 200);
-                    answered.fetch_add(1, Relaxed);
+                    assert_eq!(send(client, "PUT", "/kv/a", Some(b"1")).expect("an answer").status, 200);
+                    responded.fetch_add(1, Relaxed);
                 }
             }
         });
         let wait = |what, config, is_in| {
-            eventually(what, DEADLINE, || if gets_in(config).is_ok() == is_in { Ok(()) } else { Err(String::new()) });
-            let before = answered.load(Relaxed);
+            eventually(what, DEADLINE, || if accepted(config).is_ok() == is_in { Ok(()) } else { Err(String::new()) });
+            let before = responded.load(Relaxed);
             eventually("the load goes on", DEADLINE, || {
-                (answered.load(Relaxed) > before + 4).then_some(()).ok_or_else(String::new)
+                (responded.load(Relaxed) > before + 4).then_some(()).ok_or_else(String::new)
             });
         };
-        assert!(gets_in(&of_new).is_err() && gets_in(&only_new).is_err());
+        assert!(accepted(&of_new).is_err() && accepted(&only_new).is_err());
         fs::write(dir.join("ca.pem"), &both).expect("the directory is writable");
         wait("both CAs are trusted", &of_new, true);
         has_moved.store(true, Relaxed);
@@ -205,12 +205,12 @@ fn the_ca_and_all_certificates_change_under_load_and_no_request_fails() {
         wait("the old CA is not trusted", &of_old, false);
         is_over.store(true, Relaxed);
     });
-    println!("{} requests, none failed", answered.into_inner());
+    println!("{} requests, none failed", responded.into_inner());
 }
 
 #[test]
 fn etcds_flags_restrict_as_in_etcd() {
-    let (directory, authority) = (Directory::new("tls-etcd"), Authority::new("first"));
+    let (directory, authority) = (TestDir::new("tls-etcd"), TestCa::new("first"));
     let dir = directory.path();
     fs::write(dir.join("ca.pem"), authority.pem()).expect("the directory is writable");
     for name in ["n1", "good", "other"] {
@@ -230,14 +230,14 @@ fn etcds_flags_restrict_as_in_etcd() {
         "--cert-file=n1.pem --key-file=n1-key.pem --trusted-ca-file=ca.pem --client-cert-allowed-hostname=good \
          --cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA",
     );
-    for (flags, gets_in) in [
+    for (flags, accepted) in [
         ("--cert good.pem --key good-key.pem", true),
         ("--cert good.pem --key good-key.pem --tls-max 1.2 --ciphers ECDHE-ECDSA-CHACHA20-POLY1305", true),
         ("--cert good.pem --key good-key.pem --tls-max 1.2 --ciphers ECDHE-ECDSA-AES128-GCM-SHA256", false),
         ("--cert other.pem --key other-key.pem", false),
         ("", false),
     ] {
-        assert_eq!(curl(dir, port, "/livez", flags).is_ok(), gets_in, "{flags}");
+        assert_eq!(curl(dir, port, "/livez", flags).is_ok(), accepted, "{flags}");
     }
     let (_node, port) = start("b", "--auto-tls --tls-min-version=TLS1.3");
     assert_eq!(curl(dir, port, "/livez", "--cacert b.etcd/fixtures/client/cert.pem"), Ok("ok".to_owned()));

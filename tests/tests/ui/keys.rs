@@ -3,8 +3,8 @@
 use e2e::{DEADLINE, eventually};
 use serde_json::json;
 
-use super::page::{CONTROL, DOWN, ENTER, Page, RIGHT};
-use super::terminal::Terminal;
+use super::api_client::ApiClient;
+use super::page::{CONTROL, DOWN, ENTER, RIGHT, UiPage};
 
 const KEY: &str = "config/checkout";
 
@@ -13,21 +13,21 @@ fn document(replicas: u32, timeout: &str) -> String {
     format!("{{\n  \"id\": 9007199254740993,\n  \"replicas\": {replicas},\n  \"timeout\": \"{timeout}\"\n}}")
 }
 
-fn open(page: &Page, key: &str) {
+fn open(page: &UiPage, key: &str) {
     page.click(&format!("tree [title='{key}']"));
 }
 
-pub fn a_put_appears(page: &Page, terminal: &Terminal) {
+pub fn a_put_appears(page: &UiPage, api: &ApiClient) {
     page.go("keys");
     page.shows("tree", "There are no keys yet");
     for key in ["config/search", "config/flags/dark-mode", "services/api/10.0.0.7", "services/web/10.0.0.9"] {
-        terminal.put(key, "true");
+        api.put(key, "true");
     }
-    terminal.put(KEY, &document(2, "5s"));
+    api.put(KEY, &document(2, "5s"));
     open(page, "config/");
     open(page, KEY);
     page.shows("value", &document(2, "5s"));
-    terminal.put(KEY, &document(3, "5s"));
+    api.put(KEY, &document(3, "5s"));
     page.shows("value", &document(3, "5s"));
 
     // Looking has not made the store keep a history.
@@ -37,20 +37,20 @@ pub fn a_put_appears(page: &Page, terminal: &Terminal) {
     page.click("tab-keys");
 }
 
-pub fn a_conflict_is_noticed(page: &Page, terminal: &Terminal) {
+pub fn edit_conflict_is_detected(page: &UiPage, api: &ApiClient) {
     page.fill("value", &document(4, "5s"));
     page.click("save");
     page.shows("result", "Saved as revision");
-    assert_eq!(terminal.value(KEY), Some(document(4, "5s").into()));
+    assert_eq!(api.value(KEY), Some(document(4, "5s").into()));
 
     page.fill("value", &document(5, "5s"));
-    terminal.put(KEY, &document(4, "30s"));
+    api.put(KEY, &document(4, "30s"));
     page.shows("conflict", "Somebody has changed this key");
     page.shows("conflict .diff", "-   \"timeout\": \"30s\"");
-    page.picture("conflict");
+    page.screenshot("conflict");
     page.click("save");
     page.shows("result", "Nothing was written: the key has changed");
-    assert_eq!(terminal.value(KEY), Some(document(4, "30s").into()));
+    assert_eq!(api.value(KEY), Some(document(4, "30s").into()));
 
     // What was typed survives a look at another key.
     open(page, "config/search");
@@ -58,10 +58,10 @@ pub fn a_conflict_is_noticed(page: &Page, terminal: &Terminal) {
     open(page, KEY);
     page.click("keep-mine");
     page.shows("result", "Saved as revision");
-    assert_eq!(terminal.value(KEY), Some(document(5, "5s").into()));
+    assert_eq!(api.value(KEY), Some(document(5, "5s").into()));
 }
 
-pub fn the_history_has_differences_and_writers(page: &Page) {
+pub fn history_shows_diffs_and_writers(page: &UiPage) {
     page.click("tab-history");
     page.shows("history .change:first-child", "version 5");
     page.shows("history .change:first-child", "by 127.0.0.1");
@@ -70,13 +70,13 @@ pub fn the_history_has_differences_and_writers(page: &Page) {
     page.shows("history", "9007199254740993");
 }
 
-pub fn bytes_stay_as_they_are(page: &Page, terminal: &Terminal) {
+pub fn binary_values_round_trip(page: &UiPage, api: &ApiClient) {
     for (key, bytes, format, added) in [
         ("bytes/%FF%00", &b"\xff\x00\r\n"[..], "hex", (" 21", "!")),
         ("bytes/a%2F..%2Fb", "\u{feff}é + \n".as_bytes(), "text", ("!", "!")),
         ("bytes/crlf", b"{\r\n}", "hex", ("21", "!")),
     ] {
-        terminal.put_bytes(key, bytes);
+        api.put_bytes(key, bytes);
         page.go(&format!("keys/{key}"));
         page.shows("format", format);
         page.shows("facts", "Version 1");
@@ -84,25 +84,25 @@ pub fn bytes_stay_as_they_are(page: &Page, terminal: &Terminal) {
         page.0.press(added.0);
         page.click("save");
         page.shows("result", "Saved");
-        assert_eq!(terminal.value(key), Some([bytes, added.1.as_bytes()].concat()), "{key}");
+        assert_eq!(api.value(key), Some([bytes, added.1.as_bytes()].concat()), "{key}");
     }
     page.shows("tree", "\\xff\\x00");
 
     let odd = r#"{"a":1.10,"a":-0,"b":[1e400,"}\",:",{}],"value":[]}"#;
     let indented = page.evaluate("value", &format!("module.indented({})", json!(odd)));
     assert_eq!(indented.as_str().expect("text").split_whitespace().collect::<String>(), odd);
-    let answer = json!(format!(r#"{{"key":"value","value":{odd},"prev":{{"value":null}}}}"#));
-    let parsed = page.evaluate("value", &format!("module.parseAnswer({answer})"));
+    let response = json!(format!(r#"{{"key":"value","value":{odd},"prev":{{"value":null}}}}"#));
+    let parsed = page.evaluate("value", &format!("module.parseAnswer({response})"));
     assert_eq!(parsed, json!({ "key": "value", "value": odd, "prev": { "value": "null" } }));
     let all = "Array.from({length: 256}, (_, code) => String.fromCharCode(code)).join('') + '\\\\x41\\xc3\\xa9'";
     let survives = "key => module.typed(module.label(key)) === key && module.decode(module.inPath(key)) === key";
     assert_eq!(page.evaluate("key", &format!("({survives})({all})")), true);
 }
 
-pub fn markup_is_only_text(page: &Page, terminal: &Terminal) {
+pub fn markup_is_escaped(page: &UiPage, api: &ApiClient) {
     let markup = "<img id=planted src=x onerror=alert(1)>";
     let key = "%3Cimg%20id%3Dplanted%20src%3Dx%20onerror%3Dalert(1)%3E%E2%80%AE";
-    terminal.put(key, &json!(markup).to_string());
+    api.put(key, &json!(markup).to_string());
     page.go(&format!("history/{key}"));
     // The character that would turn the text around is spelled out.
     page.shows("tree", &format!("{markup}\\xe2\\x80\\xae"));
@@ -115,11 +115,11 @@ pub fn markup_is_only_text(page: &Page, terminal: &Terminal) {
     page.click("confirm");
     page.shows("facts", "There is no such key");
     page.lacks("tree", markup);
-    assert_eq!(terminal.value(key), None);
+    assert_eq!(api.value(key), None);
 }
 
-pub fn a_large_folder_comes_in_pages(page: &Page, terminal: &Terminal) {
-    terminal.put_many("many/", 0..120);
+pub fn large_folder_is_paginated(page: &UiPage, api: &ApiClient) {
+    api.put_many("many/", 0..120);
     open(page, "many/");
     page.shows("tree", "099");
     page.lacks("tree", "100");
@@ -128,7 +128,7 @@ pub fn a_large_folder_comes_in_pages(page: &Page, terminal: &Terminal) {
     open(page, "many/");
 }
 
-pub fn the_keyboard_is_enough(page: &Page, terminal: &Terminal) {
+pub fn keyboard_navigation_works(page: &UiPage, api: &ApiClient) {
     page.0.key("1");
     page.shows("verdict", "");
     page.0.press("2");
@@ -145,10 +145,10 @@ pub fn the_keyboard_is_enough(page: &Page, terminal: &Terminal) {
     page.0.press(&[CONTROL, "a"].concat());
     page.0.press(&["false", CONTROL, ENTER].concat());
     page.shows("result", "Saved");
-    assert_eq!(terminal.value("services/api/10.0.0.7"), Some("false".into()));
+    assert_eq!(api.value("services/api/10.0.0.7"), Some("false".into()));
 }
 
-pub fn a_key_ends_with_its_lease(page: &Page, terminal: &Terminal) {
+pub fn lease_revocation_deletes_the_key(page: &UiPage, api: &ApiClient) {
     page.click("new-key");
     page.fill("name", "sessions/ada");
     page.fill("ttl", "600");
@@ -171,34 +171,34 @@ pub fn a_key_ends_with_its_lease(page: &Page, terminal: &Terminal) {
     page.click("leases .danger");
     page.click("confirm");
     page.shows("leases", "There are no leases");
-    assert_eq!(terminal.value("sessions/ada"), None);
+    assert_eq!(api.value("sessions/ada"), None);
 }
 
-pub fn a_watch_resumes_and_is_bounded(page: &Page, terminal: &Terminal) {
+pub fn a_watch_resumes_and_is_bounded(page: &UiPage, api: &ApiClient) {
     page.go("watch");
     page.shows("watch-state", "Not started");
     page.fill("prefix", "jobs/");
     page.click("start");
     page.shows("watch-state", "Watching");
-    terminal.put("other", "0");
-    terminal.put("jobs/first", "9007199254740993");
+    api.put("other", "0");
+    api.put("jobs/first", "9007199254740993");
     page.shows("changes", "9007199254740993");
     page.lacks("changes", "other");
 
     page.click("pause");
-    terminal.put("jobs/meanwhile", "2");
+    api.put("jobs/meanwhile", "2");
     page.click("pause");
     page.shows("changes", "jobs/meanwhile");
     assert_eq!(rows(page), 2);
 
     page.click("pause");
-    (0..8).for_each(|_| terminal.put_many("jobs/", 0..100));
+    (0..8).for_each(|_| api.put_many("jobs/", 0..100));
     page.click("pause");
     page.shows("watch-state", "Too many changes");
     page.shows("changes", "are not shown");
     eventually("the oldest rows are dropped", DEADLINE, || (rows(page) == 200).then_some(()).ok_or_else(String::new));
 }
 
-fn rows(page: &Page) -> u64 {
+fn rows(page: &UiPage) -> u64 {
     page.0.run("return document.querySelectorAll('#changes tbody tr').length").as_u64().expect("a number")
 }

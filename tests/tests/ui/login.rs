@@ -2,10 +2,10 @@
 
 use e2e::{Cluster, output, quorate};
 
-use super::page::{ENTER, Page};
+use super::page::{ENTER, UiPage};
 
 /// Turns logins on while the page is open.
-pub fn each_user_gets_a_page_of_their_own(page: &Page, cluster: &Cluster) {
+pub fn page_follows_user_permissions(page: &UiPage, cluster: &Cluster) {
     let root = |line: &str| {
         let mut command = quorate();
         command.args(line.split(' ')).env("QUORATE_API", format!("127.0.0.1:{}", cluster.nodes[0].api_port));
@@ -13,8 +13,8 @@ pub fn each_user_gets_a_page_of_their_own(page: &Page, cluster: &Cluster) {
             .env("QUORATE_USER", "root")
             .env("QUORATE_PASSWORD", "top secret")
             .current_dir(cluster.directory().path());
-        let ran = output(command);
-        assert!(ran.status.success(), "{line}: {}", String::from_utf8_lossy(&ran.stderr));
+        let run = output(command);
+        assert!(run.status.success(), "{line}: {}", String::from_utf8_lossy(&run.stderr));
     };
     let log_in = |name: &str, password: &str| {
         page.fill("login-name", name);
@@ -33,13 +33,13 @@ pub fn each_user_gets_a_page_of_their_own(page: &Page, cluster: &Cluster) {
     log_in("alice", "wrong");
     page.shows("view", "The name or the password is wrong");
     assert_eq!(page.text("login-password"), Ok(String::new()));
-    page.picture("login");
+    page.screenshot("login");
     log_in("alice", "wonderland");
     page.shows("who", "alice");
     page.shows("own-keys", "motd");
     page.click("tree [data-id='key shop/mode']");
     page.shows("value", "open");
-    page.picture("user");
+    page.screenshot("user");
     assert_eq!(page.0.run("return document.cookie + localStorage.getItem('quorate-token /')"), "null");
     page.go("keys/config/checkout");
     page.shows("detail", "This is not open to you");

@@ -1,58 +1,58 @@
 //! The page at `/ui`, in a headless Chromium, on three real nodes. With `QUORATE_BLESS=1` the test takes the pictures of the book.
 
+mod api_client;
 mod keys;
 mod login;
 mod page;
-mod terminal;
 
 use std::time::{Duration, Instant};
 
 use e2e::{Browser, Cluster, DEADLINE, eventually, output, quorate};
 use serde_json::json;
 
-use page::{NARROW, Page, WIDE, is_blessing};
-use terminal::Terminal;
+use api_client::ApiClient;
+use page::{NARROW, UiPage, WIDE, is_blessing};
 
 #[test]
 fn the_page_works_in_chromium() {
     let Some(browser) = Browser::start() else { return };
-    let page = Page(browser);
+    let page = UiPage(browser);
     let mut cluster = Cluster::new("ui", 3);
     // A browser can keep a small machine so busy that the nodes would hold elections.
     cluster.flags = ["--election-timeout-min-ms=1000", "--election-timeout-max-ms=1500"].map(String::from).into();
     (0..3).for_each(|index| cluster.start(index));
     cluster.wait_leader();
-    let terminal = Terminal(cluster.nodes[1].api_port);
+    let api = ApiClient(cluster.nodes[1].api_port);
     let root = format!("http://127.0.0.1:{}", cluster.nodes[0].api_port);
     assert!(cluster.nodes[0].process().log().contains(&format!("{root}/ui")));
     page.resize(WIDE);
     page.0.open(&root);
     page.shows("members", "leader");
 
-    keys::a_put_appears(&page, &terminal);
-    keys::a_conflict_is_noticed(&page, &terminal);
-    keys::the_history_has_differences_and_writers(&page);
-    a_narrow_screen_has_everything(&page);
-    keys::bytes_stay_as_they_are(&page, &terminal);
-    keys::markup_is_only_text(&page, &terminal);
-    keys::a_large_folder_comes_in_pages(&page, &terminal);
-    keys::the_keyboard_is_enough(&page, &terminal);
-    keys::a_key_ends_with_its_lease(&page, &terminal);
-    keys::a_watch_resumes_and_is_bounded(&page, &terminal);
+    keys::a_put_appears(&page, &api);
+    keys::edit_conflict_is_detected(&page, &api);
+    keys::history_shows_diffs_and_writers(&page);
+    every_view_fits_a_narrow_screen(&page);
+    keys::binary_values_round_trip(&page, &api);
+    keys::markup_is_escaped(&page, &api);
+    keys::large_folder_is_paginated(&page, &api);
+    keys::keyboard_navigation_works(&page, &api);
+    keys::lease_revocation_deletes_the_key(&page, &api);
+    keys::a_watch_resumes_and_is_bounded(&page, &api);
     the_activity_is_shown(&page);
-    the_graphs_follow_the_metrics(&page, &Terminal(cluster.nodes[0].api_port));
+    the_graphs_follow_the_metrics(&page, &ApiClient(cluster.nodes[0].api_port));
     page.go("cluster");
     page.shows("last-backup", "No backup is known");
     a_backup_can_be_restored(&page, &cluster, "downloads");
     nodes_die_and_return(&page, &mut cluster);
     assert_eq!(page.errors(), [""; 0]);
-    login::each_user_gets_a_page_of_their_own(&page, &cluster);
+    login::page_follows_user_permissions(&page, &cluster);
     a_backup_can_be_restored(&page, &cluster, "downloads-of-root");
-    let is_refusal = |line: &String| line.contains("status of 401") || line.contains("status of 403");
-    assert_eq!(page.errors().into_iter().filter(|line| !is_refusal(line)).collect::<Vec<_>>(), [""; 0]);
+    let is_auth_error = |line: &String| line.contains("status of 401") || line.contains("status of 403");
+    assert_eq!(page.errors().into_iter().filter(|line| !is_auth_error(line)).collect::<Vec<_>>(), [""; 0]);
 }
 
-fn a_narrow_screen_has_everything(page: &Page) {
+fn every_view_fits_a_narrow_screen(page: &UiPage) {
     page.resize(NARROW);
     for (address, id, text) in [
         ("history/config/checkout", "history", "version 5"),
@@ -68,11 +68,11 @@ fn a_narrow_screen_has_everything(page: &Page) {
         let beyond = page.0.run("const all = document.documentElement; return all.scrollWidth - all.clientWidth");
         assert_eq!(beyond, 0, "{address} is wider than the screen");
     }
-    page.picture("narrow");
+    page.screenshot("narrow");
     page.resize(WIDE);
 }
 
-fn the_activity_is_shown(page: &Page) {
+fn the_activity_is_shown(page: &UiPage) {
     page.go("activity");
     page.shows("clients", "127.0.0.1");
     page.shows("slow", "Requests that took longer than");
@@ -80,14 +80,14 @@ fn the_activity_is_shown(page: &Page) {
     page.shows("usage", "services/web/");
 }
 
-fn the_graphs_follow_the_metrics(page: &Page, terminal: &Terminal) {
+fn the_graphs_follow_the_metrics(page: &UiPage, api: &ApiClient) {
     let is_dark = || page.0.run("return getComputedStyle(document.body).backgroundColor") == "rgb(17, 20, 24)";
     page.prefer("dark");
     assert!(is_dark());
     // A page that is loaded again has no older points.
-    page.0.open(&format!("http://127.0.0.1:{}/ui?again#graphs", terminal.0));
+    page.0.open(&format!("http://127.0.0.1:{}/ui?again#graphs", api.0));
     eventually("the graph has the writes", DEADLINE, || {
-        terminal.put("counter", "1");
+        api.put("counter", "1");
         let rate = page.text("charts .legend strong")?;
         let time = page.text("charts [data-id='Time of a write'] strong")?;
         let has_both = rate.parse::<f64>().is_ok_and(|rate| rate > 0.0) && time.ends_with('s');
@@ -96,12 +96,12 @@ fn the_graphs_follow_the_metrics(page: &Page, terminal: &Terminal) {
     assert_eq!(page.0.run("return scrollY"), 0);
     page.shows("charts [data-id=Memory] .legend", "MiB");
     // A picture needs longer lines.
-    let began = Instant::now();
-    while is_blessing() && began.elapsed() < Duration::from_secs(55) {
-        terminal.put("counter", "1");
-        terminal.value("counter");
+    let started = Instant::now();
+    while is_blessing() && started.elapsed() < Duration::from_secs(55) {
+        api.put("counter", "1");
+        api.value("counter");
     }
-    page.picture("graphs");
+    page.screenshot("graphs");
     page.click("theme");
     assert!(!is_dark());
     page.prefer("light");
@@ -115,7 +115,7 @@ fn the_graphs_follow_the_metrics(page: &Page, terminal: &Terminal) {
     assert_eq!(page.evaluate("metrics", &format!("{interval}.quantile(0.75, ['quorate_x'])")), 2);
 }
 
-fn a_backup_can_be_restored(page: &Page, cluster: &Cluster, folder: &str) {
+fn a_backup_can_be_restored(page: &UiPage, cluster: &Cluster, folder: &str) {
     let folder = cluster.directory().path().join(folder);
     page.0.devtools("Browser.setDownloadBehavior", &json!({ "behavior": "allow", "downloadPath": folder }));
     page.click("backup");
@@ -131,9 +131,9 @@ fn a_backup_can_be_restored(page: &Page, cluster: &Cluster, folder: &str) {
     page.shows("last-backup", "The last one was made");
 }
 
-fn nodes_die_and_return(page: &Page, cluster: &mut Cluster) {
+fn nodes_die_and_return(page: &UiPage, cluster: &mut Cluster) {
     page.shows("verdict h1", "Healthy");
-    page.picture("healthy");
+    page.screenshot("healthy");
 
     cluster.nodes[2].kill();
     page.shows("verdict h1", "At risk");
@@ -141,7 +141,7 @@ fn nodes_die_and_return(page: &Page, cluster: &mut Cluster) {
     page.shows("verdict", "Next step");
     page.shows("members tbody tr:last-child", "unreachable");
     page.shows("members tbody tr:first-child", "Not safe");
-    page.picture("one-down");
+    page.screenshot("one-down");
 
     cluster.nodes[1].kill();
     page.shows("verdict h1", "Down");

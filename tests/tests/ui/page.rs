@@ -17,9 +17,9 @@ pub const WIDE: (u32, u32) = (1180, 800);
 pub const NARROW: (u32, u32) = (375, 720);
 
 /// Elements are named by an id, which more of a CSS selector may follow.
-pub struct Page(pub Browser);
+pub struct UiPage(pub Browser);
 
-impl Page {
+impl UiPage {
     pub fn go(&self, address: &str) {
         self.0.run(&format!("location.hash = {}", json!(address)));
     }
@@ -36,14 +36,14 @@ impl Page {
     }
 
     pub fn shows(&self, id: &str, wanted: &str) {
-        self.waits(id, &format!("shows {wanted:?}"), |text| text.contains(wanted));
+        self.wait_text(id, &format!("shows {wanted:?}"), |text| text.contains(wanted));
     }
 
     pub fn lacks(&self, id: &str, unwanted: &str) {
-        self.waits(id, &format!("lacks {unwanted:?}"), |text| !text.contains(unwanted));
+        self.wait_text(id, &format!("lacks {unwanted:?}"), |text| !text.contains(unwanted));
     }
 
-    pub fn waits(&self, id: &str, what: &str, holds: impl Fn(&str) -> bool) {
+    pub fn wait_text(&self, id: &str, what: &str, holds: impl Fn(&str) -> bool) {
         eventually(&format!("#{id} {what}"), DEADLINE, || {
             let text = self.text(id)?;
             if holds(&text) { Ok(()) } else { Err(format!("{text:?}; console: {:?}", self.errors())) }
@@ -102,7 +102,7 @@ impl Page {
     }
 
     /// With `QUORATE_BLESS=1`, writes a picture for the book.
-    pub fn picture(&self, name: &str) {
+    pub fn screenshot(&self, name: &str) {
         if is_blessing() {
             let taken = self.0.devtools("Page.captureScreenshot", &json!({}));
             let png = BASE64_STANDARD.decode(taken["data"].as_str().expect("a picture")).expect("base64");

@@ -2,10 +2,10 @@
 
 use e2e::{DEADLINE, Walkthrough, eventually, free_port};
 
-use super::{voters, with_api};
+use super::{wait_voters, with_api};
 
 #[test]
-fn the_readme() {
+fn readme_commands_work() {
     let w = Walkthrough::new("hraftd", &["--dialect", "hraftd"], &[11000, 11001, 11002, 12000, 12001, 12002]);
 
     // "Run your first hraftd node like so". The document uses the default ports, and this test uses free ones.
@@ -28,11 +28,11 @@ fn the_readme() {
         w.curl_until(&format!("curl -XGET localhost:{port}/key/user2"), 200, r#"{"user2":"robin"}"#);
     }
     // A repeated request to join, as a node sends it at every restart, changes nothing.
-    let again = w.ours(r#"{"addr": "localhost:12001", "id": "node1"}"#);
+    let again = w.map_ports(r#"{"addr": "localhost:12001", "id": "node1"}"#);
     w.curl_until(&format!("curl -XPOST localhost:11002/join -d '{again}'"), 200, "");
     eventually("three members", DEADLINE, || {
         let status = w.curl("curl localhost:11001/status").json();
-        let me = w.ours("localhost:12001");
+        let me = w.map_ports("localhost:12001");
         let is_right = status["me"]["id"] == "node1"
             && status["me"]["address"] == me.as_str()
             && status["leader"]["id"] == "node0"
@@ -41,7 +41,7 @@ fn the_readme() {
     });
 
     // "Kill the leader process and watch one of the other nodes be elected leader." Both others must be voters by then.
-    voters(api, &["node0", "node1", "node2"]);
+    wait_voters(api, &["node0", "node1", "node2"]);
     first.kill();
     w.curl_until(r#"curl -XPOST localhost:11001/key -d '{"user3": "alfred"}'"#, 200, "");
     w.curl_until("curl -XGET localhost:11002/key/user3", 200, r#"{"user3":"alfred"}"#);

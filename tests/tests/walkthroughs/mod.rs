@@ -12,20 +12,20 @@ use e2e::{DEADLINE, Process, Walkthrough, eventually, http, kv, quorate};
 fn with_api(w: &Walkthrough, name: &str, line: &str, port: u16) -> Process {
     let mut command = quorate();
     command.env("QUORATE_API_ADDR", format!("127.0.0.1:{port}"));
-    w.line(&mut command, line);
+    w.apply_line(&mut command, line);
     w.run(name, command)
 }
 
 /// Waits until exactly these nodes are the voters, and this membership is committed. Before that, a change also needs a majority
 /// of the old voters, and the documents stop one of them next.
-fn voters(api: u16, names: &[&str]) {
+fn wait_voters(api: u16, names: &[&str]) {
     eventually(&format!("{names:?} are the voters"), DEADLINE, || {
-        let answer = http::get(api, "/cluster/nodes")?.json();
-        let nodes = answer["nodes"].as_array().into_iter().flatten();
+        let response = http::get(api, "/cluster/nodes")?.json();
+        let nodes = response["nodes"].as_array().into_iter().flatten();
         let mut voters: Vec<_> = nodes.map(|node| (node["name"].as_str(), node["voter"].as_bool())).collect();
         voters.sort_unstable();
         let is_right = voters.into_iter().eq(names.iter().map(|name| (Some(*name), Some(true))));
-        if is_right { Ok(()) } else { Err(answer.to_string()) }
+        if is_right { Ok(()) } else { Err(response.to_string()) }
     });
     // This write is in the log after the change, so when it is committed, the change is, too.
     kv::Client::new(api, DEADLINE).put("after-the-change", "1").done().expect("nothing is wrong");

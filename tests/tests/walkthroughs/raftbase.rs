@@ -8,7 +8,7 @@ use e2e::{Cluster, DEADLINE, Process, Walkthrough, eventually, output, quorate};
 use serde_json::Value;
 
 #[test]
-fn make_run_and_two_curls() {
+fn make_run_starts_a_single_node_leader() {
     // `make run` runs `quorate` without a flag. Variables give it free ports and the directory of this test.
     let w = Walkthrough::new("raftbase-run", &[], &[8080, 2380]);
     let _node = w.start("run", "QUORATE_API_ADDR=:8080 QUORATE_PEER_URL=127.0.0.1:2380 raftbase");
@@ -53,8 +53,8 @@ fn three_members_on_one_host() {
 
 /// The statuses of the members, in alphabetical order.
 fn statuses(w: &Walkthrough, port: u16) -> Vec<String> {
-    let answer = w.curl(&format!("curl -s localhost:{port}/cluster/nodes")).json();
-    let nodes = answer["nodes"].as_array().expect("a list");
+    let response = w.curl(&format!("curl -s localhost:{port}/cluster/nodes")).json();
+    let nodes = response["nodes"].as_array().expect("a list");
     let mut statuses: Vec<_> = nodes.iter().map(|node| node["status"].as_str().expect("text").to_owned()).collect();
     statuses.sort_unstable();
     statuses
@@ -89,7 +89,7 @@ fn the_makefile_has_every_target() {
 }
 
 #[test]
-fn the_flags_of_its_help() {
+fn help_lists_every_raftbase_flag() {
     let mut command = quorate();
     command.arg("-h");
     let output = output(command);

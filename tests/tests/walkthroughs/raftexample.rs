@@ -2,10 +2,10 @@
 
 use e2e::{Signal, Walkthrough, free_port};
 
-use super::{voters, with_api};
+use super::{wait_voters, with_api};
 
 #[test]
-fn the_article() {
+fn article_commands_work() {
     let w = Walkthrough::new("raftexample", &["--dialect", "raftexample"], &[12379, 12380, 22379, 22380, 32379, 32380]);
 
     // "Forming a Dynamic Replicated Cluster"
@@ -30,11 +30,11 @@ fn the_article() {
     w.curl_until("curl -L http://127.0.0.1:32380/key", 200, "foo");
 
     // "Deleting a Node": "Try to stop the 2nd node (or any) and run the HTTP DELETE".
-    voters(api, &["1", "2", "3"]);
+    wait_voters(api, &["1", "2", "3"]);
     second.signal(Signal::INT);
     assert_eq!(second.wait().code(), Some(0));
     w.curl_until("curl -L http://127.0.0.1:12380/2 -XDELETE", 204, "");
-    voters(api, &["1", "3"]);
+    wait_voters(api, &["1", "3"]);
     w.curl_until("curl -L http://127.0.0.1:32380/key -XPUT -d bar", 204, "");
     w.curl_until("curl -L http://127.0.0.1:12380/key", 200, "bar");
 

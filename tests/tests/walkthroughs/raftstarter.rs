@@ -58,7 +58,7 @@ fn a_single_node_and_every_kind_of_value() {
 }
 
 #[test]
-fn the_log_names_what_has_no_effect_and_advises_its_own_variables() {
+fn log_names_ignored_settings_and_suggests_dialect_variables() {
     let w = walkthrough("raftstarter-unused");
     let unused = "QUORATE_DATA_DIR=d QUORATE_NAME=n QUORATE_STORE=memory QUORATE_PEER_URL=:1 RAFT_ADVERTISE_PORT=1";
     let used = "NODE_ID=a HTTP_ADDR=127.0.0.1 HTTP_PORT=11001 RAFT_PORT=12001 PEERS=a@127.0.0.1:12001";
@@ -72,13 +72,13 @@ fn the_log_names_what_has_no_effect_and_advises_its_own_variables() {
 }
 
 #[test]
-fn the_procfile() {
+fn procfile_cluster_survives_a_rolling_restart() {
     with_each_node_restarted("boltdb");
 }
 
 /// "more speed at the price of not storing your data at all on disk": the data is in the memory of the other nodes.
 #[test]
-fn the_procfile_in_memory() {
+fn in_memory_procfile_cluster_survives_a_rolling_restart() {
     with_each_node_restarted("memory");
 }
 

@@ -5,24 +5,24 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder, SortTarget, TxnRequest};
-use crate::{KEY_BYTES_MAX, Refusal, Settings, Span};
+use crate::{KEY_BYTES_MAX, KeyRange, KvError, Settings};
 
 impl RangeRequest {
     /// Whether the request makes sense.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), KvError> {
         check_key(&self.key)?;
         match (SortOrder::try_from(self.sort_order), SortTarget::try_from(self.sort_target)) {
             (Ok(_), Ok(_)) => Ok(()),
-            _ => Err(Refusal::InvalidSort),
+            _ => Err(KvError::InvalidSort),
         }
     }
 
     /// The keys that it is about.
-    pub fn span(&self) -> Span {
-        Span::new(&self.key, &self.range_end)
+    pub fn key_range(&self) -> KeyRange {
+        KeyRange::new(&self.key, &self.range_end)
     }
 }
 
@@ -31,11 +31,11 @@ impl PutRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), KvError> {
         check_key(&self.key)?;
         match () {
-            () if self.ignore_value && !self.value.is_empty() => Err(Refusal::ValueProvided),
-            () if self.ignore_lease && self.lease != 0 => Err(Refusal::LeaseProvided),
+            () if self.ignore_value && !self.value.is_empty() => Err(KvError::ValueProvided),
+            () if self.ignore_lease && self.lease != 0 => Err(KvError::LeaseProvided),
             () => Ok(()),
         }
     }
@@ -46,13 +46,13 @@ impl DeleteRangeRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), KvError> {
         check_key(&self.key)
     }
 
     /// The keys that it is about.
-    pub fn span(&self) -> Span {
-        Span::new(&self.key, &self.range_end)
+    pub fn key_range(&self) -> KeyRange {
+        KeyRange::new(&self.key, &self.range_end)
     }
 }
 
@@ -64,7 +64,7 @@ impl TxnRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), KvError> {
         self.check_within(Settings::default().txn_ops_max)
     }
 
@@ -72,7 +72,7 @@ impl TxnRequest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check_within(&self, ops_max: u32) -> Result<(), Refusal> {
+    pub fn check_within(&self, ops_max: u32) -> Result<(), KvError> {
         self.check_ops(ops_max as usize, NESTED_MAX)?;
         check_changes(&self.success)?;
         check_changes(&self.failure)
@@ -92,24 +92,24 @@ impl TxnRequest {
         })
     }
 
-    fn check_ops(&self, ops_max: usize, nested_max: usize) -> Result<(), Refusal> {
+    fn check_ops(&self, ops_max: usize, nested_max: usize) -> Result<(), KvError> {
         let ops = self.compare.len().max(self.success.len()).max(self.failure.len());
-        let left = ops_max.checked_sub(ops).ok_or(Refusal::TooManyOps)?;
+        let left = ops_max.checked_sub(ops).ok_or(KvError::TooManyOps)?;
         self.compare.iter().try_for_each(|compare| check_key(&compare.key))?;
         self.success.iter().chain(&self.failure).try_for_each(|op| match &op.request {
             Some(Request::Range(range)) => range.check(),
             Some(Request::Put(put)) => put.check(),
             Some(Request::DeleteRange(delete)) => delete.check(),
-            Some(Request::Txn(txn)) => txn.check_ops(left, nested_max.checked_sub(1).ok_or(Refusal::TooManyOps)?),
+            Some(Request::Txn(txn)) => txn.check_ops(left, nested_max.checked_sub(1).ok_or(KvError::TooManyOps)?),
             // This is etcd's answer, too.
-            None => Err(Refusal::KeyNotFound),
+            None => Err(KvError::KeyNotFound),
         })
     }
 }
 
 /// Whether no two of these operations, which are all done, can change the same key. Two deletions may: the second one finds nothing. So may the two
 /// ways of one inner transaction, since only one of them is taken.
-fn check_changes(ops: &[RequestOp]) -> Result<(), Refusal> {
+fn check_changes(ops: &[RequestOp]) -> Result<(), KvError> {
     if let [] | [RequestOp { request: Some(Request::Put(_)) }] = ops {
         return Ok(());
     }
@@ -123,10 +123,10 @@ fn check_changes(ops: &[RequestOp]) -> Result<(), Refusal> {
         for change in changes(op) {
             match change {
                 Effect::Put(key) if puts.insert(key, number).is_some_and(|other| other != number) => {
-                    return Err(Refusal::DuplicateKey);
+                    return Err(KvError::DuplicateKey);
                 }
                 Effect::Put(_) => {}
-                Effect::Delete(span) => deletes.push((span, number)),
+                Effect::Delete(range) => deletes.push((range, number)),
             }
         }
     }
@@ -136,33 +136,33 @@ fn check_changes(ops: &[RequestOp]) -> Result<(), Refusal> {
     for at in (1..puts.len()).rev() {
         others[at - 1] = if puts[at].1 == puts[at - 1].1 { others[at] } else { at };
     }
-    let meets = |(span, number): &(Span, usize)| {
-        let first = puts.partition_point(|(key, _)| *key < span.first());
-        let is_other = |at: usize| puts.get(at).is_some_and(|(key, other)| other != number && span.contains(key));
+    let meets = |(range, number): &(KeyRange, usize)| {
+        let first = puts.partition_point(|(key, _)| *key < range.first());
+        let is_other = |at: usize| puts.get(at).is_some_and(|(key, other)| other != number && range.contains(key));
         is_other(first) || others.get(first).is_some_and(|next| is_other(*next))
     };
-    if deletes.iter().any(meets) { Err(Refusal::DuplicateKey) } else { Ok(()) }
+    if deletes.iter().any(meets) { Err(KvError::DuplicateKey) } else { Ok(()) }
 }
 
 enum Effect<'a> {
     Put(&'a Bytes),
-    Delete(Span),
+    Delete(KeyRange),
 }
 
 /// What an operation may change, on all ways that it can take.
 fn changes(op: &RequestOp) -> Vec<Effect<'_>> {
     match &op.request {
         Some(Request::Put(put)) => vec![Effect::Put(&put.key)],
-        Some(Request::DeleteRange(delete)) => vec![Effect::Delete(delete.span())],
+        Some(Request::DeleteRange(delete)) => vec![Effect::Delete(delete.key_range())],
         Some(Request::Txn(txn)) => txn.success.iter().chain(&txn.failure).flat_map(changes).collect(),
         Some(Request::Range(_)) | None => vec![],
     }
 }
 
-fn check_key(key: &Bytes) -> Result<(), Refusal> {
+fn check_key(key: &Bytes) -> Result<(), KvError> {
     match key.len() {
-        0 => Err(Refusal::EmptyKey),
-        len if len > KEY_BYTES_MAX => Err(Refusal::KeyTooLong),
+        0 => Err(KvError::EmptyKey),
+        len if len > KEY_BYTES_MAX => Err(KvError::KeyTooLong),
         _ => Ok(()),
     }
 }
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn no_key_is_changed_twice() {
+    fn duplicate_keys_in_a_transaction_are_rejected() {
         for ops in [
             vec![put("a"), put("a")],
             vec![put("a"), delete("a", "")],
@@ -207,8 +207,8 @@ mod tests {
             vec![inner(vec![put("a")], vec![]), inner(vec![delete("a", "")], vec![])],
             vec![inner(vec![put("a"), put("a")], vec![])],
         ] {
-            assert_eq!(txn(ops.clone(), vec![]).check(), Err(Refusal::DuplicateKey), "{ops:?}");
-            assert_eq!(txn(vec![], ops.clone()).check(), Err(Refusal::DuplicateKey), "{ops:?}");
+            assert_eq!(txn(ops.clone(), vec![]).check(), Err(KvError::DuplicateKey), "{ops:?}");
+            assert_eq!(txn(vec![], ops.clone()).check(), Err(KvError::DuplicateKey), "{ops:?}");
         }
         for ops in [
             vec![put("a"), put("b"), delete("c", "d")],
@@ -223,7 +223,7 @@ mod tests {
     proptest! {
         /// Each operation puts some keys on one way, and deletes some ranges on the other one, which it may.
         #[test]
-        fn two_operations_that_meet_are_found(ops in vec((btree_set(0..9usize, 0..4), vec((0..9usize, 0..9usize), 0..3)), 1..6)) {
+        fn overlapping_operations_are_detected(ops in vec((btree_set(0..9usize, 0..4), vec((0..9usize, 0..9usize), 0..3)), 1..6)) {
             const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
             let one = |(puts, deletes): &(BTreeSet<usize>, Vec<(usize, usize)>)| {
                 let deletes = deletes.iter().map(|(first, end)| delete(KEYS[*first], KEYS[*end]));
@@ -234,7 +234,7 @@ mod tests {
             });
             let any = (0..ops.len()).any(|i| (0..ops.len()).any(|j| meets(i, j)));
             let checked = txn(ops.iter().map(one).collect(), vec![]).check();
-            prop_assert_eq!(checked, if any { Err(Refusal::DuplicateKey) } else { Ok(()) });
+            prop_assert_eq!(checked, if any { Err(KvError::DuplicateKey) } else { Ok(()) });
         }
     }
 
@@ -242,24 +242,24 @@ mod tests {
     fn the_number_of_operations_is_limited_at_every_level() {
         let many = |count| (0..count).map(|_| delete("a", "")).collect::<Vec<_>>();
         assert_eq!(txn(many(OPS_MAX), vec![]).check(), Ok(()));
-        assert_eq!(txn(vec![], many(OPS_MAX + 1)).check(), Err(Refusal::TooManyOps));
+        assert_eq!(txn(vec![], many(OPS_MAX + 1)).check(), Err(KvError::TooManyOps));
         assert_eq!(txn(vec![inner(many(OPS_MAX - 1), vec![])], vec![]).check(), Ok(()));
-        assert_eq!(txn(vec![inner(many(OPS_MAX), vec![])], vec![]).check(), Err(Refusal::TooManyOps));
+        assert_eq!(txn(vec![inner(many(OPS_MAX), vec![])], vec![]).check(), Err(KvError::TooManyOps));
         let compare = vec![Compare { key: "a".into(), ..Compare::default() }; OPS_MAX + 1];
-        assert_eq!(TxnRequest { compare, ..TxnRequest::default() }.check(), Err(Refusal::TooManyOps));
+        assert_eq!(TxnRequest { compare, ..TxnRequest::default() }.check(), Err(KvError::TooManyOps));
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
-        assert_eq!(txn(vec![RequestOp::default()], vec![]).check(), Err(Refusal::KeyNotFound));
-        assert_eq!(txn(vec![put("")], vec![]).check(), Err(Refusal::EmptyKey));
+    fn invalid_requests_get_specific_errors() {
+        assert_eq!(txn(vec![RequestOp::default()], vec![]).check(), Err(KvError::KeyNotFound));
+        assert_eq!(txn(vec![put("")], vec![]).check(), Err(KvError::EmptyKey));
         let put = PutRequest { key: "a".into(), value: "b".into(), lease: 1, ..PutRequest::default() };
         assert_eq!(put.check(), Ok(()));
-        assert_eq!(PutRequest { ignore_value: true, ..put.clone() }.check(), Err(Refusal::ValueProvided));
-        assert_eq!(PutRequest { ignore_lease: true, ..put }.check(), Err(Refusal::LeaseProvided));
+        assert_eq!(PutRequest { ignore_value: true, ..put.clone() }.check(), Err(KvError::ValueProvided));
+        assert_eq!(PutRequest { ignore_lease: true, ..put }.check(), Err(KvError::LeaseProvided));
         let range = RangeRequest { key: "a".into(), sort_target: 5, ..RangeRequest::default() };
-        assert_eq!(range.check(), Err(Refusal::InvalidSort));
+        assert_eq!(range.check(), Err(KvError::InvalidSort));
         let key = Bytes::from(vec![b'a'; KEY_BYTES_MAX + 1]);
-        assert_eq!(RangeRequest { key, ..RangeRequest::default() }.check(), Err(Refusal::KeyTooLong));
+        assert_eq!(RangeRequest { key, ..RangeRequest::default() }.check(), Err(KvError::KeyTooLong));
     }
 }

@@ -45,7 +45,7 @@ mod tests {
     use crate::api::{Compare, PutRequest, Request};
 
     #[test]
-    fn all_levels_count_and_values_do_not() {
+    fn part_count_includes_nested_transactions_but_not_values() {
         let flat = TxnRequest { compare: vec![Compare::default(); 3], ..TxnRequest::default() };
         let put = Request::Put(PutRequest { value: flat.encode_to_vec().into(), lease: 7, ..PutRequest::default() });
         let outer = TxnRequest { success: vec![put.into()], failure: vec![Request::Txn(flat.clone()).into()], ..flat };

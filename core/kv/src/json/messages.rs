@@ -1,11 +1,11 @@
 //! The fields of the store's messages.
 
 use crate::Alarm;
-use crate::access::Permission;
 use crate::api::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, Event, KeyValue, Operand, PutRequest, PutResponse, RangeRequest,
     RangeResponse, Request, RequestOp, Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
+use crate::auth::Permission;
 
 crate::json_message! {
     ResponseHeader { cluster_id, member_id, revision, raft_term }

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn objects_are_found_however_they_are_cut() {
+    fn objects_are_split_correctly_for_any_read_size() {
         let sent = [r#"{"a":{"b":"}\"{"}}"#, "\n{}", r#"{"c":"\\"}"#];
         for len in 1..40 {
             let (mut objects, mut found) = (Objects::default(), Vec::new());

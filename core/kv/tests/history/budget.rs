@@ -2,7 +2,7 @@
 
 use quorate_core::Work;
 use quorate_kv::api::{Compare, CompareResult, CompareTarget, Operand, PutRequest, RangeRequest, Request, TxnRequest};
-use quorate_kv::{Action, BOUNDED, Refusal, Settings, range, read_txn, txn_work, usage};
+use quorate_kv::{Action, BOUNDED, KvError, Settings, range, read_txn, txn_work, usage};
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
 
@@ -83,19 +83,19 @@ fn the_golden_counts_of_version_4() {
 }
 
 #[test]
-fn a_transaction_is_applied_at_its_work_and_changes_nothing_below_it() {
+fn a_transaction_fits_an_exact_budget_and_changes_nothing_with_less() {
     for (what, txn, work) in cases() {
         let fewer_bytes = work.bytes.checked_sub(1).map(|bytes| Work { bytes, ..work });
         let mut store = small_store();
         for less in fewer_bytes.into_iter().chain([Work { rows: work.rows - 1, ..work }]) {
             store.limit_work(less);
             let before = store.state.rows.clone();
-            assert_eq!(txn_work(&store.state, &txn), Err(Refusal::TooMuchWork), "{what}, {less}");
-            assert_eq!(store.act(Action::Txn(txn.clone())), Err(Refusal::TooMuchWork), "{what}, {less}");
+            assert_eq!(txn_work(&store.state, &txn), Err(KvError::TooMuchWork), "{what}, {less}");
+            assert_eq!(store.execute(Action::Txn(txn.clone())), Err(KvError::TooMuchWork), "{what}, {less}");
             assert_eq!(store.state.rows, before, "{what}, {less}");
         }
         store.limit_work(work);
-        store.act(Action::Txn(txn)).expect(what);
+        store.execute(Action::Txn(txn)).expect(what);
     }
 }
 
@@ -112,14 +112,14 @@ fn version_3_applies_what_exceeds_the_default_budget_of_version_4() {
     for (version, is_applied) in [(BOUNDED - 1, true), (BOUNDED, false)] {
         store.version = version;
         for (within, above) in [(rows(799), rows(800)), (bytes("big"), bytes("big+"))] {
-            store.act(Action::Txn(within)).expect("it is within the budget");
-            assert_eq!(store.act(Action::Txn(above)).err(), (!is_applied).then_some(Refusal::TooMuchWork));
+            store.execute(Action::Txn(within)).expect("it is within the budget");
+            assert_eq!(store.execute(Action::Txn(above)).err(), (!is_applied).then_some(KvError::TooMuchWork));
         }
     }
 }
 
 #[test]
-fn a_refusal_visits_no_more_rows_than_the_budget() {
+fn a_rejected_transaction_visits_no_more_rows_than_the_budget() {
     let mut store = Store::new(BOUNDED);
     store.write(puts(0..1_000, 0));
     store.write([delete(&key(500), "l")]);
@@ -127,16 +127,16 @@ fn a_refusal_visits_no_more_rows_than_the_budget() {
     let count = |key: &str, revision| Request::Range(RangeRequest { count_only: true, revision, ..get(key, "l") });
     for txn in [comparing(vec![older("k", "l", 99); 20]), txn(vec![count("k", 0); 20]), txn(vec![count("k", 2); 20])] {
         store.state.take_visited();
-        assert_eq!(store.act(Action::Txn(txn)), Err(Refusal::TooMuchWork));
+        assert_eq!(store.execute(Action::Txn(txn)), Err(KvError::TooMuchWork));
         let visited = store.state.take_visited();
         assert!(visited <= 200, "{visited} rows");
     }
 }
 
 #[test]
-fn small_transactions_deletes_revocations_and_compactions_are_never_refused() {
+fn small_transactions_deletes_revocations_and_compactions_are_exempt() {
     let mut store = Store::new(BOUNDED);
-    store.act(Action::Grant { id: 7, ttl_s: 60 }).expect("a lease");
+    store.execute(Action::Grant { id: 7, ttl_s: 60 }).expect("a lease");
     let leased = |number| PutRequest { key: format!("l{number}").into(), lease: 7, ..PutRequest::default() };
     store.write(puts(0..100, 10).chain((0..100).map(leased).map(Request::Put)));
     store.limit_work(Work { rows: 1, bytes: 1 });
@@ -146,16 +146,16 @@ fn small_transactions_deletes_revocations_and_compactions_are_never_refused() {
         failure: vec![Request::Range(get(&key(0), "")).into()],
         ..txn(puts(0..6, 10))
     };
-    store.act(Action::Txn(eight.clone())).expect("it is small");
+    store.execute(Action::Txn(eight.clone())).expect("it is small");
     let nine = TxnRequest { success: txn(puts(0..7, 10)).success, ..eight };
     let old = txn([Request::Range(RangeRequest { revision: 2, ..get(&key(0), "") })]);
     for large in [nine, old, comparing(vec![older("x", "y", 99)]), txn([Request::Range(get("x", "y"))])] {
-        assert_eq!(store.act(Action::Txn(large)), Err(Refusal::TooMuchWork));
+        assert_eq!(store.execute(Action::Txn(large)), Err(KvError::TooMuchWork));
     }
 
     store.write([delete("k", "l")]);
-    store.act(Action::Revoke { id: 7 }).expect("a revocation");
-    store.act(Action::Compact { revision: store.revision() }).expect("a compaction");
+    store.execute(Action::Revoke { id: 7 }).expect("a revocation");
+    store.execute(Action::Compact { revision: store.revision() }).expect("a compaction");
     store.pass(0);
     assert_eq!(range(&store.state, &get("\0", "\0")).map(|found| found.count), Ok(0));
     assert_eq!(usage(&store.state).used_bytes, Some(0));
@@ -168,5 +168,5 @@ fn a_read_only_transaction_has_a_hundred_times_the_budget() {
     store.limit_work(Work { rows: 1, ..Work::UNLIMITED });
     // Beside the keys: 32 rows for the scan, and the revision.
     let read = |keys| read_txn(&store.state, &comparing(vec![older("k", &key(keys), 99)])).map(|done| done.succeeded);
-    assert_eq!((read(67), read(68)), (Ok(true), Err(Refusal::TooMuchWork)));
+    assert_eq!((read(67), read(68)), (Ok(true), Err(KvError::TooMuchWork)));
 }

@@ -9,7 +9,7 @@ use quorate_kv::{Action, BOUNDED, Retention, Settings, compacted, events, hash, 
 use crate::store::{Store, delete, get, key, put, puts};
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Trigger {
     /// The first key, the number of keys, and the length of their values.
     Put(usize, usize, usize),
     Delete(usize, usize),
@@ -19,32 +19,32 @@ enum Step {
     Tick,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Trigger> {
     prop_oneof![
-        5 => (0..16_usize, 1..16_usize, 0..20_usize).prop_map(|(first, keys, len)| Step::Put(first, keys, len)),
-        3 => (0..16_usize, 1..16_usize).prop_map(|(first, keys)| Step::Delete(first, keys)),
-        5 => (0..3_i64).prop_map(Step::Compact),
-        6 => Just(Step::WriteNothing),
-        1 => Just(Step::Tick),
+        5 => (0..16_usize, 1..16_usize, 0..20_usize).prop_map(|(first, keys, len)| Trigger::Put(first, keys, len)),
+        3 => (0..16_usize, 1..16_usize).prop_map(|(first, keys)| Trigger::Delete(first, keys)),
+        5 => (0..3_i64).prop_map(Trigger::Compact),
+        6 => Just(Trigger::WriteNothing),
+        1 => Just(Trigger::Tick),
     ]
 }
 
-fn take(store: &mut Store, step: &Step) {
+fn run_step(store: &mut Store, step: &Trigger) {
     match *step {
-        Step::Put(first, keys, len) => store.write(puts(first..first + keys, len)),
-        Step::Delete(first, keys) => store.write([delete(&key(first), &key(first + keys))]),
-        Step::Compact(back) => drop(store.act(Action::Compact { revision: store.revision() - back })),
-        Step::WriteNothing => store.write_nothing(),
-        Step::Tick => drop(store.tick()),
+        Trigger::Put(first, keys, len) => store.write(puts(first..first + keys, len)),
+        Trigger::Delete(first, keys) => store.write([delete(&key(first), &key(first + keys))]),
+        Trigger::Compact(back) => drop(store.execute(Action::Compact { revision: store.revision() - back })),
+        Trigger::WriteNothing => store.write_nothing(),
+        Trigger::Tick => drop(store.tick()),
     }
 }
 
 /// All that a client can read.
 fn readable(store: &Store) -> impl PartialEq + std::fmt::Debug + use<> {
-    let (state, begins) = (&store.state.rows, compacted(&store.state.rows));
+    let (state, oldest) = (&store.state.rows, compacted(&store.state.rows));
     let at = |revision| range(state, &RangeRequest { revision, ..get("k", "l") });
-    let ranges = Vec::from_iter((begins.cast_signed() - 1..=store.revision()).map(at));
-    (begins, ranges, events(state, begins, usize::MAX), hash(state, 0))
+    let ranges = Vec::from_iter((oldest.cast_signed() - 1..=store.revision()).map(at));
+    (oldest, ranges, events(state, oldest, usize::MAX), hash(state, 0))
 }
 
 proptest! {
@@ -52,12 +52,12 @@ proptest! {
 
     /// The bytes of rows may differ: a key that is put again refers to its tombstone if that is still there.
     #[test]
-    fn it_ends_as_in_version_3_wherever_the_upgrade_is(steps in prop::collection::vec(step(), 1..50), upgrade in 0..30_usize) {
+    fn compaction_matches_version_3_for_any_upgrade_point(steps in prop::collection::vec(step(), 1..50), upgrade in 0..30_usize) {
         let (mut old, mut new) = (Store::new(BOUNDED - 1), Store::new(BOUNDED - 1));
         for (at, step) in steps.iter().enumerate() {
             new.version += u32::from(at == upgrade);
-            take(&mut old, step);
-            take(&mut new, step);
+            run_step(&mut old, step);
+            run_step(&mut new, step);
             if !usage(&old.state).is_compacting && !usage(&new.state).is_compacting {
                 prop_assert_eq!(usage(&new.state), usage(&old.state));
             }
@@ -83,11 +83,11 @@ fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
     for (first, second) in [(3, 4), (3, 5), (4, 5)] {
         let run = |upgrade, advance| {
             let mut store = start.clone();
-            store.act(Action::Compact { revision: first }).expect("a compaction");
+            store.execute(Action::Compact { revision: first }).expect("a compaction");
             for at in 0..20 {
                 store.version += u32::from(at == upgrade);
                 match at == advance {
-                    true => drop(store.act(Action::Compact { revision: second }).expect("a compaction")),
+                    true => drop(store.execute(Action::Compact { revision: second }).expect("a compaction")),
                     false => store.write_nothing(),
                 }
             }
@@ -110,7 +110,7 @@ fn a_step_visits_few_rows_however_large_a_revision_is() {
     // The deletion is the compacted revision, or before it.
     for (revision, version) in [(3, BOUNDED), (4, BOUNDED), (3, BOUNDED - 1), (4, BOUNDED - 1)] {
         let mut store = Store { version, ..start.clone() };
-        store.act(Action::Compact { revision }).expect("a compaction");
+        store.execute(Action::Compact { revision }).expect("a compaction");
         let (mut write_max, mut tick_max, mut ticks) = (0, 0, 0);
         while usage(&store.state.rows).is_compacting {
             store.state.take_visited();
@@ -127,11 +127,11 @@ fn a_step_visits_few_rows_however_large_a_revision_is() {
 }
 
 #[test]
-fn it_keeps_pace_with_batched_writes_without_a_tick() {
+fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
     const LIMIT: usize = 50_000;
     for (version, keys) in [(BOUNDED, 8), (BOUNDED, 100), (BOUNDED - 1, 100)] {
         let mut store = Store::new(version);
-        store.act(Action::Retain(Retention { seconds: 0, bytes: LIMIT as u64 })).expect("a retention");
+        store.execute(Action::Retain(Retention { seconds: 0, bytes: LIMIT as u64 })).expect("a retention");
         for _ in 0..5_000 / keys {
             store.now += Duration::from_millis(1);
             store.write(puts(0..keys, 10));
@@ -148,9 +148,9 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
     for store in [&mut old, &mut new] {
         (0..12_000).step_by(100).for_each(|first| store.write(puts(first..first + 100, 10)));
         store.write([delete(&key(0), &key(50))]);
-        store.act(Action::Compact { revision: store.revision() }).expect("it is compacted");
+        store.execute(Action::Compact { revision: store.revision() }).expect("it is compacted");
         store.state.take_visited();
-        store.act(Action::Configure(Settings::default())).expect("it has settings");
+        store.execute(Action::Configure(Settings::default())).expect("it has settings");
     }
     assert!(old.state.take_visited() > 20_000 && new.state.take_visited() < 10_100);
     assert_eq!((uncounted_bytes(&old.state), usage(&new.state).used_bytes), (None, None));
@@ -161,7 +161,7 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
     }
     assert_eq!(uncounted_bytes(&new.state), Some(bytes));
     for _ in 0..2 {
-        new.act(Action::Counted { bytes }).expect("it is counted");
+        new.execute(Action::Counted { bytes }).expect("it is counted");
         assert_eq!(usage(&new.state), usage(&old.state));
     }
 }
@@ -170,7 +170,7 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
 fn a_timed_step_removes_fewer_rows_the_more_clients_write() {
     let mut store = Store::new(BOUNDED);
     (0..2).for_each(|_| store.write(puts(0..3_000, 0)));
-    store.act(Action::Compact { revision: 3 }).expect("a compaction");
+    store.execute(Action::Compact { revision: 3 }).expect("a compaction");
     let removed = [0, 36, 0].map(|writes| {
         (0..writes).for_each(|_| store.write_nothing());
         let before = store.state.rows.keys().filter(|row| row[0] == 0xff).count();

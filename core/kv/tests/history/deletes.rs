@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use quorate_core::Work;
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, Response};
 use quorate_kv::{
-    Action, BOUNDED, Contents, Done, Listing, Refusal, Scan, attached, compacted, events, first_event_revision, hash,
+    Action, BOUNDED, Contents, Done, KvError, Listing, Scan, attached, compacted, events, first_event_revision, hash,
     last_change, list, pending_deletes, range, stored, usage, versions,
 };
 
@@ -108,7 +108,7 @@ fn readings(store: &Store) -> Vec<String> {
 fn filled(version: u32) -> Store {
     let mut store = Store::new(version);
     for id in 1..=LEASES {
-        store.act(Action::Grant { id, ttl_s: 60 }).expect("a lease");
+        store.execute(Action::Grant { id, ttl_s: 60 }).expect("a lease");
     }
     store.write((0..KEYS).map(|number| put_with(number, (number as i64 % 4).min(LEASES))));
     store
@@ -118,12 +118,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 160, rng_seed: proptest::test_runner::RngSeed::Fixed(0), ..ProptestConfig::default() })]
 
     #[test]
-    fn clients_cannot_tell_a_swept_delete_from_an_immediate_one(steps in steps()) {
+    fn a_swept_delete_is_indistinguishable_from_an_immediate_one(steps in steps()) {
         let (mut swept, mut immediate) = (filled(BOUNDED), filled(BOUNDED - 1));
         swept.limit_work(TINY);
         for step in &steps {
             for action in actions(step, immediate.revision()) {
-                prop_assert_eq!(swept.act(action.clone()), immediate.act(action));
+                prop_assert_eq!(swept.execute(action.clone()), immediate.execute(action));
             }
             if matches!(step, Step::Sweep) {
                 swept.tick();
@@ -150,7 +150,7 @@ proptest! {
 /// A store with a budget that makes steps of 100 keys, and so many keys.
 fn large(keys: usize, lease: i64) -> Store {
     let mut store = Store::new(BOUNDED);
-    store.act(Action::Grant { id: 7, ttl_s: 10 }).expect("a lease");
+    store.execute(Action::Grant { id: 7, ttl_s: 10 }).expect("a lease");
     store.write((0..keys).map(|number| put_with(number, lease)));
     store.limit_work(Work { rows: 3_200, bytes: 1 << 20 });
     store.state.take_visited();
@@ -162,11 +162,11 @@ fn count(store: &Store) -> i64 {
 }
 
 #[test]
-fn no_command_and_no_step_does_more_for_more_keys() {
+fn work_per_command_and_sweep_step_is_independent_of_the_key_count() {
     type End = fn(&mut Store);
     let ends: [(i64, End); 3] = [
         (0, |store| store.write([delete("k", "l")])),
-        (7, |store| drop(store.act(Action::Revoke { id: 7 }))),
+        (7, |store| drop(store.execute(Action::Revoke { id: 7 }))),
         (7, |store| {
             store.now += std::time::Duration::from_secs(10);
             store.tick();
@@ -194,10 +194,10 @@ fn no_command_and_no_step_does_more_for_more_keys() {
 }
 
 #[test]
-fn a_transaction_sees_its_own_large_delete_and_deletes_a_step_in_all() {
+fn a_transaction_sees_its_own_large_deletes_and_sweeps_one_step() {
     let mut store = large(1_000, 0);
     let count = Request::Range(RangeRequest { count_only: true, ..get("k", "l") });
-    let done = store.act(Action::Txn(txn([delete("k0100", "k0400"), delete("k0300", "k0600"), count])));
+    let done = store.execute(Action::Txn(txn([delete("k0100", "k0400"), delete("k0300", "k0600"), count])));
     let Ok(Done::Txn(done)) = done else { panic!("{done:?}") };
     let numbers = done.responses.into_iter().map(|op| match op.response {
         Some(Response::DeleteRange(deleted)) => deleted.deleted,
@@ -213,8 +213,8 @@ fn batched_writes_sweep_without_a_tick_and_compaction_waits_for_the_sweep() {
     let mut store = large(1_000, 0);
     store.write([delete("k", "l")]);
     store.write([put("other", 1)]);
-    store.act(Action::Compact { revision: store.revision() }).expect("a compaction");
-    assert_eq!(events(&store.state.rows, 3, 0), Err(Refusal::Compacted));
+    store.execute(Action::Compact { revision: store.revision() }).expect("a compaction");
+    assert_eq!(events(&store.state.rows, 3, 0), Err(KvError::Compacted));
     for batch in 0..5 {
         assert!(!pending_deletes(&store.state.rows, 0).is_empty() && usage(&store.state.rows).is_compacting);
         store.write(puts(2_000 + 100 * batch..2_100 + 100 * batch, 1));
@@ -233,10 +233,10 @@ fn single_puts_cannot_outrun_the_sweep() {
 }
 
 #[test]
-fn leases_whose_keys_are_deleted_already_do_not_all_end_in_one_tick() {
+fn leases_with_already_deleted_keys_expire_over_several_ticks() {
     let mut store = Store::new(BOUNDED);
     for id in 1..=40 {
-        store.act(Action::Grant { id, ttl_s: 10 }).expect("a lease");
+        store.execute(Action::Grant { id, ttl_s: 10 }).expect("a lease");
         store.write((0..100).map(|number| put_with(100 * id as usize + number, id)));
     }
     store.limit_work(Work { rows: 3_200, bytes: 1 << 20 });
@@ -253,6 +253,6 @@ fn a_sweep_of_other_keys_does_not_count_against_a_transaction() {
     let reading = txn([Request::Range(get("a", "b")), put("c", 1)]);
     let before = quorate_kv::txn_work(&store.state, &reading);
     store.write([delete("k0500", "l")]);
-    store.act(Action::Revoke { id: 7 }).expect("it ends");
+    store.execute(Action::Revoke { id: 7 }).expect("it ends");
     assert_eq!((quorate_kv::txn_work(&store.state, &reading), pending_deletes(&store.state, 0).len()), (before, 2));
 }

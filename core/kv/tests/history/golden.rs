@@ -1,7 +1,7 @@
 //! The messages and rows that version 4 adds, to the byte. `budget.rs` has its counts.
 
 use quorate_core::Work;
-use quorate_kv::{Action, Answer, BOUNDED, Once, Refusal, Settings};
+use quorate_kv::{Action, Answer, BOUNDED, IdempotentCommand, KvError, Settings};
 
 use crate::store::{Store, puts};
 
@@ -16,29 +16,29 @@ fn words(words: &[u64]) -> Vec<u8> {
 }
 
 #[test]
-fn the_work_budget_and_its_refusal() {
+fn encoding_of_the_work_budget_and_its_error() {
     let configure = Action::Configure(Settings::new(0, 16).with_work_max(Work { rows: 100, bytes: 120 }));
     assert_eq!(configure.encode()[..], [0x5a, 8, 0x10, 16, 0x1a, 4, 0x08, 100, 0x10, 120]);
     assert_eq!(Action::decode(&configure.encode()), Ok(configure.clone()));
-    assert_eq!(Answer { revision: 1, outcome: Err(Refusal::TooMuchWork) }.encode()[..], [0x08, 1, 0x48, 18]);
+    assert_eq!(Answer { revision: 1, outcome: Err(KvError::TooMuchWork) }.encode()[..], [0x08, 1, 0x48, 18]);
 
     let mut store = Store::new(BOUNDED - 1);
     let before = store.state.rows.clone();
-    store.apply(&quorate_kv::access::Caller::Node, configure.encode()).expect("a node has all permissions");
+    store.apply(&quorate_kv::auth::Caller::Node, configure.encode()).expect("a node has all permissions");
     assert_eq!(store.state.rows, before, "version 3 does not know the field");
     store.version = BOUNDED;
-    store.act(configure).expect("settings");
+    store.execute(configure).expect("settings");
     // After the beginning of the history: quota, freed, excused; operations; alarms; the budget.
-    let guard = [words(&[0, 0, 0]), vec![16, 0, 0, 0, 0], words(&[100, 120])].concat();
-    assert_eq!(row(&store, b"mcompacted").expect("a history")[40..], guard);
+    let quota = [words(&[0, 0, 0]), vec![16, 0, 0, 0, 0], words(&[100, 120])].concat();
+    assert_eq!(row(&store, b"mcompacted").expect("a history")[40..], quota);
 }
 
 #[test]
-fn the_rows_of_a_lease() {
+fn encoding_of_lease_rows() {
     let mut store = Store::new(BOUNDED);
-    store.act(Action::Grant { id: 7, ttl_s: 60 }).expect("a lease");
+    store.execute(Action::Grant { id: 7, ttl_s: 60 }).expect("a lease");
     store.pass(1);
-    store.act(Action::Renew { ids: vec![7] }).expect("a renewal");
+    store.execute(Action::Renew { ids: vec![7] }).expect("a renewal");
     assert_eq!(row(&store, b"l\0\0\0\0\0\0\0\x07"), Some(words(&[60, 61 * SECOND, 60 * SECOND])));
     assert_eq!(row(&store, b"mnext"), Some(words(&[60 * SECOND])));
     store.pass(59);
@@ -47,7 +47,7 @@ fn the_rows_of_a_lease() {
 }
 
 #[test]
-fn a_range_tombstone_that_a_put_has_split() {
+fn encoding_of_a_range_tombstone_split_by_a_put() {
     let mut store = Store::new(BOUNDED);
     store.write(puts(0..8, 0));
     store.limit_work(quorate_core::Work { rows: 64, bytes: 1 << 20 });
@@ -61,10 +61,10 @@ fn a_range_tombstone_that_a_put_has_split() {
 }
 
 #[test]
-fn the_cursor_of_a_compaction() {
+fn encoding_of_the_compaction_cursor() {
     let mut store = Store::new(BOUNDED);
     (0..2).for_each(|_| store.write(puts(0..6, 10)));
-    store.act(Action::Compact { revision: 3 }).expect("a compaction");
+    store.execute(Action::Compact { revision: 3 }).expect("a compaction");
     let cursor = |revision, sub, writes, excused| {
         Some([words(&[revision]), vec![sub, 0, 0, 0, writes, 0, 0, 0], words(excused)].concat())
     };
@@ -76,7 +76,7 @@ fn the_cursor_of_a_compaction() {
 }
 
 #[test]
-fn the_receipt_of_a_user() {
+fn encoding_of_the_idempotency_record_of_a_user() {
     let old = [words(&[SECOND, 55]), b"x".to_vec()].concat();
     let new = [words(&[SECOND, 62 | 1 << 63]), b"\x03\0\0\0annx".to_vec()].concat();
     for (version, order, share) in [(BOUNDED - 1, old, None), (BOUNDED, new, Some(words(&[1, 62])))] {
@@ -84,8 +84,8 @@ fn the_receipt_of_a_user() {
         let ann = store.add_user([]);
         store.pass(1);
         let write = Action::Renew { ids: Vec::new() }.encode();
-        let once = Once { key: "x".into(), fingerprint: "f".into(), choice: 0, write };
-        store.apply(&ann, once.into_command()).expect("it needs no permission");
+        let request = IdempotentCommand { key: "x".into(), fingerprint: "f".into(), choice: 0, write };
+        store.apply(&ann, request.into_command()).expect("it needs no permission");
         assert_eq!((row(&store, b"j\0\0\0\0\0\0\0\0"), row(&store, b"oann")), (Some(order), share));
     }
 }

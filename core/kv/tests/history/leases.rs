@@ -1,18 +1,18 @@
 //! Version 4: a revoked lease leaves no rows, and a renewal needs a permission.
 
 use bytes::Bytes;
-use quorate_kv::access::{Access, Barred, Permission, Rights};
 use quorate_kv::api::{PutRequest, Request};
-use quorate_kv::{Action, BOUNDED, Done, Once, Refusal, TTL_S_MAX, lease};
+use quorate_kv::auth::{Access, Permission, PermissionError, Permissions};
+use quorate_kv::{Action, BOUNDED, Done, IdempotentCommand, KvError, TTL_S_MAX, lease};
 
 use crate::store::{Store, bytes, delete, txn};
 
 fn grant(store: &mut Store, id: i64, ttl_s: i64) {
-    store.act(Action::Grant { id, ttl_s }).expect("a lease");
+    store.execute(Action::Grant { id, ttl_s }).expect("a lease");
 }
 
 fn revoke(store: &mut Store, id: i64) {
-    store.act(Action::Revoke { id }).expect("a revocation");
+    store.execute(Action::Revoke { id }).expect("a revocation");
 }
 
 fn attach(key: &str, lease: i64) -> Request {
@@ -37,7 +37,7 @@ fn a_revoked_lease_leaves_no_rows_however_often_it_was_renewed_or_granted() {
         store.write([attach("a", 7)]);
         for _ in 0..renewals {
             store.pass(6);
-            assert_eq!(store.act(Action::Renew { ids: vec![7] }), Ok(Done::Ttls(vec![10])));
+            assert_eq!(store.execute(Action::Renew { ids: vec![7] }), Ok(Done::Ttls(vec![10])));
         }
         assert_eq!(lease_rows(&store), "alt", "{renewals} renewals");
         revoke(&mut store, 7);
@@ -46,7 +46,7 @@ fn a_revoked_lease_leaves_no_rows_however_often_it_was_renewed_or_granted() {
 }
 
 #[test]
-fn without_leases_the_next_deadline_passes_over_none_that_was_revoked() {
+fn next_deadline_scans_no_revoked_leases_when_none_is_left() {
     let mut store = Store::new(BOUNDED);
     for id in 1..500 {
         grant(&mut store, id, 50);
@@ -62,7 +62,7 @@ fn without_leases_the_next_deadline_passes_over_none_that_was_revoked() {
 }
 
 #[test]
-fn the_deadline_of_a_revoked_lease_of_version_3_goes_at_its_time_and_ends_no_other() {
+fn a_stale_version_3_deadline_is_removed_and_expires_no_other_lease() {
     for (ttl_s, rows) in [(None, ""), (Some(5), ""), (Some(10), ""), (Some(11), "lt")] {
         let mut store = Store::new(BOUNDED - 1);
         grant(&mut store, 7, 10);
@@ -83,7 +83,7 @@ fn a_lease_of_version_3_leaves_no_rows_once_it_has_outlived_its_first_deadline()
     grant(&mut store, 7, 10);
     store.version = BOUNDED;
     store.pass(6);
-    store.act(Action::Renew { ids: vec![7] }).expect("a renewal");
+    store.execute(Action::Renew { ids: vec![7] }).expect("a renewal");
     store.pass(6);
     revoke(&mut store, 7);
     assert_eq!(lease_rows(&store), "");
@@ -108,13 +108,13 @@ fn revoked_leases_neither_slow_down_nor_hide_the_next_deadline() {
 }
 
 #[test]
-fn a_time_to_live_is_from_one_second_to_nine_billion() {
+fn ttl_ranges_from_one_to_nine_billion_seconds() {
     let mut store = Store::new(BOUNDED);
     assert_eq!(TTL_S_MAX, 9_000_000_000);
     for (id, ttl_s, granted) in [(1, 0, 1), (2, 1, 1), (3, TTL_S_MAX, TTL_S_MAX)] {
-        assert_eq!(store.act(Action::Grant { id, ttl_s }), Ok(Done::Ttls(vec![granted])));
+        assert_eq!(store.execute(Action::Grant { id, ttl_s }), Ok(Done::Ttls(vec![granted])));
     }
-    assert_eq!(store.act(Action::Grant { id: 4, ttl_s: TTL_S_MAX + 1 }), Err(Refusal::TtlTooLarge));
+    assert_eq!(store.execute(Action::Grant { id: 4, ttl_s: TTL_S_MAX + 1 }), Err(KvError::TtlTooLarge));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn the_permission_check_visits_one_key_for_each_permitted_range() {
     let ann = store.add_user([permission(Access::ReadWrite, "a", "b"), permission(Access::ReadWrite, "c", "d")]);
     grant(&mut store, 7, 60);
     store.write((0..500).flat_map(|number| ["a", "c"].map(|prefix| attach(&format!("{prefix}{number}"), 7))));
-    let rights = Rights::of(&store.state, &ann).expect("a user");
+    let permissions = Permissions::of(&store.state, &ann).expect("a user");
     // Before, between and after the ranges, and at their ends.
     for foreign in [None, Some("0"), Some("b"), Some("b1"), Some("d"), Some("z")] {
         let mut store = store.clone();
@@ -131,7 +131,9 @@ fn the_permission_check_visits_one_key_for_each_permitted_range() {
         store.state.take_visited();
         let many = txn((0..100).map(|number| attach(&format!("a{number}"), 7)));
         let state = &store.state;
-        for checked in [rights.write_lease(state, 7), rights.read_lease(state, 7), rights.txn(state, &many)] {
+        for checked in
+            [permissions.write_lease(state, 7), permissions.read_lease(state, 7), permissions.txn(state, &many)]
+        {
             assert_eq!(checked.is_ok(), foreign.is_none(), "{foreign:?}");
         }
         // Each visit also reads the counter.
@@ -162,11 +164,16 @@ fn a_renewal_needs_write_permission_on_all_keys_from_version_4_on() {
     // Lease 4 has no keys, and 5 does not exist.
     for (ids, is_permitted) in [(vec![1, 4, 5], true), (vec![2], false), (vec![3], false), (vec![1, 3], false)] {
         let plain = Action::Renew { ids: ids.clone() }.encode();
-        let named = Once { key: Bytes::from("x"), write: plain.clone(), ..Once::default() }.into_command();
+        let named = IdempotentCommand { key: Bytes::from("x"), write: plain.clone(), ..IdempotentCommand::default() }
+            .into_command();
         for command in [plain, named] {
             assert!(store.clone().apply(&ann, command.clone()).is_ok(), "{ids:?}");
             let mut new = Store { version: BOUNDED, ..store.clone() };
-            assert_eq!(new.apply(&ann, command).err(), (!is_permitted).then_some(Barred::NotPermitted), "{ids:?}");
+            assert_eq!(
+                new.apply(&ann, command).err(),
+                (!is_permitted).then_some(PermissionError::NotPermitted),
+                "{ids:?}"
+            );
             assert_eq!(new.state.rows != store.state.rows, is_permitted, "{ids:?}");
         }
     }

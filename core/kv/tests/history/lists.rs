@@ -9,9 +9,9 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message as _;
-use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Tail, Value};
+use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Value, ValueTail};
 use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse, Request, TxnRequest};
-use quorate_kv::{Action, BOUNDED, Kv, RangeStream, Remaining, range, range_page};
+use quorate_kv::{Action, BOUNDED, Kv, RangeStream, RemainingCount, range, range_page};
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
 
@@ -25,7 +25,7 @@ struct Split {
 
 struct CountedTail(Bytes, Arc<AtomicUsize>);
 
-impl Tail for CountedTail {
+impl ValueTail for CountedTail {
     fn size(&self) -> usize {
         self.0.len()
     }
@@ -80,7 +80,7 @@ impl StateRef for Split {
 impl StateMut for Split {
     fn put(&mut self, key: Bytes, mut value: Bytes) {
         let tail = value.split_off((Kv.layout().head_len)(&key, &value));
-        let tail = (!tail.is_empty()).then(|| Arc::new(CountedTail(tail, self.reads.clone())) as Arc<dyn Tail>);
+        let tail = (!tail.is_empty()).then(|| Arc::new(CountedTail(tail, self.reads.clone())) as Arc<dyn ValueTail>);
         self.rows.insert(key, Value::from_parts(value, tail));
     }
 
@@ -106,7 +106,7 @@ fn page(request: &RangeRequest, after: Option<&RangeResponse>) -> RangeRequest {
 }
 
 #[test]
-fn a_list_costs_its_pages_however_much_was_written_since_its_revision() {
+fn page_cost_is_independent_of_writes_since_the_list_revision() {
     let mut store = Store::new(BOUNDED);
     store.write(puts(0..5_000, 300));
     let list = RangeRequest { limit: 100, revision: store.revision(), ..get("k", "l") };
@@ -118,11 +118,11 @@ fn a_list_costs_its_pages_however_much_was_written_since_its_revision() {
     (0..5_000).step_by(2).for_each(|number| store.write([put(&key(number), 300)]));
     store.write([delete(&key(4_000), "l")]);
     let later = Split::of(&store);
-    let mut remaining = Remaining::after(&list, &last);
+    let mut remaining = RemainingCount::after(&list, &last);
     for left in (1..50).rev().map(|pages| 100 * pages) {
         let request = page(&list, Some(&last));
         last = range_page(&later, &request, remaining.as_ref(), &mut |_| true).expect("a page");
-        remaining = Remaining::after(&request, &last);
+        remaining = RemainingCount::after(&request, &last);
         let (visited, reads) = later.take_cost();
         assert!(last.count == left && visited < 400 && reads == 100, "{} keys, {visited} rows", last.count);
     }
@@ -181,7 +181,7 @@ proptest! {
             let found = range_page(state, &request, remaining.as_ref(), &mut |_| true).expect("a page");
             prop_assert_eq!(found.count as usize, whole.len() - read.len());
             if number % remembered == 0 {
-                remaining = Remaining::after(&request, &found);
+                remaining = RemainingCount::after(&request, &found);
             }
             read.extend(found.kvs.clone());
             if !last.insert(found).more {
@@ -201,7 +201,7 @@ proptest! {
         for request in [list.clone(), RangeRequest { revision: 0, keys_only: limit % 2 == 0, ..list }] {
             let (measured, whole) = (RangeStream::measure(state, &request, None).expect("a length"), range(state, &request).expect("a page"));
             prop_assert_eq!(measured.head.encoded_len() + measured.kvs_bytes as usize, whole.encoded_len());
-            prop_assert_eq!(measured.remaining, Remaining::after(&request, &whole));
+            prop_assert_eq!(measured.remaining, RemainingCount::after(&request, &whole));
             let (keys, _) = measured.keys.next(state, usize::MAX, &mut |_| true).expect("its keys");
             prop_assert_eq!(RangeResponse { kvs: keys.kvs, ..measured.head }, whole);
         }

@@ -4,12 +4,12 @@ mod budget;
 mod compaction;
 mod deletes;
 mod golden;
-mod guard;
 mod leases;
 mod lists;
 mod memory;
 mod model;
 mod pages;
+mod quota;
 mod retention;
 mod store;
 
@@ -25,8 +25,8 @@ use quorate_kv::api::{
     Compare, DeleteRangeRequest, Event, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quorate_kv::{
-    Action, Answer, BOUNDED, Command, Condition, Document, Done, Kept, Kv, Once, Put, Refusal, Reply,
-    SKIPPED_BY_NEW_CLUSTER, Span, attached, events, events_in, lease, range, revision,
+    Action, Answer, BOUNDED, CachedResponse, Command, Condition, Document, Done, IdempotentCommand, IdempotentResponse,
+    KeyRange, Kv, KvError, Put, SKIPPED_BY_NEW_CLUSTER, attached, events, events_in, lease, range, revision,
 };
 
 type State = BTreeMap<Bytes, Bytes>;
@@ -140,20 +140,20 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     )
 }
 
-fn spans() -> [Span; 4] {
-    [("a", ""), ("b\0", ""), ("a", "b"), ("b", "\0")].map(|(key, end)| Span::new(&key.into(), &end.into()))
+fn key_ranges() -> [KeyRange; 4] {
+    [("a", ""), ("b\0", ""), ("a", "b"), ("b", "\0")].map(|(key, end)| KeyRange::new(&key.into(), &end.into()))
 }
 
 /// The store, and what it should be.
 #[derive(Default)]
-struct Both {
+struct Fixture {
     state: State,
     model: Model,
     time: Duration,
     index: u64,
 }
 
-impl Both {
+impl Fixture {
     fn context(&mut self, version: u32) -> Context {
         self.index += 1;
         Context::new(LogId::new(1, self.index)).as_version(version).at(self.time)
@@ -179,8 +179,8 @@ impl Both {
             Step::Act(action) => {
                 let bytes = action.encode();
                 prop_assert_eq!(Action::decode(&bytes), Ok(action.clone()));
-                let answer = Kv.apply(&context.as_version(version.max(action.version())), &bytes, &mut self.state);
-                prop_assert_eq!(Answer::decode(&answer), Ok(self.model.apply(action, self.time)), "{:?}", action);
+                let response = Kv.apply(&context.as_version(version.max(action.version())), &bytes, &mut self.state);
+                prop_assert_eq!(Answer::decode(&response), Ok(self.model.apply(action, self.time)), "{:?}", action);
             }
             Step::Read(request) => {
                 prop_assert_eq!(range(&self.state, request), self.model.range(None, request), "{:?}", request);
@@ -239,26 +239,28 @@ impl Both {
         }
         let (compacted, revision) = (compacted.unsigned_abs(), revision.unsigned_abs());
         let starts = [compacted, compacted.midpoint(revision), revision];
-        for (span, from) in spans().into_iter().flat_map(|span| starts.map(|from| (span.clone(), from))) {
+        for (key_range, from) in
+            key_ranges().into_iter().flat_map(|key_range| starts.map(|from| (key_range.clone(), from)))
+        {
             let all = events(&self.state, from, usize::MAX).expect("it is not compacted");
             let of_it = |events: Vec<Event>| {
-                let is_in = |event: &Event| event.kv.as_ref().is_some_and(|kv| span.contains(&kv.key));
+                let is_in = |event: &Event| event.kv.as_ref().is_some_and(|kv| key_range.contains(&kv.key));
                 events.into_iter().filter(is_in).collect::<Vec<_>>()
             };
             for bytes_max in [100, usize::MAX] {
                 let (mut next, mut got) = (from, Vec::new());
                 while next <= all.upto {
-                    let some = events_in(&self.state, &span, next, bytes_max).expect("it is not compacted");
+                    let some = events_in(&self.state, &key_range, next, bytes_max).expect("it is not compacted");
                     prop_assert!((next..=all.upto).contains(&some.upto));
                     next = some.upto + 1;
                     got.extend(of_it(some.events));
                 }
-                prop_assert_eq!(got, of_it(all.events.clone()), "{:?} from {}", span, from);
+                prop_assert_eq!(got, of_it(all.events.clone()), "{:?} from {}", key_range, from);
             }
         }
         if compacted > 0 {
-            prop_assert_eq!(events(&self.state, compacted - 1, 0), Err(Refusal::Compacted));
-            prop_assert_eq!(events_in(&self.state, &spans()[0], compacted - 1, 0), Err(Refusal::Compacted));
+            prop_assert_eq!(events(&self.state, compacted - 1, 0), Err(KvError::Compacted));
+            prop_assert_eq!(events_in(&self.state, &key_ranges()[0], compacted - 1, 0), Err(KvError::Compacted));
         }
         Ok(())
     }
@@ -268,16 +270,16 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_store_does_what_the_model_does(before in vec((keys(), prop::option::of(0u8..10)), 0..10), steps in steps()) {
-        let mut both = Both::default();
+    fn store_matches_the_model(before in vec((keys(), prop::option::of(0u8..10)), 0..10), steps in steps()) {
+        let mut fixture = Fixture::default();
         for (key, n) in before {
             let step = n.map_or_else(|| Step::DeleteDocument(key.clone()), |n| Step::PutDocument(key.clone(), n));
-            both.step(&step, 0)?;
+            fixture.step(&step, 0)?;
         }
         for step in &steps {
-            both.step(step, 1)?;
+            fixture.step(step, 1)?;
         }
-        both.compare()?;
+        fixture.compare()?;
     }
 }
 
@@ -285,39 +287,39 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
 
     #[test]
-    fn version_4_does_what_the_model_does_wherever_the_upgrade_is(steps in steps(), upgrade in 0..20_usize) {
-        let mut both = Both::default();
+    fn version_4_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
+        let mut fixture = Fixture::default();
         // The model refuses these compactions, as version 1 does.
         let steps = steps.iter().filter(|step| !matches!(step, Step::Act(Action::Compact { revision: ..=1 })));
         for (at, step) in steps.enumerate() {
-            both.step(step, BOUNDED - u32::from(at < upgrade))?;
+            fixture.step(step, BOUNDED - u32::from(at < upgrade))?;
         }
-        both.compare()?;
+        fixture.compare()?;
     }
 }
 
 /// Old values of a key that changes often are found by its trail, through deletions and compactions.
 #[test]
-fn a_long_history_of_one_key_can_be_read_everywhere() {
-    let mut both = Both::default();
-    both.step(&Step::Act(Action::Begin { cluster: 7 }), 1).expect("as the model");
+fn a_long_history_of_one_key_is_readable_at_every_revision() {
+    let mut fixture = Fixture::default();
+    fixture.step(&Step::Act(Action::Begin { cluster: 7 }), 1).expect("as the model");
     let key = Bytes::from_static(b"a");
     for n in 0..5_000 {
         let step = match n % 7 {
             6 => Step::DeleteDocument(key.clone()),
             _ => Step::PutDocument(key.clone(), (n % 10) as u8),
         };
-        both.step(&step, 1).expect("as the model");
+        fixture.step(&step, 1).expect("as the model");
         if n == 1_500 {
-            both.step(&Step::Act(Action::Compact { revision: 1_000 }), 1).expect("as the model");
+            fixture.step(&Step::Act(Action::Compact { revision: 1_000 }), 1).expect("as the model");
         }
     }
-    both.compare().expect("as the model");
+    fixture.compare().expect("as the model");
 }
 
 /// As after a restore, or when a cluster had to be forced: clients may remember revisions that the store has not reached yet.
 #[test]
-fn in_another_cluster_the_revisions_go_on_far_above() {
+fn a_new_cluster_id_bumps_the_revision() {
     let mut state = State::new();
     let mut apply = |command: Bytes| Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
     let put = |value: &'static str| {
@@ -325,13 +327,13 @@ fn in_another_cluster_the_revisions_go_on_far_above() {
         Action::Txn(TxnRequest { success: vec![Request::Put(put).into()], ..TxnRequest::default() }).encode()
     };
     let mut revisions = Vec::new();
-    let begin = |cluster| Action::Begin { cluster }.encode();
-    for command in [begin(7), put("1"), put("2"), begin(7), begin(8), begin(8), put("3")] {
+    let start = |cluster| Action::Begin { cluster }.encode();
+    for command in [start(7), put("1"), put("2"), start(7), start(8), start(8), put("3")] {
         revisions.push(Answer::decode(&apply(command)).expect("an answer").revision);
     }
     let far = SKIPPED_BY_NEW_CLUSTER;
     assert_eq!(revisions, [1, 2, 3, 3, far + 3, far + 3, far + 4]);
-    assert_eq!(events(&state, 3, 0), Err(Refusal::Compacted), "nobody goes on from there");
+    assert_eq!(events(&state, 3, 0), Err(KvError::Compacted), "nobody goes on from there");
     let at =
         |revision: u64| RangeRequest { key: "a".into(), revision: revision.cast_signed(), ..RangeRequest::default() };
     let read = range(&state, &at(far + 3)).expect("the first revision of the new cluster");
@@ -341,25 +343,25 @@ fn in_another_cluster_the_revisions_go_on_far_above() {
 
 /// Else a lock would give out the tokens again that the lost cluster gave out after the backup.
 #[test]
-fn a_restored_store_goes_on_far_above_also_if_its_backup_has_no_history() {
+fn a_restore_bumps_the_revision_even_without_a_history() {
     for (version, restores, revision) in [(2, 1, 1 + SKIPPED_BY_NEW_CLUSTER), (2, 0, 1), (1, 1, 1)] {
         let (context, mut state) =
             (Context::new(LogId::new(1, 1)).as_version(version).after_restores(restores), State::new());
         for _ in 0..2 {
-            let answer = Kv.apply(&context, &Action::Begin { cluster: 7 }.encode(), &mut state);
-            assert_eq!(Answer::decode(&answer).expect("an answer").revision, revision);
+            let response = Kv.apply(&context, &Action::Begin { cluster: 7 }.encode(), &mut state);
+            assert_eq!(Answer::decode(&response).expect("an answer").revision, revision);
         }
     }
 }
 
 /// Clients with a limit for an answer must get past the creation of many large values, and the server must not hold them all.
 #[test]
-fn large_values_are_told_and_read_a_few_at_a_time() {
+fn events_and_reads_of_large_values_are_bounded_in_size() {
     let (mut state, megabyte) = (State::new(), Bytes::from(vec![0; 1 << 20]));
     let mut act = |success: Vec<RequestOp>| {
         let command = Action::Txn(TxnRequest { success, ..TxnRequest::default() }).encode();
-        let answer = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
-        Answer::decode(&answer).expect("an answer").outcome
+        let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
+        Answer::decode(&response).expect("an answer").outcome
     };
     let put = |key: String| {
         Request::Put(PutRequest { key: key.into(), value: megabyte.clone(), ..PutRequest::default() }).into()
@@ -371,19 +373,19 @@ fn large_values_are_told_and_read_a_few_at_a_time() {
     let read = |range: &RangeRequest| Request::Range(range.clone()).into();
     assert_eq!(
         act(vec![put("b".to_owned()), read(&all)]),
-        Err(Refusal::TooLarge),
+        Err(KvError::TooLarge),
         "every replica would have to read it"
     );
     for some in [RangeRequest { limit: 2, ..all.clone() }, RangeRequest { count_only: true, ..all.clone() }] {
         act(vec![put("b".to_owned()), read(&some)]).expect("it is short");
     }
-    let told = events(&state, 2, 2 << 20).expect("the history");
-    assert!(told.events.len() < 4, "{} events", told.events.len());
+    let batch = events(&state, 2, 2 << 20).expect("the history");
+    assert!(batch.events.len() < 4, "{} events", batch.events.len());
 }
 
 /// Without a limit, a short request ends every replica, and again at each start.
 #[test]
-fn an_answer_that_is_too_large_is_given_up_and_the_changes_are_made() {
+fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
     let megabyte = Bytes::from(vec![0; 1 << 20]);
     let txn = |success| TxnRequest { success, ..TxnRequest::default() };
     let put = |key: &str, value: &Bytes| -> RequestOp {
@@ -408,16 +410,21 @@ fn an_answer_that_is_too_large_is_given_up_and_the_changes_are_made() {
         ("what it deletes", vec![Request::DeleteRange(delete).into()]),
     ] {
         ops.push(put("last", &Bytes::new()));
-        let once = Once { key: "k".into(), write: Action::Txn(txn(ops)).encode(), ..Once::default() };
+        let request = IdempotentCommand {
+            key: "k".into(),
+            write: Action::Txn(txn(ops)).encode(),
+            ..IdempotentCommand::default()
+        };
         let mut state = before.clone();
-        let mut send = || Reply::from_response(&apply(&mut state, once.clone().into_command())).expect("a reply");
-        let Reply::First(answer) = send() else { panic!("{what} is not carried out") };
-        assert!(answer.len() < 100, "{what}: {} bytes", answer.len());
+        let mut send =
+            || IdempotentResponse::from_response(&apply(&mut state, request.clone().into_command())).expect("a reply");
+        let IdempotentResponse::First(response) = send() else { panic!("{what} is not carried out") };
+        assert!(response.len() < 100, "{what}: {} bytes", response.len());
         assert_eq!(
-            Answer::decode(&answer),
+            Answer::decode(&response),
             Ok(Answer { revision: 4, outcome: Ok(Done::Unanswered { succeeded: true }) })
         );
-        assert!(matches!(send(), Reply::Repeated(Kept { is_cut: true, .. })), "{what}");
+        assert!(matches!(send(), IdempotentResponse::Repeated(CachedResponse { is_cut: true, .. })), "{what}");
         let last = range(&state, &RangeRequest { key: "last".into(), ..RangeRequest::default() });
         assert_eq!(last.map(|found| found.count), Ok(1), "{what}");
     }
@@ -425,22 +432,22 @@ fn an_answer_that_is_too_large_is_given_up_and_the_changes_are_made() {
 
 /// A thousand watches that are behind must not read the whole history a thousand times.
 #[test]
-fn the_events_of_a_few_keys_are_found_at_once_among_many_others() {
+fn events_of_one_key_are_found_without_scanning_the_history() {
     let mut state = State::new();
     for n in 0..1_000 {
         let put = Request::Put(PutRequest { key: format!("{}", n % 400).into(), ..PutRequest::default() });
         let command = Action::Txn(TxnRequest { success: vec![put.into()], ..TxnRequest::default() }).encode();
         Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
     }
-    let told = events_in(&state, &Span::Key("0".into()), 1, 1_000).expect("the history");
-    let revisions: Vec<_> = told.events.into_iter().filter_map(|event| Some(event.kv?.mod_revision)).collect();
-    assert_eq!((revisions, told.upto), (vec![2, 402, 802], 1_001));
+    let batch = events_in(&state, &KeyRange::Key("0".into()), 1, 1_000).expect("the history");
+    let revisions: Vec<_> = batch.events.into_iter().filter_map(|event| Some(event.kv?.mod_revision)).collect();
+    assert_eq!((revisions, batch.upto), (vec![2, 402, 802], 1_001));
 }
 
 /// Its first deadline comes with that of another lease, and so does the next one.
 #[test]
 fn a_renewed_lease_expires_although_others_did_meanwhile() {
-    let mut both = Both::default();
+    let mut fixture = Fixture::default();
     let steps = [
         Step::Act(Action::Grant { id: 1, ttl_s: 1 }),
         Step::Pass(1),
@@ -448,6 +455,6 @@ fn a_renewed_lease_expires_although_others_did_meanwhile() {
         Step::Act(Action::Grant { id: 2, ttl_s: 2 }),
         Step::Pass(2_000),
     ];
-    steps.iter().try_for_each(|step| both.step(step, 1)).expect("as the model");
-    both.compare().expect("as the model");
+    steps.iter().try_for_each(|step| fixture.step(step, 1)).expect("as the model");
+    fixture.compare().expect("as the model");
 }

@@ -1,7 +1,7 @@
 //! A read asks for the memory that it holds, and holds no more than its response needs.
 
 use quorate_kv::api::{KeyValue, RangeRequest, RangeResponse, Request, SortOrder, SortTarget};
-use quorate_kv::{BOUNDED, Refusal, range, range_within, read_txn_within};
+use quorate_kv::{BOUNDED, KvError, range, range_within, read_txn_within};
 
 use crate::store::{Store, delete, get, key, put, puts, txn};
 
@@ -54,7 +54,7 @@ fn a_sorted_range_holds_twice_its_limit_and_returns_the_first_keys() {
 }
 
 #[test]
-fn a_range_fits_exactly_into_what_it_asks_for_and_stops_when_that_is_refused() {
+fn a_range_reserves_its_exact_size_and_stops_when_memory_is_denied() {
     let mut store = Store::new(BOUNDED);
     store.write(puts(0..500, 100));
     store.write([put("other", 0)]);
@@ -69,19 +69,19 @@ fn a_range_fits_exactly_into_what_it_asks_for_and_stops_when_that_is_refused() {
     ] {
         let within = |bytes_max| range_within(&store.state, &request, &mut |bytes| bytes <= bytes_max);
         assert_eq!(within(bytes), range(&store.state, &request), "{request:?}");
-        assert_eq!(within(bytes - 1), Err(Refusal::TooLarge), "{request:?}");
+        assert_eq!(within(bytes - 1), Err(KvError::TooLarge), "{request:?}");
         store.state.take_visited();
-        assert_eq!(within(0), Err(Refusal::TooLarge), "{request:?}");
+        assert_eq!(within(0), Err(KvError::TooLarge), "{request:?}");
         assert!(store.state.take_visited() < 100, "{request:?}");
     }
 }
 
 #[test]
-fn a_read_only_transaction_asks_for_the_sum_of_its_reads() {
+fn a_read_only_transaction_reserves_the_sum_of_its_reads() {
     let mut store = Store::new(BOUNDED);
     store.write(puts(0..10, 100));
     let reads = txn([get("k", "l"), get(&key(0), ""), get("k", "l")].map(Request::Range));
     let within = |bytes_max| read_txn_within(&store.state, &reads, &mut |bytes| bytes <= bytes_max).map(drop);
     let bytes = 21 * (KV_BYTES + 100);
-    assert_eq!((within(bytes), within(bytes - 1)), (Ok(()), Err(Refusal::TooLarge)));
+    assert_eq!((within(bytes), within(bytes - 1)), (Ok(()), Err(KvError::TooLarge)));
 }

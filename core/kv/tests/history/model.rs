@@ -10,7 +10,7 @@ use quorate_kv::api::{
     PutResponse, RangeRequest, RangeResponse, Request, RequestOp, Response, ResponseHeader, SortOrder, SortTarget,
     TxnRequest, TxnResponse,
 };
-use quorate_kv::{Action, Answer, Done, Put, Refusal, Span, TTL_S_MIN};
+use quorate_kv::{Action, Answer, Done, KeyRange, KvError, Put, TTL_S_MIN};
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
@@ -67,8 +67,8 @@ impl Model {
         old
     }
 
-    fn delete(&self, keys: &mut Keys, events: &mut Vec<Event>, span: &Span) -> Vec<KeyValue> {
-        let gone: Vec<_> = keys.values().filter(|kv| span.contains(&kv.key)).cloned().collect();
+    fn delete(&self, keys: &mut Keys, events: &mut Vec<Event>, range: &KeyRange) -> Vec<KeyValue> {
+        let gone: Vec<_> = keys.values().filter(|kv| range.contains(&kv.key)).cloned().collect();
         for old in &gone {
             keys.remove(&old.key);
             let kv = KeyValue { key: old.key.clone(), mod_revision: self.revision + 1, ..KeyValue::default() };
@@ -86,16 +86,16 @@ impl Model {
 
     pub fn delete_document(&mut self, key: Bytes) {
         let (mut keys, mut events) = (self.now(), Vec::new());
-        self.delete(&mut keys, &mut events, &Span::Key(key));
+        self.delete(&mut keys, &mut events, &KeyRange::Key(key));
         self.commit(keys, events);
     }
 
     pub fn apply(&mut self, action: &Action, time: Duration) -> Answer {
-        let outcome = self.carry_out(action, time);
+        let outcome = self.execute(action, time);
         Answer { revision: self.revision.unsigned_abs(), outcome }
     }
 
-    fn carry_out(&mut self, action: &Action, time: Duration) -> Result<Done, Refusal> {
+    fn execute(&mut self, action: &Action, time: Duration) -> Result<Done, KvError> {
         if self.compacted.is_none() {
             let keys = self.now();
             self.revision = self.revision.max(1);
@@ -106,14 +106,14 @@ impl Model {
             Action::Begin { .. } => Ok(Done::Done),
             Action::Txn(txn) => self.txn(txn).map(Done::Txn),
             Action::Compact { revision } => match revision {
-                revision if *revision <= self.compacted.unwrap_or(self.revision) => Err(Refusal::Compacted),
-                revision if *revision > self.revision => Err(Refusal::FutureRevision),
+                revision if *revision <= self.compacted.unwrap_or(self.revision) => Err(KvError::Compacted),
+                revision if *revision > self.revision => Err(KvError::FutureRevision),
                 revision => {
                     self.compacted = Some(*revision);
                     Ok(Done::Done)
                 }
             },
-            Action::Grant { id, .. } if *id == 0 || self.leases.contains_key(id) => Err(Refusal::LeaseExists),
+            Action::Grant { id, .. } if *id == 0 || self.leases.contains_key(id) => Err(KvError::LeaseExists),
             Action::Grant { id, ttl_s } => {
                 let ttl_s = (*ttl_s).max(TTL_S_MIN);
                 self.leases.insert(*id, (ttl_s, time + Duration::from_secs(ttl_s.unsigned_abs())));
@@ -128,8 +128,8 @@ impl Model {
                 Ok(Done::Ttls(ttls.collect()))
             }
             Action::Revoke { id } => {
-                self.leases.contains_key(id).then_some(()).ok_or(Refusal::LeaseNotFound)?;
-                self.end(*id);
+                self.leases.contains_key(id).then_some(()).ok_or(KvError::LeaseNotFound)?;
+                self.revoke(*id);
                 Ok(Done::Done)
             }
             Action::Put(put) => self.put_if(put.clone(), time),
@@ -137,27 +137,27 @@ impl Model {
         }
     }
 
-    fn put_if(&mut self, Put { key, value, condition, lease, ttl_s }: Put, time: Duration) -> Result<Done, Refusal> {
+    fn put_if(&mut self, Put { key, value, condition, lease, ttl_s }: Put, time: Duration) -> Result<Done, KvError> {
         let (mut keys, mut events) = (self.now(), Vec::new());
         let mod_revision = keys.get(&key).map(|kv| kv.mod_revision.unsigned_abs());
         if condition.is_some_and(|condition| !condition.holds(mod_revision)) {
             return Ok(Done::Missed { mod_revision });
         }
         if ttl_s != 0 {
-            self.carry_out(&Action::Grant { id: lease, ttl_s }, time)?;
+            self.execute(&Action::Grant { id: lease, ttl_s }, time)?;
         }
-        (lease == 0 || self.leases.contains_key(&lease)).then_some(()).ok_or(Refusal::LeaseNotFound)?;
+        (lease == 0 || self.leases.contains_key(&lease)).then_some(()).ok_or(KvError::LeaseNotFound)?;
         self.put(&mut keys, &mut events, &PutRequest { key: key.clone(), value, lease, ..PutRequest::default() });
         let (create_revision, version) = (keys[&key].create_revision.unsigned_abs(), keys[&key].version.unsigned_abs());
         self.commit(keys, events);
         Ok(Done::Put { create_revision, version })
     }
 
-    fn end(&mut self, id: i64) {
+    fn revoke(&mut self, id: i64) {
         let (mut keys, mut events) = (self.now(), Vec::new());
         let attached: Vec<_> = keys.values().filter(|kv| kv.lease == id).map(|kv| kv.key.clone()).collect();
         for key in attached {
-            self.delete(&mut keys, &mut events, &Span::Key(key));
+            self.delete(&mut keys, &mut events, &KeyRange::Key(key));
         }
         self.commit(keys, events);
         self.leases.remove(&id);
@@ -168,19 +168,19 @@ impl Model {
         let mut due: Vec<_> = self.leases.iter().map(|(id, (_, expires))| (*expires, *id)).collect();
         due.retain(|(expires, _)| *expires <= time);
         due.sort_unstable();
-        due.into_iter().for_each(|(_, id)| self.end(id));
+        due.into_iter().for_each(|(_, id)| self.revoke(id));
     }
 
-    pub fn range(&self, working: Option<(&Keys, i64)>, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+    pub fn range(&self, working: Option<(&Keys, i64)>, request: &RangeRequest) -> Result<RangeResponse, KvError> {
         let now = self.now();
         let (keys, current) = working.unwrap_or((&now, self.revision));
         let keys = match request.revision {
             revision if revision <= 0 || revision == current => keys,
-            revision if revision > current => return Err(Refusal::FutureRevision),
-            revision if revision < self.compacted.unwrap_or(self.revision) => return Err(Refusal::Compacted),
+            revision if revision > current => return Err(KvError::FutureRevision),
+            revision if revision < self.compacted.unwrap_or(self.revision) => return Err(KvError::Compacted),
             revision => &self.keys[&revision],
         };
-        let all: Vec<_> = keys.values().filter(|kv| request.span().contains(&kv.key)).cloned().collect();
+        let all: Vec<_> = keys.values().filter(|kv| request.key_range().contains(&kv.key)).cloned().collect();
         let count = all.len() as i64;
         let is_within = |revision, min, max| (min == 0 || revision >= min) && (max == 0 || revision <= max);
         let mut kvs: Vec<_> = all
@@ -210,19 +210,19 @@ impl Model {
         Ok(RangeResponse { header: header(current), kvs, more, count })
     }
 
-    fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    fn txn(&mut self, txn: &TxnRequest) -> Result<TxnResponse, KvError> {
         txn.check()?;
         let before = self.now();
-        let mut way = vec![];
-        follow(&before, txn, &mut way);
-        for op in flat(&way) {
+        let mut path = vec![];
+        select_ops(&before, txn, &mut path);
+        for op in flat(&path) {
             match op.request.as_ref().expect("it was checked") {
                 Request::Range(range) => drop(self.range(None, range)?),
                 Request::Put(put) if put.lease != 0 && !self.leases.contains_key(&put.lease) => {
-                    return Err(Refusal::LeaseNotFound);
+                    return Err(KvError::LeaseNotFound);
                 }
                 Request::Put(put) if (put.ignore_value || put.ignore_lease) && !before.contains_key(&put.key) => {
-                    return Err(Refusal::KeyNotFound);
+                    return Err(KvError::KeyNotFound);
                 }
                 _ => {}
             }
@@ -239,7 +239,7 @@ impl Model {
         txn: &TxnRequest,
         keys: &mut Keys,
         events: &mut Vec<Event>,
-    ) -> Result<TxnResponse, Refusal> {
+    ) -> Result<TxnResponse, KvError> {
         let succeeded = txn.compare.iter().all(|compare| holds(before, compare));
         let mut responses = vec![];
         for op in if succeeded { &txn.success } else { &txn.failure } {
@@ -258,7 +258,7 @@ impl Model {
                     Response::Put(PutResponse { header: header(at(events)), prev_kv }).into()
                 }
                 Request::DeleteRange(delete) => {
-                    let gone = self.delete(keys, events, &delete.span());
+                    let gone = self.delete(keys, events, &delete.key_range());
                     let deleted = gone.len() as i64;
                     let prev_kvs = if delete.prev_kv { gone } else { vec![] };
                     Response::DeleteRange(DeleteRangeResponse { header: header(at(events)), deleted, prev_kvs }).into()
@@ -274,20 +274,20 @@ impl Model {
 }
 
 /// The operations that a transaction does.
-fn follow(before: &Keys, txn: &TxnRequest, way: &mut Vec<(bool, Vec<RequestOp>)>) {
+fn select_ops(before: &Keys, txn: &TxnRequest, path: &mut Vec<(bool, Vec<RequestOp>)>) {
     let succeeded = txn.compare.iter().all(|compare| holds(before, compare));
     let ops = if succeeded { &txn.success } else { &txn.failure };
     for op in ops {
         match &op.request {
-            Some(Request::Txn(inner)) => follow(before, inner, way),
-            _ => way.push((succeeded, vec![op.clone()])),
+            Some(Request::Txn(inner)) => select_ops(before, inner, path),
+            _ => path.push((succeeded, vec![op.clone()])),
         }
     }
 }
 
 fn holds(keys: &Keys, compare: &Compare) -> bool {
-    let span = Span::new(&compare.key, &compare.range_end);
-    let found: Vec<_> = keys.values().filter(|kv| span.contains(&kv.key)).collect();
+    let range = KeyRange::new(&compare.key, &compare.range_end);
+    let found: Vec<_> = keys.values().filter(|kv| range.contains(&kv.key)).collect();
     let fits = |ordering: std::cmp::Ordering| match compare.result() {
         CompareResult::Equal => ordering.is_eq(),
         CompareResult::Greater => ordering.is_gt(),

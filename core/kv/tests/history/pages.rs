@@ -3,17 +3,17 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_kv::api::KeyValue;
-use quorate_kv::{Listing, Refusal, stored, versions};
+use quorate_kv::{KvError, Listing, stored, versions};
 
 use crate::State;
 use crate::model::Model;
 
 pub fn compare(state: &State, model: &Model) -> Result<(), TestCaseError> {
-    let (current, begins) = (model.revision.unsigned_abs(), model.compacted.unwrap_or(model.revision).unsigned_abs());
+    let (current, oldest) = (model.revision.unsigned_abs(), model.compacted.unwrap_or(model.revision).unsigned_abs());
     let at = |revision| Listing { revision: Some(revision), ..Listing::default() }.page(state);
-    prop_assert_eq!(at(current + 1), Err(Refusal::FutureRevision));
-    prop_assert!(begins == 0 || at(begins - 1) == Err(Refusal::Compacted));
-    for revision in [None, Some(begins), Some(begins.midpoint(current))] {
+    prop_assert_eq!(at(current + 1), Err(KvError::FutureRevision));
+    prop_assert!(oldest == 0 || at(oldest - 1) == Err(KvError::Compacted));
+    for revision in [None, Some(oldest), Some(oldest.midpoint(current))] {
         let keys = model.keys.get(&revision.unwrap_or(current).cast_signed()).cloned().unwrap_or_default();
         for (prefix, delimiter, items_max, bytes_max) in [
             ("", "", 9, 999),
@@ -35,9 +35,9 @@ pub fn compare(state: &State, model: &Model) -> Result<(), TestCaseError> {
         }
     }
     let key = Bytes::from("a");
-    let events = model.events.range(begins.cast_signed()..).flat_map(|(_, events)| events);
+    let events = model.events.range(oldest.cast_signed()..).flat_map(|(_, events)| events);
     let mut changes: Vec<_> = events.filter_map(|event| event.kv.clone()).filter(|kv| kv.key == key).collect();
-    let first = model.keys.get(&begins.cast_signed()).and_then(|keys| keys.get(&key));
+    let first = model.keys.get(&oldest.cast_signed()).and_then(|keys| keys.get(&key));
     changes.splice(..0, first.filter(|first| changes.first() != Some(first)).cloned());
     changes.reverse();
     prop_assert_eq!(all_changes(state, &key), changes);
@@ -74,8 +74,8 @@ fn expected<'a>(keys: impl Iterator<Item = &'a KeyValue>, listing: &Listing) -> 
 fn all_changes(state: &State, key: &Bytes) -> Vec<KeyValue> {
     let mut all = Vec::<KeyValue>::new();
     for _ in 0..5_000 {
-        let upto = all.last().map(|last| last.mod_revision.unsigned_abs() - 1);
-        let some = versions(state, key, upto, (2, usize::MAX)).expect("it can be read");
+        let up_to = all.last().map(|last| last.mod_revision.unsigned_abs() - 1);
+        let some = versions(state, key, up_to, (2, usize::MAX)).expect("it can be read");
         all.extend(some.changes);
         if !some.more {
             break;

@@ -81,15 +81,15 @@ proptest! {
         for (ms, bytes) in steps {
             store.pass(Duration::from_millis(ms));
             store.put(bytes);
-            let (begins, time) = (compacted(&store.state), Duration::from_secs(limits.seconds));
+            let (oldest, time) = (compacted(&store.state), Duration::from_secs(limits.seconds));
             let written = store.history_bytes() as u64;
             if limits.bytes == 0 {
-                prop_assert!(limits.seconds > 0 && begins <= store.revision_before(time) || begins == 1, "{begins} is too young");
+                prop_assert!(limits.seconds > 0 && oldest <= store.revision_before(time) || oldest == 1, "{oldest} is too young");
             }
             // The marks are a part of each limit apart, and are looked at after another one.
             if limits.seconds > 0 {
                 let longest = time + time / 32 + Duration::from_secs(9);
-                prop_assert!(begins >= store.revision_before(longest), "{begins} is too old");
+                prop_assert!(oldest >= store.revision_before(longest), "{oldest} is too old");
             }
             if limits.bytes > 0 {
                 prop_assert!(written <= limits.bytes + limits.bytes / 16 + 3 * 500, "{written} B of history");
@@ -99,18 +99,18 @@ proptest! {
 }
 
 #[test]
-fn an_hour_is_kept_unless_somebody_says_otherwise() {
+fn retention_defaults_to_one_hour_and_is_configurable() {
     let mut store = Store::new(Retention::default(), 1);
     for _ in 0..100 {
         store.pass(Duration::from_secs(60));
         store.put(10);
     }
-    let begins = compacted(&store.state);
-    assert!((36..=42).contains(&begins), "{begins}");
+    let oldest = compacted(&store.state);
+    assert!((36..=42).contains(&oldest), "{oldest}");
     store.apply(&Action::Retain(Retention::UNLIMITED).encode());
     store.pass(Duration::from_secs(1_000_000));
     store.put(10);
-    assert_eq!(compacted(&store.state), begins);
+    assert_eq!(compacted(&store.state), oldest);
     store.apply(&Action::Retain(Retention { seconds: 60, bytes: 0 }).encode());
     store.pass(Duration::ZERO);
     store.pass(Duration::from_secs(60));
@@ -120,13 +120,13 @@ fn an_hour_is_kept_unless_somebody_says_otherwise() {
 mod of_version_4 {
     use quorate_kv::{Action, BOUNDED, Retention, Settings, compacted, compacted_for_size};
 
-    use crate::store::{Counted, Store, put};
+    use crate::store::{CountingState, Store, put};
 
     const GIB: u64 = 1 << 30;
 
     #[test]
-    fn a_new_history_takes_a_part_of_the_volume_and_of_the_quota_until_it_gets_a_limit() {
-        let mut store = Store { state: Counted::default(), version: BOUNDED, now: Default::default() };
+    fn default_size_limit_follows_volume_and_quota_until_it_is_set() {
+        let mut store = Store { state: CountingState::default(), version: BOUNDED, now: Default::default() };
         for (action, bytes) in [
             (Action::NoteVolume { bytes: 80 * GIB }, 10 * GIB),
             (Action::NoteVolume { bytes: 8 * GIB }, 10 * GIB),
@@ -135,31 +135,31 @@ mod of_version_4 {
             (Action::Configure(Settings::new(0, 128)), 10 * GIB),
             (Action::Retain(Retention { seconds: 1, bytes: 5 }), 5),
         ] {
-            store.act(action.clone()).expect("it is applied");
+            store.execute(action.clone()).expect("it is applied");
             assert_eq!(Retention::read(&store.state.rows).bytes, bytes, "after {action:?}");
         }
     }
 
     #[test]
     fn an_existing_history_keeps_its_limit() {
-        let mut store = Store { state: Counted::default(), version: BOUNDED, now: Default::default() };
+        let mut store = Store { state: CountingState::default(), version: BOUNDED, now: Default::default() };
         store.write([put("a", 1)]);
-        store.act(Action::NoteVolume { bytes: 80 * GIB }).expect("it is applied");
+        store.execute(Action::NoteVolume { bytes: 80 * GIB }).expect("it is applied");
         assert_eq!(Retention::read(&store.state.rows), Retention::default());
     }
 
     #[test]
-    fn the_limit_of_bytes_holds_while_time_stands_still_and_says_that_it_has_compacted() {
+    fn size_limit_applies_without_ticks_and_reports_its_compaction() {
         let mut store = Store::new(BOUNDED);
-        store.act(Action::Retain(Retention { seconds: 10, bytes: 10_000 })).expect("a retention");
+        store.execute(Action::Retain(Retention { seconds: 10, bytes: 10_000 })).expect("a retention");
         store.write([put("a", 1_000)]);
         store.pass(1);
         store.write([put("a", 1_000)]);
         store.pass(10);
         assert_eq!((compacted(&store.state.rows), compacted_for_size(&store.state.rows)), (2, None));
         (0..100).for_each(|_| store.write([put("a", 1_000)]));
-        let begins = compacted(&store.state.rows);
-        assert!((8..=11).contains(&(store.revision().unsigned_abs() - begins)), "it begins at {begins}");
-        assert_eq!(compacted_for_size(&store.state.rows), Some(begins));
+        let oldest = compacted(&store.state.rows);
+        assert!((8..=11).contains(&(store.revision().unsigned_abs() - oldest)), "it begins at {oldest}");
+        assert_eq!(compacted_for_size(&store.state.rows), Some(oldest));
     }
 }

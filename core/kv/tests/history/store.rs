@@ -7,19 +7,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Work};
-use quorate_kv::access::{Barred, Caller, Edit, Edited, Pair, Password, Permission, Proof, RolePermission};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest};
-use quorate_kv::{Action, Answer, Done, Kv, Refusal, Retention, Settings, revision};
+use quorate_kv::auth::{
+    AuthCommand, AuthResponse, Caller, Password, Permission, PermissionError, Proof, RolePermission, UserRole,
+};
+use quorate_kv::{Action, Answer, Done, Kv, KvError, Retention, Settings, revision};
 
 /// As in a node, a scan also passes over the rows that were removed.
 #[derive(Clone, Default)]
-pub struct Counted {
+pub struct CountingState {
     pub rows: BTreeMap<Bytes, Bytes>,
     removed: BTreeSet<Bytes>,
     visited: Cell<usize>,
 }
 
-impl Counted {
+impl CountingState {
     /// The rows that were read or written since the last call.
     pub fn take_visited(&self) -> usize {
         self.visited.take()
@@ -30,7 +32,7 @@ impl Counted {
     }
 }
 
-impl StateRef for Counted {
+impl StateRef for CountingState {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         self.visit(1);
         self.rows.get(key).cloned()
@@ -55,7 +57,7 @@ impl StateRef for Counted {
     }
 }
 
-impl StateMut for Counted {
+impl StateMut for CountingState {
     fn put(&mut self, key: Bytes, value: Bytes) {
         self.visit(1);
         self.removed.remove(&key);
@@ -74,7 +76,7 @@ impl StateMut for Counted {
 
 #[derive(Clone)]
 pub struct Store {
-    pub state: Counted,
+    pub state: CountingState,
     pub version: u32,
     pub now: Duration,
 }
@@ -85,37 +87,37 @@ impl Store {
     /// At revision 1. It counts its bytes, and keeps its whole history.
     pub fn new(version: u32) -> Self {
         let mut store = Self::without_settings(version);
-        store.act(Action::Configure(Settings::new(0, OPS_MAX))).expect("settings");
+        store.execute(Action::Configure(Settings::new(0, OPS_MAX))).expect("settings");
         store
     }
 
     pub fn without_settings(version: u32) -> Self {
-        let mut store = Self { state: Counted::default(), version, now: Duration::ZERO };
-        store.act(Action::Retain(Retention::UNLIMITED)).expect("a retention");
+        let mut store = Self { state: CountingState::default(), version, now: Duration::ZERO };
+        store.execute(Action::Retain(Retention::UNLIMITED)).expect("a retention");
         store
     }
 
-    pub fn apply(&mut self, caller: &Caller, command: Bytes) -> Result<Bytes, Barred> {
+    pub fn apply(&mut self, caller: &Caller, command: Bytes) -> Result<Bytes, PermissionError> {
         let response = Kv.apply(&self.context(), &caller.sign(command), &mut self.state);
-        Barred::from_response(&response).map_or(Ok(response), Err)
+        PermissionError::from_response(&response).map_or(Ok(response), Err)
     }
 
-    pub fn act(&mut self, action: Action) -> Result<Done, Refusal> {
+    pub fn execute(&mut self, action: Action) -> Result<Done, KvError> {
         let response = self.apply(&Caller::Node, action.encode()).expect("a node has all permissions");
         Answer::decode(&response).expect("a response").outcome
     }
 
     pub fn write(&mut self, requests: impl IntoIterator<Item = Request>) {
-        self.act(Action::Txn(txn(requests))).expect("the transaction is applied");
+        self.execute(Action::Txn(txn(requests))).expect("the transaction is applied");
     }
 
     /// A write that changes nothing, and so only makes a step of the compaction.
     pub fn write_nothing(&mut self) {
-        self.act(Action::Renew { ids: Vec::new() }).expect("a renewal");
+        self.execute(Action::Renew { ids: Vec::new() }).expect("a renewal");
     }
 
     pub fn limit_work(&mut self, work_max: Work) {
-        self.act(Action::Configure(Settings::new(0, OPS_MAX).with_work_max(work_max))).expect("settings");
+        self.execute(Action::Configure(Settings::new(0, OPS_MAX).with_work_max(work_max))).expect("settings");
     }
 
     pub fn revision(&self) -> i64 {
@@ -141,15 +143,16 @@ impl Store {
     pub fn add_user(&mut self, permissions: impl IntoIterator<Item = Permission>) -> Caller {
         let password = |name: &str| Password { name: name.to_owned(), hash: "h".to_owned(), secret: "s".into() };
         let edits = [
-            Edit::BeginWithRoot(password("root")),
-            Edit::AddUser(password("ann")),
-            Edit::AddRole("app".to_owned()),
-            Edit::GrantRole(Pair { user: "ann".to_owned(), role: "app".to_owned() }),
+            AuthCommand::BeginWithRoot(password("root")),
+            AuthCommand::AddUser(password("ann")),
+            AuthCommand::AddRole("app".to_owned()),
+            AuthCommand::GrantRole(UserRole { user: "ann".to_owned(), role: "app".to_owned() }),
         ];
-        let grant = |one| Edit::GrantPermission(RolePermission { role: "app".to_owned(), permission: Some(one) });
+        let grant =
+            |one| AuthCommand::GrantPermission(RolePermission { role: "app".to_owned(), permission: Some(one) });
         for edit in edits.into_iter().chain(permissions.into_iter().map(grant)) {
             let response = self.apply(&Caller::Node, edit.into_command()).expect("a node has all permissions");
-            Edited::from_response(&response).expect("a response").accepted().expect("the edit is valid");
+            AuthResponse::from_response(&response).expect("a response").accepted().expect("the edit is valid");
         }
         Caller::User { name: "ann".to_owned(), proof: Proof::Certificate(()) }
     }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::damage::{Damage, DamageKind, damage};
+use super::corruption::{CorruptionKind, LogCorruption, corruption};
 use super::scan::{Found, SegmentFacts};
 use super::{COUNTER_MAX, Recovered};
 use crate::log::format::{BLOCK_BYTES, BatchHeader};
 use crate::log::record::{Base, Record};
-use crate::log::writer::{RecordLocation, Resume, absorb};
+use crate::log::writer::{RecordLocation, Resume, apply_record};
 use crate::types::LogId;
 
 /// The log as of the records so far.
@@ -20,17 +20,17 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    pub(super) fn segment(&mut self, facts: &SegmentFacts, end: u64, first: bool) -> Result<(), Damage> {
+    pub(super) fn segment(&mut self, facts: &SegmentFacts, end: u64, first: bool) -> Result<(), LogCorruption> {
         let Some(base) = &facts.base else {
-            return Err(damage(facts.segment, BLOCK_BYTES, DamageKind::BadBatch));
+            return Err(corruption(facts.segment, BLOCK_BYTES, CorruptionKind::BadBatch));
         };
-        let told = |b: &Base| (b.vote, b.committed, b.purged, b.last);
+        let summary = |b: &Base| (b.vote, b.committed, b.purged, b.last);
         // A recovery may reset the log to a snapshot in a base; then nothing before that base counts.
         if first || base.first_segment == facts.segment {
             self.entries.clear();
             self.segments.clear();
-        } else if told(base) != told(&self.state) {
-            return Err(damage(facts.segment, BLOCK_BYTES, DamageKind::BaseDisagrees));
+        } else if summary(base) != summary(&self.state) {
+            return Err(corruption(facts.segment, BLOCK_BYTES, CorruptionKind::BaseDisagrees));
         }
         self.state = base.clone();
         self.segments.insert(facts.segment, None);
@@ -43,15 +43,15 @@ impl Replay {
         Ok(())
     }
 
-    fn record(&mut self, segment: u64, offset: u64, found: &Found) -> Result<(), Damage> {
+    fn record(&mut self, segment: u64, offset: u64, found: &Found) -> Result<(), LogCorruption> {
         match found {
-            Found::Entry(id, place, membership) => {
+            Found::Entry(id, location, membership) => {
                 let gap = self.state.last.is_some_and(|last| last.index.checked_add(1) != Some(id.index))
                     || (self.state.last.is_none() && id.index != 0);
                 if gap {
-                    return Err(damage(segment, offset, DamageKind::EntryGap(*id)));
+                    return Err(corruption(segment, offset, CorruptionKind::EntryGap(*id)));
                 }
-                self.entries.push((*id, *place, *membership));
+                self.entries.push((*id, *location, *membership));
                 self.state.last = Some(*id);
                 if let Some(highest) = self.segments.get_mut(&segment) {
                     *highest = (*highest).max(Some(id.index));
@@ -64,13 +64,13 @@ impl Replay {
                         let keep = self.entries.partition_point(|(id, ..)| Some(id.index) <= keep);
                         self.entries.truncate(keep);
                     }
-                    Record::Purge(upto) => {
-                        let gone = self.entries.partition_point(|(id, ..)| id.index <= upto.index);
+                    Record::Purge(up_to) => {
+                        let gone = self.entries.partition_point(|(id, ..)| id.index <= up_to.index);
                         self.entries.drain(..gone);
                     }
                     _ => {}
                 }
-                absorb(&mut self.state, record);
+                apply_record(&mut self.state, record);
             }
         }
         Ok(())
@@ -85,14 +85,14 @@ pub(super) fn finish(
     delete: Vec<u64>,
     cut: Option<(u64, u64)>,
     applied: Option<LogId>,
-) -> Result<Recovered, Damage> {
+) -> Result<Recovered, LogCorruption> {
     // Entries below the purged one may be left where their segment was kept for others.
     let purged = replay.state.purged;
     replay.entries.retain(|(id, ..)| Some(id.index) > purged.map(|p| p.index));
     if let Some(purged) = purged
         && applied.is_none_or(|a| a.index < purged.index)
     {
-        return Err(damage(newest, BLOCK_BYTES, DamageKind::StoreBehindPurge { purged, applied }));
+        return Err(corruption(newest, BLOCK_BYTES, CorruptionKind::StoreBehindPurge { purged, applied }));
     }
     let mut reset = false;
     if let Some(applied) = applied {
@@ -105,9 +105,9 @@ pub(super) fn finish(
             replay.state.last = Some(applied);
         }
     }
-    let last = replay.last.ok_or_else(|| damage(newest, BLOCK_BYTES, DamageKind::NoBase))?;
+    let last = replay.last.ok_or_else(|| corruption(newest, BLOCK_BYTES, CorruptionKind::NoBase))?;
     if replay.state.boot_epoch.max(newest).max(last.sequence) >= COUNTER_MAX {
-        return Err(damage(newest, BLOCK_BYTES, DamageKind::CounterTooHigh));
+        return Err(corruption(newest, BLOCK_BYTES, CorruptionKind::CounterTooHigh));
     }
     let log = segments.get(&newest).and_then(|f| f.header.clone().ok());
     Ok(Recovered {

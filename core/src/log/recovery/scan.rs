@@ -165,8 +165,8 @@ fn read_batch(header: &BatchHeader, bytes: &Bytes) -> Result<(Option<Base>, Vec<
                     Record::Entry(entry) => {
                         let offset = (start + at) as u64;
                         let crc = record::checksum(&body[at..next]);
-                        let place = RecordLocation { segment: header.segment, offset, len: (next - at) as u32, crc };
-                        Found::Entry(entry.log_id, place, matches!(entry.payload, Payload::Membership(_)))
+                        let location = RecordLocation { segment: header.segment, offset, len: (next - at) as u32, crc };
+                        Found::Entry(entry.log_id, location, matches!(entry.payload, Payload::Membership(_)))
                     }
                     other => Found::Other(other),
                 });

@@ -60,16 +60,16 @@ fn failure() -> impl Strategy<Value = WriteError> {
 }
 
 fn response() -> impl Strategy<Value = Response> {
-    let refusal = prop_oneof![
-        (vote(), vote()).prop_map(|(expected, actual)| TransferRefusal::VoteChanged { expected, actual }),
+    let error = prop_oneof![
+        (vote(), vote()).prop_map(|(expected, actual)| TransferError::VoteChanged { expected, actual }),
         (option::of(log_id()), option::of(log_id()))
-            .prop_map(|(expected, actual)| TransferRefusal::LogNotFlushed { expected, actual }),
+            .prop_map(|(expected, actual)| TransferError::LogNotFlushed { expected, actual }),
     ];
     prop_oneof![
         failure().prop_map(Response::Failed),
         (vote(), any::<bool>(), option::of(log_id()))
             .prop_map(|(vote, granted, last_log_id)| { Response::Vote(VoteResponse { vote, granted, last_log_id }) }),
-        option::of(refusal).prop_map(|refusal| Response::TransferLeader(refusal.map_or(Ok(()), Err))),
+        option::of(error).prop_map(|error| Response::TransferLeader(error.map_or(Ok(()), Err))),
         (log_id(), option::of(bytes())).prop_map(|(log_id, response)| Response::Written { log_id, response }),
         log_id().prop_map(Response::ReadIndex),
         option::of((any::<u64>(), member()))
@@ -117,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn cut_or_garbled_bytes_never_panic(request in request(), garbage in bytes(), what in 0..40u8, cut in 0..99usize) {
+    fn truncated_or_garbled_bytes_never_panic(request in request(), garbage in bytes(), what in 0..40u8, cut in 0..99usize) {
         let (kind, mut payload) = joined(request.encode());
         payload.truncate(payload.len().saturating_sub(cut));
         let _ = Request::decode(kind, payload);

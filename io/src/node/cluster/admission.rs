@@ -14,28 +14,28 @@ use quorate_core::admission::{Admission, FILE_NAME};
 use quorate_core::bootstrap::{BootstrapError, BootstrapRecord, PROMISE_FILE_NAME, Promise};
 use quorate_core::log::format::LogIdentity;
 use quorate_core::wire::{
-    MemberAction, MemberDone, MemberRefusal, MemberRequest, Reason, RefusalKind, Request, Response, WriteError,
+    MemberAction, MemberDone, MemberErrorKind, MemberRequest, MembershipError, Reason, Request, Response, WriteError,
 };
 use quorate_core::{ClusterId, LogId, Member};
 use tracing::Level;
 
-use super::OwnCluster;
+use super::ClusterFormation;
 use super::bootstrap::{read_bootstrap, read_record};
 use crate::jobs::{Jobs, lock};
-use crate::node::tracker::missing::why;
+use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Platform};
 use crate::reserve::Reserve;
-use crate::transport::Target;
+use crate::transport::PeerTarget;
 
 /// Between two rounds of asking all addresses.
-pub(crate) const ASK_EVERY: Duration = Duration::from_millis(300);
+pub(crate) const JOIN_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a node may take to make its admission durable before it answers the leader "not yet".
-const KEEP_WITHIN: Duration = Duration::from_secs(5);
+const PERSIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a data directory says of the cluster that its node belongs to.
 #[derive(Default)]
-pub(crate) struct Records {
+pub(crate) struct ClusterRecords {
     /// Of a node that was among the initial members.
     pub(crate) bootstrap: Option<BootstrapRecord>,
     /// What it has promised to the nodes that it is to bootstrap a cluster with; unused once there is a cluster.
@@ -44,7 +44,7 @@ pub(crate) struct Records {
     pub(crate) admission: Option<Admission>,
 }
 
-impl Records {
+impl ClusterRecords {
     /// Reads them, and writes them again as they are.
     pub(crate) async fn read<P: Platform>(
         jobs: &Jobs<P::Disk>,
@@ -69,7 +69,7 @@ impl Records {
     }
 
     /// Whether they are about the node that the log belongs to.
-    pub(crate) fn are_of(&self, identity: &LogIdentity) -> bool {
+    pub(crate) fn belong_to(&self, identity: &LogIdentity) -> bool {
         let id = identity.node_id;
         let initial_member = |record: &BootstrapRecord| record.membership().members.contains_key(&id);
         self.bootstrap.as_ref().is_none_or(initial_member)
@@ -78,13 +78,13 @@ impl Records {
     }
 }
 
-impl<P: Platform> OwnCluster<P> {
+impl<P: Platform> ClusterFormation<P> {
     /// Asks the nodes at these addresses to be admitted, until one of them confirms it, or refuses permanently. `bootstrapped` is a
     /// peer of the initial cluster that belongs to a cluster already, and that cluster.
     pub(crate) async fn join(self: &Arc<Self>, addrs: Vec<Vec<String>>, bootstrapped: Option<(String, ClusterId)>) {
         let request = self.join_request();
-        while self.waits() && self.ask_each(&addrs, &request, bootstrapped.as_ref()).await {
-            P::Runtime::sleep(ASK_EVERY).await;
+        while self.awaits_admission() && self.try_join_each(&addrs, &request, bootstrapped.as_ref()).await {
+            P::Runtime::sleep(JOIN_INTERVAL).await;
         }
     }
 
@@ -100,30 +100,30 @@ impl<P: Platform> OwnCluster<P> {
             feature_level: announcement.feature_level,
             ..Member::default()
         };
-        let config = &self.base.config;
+        let config = &self.ctx.config;
         let listed_as = match config.join.is_empty() && !config.begins_alone {
             true => config.initial_cluster.members.get(&config.name).unwrap_or(&config.peer_addrs).clone(),
             false => Vec::new(),
         };
         let deadline_ms = u64::try_from(config.request_timeout.as_millis()).unwrap_or(u64::MAX);
-        let action = MemberAction::Join { id: self.base.node_id(), member, listed_as };
+        let action = MemberAction::Join { id: self.ctx.node_id(), member, listed_as };
         Request::Member(MemberRequest { deadline_ms, action })
     }
 
     /// Sends this request once to each of the nodes. Returns whether this node still waits.
-    pub(crate) async fn ask_each(
+    pub(crate) async fn try_join_each(
         self: &Arc<Self>,
         nodes: &[Vec<String>],
         request: &Request,
         bootstrapped: Option<&(String, ClusterId)>,
     ) -> bool {
         for addrs in nodes {
-            let why = match self.ask_to_join(addrs, request, self.base.config.request_timeout).await {
-                Joined::In(done) => {
+            let why = match self.request_join(addrs, request, self.ctx.config.request_timeout).await {
+                JoinOutcome::Admitted(done) => {
                     self.admit(done.cluster, done.at).await;
                     return false;
                 }
-                Joined::Never(text) => {
+                JoinOutcome::Rejected(text) => {
                     let error = match bootstrapped.cloned() {
                         Some((peer, cluster)) => BootstrapError::AlreadyBootstrapped { peer, cluster },
                         None => BootstrapError::NotAdmitted(text),
@@ -131,10 +131,14 @@ impl<P: Platform> OwnCluster<P> {
                     self.life.fail(StopError::Bootstrap(error));
                     return false;
                 }
-                Joined::NotYet(why) => why,
+                JoinOutcome::Retry(why) => why,
             };
-            self.tracker.miss(addrs, format!("it does not admit this node to a cluster yet: {why}"), Some(Level::INFO));
-            if !self.waits() {
+            self.tracker.mark_missing(
+                addrs,
+                format!("it does not admit this node to a cluster yet: {why}"),
+                Some(Level::INFO),
+            );
+            if !self.awaits_admission() {
                 return false;
             }
         }
@@ -142,85 +146,86 @@ impl<P: Platform> OwnCluster<P> {
     }
 
     /// Whether this node has no cluster, bootstraps none, and has not been admitted yet.
-    pub(crate) fn waits(&self) -> bool {
-        self.waits.load(Ordering::Acquire) && !self.life.is_stopping()
+    pub(crate) fn awaits_admission(&self) -> bool {
+        self.awaits_admission.load(Ordering::Acquire) && !self.life.is_stopping()
     }
 
     /// This node is blank and bootstraps nothing.
-    pub(crate) fn begin_to_wait(&self) {
+    pub(crate) fn await_admission(&self) {
         lock(&self.announcement).waits = true;
-        self.waits.store(true, Ordering::Release);
+        self.awaits_admission.store(true, Ordering::Release);
     }
 
     /// The leader of a cluster says that this node is a member.
     pub(crate) async fn handle_admit(self: &Arc<Self>, cluster: ClusterId, at: LogId) -> Response {
         self.admit(cluster, at).await;
-        if self.base.identity.cluster() == cluster {
-            return Response::Member(Ok(MemberDone { cluster, node: self.base.node_id(), at }));
+        if self.ctx.identity.cluster() == cluster {
+            return Response::Member(Ok(MemberDone { cluster, node: self.ctx.node_id(), at }));
         }
         let why = "this node does not wait to be admitted, or could not make its admission durable".to_owned();
         Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))
     }
 
-    async fn ask_to_join(&self, addrs: &[String], request: &Request, timeout: Duration) -> Joined {
-        let target = Target { node: None, addrs: addrs.to_vec() };
-        let answer = self.base.transport.call(&target, request, timeout).await;
-        if matches!(answer, Ok(Response::Failed(_) | Response::NotLeader(_))) {
+    async fn request_join(&self, addrs: &[String], request: &Request, timeout: Duration) -> JoinOutcome {
+        let target = PeerTarget { node: None, addrs: addrs.to_vec() };
+        let response = self.ctx.transport.call(&target, request, timeout).await;
+        if matches!(response, Ok(Response::Failed(_) | Response::NotLeader(_))) {
             // One name may stand for all nodes, and others of them may have a cluster, or a leader.
-            self.base.transport.try_elsewhere(&target);
+            self.ctx.transport.avoid_last_addr(&target);
         }
-        match answer {
-            Ok(Response::Member(Ok(done))) => Joined::In(done),
-            Ok(Response::Member(Err(MemberRefusal { kind: RefusalKind::Taken | RefusalKind::OtherToken, text }))) => {
-                Joined::Never(text)
-            }
-            Ok(Response::Member(Err(refusal))) => Joined::NotYet(refusal.text),
-            Ok(Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))) => Joined::NotYet(why),
-            Ok(Response::Failed(failure)) => Joined::NotYet(failure.to_string()),
-            Ok(Response::NotLeader(_)) => Joined::NotYet("no leader is known there".to_owned()),
-            Ok(_) => Joined::NotYet("an answer to another question".to_owned()),
-            Err(error) => Joined::NotYet(why(&error)),
+        match response {
+            Ok(Response::Member(Ok(done))) => JoinOutcome::Admitted(done),
+            Ok(Response::Member(Err(MembershipError {
+                kind: MemberErrorKind::Taken | MemberErrorKind::OtherToken,
+                text,
+            }))) => JoinOutcome::Rejected(text),
+            Ok(Response::Member(Err(error))) => JoinOutcome::Retry(error.text),
+            Ok(Response::Failed(WriteError::NotApplied(Reason::NotReady(why)))) => JoinOutcome::Retry(why),
+            Ok(Response::Failed(failure)) => JoinOutcome::Retry(failure.to_string()),
+            Ok(Response::NotLeader(_)) => JoinOutcome::Retry("no leader is known there".to_owned()),
+            Ok(_) => JoinOutcome::Retry("an answer to another question".to_owned()),
+            Err(error) => JoinOutcome::Retry(call_reason(&error)),
         }
     }
 
     /// Belongs to the cluster from now on, if it waited for one. Returns when that is durable, or after a while.
     async fn admit(self: &Arc<Self>, cluster: ClusterId, at: LogId) {
-        if self.waits.swap(false, Ordering::AcqRel) {
+        if self.awaits_admission.swap(false, Ordering::AcqRel) {
             // In a task of its own: the caller may stop waiting.
             let this = self.clone();
             self.life.spawn(async move {
-                let admission = Admission { cluster, node: this.base.node_id(), at };
-                if let Err(error) = this.base.keep(FILE_NAME, admission.to_file()).await {
+                let admission = Admission { cluster, node: this.ctx.node_id(), at };
+                if let Err(error) = this.ctx.persist(FILE_NAME, admission.to_file()).await {
                     return this.life.fail(error);
                 }
-                this.base.identity.know_membership(Some(at));
-                this.base.identity.set_cluster(cluster);
+                this.ctx.identity.update_membership(Some(at));
+                this.ctx.identity.set_cluster(cluster);
                 {
                     let mut announcement = lock(&this.announcement);
                     announcement.cluster = cluster.0;
                     announcement.waits = false;
                 }
-                this.tracker.keep_missing(|_| false);
+                this.tracker.retain_missing(|_| false);
                 tracing::info!(
                     "this node, {}, was admitted to cluster {cluster}",
-                    this.base.named(this.base.node_id())
+                    this.ctx.display_name(this.ctx.node_id())
                 );
             });
         }
-        let kept = async {
-            while self.base.identity.cluster() == ClusterId::NONE && self.life.failure().is_none() {
+        let persisted = async {
+            while self.ctx.identity.cluster() == ClusterId::NONE && self.life.failure().is_none() {
                 P::Runtime::sleep(Duration::from_millis(5)).await;
             }
         };
         // If it takes longer, the leader tells this node again.
-        let _ = P::Runtime::timeout(KEEP_WITHIN, kept).await;
+        let _ = P::Runtime::timeout(PERSIST_TIMEOUT, persisted).await;
     }
 }
 
 /// The outcome of asking once.
-enum Joined {
-    In(MemberDone),
-    NotYet(String),
+enum JoinOutcome {
+    Admitted(MemberDone),
+    Retry(String),
     /// It will not be admitted, unless an operator acts.
-    Never(String),
+    Rejected(String),
 }

@@ -11,29 +11,29 @@ use prost::Message;
 use quorate_core::ClusterId;
 use quorate_core::bootstrap::{
     Announcement, Bootstrap, BootstrapError, BootstrapRecord, Decision, DigestAt, FILE_NAME, FORMER_FILE_NAME,
-    LeaderAnnouncement, PROMISE_FILE_NAME, RecordDamage,
+    LeaderAnnouncement, PROMISE_FILE_NAME, RecordFileError,
 };
 use quorate_core::disk::Disk;
-use quorate_core::wire::{RefusalCode, Request, Response};
+use quorate_core::wire::{RejectCode, Request, Response};
 use tracing::Level;
 
-use super::OwnCluster;
+use super::ClusterFormation;
 use crate::jobs::{Jobs, lock};
-use crate::node::tracker::missing::why;
+use crate::node::tracker::missing::call_reason;
 use crate::node::{StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
 use crate::reread::read_decoded;
-use crate::reserve::{Reserve, replace_spending};
-use crate::transport::{PeerIdentity, Target};
+use crate::reserve::{Reserve, replace_file_reserved};
+use crate::transport::{PeerIdentity, PeerTarget};
 
 /// Between two rounds of asking all peers: the shortest pause while all of them answer, since then it is soon over; doubled
 /// each time while some do not.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often the first initial member checks whether the others can vote, before it leaves the election to the timeouts.
-const LOOKS: u32 = 20;
+const POLLS_MAX: u32 = 20;
 /// For one peer's answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads a record of a data directory, and writes it again as it is: if a sync of it had failed in an earlier process,
 /// what is read is not yet on the medium.
@@ -41,13 +41,13 @@ pub(crate) async fn read_record<P: Platform, R: Send + 'static>(
     jobs: &Jobs<P::Disk>,
     path: PathBuf,
     reserve: &Reserve<P::Disk>,
-    decode: fn(&[u8]) -> Result<R, RecordDamage>,
+    decode: fn(&[u8]) -> Result<R, RecordFileError>,
 ) -> Result<Option<R>, StartError> {
     let (job_path, reserve) = (path.clone(), reserve.clone());
     let read = jobs.run(move |disk| {
         let decoded = read_decoded(disk, &job_path, |bytes| decode(bytes).map(|record| (record, bytes.to_vec())))?;
         if let Ok((_, bytes)) = &decoded {
-            replace_spending(disk, Some(&reserve), &job_path, bytes)?;
+            replace_file_reserved(disk, Some(&reserve), &job_path, bytes)?;
         }
         io::Result::Ok(decoded.map(|(record, _)| record))
     });
@@ -77,7 +77,7 @@ pub async fn read_bootstrap<P: Platform>(
     tracing::info!(dir = %dir.display(), "an earlier release has written this data: {FORMER_FILE_NAME} becomes {FILE_NAME}");
     let (job_path, reserve, bytes) = (path.clone(), reserve.clone(), record.to_file());
     let copied = jobs.run(move |disk| {
-        replace_spending(disk, Some(&reserve), &job_path, &bytes)?;
+        replace_file_reserved(disk, Some(&reserve), &job_path, &bytes)?;
         disk.remove(&former)?;
         former.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
     });
@@ -85,29 +85,29 @@ pub async fn read_bootstrap<P: Platform>(
     Ok(Some(record))
 }
 
-impl<P: Platform> OwnCluster<P> {
+impl<P: Platform> ClusterFormation<P> {
     /// Answers any node with this node's announcement. The announcement of a member says where it can be reached.
-    pub(crate) fn handle_bootstrap(&self, from: &PeerIdentity, shown: Bytes) -> Bytes {
-        if let Ok(shown) = Announcement::decode(shown)
-            && shown.node_id == from.node_id.0
+    pub(crate) fn handle_bootstrap(&self, from: &PeerIdentity, announced: Bytes) -> Bytes {
+        if let Ok(announced) = Announcement::decode(announced)
+            && announced.node_id == from.node_id.0
             && from.cluster_id != ClusterId::NONE
         {
-            self.base.transport.hint(Some(from.node_id), &shown.peer_addrs);
+            self.ctx.transport.add_hint(Some(from.node_id), &announced.peer_addrs);
             if let Some(peer) = self.tracker.members().get_mut(&from.node_id) {
-                peer.hears();
+                peer.record_contact();
             }
-            self.base.identity.known().promised(from.node_id, shown.promises());
+            self.ctx.identity.known().record_promise(from.node_id, announced.promises());
         }
         self.own_announcement()
     }
 
     /// The announcement that this node sends to others.
     pub(crate) fn own_announcement(&self) -> Bytes {
-        let digests = self.base.store.digests().into_iter();
+        let digests = self.ctx.store.digests().into_iter();
         let digests = digests.map(|(index, digest)| DigestAt { index, digest: digest.to_number() }).collect();
-        let (disk_full, misses_leader) = (self.space.disk_full(), self.tracker.misses_leader());
+        let (disk_full, misses_leader) = (self.space.disk_full(), self.tracker.is_leader_unreachable());
         let announcement = Announcement { disk_full, misses_leader, digests, ..lock(&self.announcement).clone() };
-        let mut bytes = announcement.with_promises(&self.base.log.promises()).encode_to_vec();
+        let mut bytes = announcement.with_promises(&self.ctx.log.promises()).encode_to_vec();
         let too_slow = self.compaction.slow_followers.all().into_iter().map(|id| id.0).collect();
         // In this format, more fields can follow.
         bytes.extend(LeaderAnnouncement { too_slow }.encode_to_vec());
@@ -116,14 +116,14 @@ impl<P: Platform> OwnCluster<P> {
 
     /// Bootstraps the cluster. Returns when that is done, or cannot be done, or the node stops.
     pub(crate) async fn bootstrap(self: &Arc<Self>, mut bootstrap: Bootstrap) {
-        if self.finds_its_cluster(&mut bootstrap).await {
+        if self.try_rejoin(&mut bootstrap).await {
             return;
         }
-        let begun = Moment::<P>::now();
+        let started = Moment::<P>::now();
         let (mut waiting_for, mut pause) = (Vec::new(), PAUSE_MIN);
         while !self.life.is_stopping() {
-            bootstrap.handle_time(Moment::<P>::now().saturating_duration_since(begun));
-            self.show(bootstrap.announcement().clone());
+            bootstrap.handle_time(Moment::<P>::now().saturating_duration_since(started));
+            self.set_announcement(bootstrap.announcement().clone());
             let result = match bootstrap.decide() {
                 Decision::Ask { missing } => {
                     if missing != waiting_for {
@@ -132,31 +132,31 @@ impl<P: Platform> OwnCluster<P> {
                         }
                         (waiting_for, pause) = (missing, PAUSE_MIN);
                     }
-                    let result = self.ask(&mut bootstrap).await;
+                    let result = self.poll_peers(&mut bootstrap).await;
                     P::Runtime::sleep(pause).await;
                     pause = if waiting_for.is_empty() { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
                     result
                 }
                 Decision::Keep(promise) => {
-                    let durable = self.base.keep(PROMISE_FILE_NAME, promise.to_file()).await;
-                    bootstrap.kept(promise);
+                    let durable = self.ctx.persist(PROMISE_FILE_NAME, promise.to_file()).await;
+                    bootstrap.on_persisted(promise);
                     durable
                 }
                 Decision::Found(record) => {
-                    let record = self.in_doubt(record);
-                    match self.base.keep(FILE_NAME, record.to_file()).await {
+                    let record = self.with_doubt(record);
+                    match self.ctx.persist(FILE_NAME, record.to_file()).await {
                         Ok(()) => {
-                            self.say_who_is_absent(&record);
-                            self.enter(&record).await;
-                            return self.ask_for_first_votes(&record).await;
+                            self.warn_absent_members(&record);
+                            self.enter_cluster(&record).await;
+                            return self.start_first_election(&record).await;
                         }
                         failed => failed,
                     }
                 }
                 Decision::Join { peer, cluster } => {
                     tracing::info!(peer, %cluster, "a listed peer belongs to a cluster: asking to be admitted there");
-                    self.begin_to_wait();
-                    return self.join(self.base.config.listed_peers().collect(), Some((peer, cluster))).await;
+                    self.await_admission();
+                    return self.join(self.ctx.config.listed_peers().collect(), Some((peer, cluster))).await;
                 }
             };
             if let Err(error) = result {
@@ -168,25 +168,25 @@ impl<P: Platform> OwnCluster<P> {
 
     /// Makes this node a member of the cluster of a bootstrapped record, and initializes consensus if that has not been done.
     /// All members do so with the same membership, which is what makes it safe.
-    pub(crate) async fn enter(self: &Arc<Self>, record: &BootstrapRecord) {
+    pub(crate) async fn enter_cluster(self: &Arc<Self>, record: &BootstrapRecord) {
         let cluster = record.cluster_id();
         // Before any peer's vote request is taken: a node that has voted cannot be initialized any more.
-        self.base.consensus.begin(&record.membership().members).await;
-        self.base.identity.set_cluster(cluster);
+        self.ctx.consensus.initialize(&record.membership().members).await;
+        self.ctx.identity.set_cluster(cluster);
         {
             let mut announcement = lock(&self.announcement);
             announcement.cluster = cluster.0;
             announcement.record = Some(record.clone());
             record.token().clone_into(&mut announcement.token);
         }
-        self.settle_doubt(record);
-        tracing::info!("this node, {}, belongs to cluster {cluster}", self.base.named(self.base.node_id()));
+        self.track_doubt(record);
+        tracing::info!("this node, {}, belongs to cluster {cluster}", self.ctx.display_name(self.ctx.node_id()));
     }
 
     /// A node that was down while the cluster was bootstrapped may have data of an older one: an operator must not delete it.
-    fn say_who_is_absent(&self, record: &BootstrapRecord) {
+    fn warn_absent_members(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
-        let listed = self.base.config.initial_cluster.members.keys();
+        let listed = self.ctx.config.initial_cluster.members.keys();
         let absent = listed.filter(|name| initial_members.values().all(|member| member.name != **name));
         let absent: Vec<_> = absent.map(String::as_str).collect();
         if !absent.is_empty() {
@@ -200,18 +200,18 @@ impl<P: Platform> OwnCluster<P> {
 
     /// All initial members have the same log. The one with the lowest id campaigns as soon as the others can vote. Otherwise all
     /// of them would wait for an election timeout, and some would campaign at the same time.
-    async fn ask_for_first_votes(&self, record: &BootstrapRecord) {
+    async fn start_first_election(&self, record: &BootstrapRecord) {
         let initial_members = record.membership().members;
-        if initial_members.keys().next() != Some(&self.base.node_id()) {
+        if initial_members.keys().next() != Some(&self.ctx.node_id()) {
             return;
         }
         let request = &Request::Bootstrap(self.own_announcement());
-        for _ in 0..LOOKS {
-            let others = initial_members.iter().filter(|(id, _)| **id != self.base.node_id());
+        for _ in 0..POLLS_MAX {
+            let others = initial_members.iter().filter(|(id, _)| **id != self.ctx.node_id());
             let can_vote = join_all(others.map(|(id, initial_member)| async move {
-                let target = Target { node: Some(*id), addrs: initial_member.peer_addrs.clone() };
+                let target = PeerTarget { node: Some(*id), addrs: initial_member.peer_addrs.clone() };
                 let Ok(Response::Bootstrap(announcement)) =
-                    self.base.transport.call(&target, request, ANSWER_WITHIN).await
+                    self.ctx.transport.call(&target, request, RPC_TIMEOUT).await
                 else {
                     return false;
                 };
@@ -219,65 +219,65 @@ impl<P: Platform> OwnCluster<P> {
                     .is_ok_and(|announcement| announcement.cluster == record.cluster_id().0)
             }));
             let all_can = can_vote.await.into_iter().all(|can| can);
-            if self.base.consensus.leader().is_some() || self.life.is_stopping() {
+            if self.ctx.consensus.leader().is_some() || self.life.is_stopping() {
                 return;
             }
             if all_can {
-                return self.base.consensus.campaign().await;
+                return self.ctx.consensus.campaign().await;
             }
             P::Runtime::sleep(PAUSE_MIN).await;
         }
     }
 
-    fn show(&self, announcement: Announcement) {
+    fn set_announcement(&self, announcement: Announcement) {
         *lock(&self.announcement) = announcement;
     }
 
     /// Asks all peers for their announcements. A peer with a wrong name counts as missing: it notices its mistake by itself, since
     /// one of the listed addresses is its own.
-    async fn ask(&self, bootstrap: &mut Bootstrap) -> Result<(), StopError> {
+    async fn poll_peers(&self, bootstrap: &mut Bootstrap) -> Result<(), StopError> {
         let request = Request::Bootstrap(bootstrap.announcement().encode_to_vec().into());
         let request = &request;
         let peers: Vec<_> = bootstrap.peers().map(|(name, addrs)| (name.clone(), addrs.clone())).collect();
         let calls = peers.iter().map(|(_, addrs)| async move {
-            let target = Target { node: None, addrs: addrs.clone() };
-            self.base.transport.call(&target, request, ANSWER_WITHIN).await
+            let target = PeerTarget { node: None, addrs: addrs.clone() };
+            self.ctx.transport.call(&target, request, RPC_TIMEOUT).await
         });
-        let mut refused = Ok(());
-        for ((name, addrs), answer) in peers.iter().zip(join_all(calls).await) {
-            let announcement = match answer {
+        let mut rejected = Ok(());
+        for ((name, addrs), response) in peers.iter().zip(join_all(calls).await) {
+            let announcement = match response {
                 Ok(Response::Bootstrap(bytes)) => Announcement::decode(bytes).map_err(|error| error.to_string()),
                 Ok(_) => Err("an answer to another question".to_owned()),
-                Err(error) if error.refusal().is_some_and(|refusal| refusal.code == RefusalCode::Itself) => {
-                    let (listed, own) = (name.clone(), self.base.config.name.clone());
+                Err(error) if error.handshake_error().is_some_and(|error| error.code == RejectCode::Itself) => {
+                    let (listed, own) = (name.clone(), self.ctx.config.name.clone());
                     return Err(BootstrapError::OwnAddress { listed, own }.into());
                 }
-                Err(error) => Err(why(&error)),
+                Err(error) => Err(call_reason(&error)),
             };
             match announcement {
                 Ok(announcement) if announcement.waits && announcement.cluster == 0 => {
                     let why = "it was started to join a cluster (join, or an initial state of existing), not to bootstrap one";
-                    self.tracker.miss(addrs, why.to_owned(), Some(Level::INFO));
+                    self.tracker.mark_missing(addrs, why.to_owned(), Some(Level::INFO));
                     bootstrap.handle_silence(name);
                 }
                 Ok(announcement) => match bootstrap.handle_announcement(name, announcement) {
                     Err(error @ BootstrapError::OtherName { .. }) => {
-                        self.tracker.miss(addrs, error.to_string(), Some(Level::WARN));
+                        self.tracker.mark_missing(addrs, error.to_string(), Some(Level::WARN));
                         bootstrap.handle_silence(name);
                     }
                     handled => {
-                        self.tracker.found(name);
-                        refused = refused.and(handled);
+                        self.tracker.mark_found(name);
+                        rejected = rejected.and(handled);
                     }
                 },
                 Err(why) => {
-                    self.tracker.miss(addrs, why, Some(Level::INFO));
+                    self.tracker.mark_missing(addrs, why, Some(Level::INFO));
                     bootstrap.handle_silence(name);
                 }
             }
         }
         match bootstrap.decide() {
-            Decision::Ask { .. } => Ok(refused?),
+            Decision::Ask { .. } => Ok(rejected?),
             _ => Ok(()),
         }
     }

@@ -2,49 +2,49 @@
 
 pub(crate) mod admission;
 pub(crate) mod bootstrap;
-pub(crate) mod predecessor;
+pub(crate) mod rejoin;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use quorate_core::bootstrap::Announcement;
 
-use super::base::Base;
-use super::disk::{Compaction, Space};
+use super::context::NodeContext;
+use super::disk::{LogCompactor, SpaceTracker};
 use super::lifecycle::Lifecycle;
-use super::tracker::Tracker;
+use super::tracker::PeerTracker;
 use crate::platform::Platform;
-use predecessor::Predecessor;
+use rejoin::RejoinState;
 
 /// What a node says and knows of its cluster.
-pub(crate) struct OwnCluster<P: Platform> {
+pub(crate) struct ClusterFormation<P: Platform> {
     /// What this node shows to others that have no cluster.
     pub(crate) announcement: Mutex<Announcement>,
     /// Which member this node may be without its data.
-    predecessor: Mutex<Predecessor>,
+    rejoin: Mutex<RejoinState>,
     /// Whether it is blank, bootstraps nothing, and has not been admitted to a cluster yet.
-    waits: AtomicBool,
-    base: Arc<Base<P>>,
+    awaits_admission: AtomicBool,
+    ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
-    tracker: Arc<Tracker<P>>,
-    space: Arc<Space<P>>,
-    compaction: Arc<Compaction<P>>,
+    tracker: Arc<PeerTracker<P>>,
+    space: Arc<SpaceTracker<P>>,
+    compaction: Arc<LogCompactor<P>>,
 }
 
-impl<P: Platform> OwnCluster<P> {
+impl<P: Platform> ClusterFormation<P> {
     pub(crate) fn new(
-        base: &Arc<Base<P>>,
+        ctx: &Arc<NodeContext<P>>,
         life: &Arc<Lifecycle<P>>,
-        tracker: &Arc<Tracker<P>>,
-        space: &Arc<Space<P>>,
-        compaction: &Arc<Compaction<P>>,
+        tracker: &Arc<PeerTracker<P>>,
+        space: &Arc<SpaceTracker<P>>,
+        compaction: &Arc<LogCompactor<P>>,
         announcement: Announcement,
     ) -> Self {
         Self {
             announcement: Mutex::new(announcement),
-            predecessor: Mutex::default(),
-            waits: AtomicBool::new(false),
-            base: base.clone(),
+            rejoin: Mutex::default(),
+            awaits_admission: AtomicBool::new(false),
+            ctx: ctx.clone(),
             life: life.clone(),
             tracker: tracker.clone(),
             space: space.clone(),

@@ -7,40 +7,44 @@ use std::time::Duration;
 use quorate_core::disk::Disk;
 use quorate_core::log::purge::Purgeable;
 
-use super::Space;
+use super::SpaceTracker;
 use super::slow_followers::SlowFollowers;
-use crate::node::base::Base;
+use crate::node::context::NodeContext;
 use crate::platform::{AsyncRuntime, Moment, Platform, WatchReceiver};
-use crate::raft::consensus::Ended;
+use crate::raft::consensus::RaftStopped;
 use crate::raft::streams::AppendStreams;
 
 /// How often the log is purged.
-const PURGE_EVERY: Duration = Duration::from_millis(100);
+const PURGE_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest wait for the store to have less in memory, once a snapshot was asked for.
-const RELIEVED_WITHIN: Duration = Duration::from_secs(1);
+const PRESSURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The log takes at most one part in this many of its volume.
-const LOG_PART_OF_VOLUME: u64 = 4;
+const VOLUME_DIVISOR: u64 = 4;
 /// A follower keeps up if it lacks less than one part in this many of the longest log.
-const BEHIND_PART_OF_LOG: usize = 4;
+const LAG_DIVISOR: usize = 4;
 
 /// How long the log may be, and who needs it.
-pub(crate) struct Compaction<P: Platform> {
+pub(crate) struct LogCompactor<P: Platform> {
     /// The log is cut when it has more bytes. Writes wait while it has more than twice as many.
     bytes_max: AtomicUsize,
     /// What followers still need of it.
     streams: AppendStreams<P::Runtime>,
     pub(crate) slow_followers: SlowFollowers<Moment<P>>,
-    base: Arc<Base<P>>,
-    space: Arc<Space<P>>,
+    ctx: Arc<NodeContext<P>>,
+    space: Arc<SpaceTracker<P>>,
 }
 
-impl<P: Platform> Compaction<P> {
-    pub(crate) fn new(base: &Arc<Base<P>>, space: &Arc<Space<P>>, streams: AppendStreams<P::Runtime>) -> Self {
+impl<P: Platform> LogCompactor<P> {
+    pub(crate) fn new(
+        ctx: &Arc<NodeContext<P>>,
+        space: &Arc<SpaceTracker<P>>,
+        streams: AppendStreams<P::Runtime>,
+    ) -> Self {
         Self {
-            bytes_max: AtomicUsize::new(base.config.compaction.log_bytes_max),
+            bytes_max: AtomicUsize::new(ctx.config.compaction.log_bytes_max),
             streams,
             slow_followers: SlowFollowers::default(),
-            base: base.clone(),
+            ctx: ctx.clone(),
             space: space.clone(),
         }
     }
@@ -53,44 +57,44 @@ impl<P: Platform> Compaction<P> {
     /// applied and not durable, or too many are in the log.
     pub(crate) async fn compact(&self) {
         let volume_bytes = self.volume_bytes().await;
-        let bytes_max = within_volume(self.base.config.compaction.log_bytes_max, volume_bytes);
+        let bytes_max = within_volume(self.ctx.config.compaction.log_bytes_max, volume_bytes);
         self.bytes_max.store(bytes_max, Ordering::Relaxed);
-        let (consensus, log, store) = (&self.base.consensus, &self.base.log, &self.base.store);
-        let (mut pressure, mut asked) = (store.pressure(), None);
+        let (consensus, log, store) = (&self.ctx.consensus, &self.ctx.log, &self.ctx.store);
+        let (mut pressure, mut requested) = (store.pressure(), None);
         loop {
-            let is_pressed = P::Runtime::timeout(PURGE_EVERY, pressure.wait_until(|high| *high)).await.is_ok();
+            let has_pressure = P::Runtime::timeout(PURGE_INTERVAL, pressure.wait_until(|high| *high)).await.is_ok();
             store.sending().expire();
             store.partial_snapshots().expire(self.space.disk_full());
             let snapshot = consensus.progress().snapshot();
-            let excess = if log.bytes() > bytes_max { log.excess(bytes_max) } else { None };
-            if (is_pressed || excess > snapshot) && consensus.make_snapshot().await.is_err() {
+            let excess = if log.bytes() > bytes_max { log.purge_point(bytes_max) } else { None };
+            if (has_pressure || excess > snapshot) && consensus.trigger_snapshot().await.is_err() {
                 return;
             }
-            let excess = excess.and_then(|least| Some((least, log.excess(bytes_max / 2)?)));
-            let mut purgeable = Purgeable::new(snapshot, self.base.config.compaction.keep_entries, excess);
+            let excess = excess.and_then(|least| Some((least, log.purge_point(bytes_max / 2)?)));
+            let mut purgeable = Purgeable::new(snapshot, self.ctx.config.compaction.keep_entries, excess);
             let extended = within_volume(bytes_max.saturating_add(self.credit(bytes_max)), volume_bytes);
             if extended > bytes_max {
-                purgeable.must = purgeable.must.min(log.excess(extended));
+                purgeable.must = purgeable.must.min(log.purge_point(extended));
             }
             self.bytes_max.store(extended, Ordering::Relaxed);
-            asked = match self.purge(purgeable, asked).await {
-                Ok(upto) => upto,
-                Err(Ended) => return,
+            requested = match self.purge(purgeable, requested).await {
+                Ok(up_to) => up_to,
+                Err(RaftStopped) => return,
             };
-            self.note_recovered(bytes_max);
-            if is_pressed {
+            self.update_slow_followers(bytes_max);
+            if has_pressure {
                 let relieved = pressure.wait_until(|high| !*high);
-                let _ = P::Runtime::timeout(RELIEVED_WITHIN, relieved).await;
+                let _ = P::Runtime::timeout(PRESSURE_TIMEOUT, relieved).await;
             }
         }
     }
 
     /// How much longer the log may be while a snapshot is sent, and until its receiver has caught up.
     fn credit(&self, log_bytes_max: usize) -> usize {
-        let (sending, purged) = (self.base.store.sending(), self.base.consensus.progress().purged());
+        let (sending, purged) = (self.ctx.store.sending(), self.ctx.consensus.progress().purged());
         if sending.credit() > 0 {
             let needed = sending.first_needed(purged).into_iter().chain(self.streams.first_needed(purged)).min();
-            if needed.is_none() || needed > self.base.log.excess(log_bytes_max / BEHIND_PART_OF_LOG) {
+            if needed.is_none() || needed > self.ctx.log.purge_point(log_bytes_max / LAG_DIVISOR) {
                 sending.caught_up();
             }
         }
@@ -98,81 +102,81 @@ impl<P: Platform> Compaction<P> {
     }
 
     /// Purges entries that the store has, and makes the store durable with the others.
-    pub(crate) async fn cut_log(&self) {
-        let Some(upto) = self.base.log.excess(self.base.config.reserve_bytes as usize / 2) else { return };
-        let consensus = &self.base.consensus;
+    pub(crate) async fn purge_for_space(&self) {
+        let Some(up_to) = self.ctx.log.purge_point(self.ctx.config.reserve_bytes as usize / 2) else { return };
+        let consensus = &self.ctx.consensus;
         let progress = consensus.progress();
         let (snapshot, purged) = (progress.snapshot(), progress.purged());
         // An error only says that consensus has ended.
         // Followers without space take no snapshot, but may still take entries.
         let needed = self.streams.first_needed(purged);
-        let upto = Purgeable { must: None, may: snapshot.min(Some(upto)) }.upto(needed);
-        if let Some(upto) = upto.filter(|upto| Some(*upto) > purged) {
-            let _ = self.base.store.sending().purging(upto);
-            let _ = consensus.purge(upto).await;
+        let up_to = Purgeable { must: None, may: snapshot.min(Some(up_to)) }.up_to(needed);
+        if let Some(up_to) = up_to.filter(|up_to| Some(*up_to) > purged) {
+            let _ = self.ctx.store.sending().record_purge(up_to);
+            let _ = consensus.purge(up_to).await;
         }
-        if self.base.store.applied() > self.base.store.durable() {
-            let _ = consensus.make_snapshot().await;
+        if self.ctx.store.applied() > self.ctx.store.durable() {
+            let _ = consensus.trigger_snapshot().await;
         }
     }
 
     /// Purges what no other node needs, and what has to go. All entries after a snapshot that is being sent are needed, also if
     /// sending was interrupted and will go on: otherwise its receiver would need another one at once. Returns up to which entry consensus
     /// was `asked` to purge; `None` if there was nothing to do.
-    async fn purge(&self, purgeable: Purgeable, asked: Option<u64>) -> Result<Option<u64>, Ended> {
-        let (sending, streams) = (self.base.store.sending(), &self.streams);
-        let purged = self.base.consensus.progress().purged();
+    async fn purge(&self, purgeable: Purgeable, requested: Option<u64>) -> Result<Option<u64>, RaftStopped> {
+        let (sending, streams) = (self.ctx.store.sending(), &self.streams);
+        let purged = self.ctx.consensus.progress().purged();
         if let Some(purged) = purged {
             // A stream has nothing to send after entries that are gone: its follower needs a snapshot.
             streams.end(None, purged);
         }
-        let gone = purged.max(purgeable.must);
-        let after_snapshot = sending.first_needed(gone);
-        let needed = after_snapshot.into_iter().chain(streams.first_needed(gone)).min();
-        let Some(upto) = purgeable.upto(needed).filter(|upto| Some(*upto) > purged) else { return Ok(None) };
-        let overtaken = sending.purging(upto);
+        let purge_floor = purged.max(purgeable.must);
+        let after_snapshot = sending.first_needed(purge_floor);
+        let needed = after_snapshot.into_iter().chain(streams.first_needed(purge_floor)).min();
+        let Some(up_to) = purgeable.up_to(needed).filter(|up_to| Some(*up_to) > purged) else { return Ok(None) };
+        let overtaken = sending.record_purge(up_to);
         // A leader that still sends these entries postpones the purge, and forgets it when it stops leading. After that consensus takes only a
         // request that goes further.
-        let is_forgotten = !self.base.leads() && asked == Some(upto);
-        self.base.consensus.purge(upto + u64::from(is_forgotten)).await?;
+        let is_forgotten = !self.ctx.is_leader() && requested == Some(up_to);
+        self.ctx.consensus.purge(up_to + u64::from(is_forgotten)).await?;
         // Consensus purges when their streams have ended. If it opens one again before it knows of this purge, the next round ends that.
         let ended = purgeable.must.map_or_else(Vec::new, |must| streams.end(purged, must));
-        for follower in overtaken.into_iter().chain(ended).filter(|_| self.base.leads()) {
+        for follower in overtaken.into_iter().chain(ended).filter(|_| self.ctx.is_leader()) {
             if self.slow_followers.add(follower) {
                 tracing::warn!(
                     "{} cannot keep up with what is written, and lacks more than the log may hold: it gets snapshots until it does. \
                      Its network, or its disk, is too slow",
-                    self.base.named(follower)
+                    self.ctx.display_name(follower)
                 );
             }
         }
-        Ok(Some(upto))
+        Ok(Some(up_to))
     }
 
     /// Finds out which slow followers keep up again.
-    fn note_recovered(&self, log_bytes_max: usize) {
+    fn update_slow_followers(&self, log_bytes_max: usize) {
         let slow = &self.slow_followers;
-        if !self.base.leads() {
+        if !self.ctx.is_leader() {
             return slow.clear();
         }
         let is_near_the_end = |follower| {
             let needed = self.streams.needed_by(follower);
-            needed.is_some() && needed > self.base.log.excess(log_bytes_max / BEHIND_PART_OF_LOG)
+            needed.is_some() && needed > self.ctx.log.purge_point(log_bytes_max / LAG_DIVISOR)
         };
         for follower in slow.recovered(is_near_the_end) {
-            tracing::info!("{} keeps up again with what is written", self.base.named(follower));
+            tracing::info!("{} keeps up again with what is written", self.ctx.display_name(follower));
         }
     }
 
     async fn volume_bytes(&self) -> Option<u64> {
-        let dir = self.base.config.storage.dir()?.to_owned();
-        self.base.dir.jobs.as_ref()?.run(move |disk| disk.volume_bytes(&dir)).await.ok()?
+        let dir = self.ctx.config.storage.dir()?.to_owned();
+        self.ctx.dir.jobs.as_ref()?.run(move |disk| disk.volume_bytes(&dir)).await.ok()?
     }
 }
 
 /// The log takes only a part of a small volume.
 fn within_volume(log_bytes: usize, volume_bytes: Option<u64>) -> usize {
-    let part = volume_bytes.and_then(|bytes| usize::try_from(bytes / LOG_PART_OF_VOLUME).ok());
+    let part = volume_bytes.and_then(|bytes| usize::try_from(bytes / VOLUME_DIVISOR).ok());
     part.map_or(log_bytes, |part| log_bytes.min(part))
 }
 

@@ -19,8 +19,8 @@ use quorate_core::wire::{AppendRequest, Reason};
 use quorate_core::{Entry, NodeId, Payload};
 
 use crate::node::Node;
-use crate::node::base::Base;
-use crate::node::tracker::Tracker;
+use crate::node::context::NodeContext;
+use crate::node::tracker::PeerTracker;
 use crate::platform::Platform;
 use crate::reserve::Reserve;
 
@@ -32,26 +32,26 @@ impl<P: Platform> Node<P> {
 }
 
 /// Who has space on its disk, and what follows from that.
-pub(crate) struct Space<P: Platform> {
+pub(crate) struct SpaceTracker<P: Platform> {
     /// Whether the newest commands from the leader found no space on this node's disk.
-    lacks_commands: AtomicBool,
-    base: Arc<Base<P>>,
-    tracker: Arc<Tracker<P>>,
+    dropped_commands: AtomicBool,
+    ctx: Arc<NodeContext<P>>,
+    tracker: Arc<PeerTracker<P>>,
 }
 
-impl<P: Platform> Space<P> {
-    pub(crate) fn new(base: &Arc<Base<P>>, tracker: &Arc<Tracker<P>>) -> Self {
-        Self { lacks_commands: AtomicBool::new(false), base: base.clone(), tracker: tracker.clone() }
+impl<P: Platform> SpaceTracker<P> {
+    pub(crate) fn new(ctx: &Arc<NodeContext<P>>, tracker: &Arc<PeerTracker<P>>) -> Self {
+        Self { dropped_commands: AtomicBool::new(false), ctx: ctx.clone(), tracker: tracker.clone() }
     }
 
     /// See [`Node::disk_full`].
     pub(crate) fn disk_full(&self) -> bool {
-        self.base.dir.reserve.as_ref().is_some_and(Reserve::is_full)
+        self.ctx.dir.reserve.as_ref().is_some_and(Reserve::is_full)
     }
 
     /// Whether others have written something for which this node has no space. Until it has some, linearizable reads here wait.
-    pub(crate) fn lacks_commands(&self) -> bool {
-        self.disk_full() && self.lacks_commands.load(Ordering::Relaxed) && !self.base.leads()
+    pub(crate) fn has_dropped_commands(&self) -> bool {
+        self.disk_full() && self.dropped_commands.load(Ordering::Relaxed) && !self.ctx.is_leader()
     }
 
     /// The members that are known to have a full disk.
@@ -59,46 +59,46 @@ impl<P: Platform> Space<P> {
         let mut full: BTreeSet<_> =
             self.tracker.members().iter().filter(|(_, peer)| peer.disk_full).map(|(id, _)| *id).collect();
         if self.disk_full() {
-            full.insert(self.base.node_id());
+            full.insert(self.ctx.node_id());
         }
         full
     }
 
     /// The names of the members whose disks are full, for messages.
-    pub(crate) fn who_is_full(&self) -> String {
-        self.full_members().into_iter().map(|id| self.base.named(id)).collect::<Vec<_>>().join(", ")
+    pub(crate) fn full_member_names(&self) -> String {
+        self.full_members().into_iter().map(|id| self.ctx.display_name(id)).collect::<Vec<_>>().join(", ")
     }
 
     /// Whether a command that this leader took could not be committed for lack of space: it has none, or the voters that
     /// have space and can be reached are no quorum.
     pub(crate) fn no_space_to_commit(&self) -> bool {
-        self.disk_full() || self.tracker.too_many(|peer| peer.disk_full)
+        self.disk_full() || self.tracker.no_quorum_without(|peer| peer.disk_full)
     }
 
     /// Why something that was proposed is not committed when its time is over: for want of space, if too many disks are full.
-    pub(crate) fn why_uncommitted(&self, otherwise: Reason) -> Reason {
-        match self.tracker.too_many(|peer| peer.disk_full) || self.lacks_commands() {
-            true => Reason::DiskFull(self.who_is_full()),
+    pub(crate) fn uncommitted_reason(&self, otherwise: Reason) -> Reason {
+        match self.tracker.no_quorum_without(|peer| peer.disk_full) || self.has_dropped_commands() {
+            true => Reason::DiskFull(self.full_member_names()),
             false => otherwise,
         }
     }
 
     /// Removes from an append what a full disk has no space for: the first command that must be refused, and all entries after
     /// it. Returns whether it removed anything. Commands that the log already has stay, so that a new leader learns of them.
-    pub(crate) fn take_commands_off(&self, request: &mut AppendRequest) -> bool {
-        let full = self.base.dir.reserve.as_ref().filter(|reserve| reserve.is_full());
+    pub(crate) fn strip_commands(&self, request: &mut AppendRequest) -> bool {
+        let full = self.ctx.dir.reserve.as_ref().filter(|reserve| reserve.is_full());
         let first = full.and_then(|reserve| {
-            let old_terms_too = !reserve.has_quarter();
-            let refused = |entry: &Entry| {
+            let old_terms_too = !reserve.has_quarter_left();
+            let is_rejected = |entry: &Entry| {
                 matches!(entry.payload, Payload::Command(_))
                     && (old_terms_too || entry.log_id.term == request.vote.term)
-                    && !self.base.log.holds(entry.log_id)
+                    && !self.ctx.log.contains(entry.log_id)
             };
-            request.entries.iter().position(refused)
+            request.entries.iter().position(is_rejected)
         });
         // A heartbeat says nothing about it.
         if !request.entries.is_empty() {
-            self.lacks_commands.store(first.is_some(), Ordering::Relaxed);
+            self.dropped_commands.store(first.is_some(), Ordering::Relaxed);
         }
         let Some(first) = first else { return false };
         request.entries.truncate(first);

@@ -5,6 +5,6 @@ mod full;
 mod reclaim;
 mod slow_followers;
 
-pub(crate) use compaction::Compaction;
-pub(crate) use full::Space;
+pub(crate) use compaction::LogCompactor;
+pub(crate) use full::SpaceTracker;
 pub(crate) use reclaim::reclaim;

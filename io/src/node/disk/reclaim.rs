@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::node::base::Base;
+use crate::node::context::NodeContext;
 use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
-use crate::store::Estimate;
+use crate::store::RowSizeEstimate;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after a rewrite has failed. It doubles with each further failure.
 const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
@@ -16,19 +16,19 @@ const QUIET_ENTRIES_MAX: u64 = 100;
 const WORST_CASE_EVERY: u64 = 30;
 
 /// Rewrites the store whenever that is due.
-pub(crate) async fn reclaim<P: Platform>(base: &Base<P>) {
-    let (store, mut retry, mut last) = (&base.store, RETRY_MIN, 0);
-    for look in 1.. {
+pub(crate) async fn reclaim<P: Platform>(ctx: &NodeContext<P>) {
+    let (store, mut retry, mut last) = (&ctx.store, RETRY_MIN, 0);
+    for round in 1.. {
         if store.may_convert() {
-            P::Runtime::sleep(LOOK_EVERY).await;
+            P::Runtime::sleep(POLL_INTERVAL).await;
         } else {
             // A new cluster converts its stores while they are empty.
-            let _ = P::Runtime::timeout(LOOK_EVERY, store.applied_watch().wait_until(|_| store.may_convert())).await;
+            let _ = P::Runtime::timeout(POLL_INTERVAL, store.applied_watch().wait_until(|_| store.may_convert())).await;
         }
         let applied = store.applied().map_or(0, |last| last.index);
         let is_quiet = applied.saturating_sub(std::mem::replace(&mut last, applied)) < QUIET_ENTRIES_MAX;
-        let estimate = if look % WORST_CASE_EVERY == 0 { Estimate::WorstCase } else { Estimate::Mean };
-        if is_quiet && store.may_free_much(estimate) && base.consensus.make_snapshot().await.is_err() {
+        let estimate = if round % WORST_CASE_EVERY == 0 { RowSizeEstimate::WorstCase } else { RowSizeEstimate::Mean };
+        if is_quiet && store.may_free_much(estimate) && ctx.consensus.trigger_snapshot().await.is_err() {
             return;
         }
         if !store.is_rewrite_due() {

@@ -10,7 +10,7 @@ use crate::jobs::lock;
 use crate::platform::Instant;
 
 /// A follower keeps up again when it has needed nothing that was purged for so long, and is near the end of the log.
-const KEEPS_UP_AFTER: Duration = Duration::from_secs(60);
+const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
 /// The slow followers of this leader, and when something that each needed was purged last.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl<I: Instant> SlowFollowers<I> {
     /// Removes and returns the followers that keep up again.
     pub(crate) fn recovered(&self, is_near_the_end: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let mut all = lock(&self.0);
-        let keeps_up = |id: &NodeId, since: &I| since.elapsed() >= KEEPS_UP_AFTER && is_near_the_end(*id);
+        let keeps_up = |id: &NodeId, since: &I| since.elapsed() >= RECOVERED_AFTER && is_near_the_end(*id);
         all.extract_if(.., |id, since| keeps_up(id, since)).map(|(id, _)| id).collect()
     }
 

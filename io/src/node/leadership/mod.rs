@@ -1,33 +1,33 @@
 //! Who leads: what a node hears of its leader, and what a leader does.
 
 mod campaign;
+mod change_permit;
 pub(crate) mod contact;
-mod hand_over;
-mod loss;
+mod failover;
 mod task;
 mod time;
-mod turn;
+mod transfer;
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub(crate) use hand_over::HAND_OVER;
+pub(crate) use change_permit::ChangeOrigin;
 pub use task::Fence;
-pub(crate) use turn::Origin;
+pub(crate) use transfer::TRANSFER_TIMEOUT;
 
-use super::base::Base;
-use super::cluster::OwnCluster;
-use super::disk::Space;
+use super::cluster::ClusterFormation;
+use super::context::NodeContext;
+use super::disk::SpaceTracker;
 use super::lifecycle::Lifecycle;
-use super::tracker::Tracker;
+use super::tracker::PeerTracker;
 use crate::platform::{AsyncRuntime, Moment, Platform};
-use crate::raft::consensus::Roles;
+use crate::raft::consensus::SoftState;
 use contact::LeaderContact;
 use time::LeaderTime;
 
 /// What a node knows of leaders, itself included.
-pub(crate) struct Leaders<P: Platform> {
+pub(crate) struct LeaderState<P: Platform> {
     /// What it has heard of them.
     contact: Mutex<LeaderContact<Moment<P>>>,
     /// How long it has led.
@@ -35,28 +35,28 @@ pub(crate) struct Leaders<P: Platform> {
     /// How many tasks of [`while_leader`](crate::Node::while_leader) run here.
     tasks: AtomicUsize,
     /// What asked for the change that is under way at this leader.
-    changing: Mutex<Option<Origin>>,
-    base: Arc<Base<P>>,
+    change_origin: Mutex<Option<ChangeOrigin>>,
+    ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
-    tracker: Arc<Tracker<P>>,
-    space: Arc<Space<P>>,
-    cluster: Arc<OwnCluster<P>>,
+    tracker: Arc<PeerTracker<P>>,
+    space: Arc<SpaceTracker<P>>,
+    cluster: Arc<ClusterFormation<P>>,
 }
 
-impl<P: Platform> Leaders<P> {
+impl<P: Platform> LeaderState<P> {
     pub(crate) fn new(
-        base: &Arc<Base<P>>,
+        ctx: &Arc<NodeContext<P>>,
         life: &Arc<Lifecycle<P>>,
-        tracker: &Arc<Tracker<P>>,
-        space: &Arc<Space<P>>,
-        cluster: &Arc<OwnCluster<P>>,
+        tracker: &Arc<PeerTracker<P>>,
+        space: &Arc<SpaceTracker<P>>,
+        cluster: &Arc<ClusterFormation<P>>,
     ) -> Self {
         Self {
             contact: Mutex::new(LeaderContact::new()),
             time: LeaderTime::new(),
             tasks: AtomicUsize::new(0),
-            changing: Mutex::new(None),
-            base: base.clone(),
+            change_origin: Mutex::new(None),
+            ctx: ctx.clone(),
             life: life.clone(),
             tracker: tracker.clone(),
             space: space.clone(),
@@ -66,10 +66,10 @@ impl<P: Platform> Leaders<P> {
 
     /// Sends heartbeats while this node leads others.
     pub(crate) async fn send_heartbeats(&self) {
-        let every = Duration::from_millis(self.base.config.timing.heartbeat_ms());
-        let mut watch = self.base.consensus.watch();
-        let leads = |roles: &Roles| roles.is_leader && roles.others().next().is_some();
-        while watch.until(leads).await.is_ok() && self.base.consensus.send_heartbeat().await.is_ok() {
+        let every = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
+        let mut watch = self.ctx.consensus.watch();
+        let leads = |roles: &SoftState| roles.is_leader && roles.others().next().is_some();
+        while watch.wait_until(leads).await.is_ok() && self.ctx.consensus.send_heartbeat().await.is_ok() {
             P::Runtime::sleep(every).await;
         }
     }

@@ -14,7 +14,7 @@ use futures_util::future::FutureExt;
 use quorate_core::config::CLOCK_DRIFT_PER_MILLE;
 use quorate_core::fenced;
 
-use super::Leaders;
+use super::LeaderState;
 use crate::node::{Node, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
 
@@ -30,9 +30,9 @@ pub struct Fence {
 }
 
 /// Counts a task that runs.
-struct Running<'a>(&'a AtomicUsize);
+struct TaskGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Running<'_> {
+impl Drop for TaskGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Release);
     }
@@ -71,50 +71,49 @@ impl<P: Platform> Node<P> {
         F: Future<Output = T> + Send,
     {
         loop {
-            let fence = self.inner.leaders.confirmed().await?;
+            let fence = self.inner.leaders.wait_for_lease().await?;
             self.inner.leaders.tasks.fetch_add(1, Ordering::Acquire);
-            let _running = Running(&self.inner.leaders.tasks);
-            if let Select2::First(done) = P::Runtime::select2(task(fence), self.inner.leaders.unconfirmed(fence)).await
-            {
+            let _running = TaskGuard(&self.inner.leaders.tasks);
+            if let Select2::First(done) = P::Runtime::select2(task(fence), self.inner.leaders.lease_lost(fence)).await {
                 return Ok(done);
             }
         }
     }
 }
 
-impl<P: Platform> Leaders<P> {
+impl<P: Platform> LeaderState<P> {
     /// Waits until no task of [`while_leader`](Node::while_leader) runs here, but not for long.
-    pub(crate) async fn end_leader_tasks(&self) {
-        let every = Duration::from_millis(self.base.config.timing.heartbeat_ms()) / 4;
+    pub(crate) async fn await_leader_tasks(&self) {
+        let interval = Duration::from_millis(self.ctx.config.timing.heartbeat_ms()) / 4;
         for _ in 0..8 {
             if self.tasks.load(Ordering::Acquire) == 0 {
                 return;
             }
-            P::Runtime::sleep(every).await;
+            P::Runtime::sleep(interval).await;
         }
     }
 
     /// Returns when it is no longer certain that this node leads in that term.
-    async fn unconfirmed(&self, fence: Fence) {
-        let every = Duration::from_millis(self.base.config.timing.heartbeat_ms());
-        while let Some((now, left)) = self.confirmation()
+    async fn lease_lost(&self, fence: Fence) {
+        let interval = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
+        while let Some((now, left)) = self.leader_lease()
             && now == fence
             && !left.is_zero()
         {
-            P::Runtime::sleep(left.min(every)).await;
+            P::Runtime::sleep(left.min(interval)).await;
         }
     }
 
     /// The term in which this node leads, and for how long no other node can; `None` if it does not lead, is about to hand over, or
     /// leads a cluster that it should not have bootstrapped.
-    fn confirmation(&self) -> Option<(Fence, Duration)> {
-        if self.life.is_stopping() || self.is_handing_over() || self.cluster.claimed().is_some() {
+    fn leader_lease(&self) -> Option<(Fence, Duration)> {
+        if self.life.is_stopping() || self.is_transferring() || self.cluster.fenced_reason().is_some() {
             return None;
         }
-        let timing = &self.base.config.timing;
+        let timing = &self.ctx.config.timing;
         let lease = timing.election_timeout_min_ms() * (1000 - CLOCK_DRIFT_PER_MILLE) / 1000;
-        let (term, confirmed) = self.base.consensus.progress().confirmed()?;
-        let state = self.base.store.view();
+        let (term, confirmed) = self.ctx.consensus.progress().quorum_acked()?;
+        let state = self.ctx.store.view();
         // Before that, what was done last may not be applied, such as a restore.
         state.applied().filter(|applied| applied.term == term)?;
         let token = fenced(state.restores(), term);
@@ -123,16 +122,16 @@ impl<P: Platform> Leaders<P> {
     }
 
     /// Waits until this node leads, and a quorum has recently confirmed it.
-    async fn confirmed(&self) -> Result<Fence, StopError> {
+    async fn wait_for_lease(&self) -> Result<Fence, StopError> {
         let mut stopped = self.life.stopped().boxed();
-        let every = Duration::from_millis(self.base.config.timing.heartbeat_ms());
+        let interval = Duration::from_millis(self.ctx.config.timing.heartbeat_ms());
         loop {
-            if let Some((fence, left)) = self.confirmation()
+            if let Some((fence, left)) = self.leader_lease()
                 && !left.is_zero()
             {
                 return Ok(fence);
             }
-            match P::Runtime::select2(P::Runtime::sleep(every), stopped.as_mut()).await {
+            match P::Runtime::select2(P::Runtime::sleep(interval), stopped.as_mut()).await {
                 Select2::First(()) => {}
                 Select2::Second(ended) => {
                     ended?;

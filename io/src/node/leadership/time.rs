@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use quorate_core::Command;
 use quorate_core::cluster_time::LeaderClock;
-use quorate_core::wire::{Answer, Response};
+use quorate_core::wire::{Response, ResponseEnvelope};
 
-use super::Leaders;
+use super::LeaderState;
 use crate::jobs::lock;
 use crate::platform::{Instant, Moment, Platform};
 use crate::store;
 use crate::view::View;
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know the time.
-const TIME: u32 = 2;
+const CLUSTER_TIME_LEVEL: u32 = 2;
 
 /// How long this node has led.
 pub(crate) struct LeaderTime<I> {
@@ -25,72 +25,72 @@ pub(crate) struct LeaderTime<I> {
     started: I,
     clock: Mutex<LeaderClock>,
     /// The term of the leader that this node has last asked for a read index, and how long that one had led.
-    heard: Mutex<(u64, u64)>,
+    last_reported: Mutex<(u64, u64)>,
 }
 
 impl<I: Instant> LeaderTime<I> {
     pub(crate) fn new() -> Self {
-        Self { started: I::now(), clock: Mutex::default(), heard: Mutex::default() }
+        Self { started: I::now(), clock: Mutex::default(), last_reported: Mutex::default() }
     }
 }
 
-impl<P: Platform> Leaders<P> {
+impl<P: Platform> LeaderState<P> {
     /// A command as the leader of `term` proposes it now.
-    pub(crate) fn timed(&self, term: u64, command: Command) -> Command {
-        Command { led_ns: self.knows_time().then(|| self.led_ns(term)), ..command }
+    pub(crate) fn with_leader_time(&self, term: u64, command: Command) -> Command {
+        Command { led_ns: self.has_cluster_time().then(|| self.read_clock_ns(term)), ..command }
     }
 
     /// How long this node has led in this term, in nanoseconds, if it still does and all members know the time.
-    pub(crate) fn has_led(&self, term: u64) -> Option<u64> {
-        let led_ns = self.knows_time().then(|| self.led_ns(term))?;
+    pub(crate) fn leader_elapsed_ns(&self, term: u64) -> Option<u64> {
+        let led_ns = self.has_cluster_time().then(|| self.read_clock_ns(term))?;
         // Asked last: the clock may have begun with a later term.
-        (self.base.leads_in() == Some(term)).then_some(led_ns)
+        (self.ctx.leader_term() == Some(term)).then_some(led_ns)
     }
 
     /// Notes when a quorum has last confirmed this leader. Returns its term, if the state waits for a tick.
     pub(crate) fn advance_time(&self) -> Option<u64> {
         // While writes are refused for want of space, nobody can renew anything.
-        if !self.knows_time() || self.space.no_space_to_commit() {
+        if !self.has_cluster_time() || self.space.no_space_to_commit() {
             return None;
         }
-        let (term, at) = self.base.consensus.progress().confirmed()?;
+        let (term, at) = self.ctx.consensus.progress().quorum_acked()?;
         // First the time that the last confirmation covers.
-        let led_ns = self.led_ns(term);
+        let led_ns = self.read_clock_ns(term);
         lock(&self.time.clock).confirm(term, at.saturating_duration_since(self.time.started));
-        self.base.store.is_due(term, led_ns).then_some(term)
+        self.ctx.store.is_tick_due(term, led_ns).then_some(term)
     }
 
     /// Takes the time from what a leader answers.
-    pub(crate) fn hear(&self, answer: Answer) -> Response {
-        if let (Response::ReadIndex(index), Some(led_ns)) = (&answer.response, answer.led_ns) {
-            let mut heard = lock(&self.time.heard);
-            *heard = (*heard).max((index.term, led_ns));
+    pub(crate) fn record_leader_time(&self, response: ResponseEnvelope) -> Response {
+        if let (Response::ReadIndex(index), Some(led_ns)) = (&response.response, response.led_ns) {
+            let mut reported = lock(&self.time.last_reported);
+            *reported = (*reported).max((index.term, led_ns));
         }
-        answer.response
+        response.response
     }
 
     /// The state with the time by the leader of this term, which a quorum has just confirmed.
     pub(crate) fn with_time(&self, term: u64, view: store::StoreView) -> View {
-        let by_itself = self.has_led(term).map(|led_ns| (term, led_ns));
-        let (term, led_ns) = by_itself.unwrap_or_else(|| *lock(&self.time.heard));
-        let now = view.time().heard(term, led_ns);
+        let local = self.leader_elapsed_ns(term).map(|led_ns| (term, led_ns));
+        let (term, led_ns) = local.unwrap_or_else(|| *lock(&self.time.last_reported));
+        let now = view.time().estimate(term, led_ns);
         View::new(view).read_at(now)
     }
 
     /// For so long after a quorum has confirmed a leader, its time counts.
-    fn confirmation_lasts(&self) -> Duration {
-        Duration::from_millis(self.base.config.timing.election_timeout_max_ms())
+    fn confirmation_ttl(&self) -> Duration {
+        Duration::from_millis(self.ctx.config.timing.election_timeout_max_ms())
     }
 
     /// Whether all members know the time. The clock must not count before: it would jump with the first command that has the time.
-    fn knows_time(&self) -> bool {
-        self.base.store.feature_level() >= TIME
+    fn has_cluster_time(&self) -> bool {
+        self.ctx.store.feature_level() >= CLUSTER_TIME_LEVEL
     }
 
     /// How long this node has led in this term, in nanoseconds.
-    fn led_ns(&self, term: u64) -> u64 {
+    fn read_clock_ns(&self, term: u64) -> u64 {
         let time = &self.time;
         let now = Moment::<P>::now().saturating_duration_since(time.started);
-        lock(&time.clock).read(term, now, self.confirmation_lasts())
+        lock(&time.clock).read(term, now, self.confirmation_ttl())
     }
 }

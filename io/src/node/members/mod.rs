@@ -1,35 +1,36 @@
 //! The membership of the cluster: adding, removing and promoting members, and handing leadership over, from any node. The
-//! leader's part is in [`lead`]; [`quorate_core::membership`] decides what is proposed.
+//! leader's part is in [`leader`]; [`quorate_core::membership`] decides what is proposed.
 
-mod ask;
-mod lead;
-mod own_record;
+mod forward;
+mod leader;
+mod self_update;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::wire::{
-    MemberAction, MemberDone, MemberRefusal, MemberRequest, NAME_BYTES_MAX, Reason, RefusalKind, Response, WriteError,
+    MemberAction, MemberDone, MemberErrorKind, MemberRequest, MembershipError, NAME_BYTES_MAX, Reason, Response,
+    WriteError,
 };
 use quorate_core::{ClusterId, LogId, Member, NodeId};
 
 use super::Node;
-use super::base::Base;
-use super::cluster::OwnCluster;
-use super::disk::Space;
-use super::leadership::Leaders;
+use super::cluster::ClusterFormation;
+use super::context::NodeContext;
+use super::disk::SpaceTracker;
+use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
-use super::peers::PeerWatch;
-use super::reads::Reads;
-use super::requests::Requests;
-use super::writes::Writes;
+use super::peers::PeerProber;
+use super::reads::ReadPath;
+use super::requests::RequestContext;
+use super::writes::WritePath;
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform};
-use crate::raft::consensus::{Attempt, Members};
+use crate::raft::consensus::{AttemptResult, MemberConfig};
 use crate::transport::PeerIdentity;
 
 /// How long a removed node goes on, and its peers stay connected to it: requests under way still get an answer.
-const FAREWELL: Duration = Duration::from_secs(1);
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
 /// A node that is to become a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,44 +78,46 @@ impl From<WriteError> for MemberError {
 }
 
 /// Why a change failed, before it is converted to a [`MemberError`].
-pub(crate) enum ChangeError {
-    Refused(MemberRefusal),
+pub(crate) enum MemberChangeError {
+    Rejected(MembershipError),
     Failed(WriteError),
 }
 
-impl ChangeError {
-    fn refused(kind: RefusalKind, text: impl Into<String>) -> Self {
-        Self::Refused(MemberRefusal::new(kind, text))
+impl MemberChangeError {
+    fn rejected(kind: MemberErrorKind, text: impl Into<String>) -> Self {
+        Self::Rejected(MembershipError::new(kind, text))
     }
 }
 
-impl From<MemberRefusal> for ChangeError {
-    fn from(refusal: MemberRefusal) -> Self {
-        Self::Refused(refusal)
+impl From<MembershipError> for MemberChangeError {
+    fn from(error: MembershipError) -> Self {
+        Self::Rejected(error)
     }
 }
 
-impl From<WriteError> for ChangeError {
+impl From<WriteError> for MemberChangeError {
     fn from(error: WriteError) -> Self {
         Self::Failed(error)
     }
 }
 
-impl From<ChangeError> for MemberError {
-    fn from(error: ChangeError) -> Self {
+impl From<MemberChangeError> for MemberError {
+    fn from(error: MemberChangeError) -> Self {
         match error {
-            ChangeError::Failed(error) => error.into(),
-            ChangeError::Refused(MemberRefusal { kind, text }) => match kind {
-                RefusalKind::Conflict | RefusalKind::Taken | RefusalKind::OtherToken => Self::Conflict(text),
-                RefusalKind::NotFound => Self::NotFound(text),
-                RefusalKind::WouldLoseQuorum => Self::WouldLoseQuorum(text),
-                RefusalKind::Unreachable => Self::Unreachable(text),
+            MemberChangeError::Failed(error) => error.into(),
+            MemberChangeError::Rejected(MembershipError { kind, text }) => match kind {
+                MemberErrorKind::Conflict | MemberErrorKind::Taken | MemberErrorKind::OtherToken => {
+                    Self::Conflict(text)
+                }
+                MemberErrorKind::NotFound => Self::NotFound(text),
+                MemberErrorKind::WouldLoseQuorum => Self::WouldLoseQuorum(text),
+                MemberErrorKind::Unreachable => Self::Unreachable(text),
             },
         }
     }
 }
 
-type ChangeAttempt = Attempt<MemberDone, ChangeError>;
+type ChangeAttempt = AttemptResult<MemberDone, MemberChangeError>;
 
 impl<P: Platform> Node<P> {
     /// Makes the node at these addresses a member and returns its id. It must be blank, and wait with
@@ -150,7 +153,7 @@ impl<P: Platform> Node<P> {
     /// # Errors
     /// [`MemberError::Unreachable`] if no node answers there, [`MemberError::Conflict`] if the one there cannot be added.
     pub async fn newcomer_at(&self, peer_addrs: &[String]) -> Result<(NodeId, String), MemberError> {
-        let (id, member) = self.inner.members.newcomer(None, peer_addrs, false).await?;
+        let (id, member) = self.inner.members.probe_new_member(None, peer_addrs, false).await?;
         Ok((id, member.name))
     }
 
@@ -209,22 +212,22 @@ impl<P: Platform> Node<P> {
 
 /// Makes changes of the members, and follows them.
 pub(crate) struct MemberChanges<P: Platform> {
-    pub(super) base: Arc<Base<P>>,
+    pub(super) ctx: Arc<NodeContext<P>>,
     pub(super) life: Arc<Lifecycle<P>>,
-    pub(super) space: Arc<Space<P>>,
-    pub(super) cluster: Arc<OwnCluster<P>>,
-    pub(super) leaders: Arc<Leaders<P>>,
-    pub(super) requests: Arc<Requests<P>>,
-    pub(super) reads: Arc<Reads<P>>,
-    pub(super) writes: Arc<Writes<P>>,
-    pub(super) peers: Arc<PeerWatch<P>>,
+    pub(super) space: Arc<SpaceTracker<P>>,
+    pub(super) cluster: Arc<ClusterFormation<P>>,
+    pub(super) leaders: Arc<LeaderState<P>>,
+    pub(super) requests: Arc<RequestContext<P>>,
+    pub(super) reads: Arc<ReadPath<P>>,
+    pub(super) writes: Arc<WritePath<P>>,
+    pub(super) peers: Arc<PeerProber<P>>,
 }
 
 impl<P: Platform> MemberChanges<P> {
     /// Handles a change that another node asks for. For a member, this node makes it only if it leads. A blank node may ask any
     /// member to be admitted.
     pub(crate) async fn handle_member(&self, from: &PeerIdentity, request: MemberRequest) -> Response {
-        let cluster = self.base.identity.cluster();
+        let cluster = self.ctx.identity.cluster();
         let not_ready = |why: &str| Response::Failed(WriteError::NotApplied(Reason::NotReady(why.to_owned())));
         let invalid = |why: &str| Response::Failed(WriteError::NotApplied(Reason::Invalid(why.to_owned())));
         let attempt = match request.action {
@@ -232,7 +235,7 @@ impl<P: Platform> MemberChanges<P> {
                 return self.cluster.handle_admit(cluster, at).await;
             }
             MemberAction::Admit { .. } => return invalid("the sender does not belong to that cluster"),
-            _ if cluster == ClusterId::NONE && self.cluster.waits() => {
+            _ if cluster == ClusterId::NONE && self.cluster.awaits_admission() => {
                 return not_ready(
                     "that node waits to be admitted, too. If there is no cluster yet, start the nodes without join, and with an \
                      initial state of new",
@@ -248,21 +251,21 @@ impl<P: Platform> MemberChanges<P> {
                 return invalid("a node joins under the name with which it greets");
             }
             MemberAction::Join { id, member, listed_as }
-                if from.cluster_id == ClusterId::NONE && from.node_id == id && !self.lists(&member, &listed_as) =>
+                if from.cluster_id == ClusterId::NONE && from.node_id == id && !self.is_listed(&member, &listed_as) =>
             {
                 let text = format!(
                     "the initial cluster of {} has no {:?} at {}, so this node may belong to another cluster. To let it join \
                      anyway, start it with addresses to join, or add it from a member; otherwise correct its initial cluster",
-                    self.base.config.name,
+                    self.ctx.config.name,
                     member.name,
                     listed_as.join(", ")
                 );
-                Attempt::Failed(ChangeError::refused(RefusalKind::Conflict, text))
+                AttemptResult::Failed(MemberChangeError::rejected(MemberErrorKind::Conflict, text))
             }
             MemberAction::Join { id, .. } if from.cluster_id == ClusterId::NONE && from.node_id == id => {
-                match self.change_somewhere(request.action).await {
-                    Ok(done) => Attempt::Done(done),
-                    Err(error) => Attempt::Failed(error),
+                match self.submit_change(request.action).await {
+                    Ok(done) => AttemptResult::Done(done),
+                    Err(error) => AttemptResult::Failed(error),
                 }
             }
             _ if from.cluster_id != cluster => return not_ready("not members of the same cluster"),
@@ -273,57 +276,58 @@ impl<P: Platform> MemberChanges<P> {
             action => {
                 if let MemberAction::Moved { id, peer_addrs, .. } = &action {
                     // Also if this node does not lead: there may be no leader before it has asked that node for its vote.
-                    self.base.transport.hint(Some(*id), peer_addrs);
+                    self.ctx.transport.add_hint(Some(*id), peer_addrs);
                 }
-                let timeout = Duration::from_millis(request.deadline_ms).min(self.base.config.request_timeout);
+                let timeout = Duration::from_millis(request.deadline_ms).min(self.ctx.config.request_timeout);
                 self.lead_change(&action, timeout).await
             }
         };
         match attempt {
-            Attempt::Done(done) => Response::Member(Ok(done)),
-            Attempt::Again(_) => Response::NotLeader(self.base.leader_hint()),
-            Attempt::Failed(ChangeError::Refused(refusal)) => Response::Member(Err(refusal)),
-            Attempt::Failed(ChangeError::Failed(error)) => Response::Failed(error),
+            AttemptResult::Done(done) => Response::Member(Ok(done)),
+            AttemptResult::Retry(_) => Response::NotLeader(self.ctx.leader_hint()),
+            AttemptResult::Failed(MemberChangeError::Rejected(error)) => Response::Member(Err(error)),
+            AttemptResult::Failed(MemberChangeError::Failed(error)) => Response::Failed(error),
         }
     }
 
     /// Whether this node knows a committed membership without `node` that is newer than the one that `node` relies on.
     pub(crate) fn has_seen_removed(&self, node: NodeId, relies_on: Option<LogId>) -> bool {
-        let committed = self.base.consensus.roles().committed;
-        committed.at() > relies_on && committed.get(node).is_none()
+        let committed = self.ctx.consensus.soft_state().committed;
+        committed.log_id() > relies_on && committed.get(node).is_none()
     }
 
     /// Follows the membership: updates what handshakes say of it and the addresses of peers, disconnects members that were
     /// removed, and stops this node if it was removed.
     pub(crate) async fn watch_members(self: &Arc<Self>) {
-        let mut watch = self.base.consensus.watch();
-        let (own, listed) = (self.base.node_id(), &self.base.config.initial_cluster.members);
-        let mut before: Option<Members> = None;
+        let mut watch = self.ctx.consensus.watch();
+        let (own, listed) = (self.ctx.node_id(), &self.ctx.config.initial_cluster.members);
+        let mut before: Option<MemberConfig> = None;
         loop {
             let roles = watch.newest();
-            self.base.bind_certificates(&roles.members);
+            self.ctx.bind_certificates(&roles.members);
             for (id, member) in roles.others() {
                 // Only as further addresses: names are no identities. But the list may be newer than the membership.
                 let listed = listed.get(&member.name).into_iter().flatten();
                 let addrs: Vec<_> = listed.chain(&member.peer_addrs).cloned().collect();
-                self.base.transport.hint(Some(id), &addrs);
+                self.ctx.transport.add_hint(Some(id), &addrs);
             }
-            let (at, members) = (roles.committed.at(), roles.committed);
-            let newest = self.base.identity.know_membership(at);
-            let gone = before.iter().flat_map(Members::all).filter(|(id, _)| *id != own && members.get(*id).is_none());
+            let (at, members) = (roles.committed.log_id(), roles.committed);
+            let newest = self.ctx.identity.update_membership(at);
+            let gone =
+                before.iter().flat_map(MemberConfig::all).filter(|(id, _)| *id != own && members.get(*id).is_none());
             let gone: Vec<_> = gone.collect();
             for (gone, member) in &gone {
-                self.part_from(*gone);
+                self.disconnect_later(*gone);
                 self.cluster.remember_removed(member);
             }
             if !gone.is_empty() {
-                self.cluster.look_for_members();
+                self.cluster.update_wanted_peers();
             }
             if at.is_some() && at == newest && members.get(own).is_none() {
                 // As when it is asked to stop: it finishes requests under way, and takes no new ones.
-                self.life.begin_to_leave();
+                self.life.mark_leaving();
                 tracing::info!("this node was removed from its cluster: it finishes requests under way, and stops");
-                P::Runtime::sleep(FAREWELL).await;
+                P::Runtime::sleep(REMOVAL_GRACE).await;
                 self.writes.drain().await;
                 return self.life.leave().await;
             }
@@ -335,9 +339,9 @@ impl<P: Platform> MemberChanges<P> {
     }
 
     /// Whether the cluster knows this node's program, and the node has its final role: voter, unless it is to stay a learner.
-    pub(crate) fn has_its_place(&self) -> Result<(), String> {
-        let members = self.base.consensus.members();
-        match members.get(self.base.node_id()) {
+    pub(crate) fn check_joined(&self) -> Result<(), String> {
+        let members = self.ctx.consensus.members();
+        match members.get(self.ctx.node_id()) {
             None if self.space.disk_full() => Err(
                 "this node was admitted to its cluster, but its disk is full: it cannot take the data from the leader"
                     .to_owned(),
@@ -345,30 +349,30 @@ impl<P: Platform> MemberChanges<P> {
             None => Err("this node was admitted to its cluster and has not heard from the leader yet".to_owned()),
             // Otherwise the next node that is upgraded could make the cluster use what this one does not know.
             Some(member)
-                if member.machine_version > self.base.store.machine_version()
-                    || member.feature_level > self.base.config.feature_level =>
+                if member.machine_version > self.ctx.store.machine_version()
+                    || member.feature_level > self.ctx.config.feature_level =>
             {
                 Err("the cluster does not know yet that this node has an older program than before".to_owned())
             }
             Some(member) if member.stays_learner => Ok(()),
-            Some(_) if members.voters().any(|id| id == self.base.node_id()) => Ok(()),
+            Some(_) if members.voters().any(|id| id == self.ctx.node_id()) => Ok(()),
             Some(_) => Err("this node is catching up and does not vote yet".to_owned()),
         }
     }
 
     /// Whether a node that asks because of its initial cluster is also in that of this node, with the same addresses.
-    fn lists(&self, member: &Member, listed_as: &Vec<String>) -> bool {
-        listed_as.is_empty() || self.base.config.initial_cluster.members.get(&member.name) == Some(listed_as)
+    fn is_listed(&self, member: &Member, listed_as: &Vec<String>) -> bool {
+        listed_as.is_empty() || self.ctx.config.initial_cluster.members.get(&member.name) == Some(listed_as)
     }
 
-    fn part_from(self: &Arc<Self>, id: NodeId) {
+    fn disconnect_later(self: &Arc<Self>, id: NodeId) {
         let this = self.clone();
         self.life.spawn(async move {
-            P::Runtime::sleep(FAREWELL).await;
-            if let Some(server) = &*lock(&this.base.server) {
+            P::Runtime::sleep(REMOVAL_GRACE).await;
+            if let Some(server) = &*lock(&this.ctx.server) {
                 server.disconnect(id);
             }
-            this.base.transport.forget(id);
+            this.ctx.transport.forget(id);
         });
     }
 }

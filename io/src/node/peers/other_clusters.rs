@@ -10,112 +10,116 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_core::ClusterId;
-use quorate_core::wire::{RefusalCode, Request};
+use quorate_core::wire::{RejectCode, Request};
 use tracing::Level;
 
-use super::PeerWatch;
-use crate::node::tracker::Elsewhere;
-use crate::node::tracker::missing::why;
+use super::PeerProber;
+use crate::node::tracker::ForeignPeer;
+use crate::node::tracker::missing::call_reason;
 use crate::platform::{AsyncRuntime, Platform};
-use crate::transport::{CallError, Target};
+use crate::transport::{CallError, PeerTarget};
 
 /// Between two rounds of asking: at first, and later. It stays at the first value as long as any node is in another cluster, or a member
 /// was removed that may come back without data.
-const ASK_EVERY: Duration = Duration::from_secs(1);
-const ASK_EVERY_MAX: Duration = Duration::from_secs(60);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// How long one peer may take to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// What to do about a copy of a node that is alone.
-const COPIED: &str = "one of the two runs on a copy of the other's data directory, as when both machines were made from one \
+const COPY_ADVICE: &str = "one of the two runs on a copy of the other's data directory, as when both machines were made from one \
                       image. Each is a cluster of its own. Find out which has the data that is needed, stop the other one, move \
                       its data directory away, and start it again";
 
-fn say_copied(addrs: &[String]) {
-    tracing::error!(?addrs, "a node that this node's configuration names has the same identity: {COPIED}");
+fn log_copy(addrs: &[String]) {
+    tracing::error!(?addrs, "a node that this node's configuration names has the same identity: {COPY_ADVICE}");
 }
 
-impl<P: Platform> PeerWatch<P> {
+impl<P: Platform> PeerProber<P> {
     /// Finds out which addresses of the initial cluster, or of `join`, belong to another cluster than this node's, and logs them.
-    pub(crate) async fn compare_lists(&self) {
-        let mut pause = ASK_EVERY;
+    pub(crate) async fn watch_cluster_ids(&self) {
+        let mut pause = PROBE_INTERVAL;
         loop {
             // At once when it has a cluster: it must not count as ready before it has asked.
-            if self.base.identity.cluster() != ClusterId::NONE {
-                self.compare_once().await;
-                pause = if self.tracker.elsewhere().is_empty() { ASK_EVERY_MAX.min(pause * 2) } else { ASK_EVERY };
+            if self.ctx.identity.cluster() != ClusterId::NONE {
+                self.probe_listed_peers().await;
+                pause = if self.tracker.foreign_peers().is_empty() {
+                    PROBE_INTERVAL_MAX.min(pause * 2)
+                } else {
+                    PROBE_INTERVAL
+                };
             }
             let mut waited = Duration::ZERO;
             while waited < pause {
-                P::Runtime::sleep(ASK_EVERY).await;
-                waited = if self.cluster.looks_for_removed() { pause } else { waited + ASK_EVERY };
+                P::Runtime::sleep(PROBE_INTERVAL).await;
+                waited = if self.cluster.lists_removed_peer() { pause } else { waited + PROBE_INTERVAL };
             }
         }
     }
 
     /// Whether this node is in the same cluster as most of the nodes that its configuration names.
-    pub(crate) fn is_with_most(&self) -> Result<(), String> {
-        let elsewhere = self.tracker.elsewhere();
-        if let Some((addrs, _)) = elsewhere.iter().find(|(_, found)| found.is_copy) {
-            return Err(format!("{} has the identity of this node: {COPIED}", addrs.join(" ")));
+    pub(crate) fn check_majority_cluster(&self) -> Result<(), String> {
+        let foreign = self.tracker.foreign_peers();
+        if let Some((addrs, _)) = foreign.iter().find(|(_, found)| found.is_copy) {
+            return Err(format!("{} has the identity of this node: {COPY_ADVICE}", addrs.join(" ")));
         }
-        let members = self.base.consensus.members().all().count();
-        if elsewhere.len() <= members {
+        let members = self.ctx.consensus.members().all().count();
+        if foreign.len() <= members {
             return Ok(());
         }
-        let addrs: Vec<_> = elsewhere.keys().map(|addrs| addrs.join(" ")).collect();
+        let addrs: Vec<_> = foreign.keys().map(|addrs| addrs.join(" ")).collect();
         Err(format!(
             "this node is in cluster {}, which has fewer members ({members}) than there are nodes of its list elsewhere: {}. \
              If the data of this node is not needed, stop it, move its data directory away, and start it again; if it is needed, \
              do that with the other nodes",
-            self.base.identity.cluster(),
+            self.ctx.identity.cluster(),
             addrs.join(", ")
         ))
     }
 
-    async fn compare_once(&self) {
-        let told = self.tracker.configured_non_members();
-        let names: Vec<_> = told.iter().map(|addrs| self.base.config.name_at(addrs)).collect();
+    async fn probe_listed_peers(&self) {
+        let listed = self.tracker.configured_non_members();
+        let names: Vec<_> = listed.iter().map(|addrs| self.ctx.config.name_at(addrs)).collect();
         let is_named = |name: &str| names.iter().any(|known| known == name);
-        self.tracker.keep_missing(is_named);
-        let answers = join_all(told.iter().map(|addrs| async {
-            let target = Target { node: None, addrs: addrs.clone() };
-            self.base.transport.call(&target, &Request::Bootstrap(self.cluster.own_announcement()), ANSWER_WITHIN).await
+        self.tracker.retain_missing(is_named);
+        let responses = join_all(listed.iter().map(|addrs| async {
+            let target = PeerTarget { node: None, addrs: addrs.clone() };
+            self.ctx.transport.call(&target, &Request::Bootstrap(self.cluster.own_announcement()), RPC_TIMEOUT).await
         }));
-        for ((addrs, name), answer) in told.iter().zip(&names).zip(answers.await) {
-            match answer {
+        for ((addrs, name), response) in listed.iter().zip(&names).zip(responses.await) {
+            match response {
                 // The peer is blank, or in this cluster by now.
                 Ok(_) => {
-                    self.tracker.found(name);
-                    self.tracker.note_elsewhere(name, None);
+                    self.tracker.mark_found(name);
+                    self.tracker.set_foreign(name, None);
                 }
-                Err(error) => self.note_absence(addrs, name, &error),
+                Err(error) => self.record_probe_error(addrs, name, &error),
             }
         }
-        self.tracker.forget_elsewhere(is_named);
+        self.tracker.expire_foreign(is_named);
     }
 
     /// A node of the configuration is missing, or in another cluster.
-    fn note_absence(&self, addrs: &[String], name: &str, error: &CallError) {
-        let code = error.refusal().map(|refusal| refusal.code);
-        let is_copy = code == Some(RefusalCode::NotThisNode);
-        let is_elsewhere = is_copy || code == Some(RefusalCode::OtherCluster);
-        self.tracker.miss(addrs, why(error), (!is_elsewhere).then_some(Level::INFO));
-        let Some(refusal) = error.refusal() else { return self.tracker.note_silence(name) };
-        let found = is_elsewhere.then(|| Elsewhere::new(is_copy, &refusal.text));
-        let before = self.tracker.note_elsewhere(name, found);
-        if is_elsewhere && before.is_none_or(|before| before.answer != refusal.text) {
+    fn record_probe_error(&self, addrs: &[String], name: &str, error: &CallError) {
+        let code = error.handshake_error().map(|error| error.code);
+        let is_copy = code == Some(RejectCode::NotThisNode);
+        let is_foreign = is_copy || code == Some(RejectCode::OtherCluster);
+        self.tracker.mark_missing(addrs, call_reason(error), (!is_foreign).then_some(Level::INFO));
+        let Some(error) = error.handshake_error() else { return self.tracker.record_no_response(name) };
+        let found = is_foreign.then(|| ForeignPeer::new(is_copy, &error.text));
+        let before = self.tracker.set_foreign(name, found);
+        if is_foreign && before.is_none_or(|before| before.message != error.text) {
             match is_copy {
-                true => say_copied(addrs),
-                false => self.say_elsewhere(addrs, &refusal.text),
+                true => log_copy(addrs),
+                false => self.log_foreign_peer(addrs, &error.text),
             }
         }
     }
 
-    fn say_elsewhere(&self, addrs: &[String], answer: &str) {
+    fn log_foreign_peer(&self, addrs: &[String], response: &str) {
         tracing::error!(
             ?addrs,
-            cluster = %self.base.identity.cluster(),
-            answer,
+            cluster = %self.ctx.identity.cluster(),
+            answer = response,
             "the initial cluster, or the list of addresses to join, names a node of another cluster: the two clusters share no \
              data. If they are to be one cluster, first find out which has the data that is needed (perhaps the smaller one). Stop \
              the node whose data is not needed, move its data directory away, and start it again; otherwise correct the list"

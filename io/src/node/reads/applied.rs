@@ -4,7 +4,7 @@ use quorate_core::LogId;
 
 use crate::node::Node;
 use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
-use crate::raft::consensus::RolesWatch;
+use crate::raft::consensus::SoftStateWatch;
 use crate::raft::state_machine::AppliedWatch;
 
 /// Follows the last entry that a node has applied, so that a program learns of changes without asking for them again and again.
@@ -13,9 +13,9 @@ use crate::raft::state_machine::AppliedWatch;
 /// use quorate::{Bytes, Consistency, Context, Node, NodeConfig, StateMachine, StateMut};
 ///
 /// /// Keeps the last command.
-/// struct Last;
+/// struct Drain;
 ///
-/// impl StateMachine for Last {
+/// impl StateMachine for Drain {
 ///     fn apply(&self, _: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
 ///         state.put("last".into(), command.clone());
 ///         Bytes::new()
@@ -24,7 +24,7 @@ use crate::raft::state_machine::AppliedWatch;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = Node::start(NodeConfig::in_memory("n1"), Last).await?;
+/// let node = Node::start(NodeConfig::in_memory("n1"), Drain).await?;
 /// let mut applied = node.applied();
 /// node.write("hello".into()).await?;
 /// while applied.changed().await.is_some() {
@@ -41,7 +41,7 @@ pub struct Applied<P: Platform> {
     applied: AppliedWatch<P>,
     seen: Option<LogId>,
     /// Ends when nothing is applied any more.
-    roles: RolesWatch<P>,
+    roles: SoftStateWatch<P>,
 }
 
 impl<P: Platform> Applied<P> {
@@ -49,9 +49,9 @@ impl<P: Platform> Applied<P> {
     /// another node may have been installed. `None` once the node has stopped.
     pub async fn changed(&mut self) -> Option<LogId> {
         let seen = self.seen;
-        let news = self.applied.wait_until(|applied| *applied != seen);
+        let changed = self.applied.wait_until(|applied| *applied != seen);
         let ended = async { while self.roles.changed().await.is_ok() {} };
-        match P::Runtime::select2(news, ended).await {
+        match P::Runtime::select2(changed, ended).await {
             Select2::First(Ok(applied)) => self.seen = applied,
             _ => return None,
         }
@@ -62,6 +62,6 @@ impl<P: Platform> Applied<P> {
 impl<P: Platform> Node<P> {
     /// Follows what this node applies. The first [`Applied::changed`] returns at once if anything was applied.
     pub fn applied(&self) -> Applied<P> {
-        Applied { applied: self.inner.base.store.applied_watch(), seen: None, roles: self.inner.base.consensus.watch() }
+        Applied { applied: self.inner.ctx.store.applied_watch(), seen: None, roles: self.inner.ctx.consensus.watch() }
     }
 }

@@ -7,32 +7,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use quorate_core::wire::{Answer, Reason, Request, Response, WriteError};
+use quorate_core::wire::{Reason, Request, Response, ResponseEnvelope, WriteError};
 use quorate_core::{LogId, StateRef};
 
 pub use applied::Applied;
 
 use super::Node;
-use super::base::Base;
-use super::leadership::Leaders;
+use super::context::NodeContext;
+use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
-use super::requests::Requests;
+use super::requests::RequestContext;
 use crate::error::{Consistency, ReadError};
 use crate::platform::{AsyncRuntime, Platform};
-use crate::raft::consensus::Attempt;
+use crate::raft::consensus::AttemptResult;
 use crate::view::View;
 use single_flight::SingleFlight;
 
 /// Reads that wait for a read index.
-pub(crate) struct Reads<P: Platform> {
+pub(crate) struct ReadPath<P: Platform> {
     /// From this node, which leads.
-    here: SingleFlight<Attempt<LogId>>,
+    local: SingleFlight<AttemptResult<LogId>>,
     /// From the leader.
-    there: SingleFlight<Attempt<LogId>>,
-    base: Arc<Base<P>>,
+    forwarded: SingleFlight<AttemptResult<LogId>>,
+    ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
-    leaders: Arc<Leaders<P>>,
-    requests: Arc<Requests<P>>,
+    leaders: Arc<LeaderState<P>>,
+    requests: Arc<RequestContext<P>>,
 }
 
 impl<P: Platform> Node<P> {
@@ -100,17 +100,17 @@ impl<P: Platform> Node<P> {
     }
 }
 
-impl<P: Platform> Reads<P> {
+impl<P: Platform> ReadPath<P> {
     pub(crate) fn new(
-        base: &Arc<Base<P>>,
+        ctx: &Arc<NodeContext<P>>,
         life: &Arc<Lifecycle<P>>,
-        leaders: &Arc<Leaders<P>>,
-        requests: &Arc<Requests<P>>,
+        leaders: &Arc<LeaderState<P>>,
+        requests: &Arc<RequestContext<P>>,
     ) -> Self {
         Self {
-            here: SingleFlight::default(),
-            there: SingleFlight::default(),
-            base: base.clone(),
+            local: SingleFlight::default(),
+            forwarded: SingleFlight::default(),
+            ctx: ctx.clone(),
             life: life.clone(),
             leaders: leaders.clone(),
             requests: requests.clone(),
@@ -119,91 +119,95 @@ impl<P: Platform> Reads<P> {
 
     /// See [`Node::read`].
     pub(crate) async fn read(self: &Arc<Self>, consistency: Consistency) -> Result<View, ReadError> {
-        if let Some(reason) = self.requests.refusal() {
+        if let Some(reason) = self.requests.unavailable_reason() {
             return Err(ReadError(reason));
         }
         if consistency == Consistency::Stale {
-            return Ok(View::new(self.base.store.view()));
+            return Ok(View::new(self.ctx.store.view()));
         }
-        let error = |e: WriteError| ReadError(self.requests.why_stopping(e.reason().clone()));
+        let error = |e: WriteError| ReadError(self.requests.stop_reason(e.reason().clone()));
         let mut retry = self.requests.retry().map_err(error)?;
         loop {
-            let attempt = match self.base.leads() {
+            let attempt = match self.ctx.is_leader() {
                 true => self.read_index(retry.left()).await,
-                false => self.read_index_there(retry.left()).await,
+                false => self.remote_read_index(retry.left()).await,
             };
             match attempt {
-                Attempt::Done(index) => {
-                    let applied = self.base.wait_applied(index, retry.left()).await;
-                    applied.map_err(|reason| ReadError(self.requests.why_stopping(reason)))?;
-                    return Ok(self.leaders.with_time(index.term, self.base.store.view()));
+                AttemptResult::Done(index) => {
+                    let applied = self.ctx.wait_applied(index, retry.left()).await;
+                    applied.map_err(|reason| ReadError(self.requests.stop_reason(reason)))?;
+                    return Ok(self.leaders.with_time(index.term, self.ctx.store.view()));
                 }
-                Attempt::Failed(failed) => return Err(error(failed)),
-                Attempt::Again(reason) => retry.pause(reason).await.map_err(error)?,
+                AttemptResult::Failed(failed) => return Err(error(failed)),
+                AttemptResult::Retry(reason) => retry.pause(reason).await.map_err(error)?,
             }
         }
     }
 
     /// Answers another node that asks for a read index.
-    pub(crate) async fn handle_read_index(self: &Arc<Self>) -> Answer {
-        match self.read_index(self.base.config.request_timeout).await {
-            Attempt::Done(index) => {
-                Answer { response: Response::ReadIndex(index), led_ns: self.leaders.has_led(index.term) }
-            }
-            Attempt::Again(_) => Response::NotLeader(self.base.leader_hint()).into(),
-            Attempt::Failed(e) => Response::Failed(e).into(),
+    pub(crate) async fn handle_read_index(self: &Arc<Self>) -> ResponseEnvelope {
+        match self.read_index(self.ctx.config.request_timeout).await {
+            AttemptResult::Done(index) => ResponseEnvelope {
+                response: Response::ReadIndex(index),
+                led_ns: self.leaders.leader_elapsed_ns(index.term),
+            },
+            AttemptResult::Retry(_) => Response::NotLeader(self.ctx.leader_hint()).into(),
+            AttemptResult::Failed(e) => Response::Failed(e).into(),
         }
     }
 
     /// The read index, from this node if it leads.
-    pub(crate) async fn read_index(self: &Arc<Self>, timeout: Duration) -> Attempt<LogId> {
-        let (found, begins) = self.here.join();
-        if begins {
+    pub(crate) async fn read_index(self: &Arc<Self>, timeout: Duration) -> AttemptResult<LogId> {
+        let (found, is_first) = self.local.join();
+        if is_first {
             let this = self.clone();
-            self.life.spawn(async move { this.here.work(|| this.ask_quorum()).await });
+            self.life.spawn(async move { this.local.work(|| this.confirm_leadership()).await });
         }
-        found_within::<P>(found, timeout).await
+        await_read_index::<P>(found, timeout).await
     }
 
-    async fn ask_quorum(&self) -> Attempt<LogId> {
-        let asked = self.base.consensus.read_index();
-        P::Runtime::timeout(self.together_within(), asked).await.unwrap_or(Attempt::Again(Reason::Timeout))
+    async fn confirm_leadership(&self) -> AttemptResult<LogId> {
+        let read_index = self.ctx.consensus.read_index();
+        P::Runtime::timeout(self.round_timeout(), read_index).await.unwrap_or(AttemptResult::Retry(Reason::Timeout))
     }
 
     /// The read index, from another node that leads.
-    async fn read_index_there(self: &Arc<Self>, timeout: Duration) -> Attempt<LogId> {
-        let (found, begins) = self.there.join();
-        if begins {
+    async fn remote_read_index(self: &Arc<Self>, timeout: Duration) -> AttemptResult<LogId> {
+        let (found, is_first) = self.forwarded.join();
+        if is_first {
             let this = self.clone();
-            self.life.spawn(async move { this.there.work(|| this.forward_read_index()).await });
+            self.life.spawn(async move { this.forwarded.work(|| this.forward_read_index()).await });
         }
-        found_within::<P>(found, timeout).await
+        await_read_index::<P>(found, timeout).await
     }
 
-    async fn forward_read_index(&self) -> Attempt<LogId> {
-        let Some((_, target)) = self.base.other_leader() else { return Attempt::Again(Reason::NoLeader) };
-        let answer = self.base.transport.ask(&target, &Request::ReadIndex, self.together_within()).await;
-        match answer.map(|answer| self.leaders.hear(answer)) {
-            Ok(Response::ReadIndex(index)) => Attempt::Done(index),
-            Ok(Response::NotLeader(_)) => Attempt::Again(Reason::NoLeader),
-            Ok(Response::Failed(e)) => Attempt::Again(e.reason().clone().of_peer()),
-            Ok(_) => Attempt::Again(Reason::Invalid("an answer to another question".into())),
-            Err(e) => Attempt::Again(Reason::Unreachable(e.to_string())),
+    async fn forward_read_index(&self) -> AttemptResult<LogId> {
+        let Some((_, target)) = self.ctx.other_leader() else { return AttemptResult::Retry(Reason::NoLeader) };
+        let response = self.ctx.transport.request(&target, &Request::ReadIndex, self.round_timeout()).await;
+        match response.map(|response| self.leaders.record_leader_time(response)) {
+            Ok(Response::ReadIndex(index)) => AttemptResult::Done(index),
+            Ok(Response::NotLeader(_)) => AttemptResult::Retry(Reason::NoLeader),
+            Ok(Response::Failed(e)) => AttemptResult::Retry(e.reason().clone().of_peer()),
+            Ok(_) => AttemptResult::Retry(Reason::Invalid("an answer to another question".into())),
+            Err(e) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
         }
     }
 
     /// Longest time for one round, since requests that arrive meanwhile wait for the next one. Without an answer for this long
     /// there is a new leader.
-    fn together_within(&self) -> Duration {
-        Duration::from_millis(self.base.config.timing.election_timeout_max_ms())
+    fn round_timeout(&self) -> Duration {
+        Duration::from_millis(self.ctx.config.timing.election_timeout_max_ms())
     }
 }
 
 /// The read index that several requests wait for together.
-async fn found_within<P: Platform>(found: oneshot::Receiver<Attempt<LogId>>, timeout: Duration) -> Attempt<LogId> {
+async fn await_read_index<P: Platform>(
+    found: oneshot::Receiver<AttemptResult<LogId>>,
+    timeout: Duration,
+) -> AttemptResult<LogId> {
     match P::Runtime::timeout(timeout, found).await {
-        Err(_) => Attempt::Again(Reason::Timeout),
+        Err(_) => AttemptResult::Retry(Reason::Timeout),
         // The task that asked for it was stopped with the node.
-        Ok(found) => found.unwrap_or(Attempt::Again(Reason::Stopping)),
+        Ok(found) => found.unwrap_or(AttemptResult::Retry(Reason::Stopping)),
     }
 }

@@ -7,28 +7,28 @@ use crate::sync::Mutex;
 
 /// A caller that comes while the work is being done waits until it has been done once more: a result must not be older than the
 /// call that it answers.
-pub(crate) struct SingleFlight<T>(Mutex<Waiting<T>>);
+pub(crate) struct SingleFlight<T>(Mutex<FlightState<T>>);
 
-struct Waiting<T> {
+struct FlightState<T> {
     /// A task does the work, or is about to.
-    at_work: bool,
+    is_running: bool,
     /// The callers that get the next result.
     next: Vec<oneshot::Sender<T>>,
 }
 
 impl<T> Default for SingleFlight<T> {
     fn default() -> Self {
-        Self(Mutex::new(Waiting { at_work: false, next: Vec::new() }))
+        Self(Mutex::new(FlightState { is_running: false, next: Vec::new() }))
     }
 }
 
 /// Releases all callers that wait if the work is dropped half done.
-struct InFlight<'a, T>(&'a SingleFlight<T>);
+struct FlightGuard<'a, T>(&'a SingleFlight<T>);
 
-impl<T> Drop for InFlight<'_, T> {
+impl<T> Drop for FlightGuard<'_, T> {
     fn drop(&mut self) {
         let mut waiting = lock(&self.0.0);
-        waiting.at_work = false;
+        waiting.is_running = false;
         waiting.next.clear();
     }
 }
@@ -40,25 +40,25 @@ impl<T: Clone> SingleFlight<T> {
         let (sender, receiver) = oneshot::channel();
         let mut waiting = lock(&self.0);
         waiting.next.push(sender);
-        (receiver, !std::mem::replace(&mut waiting.at_work, true))
+        (receiver, !std::mem::replace(&mut waiting.is_running, true))
     }
 
     /// Does the work for as long as a caller waits for it.
     pub(crate) async fn work<W: Future<Output = T>>(&self, work: impl Fn() -> W) {
-        let at_work = InFlight(self);
-        while let Some(told) = self.next() {
-            let found = work().await;
+        let guard = FlightGuard(self);
+        while let Some(waiters) = self.next() {
+            let result = work().await;
             // An error only says that a caller no longer waits.
-            told.into_iter().for_each(|sender| drop(sender.send(found.clone())));
+            waiters.into_iter().for_each(|sender| drop(sender.send(result.clone())));
         }
         // Another task may do the work by now.
-        std::mem::forget(at_work);
+        std::mem::forget(guard);
     }
 
     /// The callers that wait for the work; `None` ends it.
     fn next(&self) -> Option<Vec<oneshot::Sender<T>>> {
         let mut waiting = lock(&self.0);
-        waiting.at_work = !waiting.next.is_empty();
-        waiting.at_work.then(|| std::mem::take(&mut waiting.next))
+        waiting.is_running = !waiting.next.is_empty();
+        waiting.is_running.then(|| std::mem::take(&mut waiting.next))
     }
 }

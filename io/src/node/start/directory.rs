@@ -12,10 +12,10 @@ use quorate_core::process::Process;
 use rand::Rng;
 
 use crate::jobs::Jobs;
-use crate::node::base::DirLock;
-use crate::node::cluster::admission::Records;
+use crate::local_writes::LocalWrites;
+use crate::node::cluster::admission::ClusterRecords;
+use crate::node::context::DirLock;
 use crate::node::{NodeConfig, StartError};
-use crate::own_writes::OwnWrites;
 use crate::platform::{AsyncRuntime, Platform};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::StateMachineStore;
@@ -23,33 +23,33 @@ use crate::reserve::{self, Reserve};
 use crate::store::StoreDirectory;
 
 /// Name of a file that marks a data directory in which a restore was not completed.
-pub(crate) const HALF_RESTORED: &str = "restoring";
+pub(crate) const RESTORE_MARKER: &str = "restoring";
 
 /// A node that is started waits this long for the process that uses its data directory.
-const LOCKED_MAX: Duration = Duration::from_secs(5);
-const LOCKED_PAUSE: Duration = Duration::from_millis(50);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a node starts with: read from its data directory, or new in memory mode.
-pub(crate) struct Opened<P: Platform> {
+pub(crate) struct OpenedStorage<P: Platform> {
     pub(crate) log: LogStore<P>,
     pub(crate) store: StateMachineStore<P>,
-    pub(crate) own_writes: Arc<OwnWrites>,
+    pub(crate) local_writes: Arc<LocalWrites>,
     pub(crate) identity: LogIdentity,
     pub(crate) process: Process,
     pub(crate) has_history: bool,
-    pub(crate) records: Records,
+    pub(crate) records: ClusterRecords,
     pub(crate) jobs: Option<Jobs<P::Disk>>,
     pub(crate) reserve: Option<Reserve<P::Disk>>,
     pub(crate) lock: DirLock<P>,
 }
 
 /// What works in a data directory. The directory is in use until all of it has ended.
-pub(crate) struct InUse<P: Platform> {
+pub(crate) struct DirHandles<P: Platform> {
     pub(crate) lock: DirLock<P>,
     pub(crate) jobs: Vec<Jobs<P::Disk>>,
 }
 
-impl<P: Platform> Default for InUse<P> {
+impl<P: Platform> Default for DirHandles<P> {
     fn default() -> Self {
         Self { lock: Arc::default(), jobs: Vec::new() }
     }
@@ -73,14 +73,14 @@ pub(crate) async fn lock_dir<P: Platform>(
             Err((path, error)) if error.kind() != io::ErrorKind::WouldBlock => {
                 return Err(StartError::Io { path, error });
             }
-            Err(_) if waited >= LOCKED_MAX => return Err(StartError::Locked(dir.to_owned())),
+            Err(_) if waited >= LOCK_TIMEOUT => return Err(StartError::Locked(dir.to_owned())),
             Err(_) => {}
         }
         if waited.is_zero() {
             tracing::info!("waiting for the process that uses {}", dir.display());
         }
-        P::Runtime::sleep(LOCKED_PAUSE).await;
-        waited += LOCKED_PAUSE;
+        P::Runtime::sleep(LOCK_RETRY_INTERVAL).await;
+        waited += LOCK_RETRY_INTERVAL;
     }
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn open_reserve<P: Platform>(
 }
 
 /// Where the state machine's store is.
-pub(crate) fn store_home<D: Disk>(
+pub(crate) fn store_directory<D: Disk>(
     jobs: &Jobs<D>,
     dir: &Path,
     reserve: &Reserve<D>,

@@ -12,32 +12,32 @@ use std::time::Duration;
 
 use quorate_core::bootstrap::{self, BootstrapRecord, Forcing, forcing};
 use quorate_core::disk::Disk;
-use quorate_core::wire::{Refusal, RefusalCode};
+use quorate_core::wire::{HandshakeError, RejectCode};
 use quorate_core::{Membership, NodeId, admission};
 use rand::Rng;
 
-use super::directory::Opened;
-use crate::node::cluster::admission::Records;
+use super::directory::OpenedStorage;
+use crate::node::cluster::admission::ClusterRecords;
 use crate::node::{Node, NodeConfig, StartError, Storage};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::reserve::replace_spending;
+use crate::reserve::replace_file_reserved;
 
-fn decide(config: &NodeConfig, records: &Records) -> Forcing {
+fn decide(config: &NodeConfig, records: &ClusterRecords) -> Forcing {
     forcing(config.force_new_cluster, records.bootstrap.as_ref(), records.cluster())
 }
 
 /// Whether this node is already the only member of a forced cluster: no other node has data for it.
-pub(crate) fn is_alone(config: &NodeConfig, records: &Records) -> bool {
+pub(crate) fn is_sole_member(config: &NodeConfig, records: &ClusterRecords) -> bool {
     matches!(decide(config, records), Forcing::Finish(_))
 }
 
 /// Whether a start would force a new cluster.
-pub(crate) fn begins(config: &NodeConfig, records: &Records) -> bool {
+pub(crate) fn is_pending(config: &NodeConfig, records: &ClusterRecords) -> bool {
     decide(config, records) == Forcing::Begin
 }
 
 /// Refuses a directory without data of a cluster, before anything is written to it.
-pub(crate) fn check(config: &NodeConfig, dir: &Path, records: &Records) -> Result<(), StartError> {
+pub(crate) fn check(config: &NodeConfig, dir: &Path, records: &ClusterRecords) -> Result<(), StartError> {
     match decide(config, records) {
         Forcing::NoCluster => Err(StartError::NothingToForce(dir.to_owned())),
         _ => Ok(()),
@@ -45,7 +45,7 @@ pub(crate) fn check(config: &NodeConfig, dir: &Path, records: &Records) -> Resul
 }
 
 /// Makes this node the only member of a new cluster. Consensus must not have started.
-pub(crate) async fn carry_out<P: Platform>(config: &NodeConfig, opened: &mut Opened<P>) -> Result<(), StartError> {
+pub(crate) async fn apply<P: Platform>(config: &NodeConfig, opened: &mut OpenedStorage<P>) -> Result<(), StartError> {
     let Storage::Dir(dir) = &config.storage else { return Ok(()) };
     let (from, node) = (opened.records.cluster(), opened.identity.node_id);
     let record = match decide(config, &opened.records) {
@@ -58,19 +58,19 @@ pub(crate) async fn carry_out<P: Platform>(config: &NodeConfig, opened: &mut Ope
             );
             return Ok(());
         }
-        Forcing::Arm(record) => return keep(dir, opened, record).await,
+        Forcing::Arm(record) => return persist(dir, opened, record).await,
         Forcing::Begin => {
             let (token, nonce) = (&config.initial_cluster.token, P::Runtime::thread_rng().next_u64());
             let record = BootstrapRecord::forced(from, nonce, token, &config.name, node, &config.peer_addrs);
-            let record = record.of_program(opened.store.machine_version(), config.feature_level);
-            keep(dir, opened, record.clone()).await?;
+            let record = record.with_versions(opened.store.machine_version(), config.feature_level);
+            persist(dir, opened, record.clone()).await?;
             record
         }
         Forcing::Finish(record) => record,
     };
-    let last = opened.log.stand_alone(node, record.membership()).await;
+    let last = opened.log.force_new_cluster(node, record.membership()).await;
     let last = last.map_err(|error| StartError::Io { path: dir.clone(), error })?;
-    keep(dir, opened, record.done()).await?;
+    persist(dir, opened, record.done()).await?;
     let (from, cluster) = (record.forced_from().unwrap_or_default(), record.cluster_id());
     tracing::warn!(
         %from, %cluster, %node, %last,
@@ -82,32 +82,36 @@ pub(crate) async fn carry_out<P: Platform>(config: &NodeConfig, opened: &mut Ope
 }
 
 /// Makes the record durable. It takes precedence over the record of an admission to the old cluster, which is then deleted.
-async fn keep<P: Platform>(dir: &Path, opened: &mut Opened<P>, record: BootstrapRecord) -> Result<(), StartError> {
+async fn persist<P: Platform>(
+    dir: &Path,
+    opened: &mut OpenedStorage<P>,
+    record: BootstrapRecord,
+) -> Result<(), StartError> {
     let Some(jobs) = &opened.jobs else { return Ok(()) };
     let admitted = opened.records.admission.is_some().then(|| dir.join(admission::FILE_NAME));
     let (path, bytes, reserve) = (dir.join(bootstrap::FILE_NAME), record.to_file(), opened.reserve.clone());
     let job_path = path.clone();
-    let kept = jobs.run(move |disk| {
-        replace_spending(disk, reserve.as_ref(), &job_path, &bytes)?;
+    let persisted = jobs.run(move |disk| {
+        replace_file_reserved(disk, reserve.as_ref(), &job_path, &bytes)?;
         admitted.map_or(Ok(()), |path| disk.remove(&path))
     });
-    kept.await.map_err(io::Error::other).flatten().map_err(|error| StartError::Io { path, error })?;
-    opened.records = Records { bootstrap: Some(record), ..Records::default() };
+    persisted.await.map_err(io::Error::other).flatten().map_err(|error| StartError::Io { path, error })?;
+    opened.records = ClusterRecords { bootstrap: Some(record), ..ClusterRecords::default() };
     Ok(())
 }
 
 /// Between two rounds of asking the members of the old cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<P: Platform> Node<P> {
     /// Whether the old cluster has a quorum, with this node. Asks for as long as it may take to start all its members together
     /// ([`NodeConfig::bootstrap_grace`]).
-    pub(crate) async fn is_still_needed(&self) -> Result<bool, StartError> {
-        let within = self.inner.base.config.bootstrap_grace;
-        let until = Moment::<P>::now() + within;
+    pub(crate) async fn should_skip_force(&self) -> Result<bool, StartError> {
+        let grace = self.inner.ctx.config.bootstrap_grace;
+        let until = Moment::<P>::now() + grace;
         tracing::warn!(
             "force a new cluster: looking for the members of the old cluster first, for {} s",
-            within.as_secs()
+            grace.as_secs()
         );
         loop {
             if let Some(error) = self.inner.life.failure() {
@@ -115,24 +119,24 @@ impl<P: Platform> Node<P> {
                 let _ = self.stop().await;
                 return Err(StartError::Consensus(error));
             }
-            let membership = self.inner.base.consensus.members().membership();
-            let answering = self.inner.peers.who_answers().await;
-            let is_quorum = |voters: &BTreeSet<NodeId>| voters.intersection(&answering).count() > voters.len() / 2;
+            let membership = self.inner.ctx.consensus.members().membership();
+            let reachable = self.inner.peers.reachable_members().await;
+            let is_quorum = |voters: &BTreeSet<NodeId>| voters.intersection(&reachable).count() > voters.len() / 2;
             // Consensus has not read its membership yet, if there is none.
             if !membership.configs.is_empty() && membership.configs.iter().all(is_quorum) {
                 tracing::error!(
-                    cluster = %self.inner.base.identity.cluster(),
+                    cluster = %self.inner.ctx.identity.cluster(),
                     "force a new cluster: nothing is forced, since the cluster has a quorum. This node goes on as a member of it. \
                      Remove the setting"
                 );
                 return Ok(true);
             }
-            if let Some(name) = self.gone_elsewhere(&membership) {
+            if let Some(name) = self.member_in_other_cluster(&membership) {
                 let _ = self.stop().await;
                 return Err(StartError::ForcedBefore(name));
             }
             if Moment::<P>::now() >= until {
-                let is_empty = self.inner.base.log.last_index().is_none() && self.inner.base.store.durable().is_none();
+                let is_empty = self.inner.ctx.log.last_index().is_none() && self.inner.ctx.store.durable().is_none();
                 if is_empty {
                     tracing::error!(
                         "force a new cluster: nothing is forced, since this node was admitted to its cluster and has no data of \
@@ -141,15 +145,15 @@ impl<P: Platform> Node<P> {
                 }
                 return Ok(is_empty);
             }
-            P::Runtime::sleep(LOOK_EVERY).await;
+            P::Runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// The name of a member that says that it belongs to another cluster now.
-    fn gone_elsewhere(&self, membership: &Membership) -> Option<String> {
+    fn member_in_other_cluster(&self, membership: &Membership) -> Option<String> {
         let peers = self.inner.tracker.members();
-        let is_elsewhere = |refusal: &Refusal| refusal.code == RefusalCode::OtherCluster;
-        let (id, _) = peers.iter().find(|(_, peer)| peer.refusal.as_ref().is_some_and(is_elsewhere))?;
+        let is_foreign = |error: &HandshakeError| error.code == RejectCode::OtherCluster;
+        let (id, _) = peers.iter().find(|(_, peer)| peer.handshake_error.as_ref().is_some_and(is_foreign))?;
         membership.members.get(id).map(|member| member.name.clone())
     }
 }

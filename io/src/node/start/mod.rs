@@ -16,12 +16,12 @@ use quorate_core::bootstrap::{Announcement, Bootstrap, BootstrapRecord};
 use quorate_core::wire::FRAME_BYTES_MAX;
 use rand::Rng;
 
-use super::base::{Base, Directory};
-use super::cluster::predecessor::in_place_of_another;
-use super::lifecycle::why_ended;
-use super::parts::Parts;
-use super::service::Service;
-use super::stop::end_writing;
+use super::cluster::rejoin::claimed_error;
+use super::context::{DataDir, NodeContext};
+use super::inner::NodeInner;
+use super::lifecycle::stop_cause;
+use super::peer_handler::PeerHandler;
+use super::stop::close_storage;
 use super::{InitialState, Node, NodeConfig, StartError, Storage};
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Platform, Select2};
@@ -31,8 +31,8 @@ use crate::raft::log_store::LogStore;
 use crate::raft::network::NetworkFactory;
 use crate::raft::state_machine::StateMachineStore;
 use crate::store::StoreError;
-use crate::transport::{Identity, LocalIdentity, Peers, Server};
-use directory::{InUse, Opened};
+use crate::transport::{LocalIdentity, PeerClient, PeerServer, SharedIdentity};
+use directory::{DirHandles, OpenedStorage};
 use open::{open_dir, open_memory};
 
 /// A frame or a snapshot chunk is longer than the command in it by less than this.
@@ -40,30 +40,30 @@ const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
 /// What a start has begun. All of it is ended before the data directory is released, whether a caller still waits for the node
 /// or not.
-struct Begun<P: Platform> {
-    in_use: InUse<P>,
+struct StartupResources<P: Platform> {
+    handles: DirHandles<P>,
     data: Option<(LogStore<P>, StateMachineStore<P>)>,
     node: Option<Node<P>>,
 }
 
-impl<P: Platform> Begun<P> {
+impl<P: Platform> StartupResources<P> {
     fn new() -> Self {
-        Self { in_use: InUse::default(), data: None, node: None }
+        Self { handles: DirHandles::default(), data: None, node: None }
     }
 
-    async fn end(&mut self) {
+    async fn release(&mut self) {
         if let Some(node) = self.node.take() {
             let _ = node.stop().await;
         }
         if let Some((log, store)) = self.data.take() {
             // An error here would only hide the reason for which the start ends.
             let _ = log.close().await;
-            end_writing(&log, &store, None).await;
+            close_storage(&log, &store, None).await;
         }
-        for jobs in &self.in_use.jobs {
+        for jobs in &self.handles.jobs {
             jobs.finish().await;
         }
-        drop(lock(&self.in_use.lock).take());
+        drop(lock(&self.handles.lock).take());
     }
 }
 
@@ -75,20 +75,20 @@ pub(crate) async fn start<P: Platform>(
 ) -> Result<Node<P>, StartError> {
     let (mut sender, receiver) = oneshot::channel();
     platform.clone().spawn(async move {
-        let mut begun = Begun::new();
+        let mut resources = StartupResources::new();
         // The platform outlives the cleanup: its thread ends with the last clone.
-        let starting = go(platform.clone(), config, machine, &mut begun);
+        let starting = run_startup(platform.clone(), config, machine, &mut resources);
         match P::Runtime::select2(starting, sender.cancellation()).await {
             Select2::First(Ok(node)) => {
-                drop(begun);
-                // `Unclaimed` stops the node if the caller gives up at the last moment.
-                let _ = sender.send(Ok(Unclaimed(Some(node))));
+                drop(resources);
+                // `StartedNode` stops the node if the caller gives up at the last moment.
+                let _ = sender.send(Ok(StartedNode(Some(node))));
             }
             Select2::First(Err(error)) => {
-                begun.end().await;
+                resources.release().await;
                 let _ = sender.send(Err(error));
             }
-            Select2::Second(()) => begun.end().await,
+            Select2::Second(()) => resources.release().await,
         }
     });
     let gone = || StartError::Config("the runtime that this node was started in has ended".to_owned());
@@ -97,24 +97,24 @@ pub(crate) async fn start<P: Platform>(
 }
 
 /// A node that its caller does not have yet. Dropping it stops it.
-struct Unclaimed<P: Platform>(Option<Node<P>>);
+struct StartedNode<P: Platform>(Option<Node<P>>);
 
-impl<P: Platform> Drop for Unclaimed<P> {
+impl<P: Platform> Drop for StartedNode<P> {
     fn drop(&mut self) {
         if let Some(node) = self.0.take() {
-            let platform = node.inner.base.platform.clone();
+            let platform = node.inner.ctx.platform.clone();
             platform.spawn(async move { drop(node.stop().await) });
         }
     }
 }
 
-async fn go<P: Platform>(
+async fn run_startup<P: Platform>(
     platform: P,
     config: NodeConfig,
     machine: Arc<dyn StateMachine>,
-    begun: &mut Begun<P>,
+    resources: &mut StartupResources<P>,
 ) -> Result<Node<P>, StartError> {
-    let config = config.settled()?;
+    let config = config.with_defaults()?;
     config.check_addresses()?;
     let bytes_max = FRAME_BYTES_MAX - COMMAND_OVERHEAD_BYTES;
     if config.command_bytes_max > bytes_max {
@@ -128,14 +128,16 @@ async fn go<P: Platform>(
         return Err(StartError::Config(why.to_owned()));
     }
     let run = P::Runtime::thread_rng().next_u64().max(1);
-    let mut attempt = StartAttempt::AsMember(Damage::Rebuilds);
+    let mut attempt = StartAttempt::AsMember(OnCorruption::Rebuild);
     loop {
-        *begun = Begun::new();
+        *resources = StartupResources::new();
         let opened = match &config.storage {
-            Storage::Dir(dir) => open_dir(&platform, dir, &config, machine.clone(), run, &mut begun.in_use).await?,
+            Storage::Dir(dir) => {
+                open_dir(&platform, dir, &config, machine.clone(), run, &mut resources.handles).await?
+            }
             Storage::Memory => open_memory(&platform, &config, machine.clone(), run).await?,
         };
-        attempt = match attempt.make(&platform, &config, opened, begun).await? {
+        attempt = match attempt.run(&platform, &config, opened, resources).await? {
             ControlFlow::Break(node) => return Ok(node),
             ControlFlow::Continue(next) => next,
         };
@@ -146,70 +148,70 @@ async fn go<P: Platform>(
 #[derive(Clone, Copy)]
 enum StartAttempt {
     /// The usual one. A node that is to force a new cluster runs as a member of the old one first, and asks the others.
-    AsMember(Damage),
+    AsMember(OnCorruption),
     /// They are no quorum: it forces a new cluster.
-    Forced(Damage),
+    Forced(OnCorruption),
 }
 
 /// What a start does when it finds its store damaged.
 #[derive(Clone, Copy)]
-enum Damage {
-    Rebuilds,
+enum OnCorruption {
+    Rebuild,
     /// It has rebuilt the store once already.
-    Fails,
+    Fail,
 }
 
 impl StartAttempt {
     /// The node, or the next attempt.
-    async fn make<P: Platform>(
+    async fn run<P: Platform>(
         self,
         platform: &P,
         config: &NodeConfig,
-        opened: Opened<P>,
-        begun: &mut Begun<P>,
+        opened: OpenedStorage<P>,
+        resources: &mut StartupResources<P>,
     ) -> Result<ControlFlow<Node<P>, Self>, StartError> {
         let (log, store) = (opened.log.clone(), opened.store.clone());
-        begun.data = Some((log.clone(), store.clone()));
-        let asks_first = matches!(self, Self::AsMember(_)) && force::begins(config, &opened.records);
-        let (node, begin) = match assemble(platform.clone(), config.clone(), opened, asks_first).await {
+        resources.data = Some((log.clone(), store.clone()));
+        let probes_first = matches!(self, Self::AsMember(_)) && force::is_pending(config, &opened.records);
+        let (node, plan) = match assemble(platform.clone(), config.clone(), opened, probes_first).await {
             Ok(assembled) => assembled,
             Err(error) => {
-                begun.end().await;
+                resources.release().await;
                 // Consensus replays the log as it starts, and reads the store for that. If it has found damage, the store is
                 // marked by now, and rebuilt when it is opened again. If the log has failed as well, this process does not know
                 // what is on the disk, and must not go on.
                 let can_rebuild = matches!(store.fault(), Some(StoreError::Damaged { .. })) && log.failure().is_none();
-                return self.after_damage().filter(|_| can_rebuild).map(ControlFlow::Continue).ok_or(error);
+                return self.after_corruption().filter(|_| can_rebuild).map(ControlFlow::Continue).ok_or(error);
             }
         };
-        (begun.data, begun.node) = (None, Some(node.clone()));
-        node.begin(begin).await?;
+        (resources.data, resources.node) = (None, Some(node.clone()));
+        node.launch(plan).await?;
         match self {
-            Self::AsMember(damage) if asks_first && !node.is_still_needed().await? => {
+            Self::AsMember(on_corruption) if probes_first && !node.should_skip_force().await? => {
                 node.stop().await.map_err(StartError::Consensus)?;
-                Ok(ControlFlow::Continue(Self::Forced(damage)))
+                Ok(ControlFlow::Continue(Self::Forced(on_corruption)))
             }
             _ => Ok(ControlFlow::Break(node)),
         }
     }
 
-    fn after_damage(self) -> Option<Self> {
+    fn after_corruption(self) -> Option<Self> {
         match self {
-            Self::AsMember(Damage::Rebuilds) => Some(Self::AsMember(Damage::Fails)),
-            Self::Forced(Damage::Rebuilds) => Some(Self::Forced(Damage::Fails)),
-            Self::AsMember(Damage::Fails) | Self::Forced(Damage::Fails) => None,
+            Self::AsMember(OnCorruption::Rebuild) => Some(Self::AsMember(OnCorruption::Fail)),
+            Self::Forced(OnCorruption::Rebuild) => Some(Self::Forced(OnCorruption::Fail)),
+            Self::AsMember(OnCorruption::Fail) | Self::Forced(OnCorruption::Fail) => None,
         }
     }
 }
 
 /// What is left to do once a node is assembled.
-struct Begin {
+struct LaunchPlan {
     quiet: Option<Duration>,
-    entry: Entry,
+    mode: StartMode,
 }
 
 /// How a node gets into a cluster.
-enum Entry {
+enum StartMode {
     /// It has bootstrapped one, with this record.
     Bootstrapped(BootstrapRecord),
     /// It was admitted to one.
@@ -223,44 +225,44 @@ enum Entry {
 async fn assemble<P: Platform>(
     platform: P,
     config: NodeConfig,
-    mut opened: Opened<P>,
-    asks_first: bool,
-) -> Result<(Node<P>, Begin), StartError> {
+    mut opened: OpenedStorage<P>,
+    probes_first: bool,
+) -> Result<(Node<P>, LaunchPlan), StartError> {
     if let Storage::Dir(dir) = &config.storage
-        && !opened.records.are_of(&opened.identity)
+        && !opened.records.belong_to(&opened.identity)
     {
         return Err(StartError::MixedUp(dir.clone()));
     }
-    if !asks_first {
-        force::carry_out(&config, &mut opened).await?;
+    if !probes_first {
+        force::apply(&config, &mut opened).await?;
     }
     // Checked before anything runs, so that a mistake of an operator is returned as an error.
-    let entry = entry(&config, &opened)?;
+    let mode = start_mode(&config, &opened)?;
     let is_admitted = opened.records.admission.is_some();
     let quiet = opened.has_history.then(|| config.timing.quiet_after_restart());
     let raft_config = raft_config(opened.identity.node_id, &config.timing, &config.compaction, quiet.is_some())
         .map_err(StartError::Config)?;
-    let identity = Identity::new(LocalIdentity {
+    let identity = SharedIdentity::new(LocalIdentity {
         cluster_id: opened.records.cluster(),
         node_id: opened.identity.node_id,
         process: opened.process,
         name: config.name.clone(),
         membership: opened.records.admission.map(|admission| admission.at),
     });
-    let peers = Peers::new(platform.clone(), identity.clone(), config.transport.clone());
+    let peers = PeerClient::new(platform.clone(), identity.clone(), config.transport.clone());
     let heartbeat = Duration::from_millis(config.timing.heartbeat_ms());
     let network = NetworkFactory::new(peers.clone(), &opened.store, heartbeat);
     let streams = network.streams().clone();
     let (id, log, store) = (opened.identity.node_id, opened.log.clone(), opened.store.clone());
     let consensus = Consensus::start(id, raft_config, network, log, store).await;
-    let consensus =
-        consensus.map_err(|why| StartError::Consensus(why_ended(&config.storage, &opened.log, &opened.store, &why)))?;
-    let announcement = match &entry {
-        Entry::Bootstrap(bootstrap) => bootstrap.announcement().clone(),
+    let consensus = consensus
+        .map_err(|why| StartError::Consensus(stop_cause(&config.storage, &opened.log, &opened.store, &why)))?;
+    let announcement = match &mode {
+        StartMode::Bootstrap(bootstrap) => bootstrap.announcement().clone(),
         _ => Announcement { cluster: opened.records.cluster().0, ..own_announcement(&config, &opened) },
     };
-    let base = Base {
-        dir: Directory { jobs: opened.jobs, reserve: opened.reserve, lock: opened.lock },
+    let ctx = NodeContext {
+        dir: DataDir { jobs: opened.jobs, reserve: opened.reserve, lock: opened.lock },
         config,
         platform,
         identity,
@@ -270,31 +272,31 @@ async fn assemble<P: Platform>(
         transport: peers,
         server: Mutex::new(None),
     };
-    let parts = Parts::new(base, announcement, streams, opened.own_writes, quiet.is_none() && !is_admitted);
-    Ok((Node { inner: Arc::new(parts), owner: None }, Begin { quiet, entry }))
+    let inner = NodeInner::new(ctx, announcement, streams, opened.local_writes, quiet.is_none() && !is_admitted);
+    Ok((Node { inner: Arc::new(inner), owner: None }, LaunchPlan { quiet, mode }))
 }
 
 impl<P: Platform> Node<P> {
-    async fn begin(&self, begin: Begin) -> Result<(), StartError> {
-        match &begin.entry {
-            Entry::Bootstrapped(record) => self.inner.cluster.enter(record).await,
+    async fn launch(&self, plan: LaunchPlan) -> Result<(), StartError> {
+        match &plan.mode {
+            StartMode::Bootstrapped(record) => self.inner.cluster.enter_cluster(record).await,
             // Before a leader can contact it to admit it.
-            Entry::Wait(_) => self.inner.cluster.begin_to_wait(),
-            Entry::Admitted | Entry::Bootstrap(_) => {}
+            StartMode::Wait(_) => self.inner.cluster.await_admission(),
+            StartMode::Admitted | StartMode::Bootstrap(_) => {}
         }
-        self.inner.base.transport.hint(None, &self.inner.base.config.join);
-        if let Err(error) = listen(self, begin.quiet).await {
+        self.inner.ctx.transport.add_hint(None, &self.inner.ctx.config.join);
+        if let Err(error) = listen(self, plan.quiet).await {
             // An error here would only hide the reason.
             let _ = self.stop().await;
             return Err(error);
         }
-        self.inner.start_tasks(begin.quiet);
-        match begin.entry {
-            Entry::Bootstrap(bootstrap) => {
+        self.inner.start_tasks(plan.quiet);
+        match plan.mode {
+            StartMode::Bootstrap(bootstrap) => {
                 self.inner.run(|node| async move { node.cluster.bootstrap(*bootstrap).await })
             }
-            Entry::Wait(addrs) => self.inner.run(|node| async move { node.cluster.join(addrs, None).await }),
-            Entry::Bootstrapped(_) | Entry::Admitted => {}
+            StartMode::Wait(addrs) => self.inner.run(|node| async move { node.cluster.join(addrs, None).await }),
+            StartMode::Bootstrapped(_) | StartMode::Admitted => {}
         }
         Ok(())
     }
@@ -302,17 +304,17 @@ impl<P: Platform> Node<P> {
 
 async fn listen<P: Platform>(node: &Node<P>, quiet: Option<Duration>) -> Result<(), StartError> {
     let inner = &node.inner;
-    let addr = inner.base.config.peer_listen.clone().unwrap_or_default();
-    inner.base.bind_certificates(&inner.base.consensus.members());
-    let service = Arc::new(Service::new(inner, quiet));
-    let transport = inner.base.config.transport.clone();
-    let server = Server::start(&inner.base.platform, &addr, inner.base.identity.clone(), transport, service).await;
+    let addr = inner.ctx.config.peer_listen.clone().unwrap_or_default();
+    inner.ctx.bind_certificates(&inner.ctx.consensus.members());
+    let service = Arc::new(PeerHandler::new(inner, quiet));
+    let transport = inner.ctx.config.transport.clone();
+    let server = PeerServer::start(&inner.ctx.platform, &addr, inner.ctx.identity.clone(), transport, service).await;
     let server = server.map_err(|error| StartError::Listen { addr, error })?;
-    *lock(&inner.base.server) = Some(server);
+    *lock(&inner.ctx.server) = Some(server);
     Ok(())
 }
 
-fn own_announcement<P: Platform>(config: &NodeConfig, opened: &Opened<P>) -> Announcement {
+fn own_announcement<P: Platform>(config: &NodeConfig, opened: &OpenedStorage<P>) -> Announcement {
     Announcement {
         name: config.name.clone(),
         node_id: opened.identity.node_id.0,
@@ -326,26 +328,26 @@ fn own_announcement<P: Platform>(config: &NodeConfig, opened: &Opened<P>) -> Ann
     }
 }
 
-fn entry<P: Platform>(config: &NodeConfig, opened: &Opened<P>) -> Result<Entry, StartError> {
+fn start_mode<P: Platform>(config: &NodeConfig, opened: &OpenedStorage<P>) -> Result<StartMode, StartError> {
     match &opened.records.bootstrap {
-        Some(record) if record.bootstrapped => return Ok(Entry::Bootstrapped(record.clone())),
-        _ if opened.records.admission.is_some() => return Ok(Entry::Admitted),
+        Some(record) if record.bootstrapped => return Ok(StartMode::Bootstrapped(record.clone())),
+        _ if opened.records.admission.is_some() => return Ok(StartMode::Admitted),
         // It may have to bootstrap a cluster that it has accepted, whatever its settings say now.
         _ if opened.records.promise.as_ref().is_some_and(|promise| promise.record().is_some()) => {}
-        _ if !config.join.is_empty() => return Ok(Entry::Wait(config.join_peers().collect())),
+        _ if !config.join.is_empty() => return Ok(StartMode::Wait(config.join_peers().collect())),
         _ if config.initial_state == InitialState::Existing => {
-            return Ok(Entry::Wait(config.listed_peers().collect()));
+            return Ok(StartMode::Wait(config.listed_peers().collect()));
         }
         _ => {}
     }
-    let kept = opened.records.promise.clone();
-    if let Some(claim) = kept.as_ref().and_then(|promise| promise.claim.as_ref())
+    let persisted = opened.records.promise.clone();
+    if let Some(claim) = persisted.as_ref().and_then(|promise| promise.claim.as_ref())
         && config.begins_alone
         && claim.peer_addrs.is_empty()
     {
-        return Err(in_place_of_another(claim).into());
+        return Err(claimed_error(claim).into());
     }
     let announcement = own_announcement(config, opened);
-    let bootstrap = Bootstrap::new(config.initial_cluster.clone(), announcement, kept, config.bootstrap_grace)?;
-    Ok(Entry::Bootstrap(Box::new(bootstrap)))
+    let bootstrap = Bootstrap::new(config.initial_cluster.clone(), announcement, persisted, config.bootstrap_grace)?;
+    Ok(StartMode::Bootstrap(Box::new(bootstrap)))
 }

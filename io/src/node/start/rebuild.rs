@@ -31,26 +31,26 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use quorate_core::bootstrap::BootstrapRecord;
 use quorate_core::process::Process;
 use quorate_core::snapshot::{Manifest, Trailer};
-use quorate_core::wire::{Begun, PulledPart, Reason, WriteError};
+use quorate_core::wire::{PullProgress, PulledPart, Reason, WriteError};
 use quorate_core::{ClusterId, LogId, Membership, NodeId};
 
 use super::force;
 use crate::jobs::Jobs;
-use crate::node::base::Base;
-use crate::node::cluster::admission::Records;
+use crate::node::cluster::admission::ClusterRecords;
+use crate::node::context::NodeContext;
 use crate::node::{NodeConfig, StartError, StopError};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::raft::log_store::{self, Peeked};
-use crate::snapshot::{EncodedPart, Received, SnapshotParts, SnapshotReceiver};
+use crate::raft::log_store::{self, LogSummary};
+use crate::snapshot::{EncodedPart, ReceivedSnapshot, SnapshotParts, SnapshotReceiver};
+use crate::snapshot_transfer::{SendGuard, TransferProgress};
 use crate::store::StoreError;
-use crate::store::{Building, StoreDirectory, directory};
-use crate::transfer::{Send, TransferReport};
-use crate::transport::{CallError, Identity, LocalIdentity, PeerIdentity, Peers, PullStream, Target};
+use crate::store::{GenerationBuilder, StoreDirectory, directory};
+use crate::transport::{CallError, LocalIdentity, PeerClient, PeerIdentity, PeerTarget, PullStream, SharedIdentity};
 
 /// Between two rounds of asking all peers.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a peer that has sent a part is asked for the rest, before other peers are asked, which begin from the start.
-const REST_WITHIN: Duration = Duration::from_secs(3);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a rebuild needs to know.
 pub(crate) struct Rebuild<'a, P: Platform> {
@@ -58,33 +58,33 @@ pub(crate) struct Rebuild<'a, P: Platform> {
     pub(crate) config: &'a NodeConfig,
     /// The data directory.
     pub(crate) dir: &'a Path,
-    pub(crate) home: &'a StoreDirectory<P::Disk>,
+    pub(crate) store_dir: &'a StoreDirectory<P::Disk>,
     pub(crate) layout: quorate_core::Layout,
-    pub(crate) records: &'a Records,
+    pub(crate) records: &'a ClusterRecords,
 }
 
 impl<P: Platform> Rebuild<'_, P> {
     /// Replaces a damaged store by a new one. Waits for a peer that has the state for as long as it takes.
-    pub(crate) async fn run(&self, readers: &Jobs<P::Disk>, damage: StoreError) -> Result<(), StartError> {
+    pub(crate) async fn run(&self, readers: &Jobs<P::Disk>, corruption: StoreError) -> Result<(), StartError> {
         let Some(log) = log_store::peek(readers, self.dir).await? else {
             // A store without a log belongs to no node.
-            return Err(damage.into());
+            return Err(corruption.into());
         };
-        let home = self.home.clone();
-        let generation = self.home.jobs.run(move |disk| directory::next_generation(disk, &home)).await;
+        let store_dir = self.store_dir.clone();
+        let generation = self.store_dir.jobs.run(move |disk| directory::next_generation(disk, &store_dir)).await;
         let generation = generation.map_err(StoreError::from).flatten()?;
-        tracing::warn!(%damage, "the state machine's store is damaged: this node rebuilds it; the log is intact");
+        tracing::warn!(damage = %corruption, "the state machine's store is damaged: this node rebuilds it; the log is intact");
         match log.snapshot {
-            None => self.empty(generation).await?,
+            None => self.create_empty(generation).await?,
             Some(snapshot) => {
                 let sources = self.sources(&log);
                 if sources.is_empty() {
-                    let (dir, damage) = (self.dir.to_owned(), Box::new(damage));
-                    return Err(StartError::StateLost { dir, damage, snapshot });
+                    let (dir, corruption) = (self.dir.to_owned(), Box::new(corruption));
+                    return Err(StartError::StateLost { dir, damage: corruption, snapshot });
                 }
                 if !self.pull_from(&sources, &log, snapshot, generation).await? {
-                    let (dir, damage) = (self.dir.to_owned(), Box::new(damage));
-                    return Err(StartError::StateLost { dir, damage, snapshot });
+                    let (dir, corruption) = (self.dir.to_owned(), Box::new(corruption));
+                    return Err(StartError::StateLost { dir, damage: corruption, snapshot });
                 }
             }
         }
@@ -93,30 +93,30 @@ impl<P: Platform> Rebuild<'_, P> {
     }
 
     /// Makes an empty store: the log has everything from the first entry on.
-    async fn empty(&self, generation: u64) -> Result<(), StoreError> {
-        let home = self.home.clone();
-        let made = self.home.jobs.run(move |disk| {
-            directory::remove_others(disk, &home, generation)?;
-            let built = Building::begin(disk, &home, generation, None)?.finish(&Manifest::default())?;
-            built.install(disk, &home).map(drop)
+    async fn create_empty(&self, generation: u64) -> Result<(), StoreError> {
+        let store_dir = self.store_dir.clone();
+        let made = self.store_dir.jobs.run(move |disk| {
+            directory::remove_others(disk, &store_dir, generation)?;
+            let built = GenerationBuilder::start(disk, &store_dir, generation, None)?.finish(&Manifest::default())?;
+            built.install(disk, &store_dir).map(drop)
         });
         made.await.map_err(StoreError::from).flatten()
     }
 
     /// The nodes that may have the state: the members of the newest known configuration, those of the bootstrap record, and the
     /// addresses of the list of the initial cluster, in this order. None if this node is alone in a forced cluster.
-    fn sources(&self, log: &Peeked) -> Vec<Target> {
-        if force::is_alone(self.config, self.records) {
+    fn sources(&self, log: &LogSummary) -> Vec<PeerTarget> {
+        if force::is_sole_member(self.config, self.records) {
             return Vec::new();
         }
         let own = log.identity.node_id;
         let initial_members = self.records.bootstrap.as_ref().map(BootstrapRecord::membership);
         let members = log.membership.iter().chain(&initial_members).flat_map(members).filter(|(id, _)| *id != own);
-        let known = members.map(|(id, addrs)| Target { node: Some(id), addrs });
+        let known = members.map(|(id, addrs)| PeerTarget { node: Some(id), addrs });
         let mut seen = BTreeSet::new();
-        let told = self.config.listed_peers().chain(self.config.join_peers());
+        let configured = self.config.listed_peers().chain(self.config.join_peers());
         known
-            .chain(told.map(|addrs| Target { node: None, addrs }))
+            .chain(configured.map(|addrs| PeerTarget { node: None, addrs }))
             // An initial member and the node that has replaced it may have the same address.
             .filter(|target| !target.addrs.is_empty() && seen.insert((target.node, target.addrs.clone())))
             .collect()
@@ -126,14 +126,14 @@ impl<P: Platform> Rebuild<'_, P> {
     /// which it looks for the old one.
     async fn pull_from(
         &self,
-        sources: &[Target],
-        log: &Peeked,
+        sources: &[PeerTarget],
+        log: &LogSummary,
         at_least: LogId,
         generation: u64,
     ) -> Result<bool, StartError> {
-        let begun_at = Moment::<P>::now();
-        let may_give_up = force::begins(self.config, self.records);
-        let identity = Identity::new(LocalIdentity {
+        let started = Moment::<P>::now();
+        let may_give_up = force::is_pending(self.config, self.records);
+        let identity = SharedIdentity::new(LocalIdentity {
             cluster_id: self.records.cluster(),
             node_id: log.identity.node_id,
             // The epoch of this start is durable only once the log is opened.
@@ -141,13 +141,13 @@ impl<P: Platform> Rebuild<'_, P> {
             name: self.config.name.clone(),
             membership: self.records.admission.map(|admission| admission.at),
         });
-        let peers = Peers::new(self.platform.clone(), identity, self.config.transport.clone());
+        let peers = PeerClient::new(self.platform.clone(), identity, self.config.transport.clone());
         loop {
             for source in sources {
-                let mut begun: Option<SnapshotReceiver<P>> = None;
-                let (mut bytes, mut cut_at) = (0, Moment::<P>::now());
+                let mut partial: Option<SnapshotReceiver<P>> = None;
+                let (mut bytes, mut interrupted_at) = (0, Moment::<P>::now());
                 loop {
-                    match self.pull(&peers, source, at_least, generation, &mut begun).await {
+                    match self.pull(&peers, source, at_least, generation, &mut partial).await {
                         Ok(()) => {
                             peers.shutdown();
                             return Ok(true);
@@ -160,65 +160,68 @@ impl<P: Platform> Rebuild<'_, P> {
                             tracing::warn!(from = ?source.addrs, %error, "no snapshot to rebuild the store from yet")
                         }
                     }
-                    begun = begun.and_then(|mut part| part.resume().is_some().then_some(part));
-                    let reached = begun.as_ref().map_or(0, SnapshotReceiver::bytes);
+                    partial = partial.and_then(|mut part| part.resume().is_some().then_some(part));
+                    let reached = partial.as_ref().map_or(0, SnapshotReceiver::bytes);
                     if reached > bytes {
-                        (bytes, cut_at) = (reached, Moment::<P>::now());
+                        (bytes, interrupted_at) = (reached, Moment::<P>::now());
                     }
-                    if reached == 0 || cut_at.elapsed() >= REST_WITHIN {
+                    if reached == 0 || interrupted_at.elapsed() >= RESUME_TIMEOUT {
                         break;
                     }
-                    P::Runtime::sleep(ASK_EVERY / 4).await;
+                    P::Runtime::sleep(RETRY_INTERVAL / 4).await;
                 }
             }
-            if may_give_up && begun_at.elapsed() >= self.config.bootstrap_grace {
+            if may_give_up && started.elapsed() >= self.config.bootstrap_grace {
                 return Ok(false);
             }
-            P::Runtime::sleep(ASK_EVERY).await;
+            P::Runtime::sleep(RETRY_INTERVAL).await;
         }
     }
 
     /// Pulls a snapshot from a peer. If that is interrupted, what has been received stays in `begun`.
     async fn pull(
         &self,
-        peers: &Peers<P>,
-        source: &Target,
+        peers: &PeerClient<P>,
+        source: &PeerTarget,
         at_least: LogId,
         generation: u64,
-        begun: &mut Option<SnapshotReceiver<P>>,
+        partial: &mut Option<SnapshotReceiver<P>>,
     ) -> Result<(), PullError> {
         let config = peers.config();
         let dial = Duration::from_millis(config.connect_ms + config.handshake_ms);
-        let rest = begun.as_mut().and_then(|receiver| {
+        let rest = partial.as_mut().and_then(|receiver| {
             let manifest = receiver.manifest().encode();
-            receiver.resume().map(|point| Begun { manifest, point })
+            receiver.resume().map(|point| PullProgress { manifest, point })
         });
-        let goes_on = rest.is_some();
+        let resumes = rest.is_some();
         let mut stream = peers.open_pull_stream(source, at_least, rest, dial).await?;
-        let PulledPart::Begin(manifest) = part(&mut stream).await? else { return Err(peer("it sent no manifest")) };
-        let manifest = Manifest::decode(&manifest).map_err(peer)?;
+        let PulledPart::Begin(manifest) = next_part(&mut stream).await? else {
+            return Err(peer_error("it sent no manifest"));
+        };
+        let manifest = Manifest::decode(&manifest).map_err(peer_error)?;
         if manifest.applied < Some(at_least) {
-            return Err(peer("its snapshot is older than the one that this node had"));
+            return Err(peer_error("its snapshot is older than the one that this node had"));
         }
-        if !goes_on || begun.as_ref().is_none_or(|receiver| *receiver.manifest() != manifest) {
+        if !resumes || partial.as_ref().is_none_or(|receiver| *receiver.manifest() != manifest) {
             // What was received of another snapshot is deleted first: it has the same name.
-            *begun = None;
+            *partial = None;
             // Only now: as long as no peer has the state, what is left of the damaged store stays.
-            let home = self.home.clone();
-            let removed = home.jobs.clone().run(move |disk| directory::remove_others(disk, &home, generation)).await;
+            let store_dir = self.store_dir.clone();
+            let removed =
+                store_dir.jobs.clone().run(move |disk| directory::remove_others(disk, &store_dir, generation)).await;
             removed.map_err(StoreError::from).flatten()?;
         }
-        let fresh = || SnapshotReceiver::into_file(self.home.clone(), generation, manifest, Some(self.layout));
-        let receiver = begun.get_or_insert_with(fresh);
+        let fresh = || SnapshotReceiver::into_file(self.store_dir.clone(), generation, manifest, Some(self.layout));
+        let receiver = partial.get_or_insert_with(fresh);
         let mut progress =
-            TransferReport::<P::Runtime>::begin(format!("from {}", source.addrs.join(" ")), receiver.bytes());
+            TransferProgress::<P::Runtime>::start(format!("from {}", source.addrs.join(" ")), receiver.bytes());
         let received = receive(&mut stream, receiver, &mut progress).await;
-        let Received::File(built) = received.inspect_err(|error| progress.give_up(error))? else {
+        let ReceivedSnapshot::File(built) = received.inspect_err(|error| progress.abort(error))? else {
             return Err(StoreError::Stopped.into());
         };
         progress.done();
-        let home = self.home.clone();
-        let installed = home.jobs.clone().run(move |disk| built.install(disk, &home).map(drop)).await;
+        let store_dir = self.store_dir.clone();
+        let installed = store_dir.jobs.clone().run(move |disk| built.install(disk, &store_dir).map(drop)).await;
         Ok(installed.map_err(StoreError::from).flatten()?)
     }
 }
@@ -227,16 +230,16 @@ impl<P: Platform> Rebuild<'_, P> {
 async fn receive<P: Platform>(
     stream: &mut PullStream<P::Runtime>,
     receiver: &mut SnapshotReceiver<P>,
-    progress: &mut TransferReport<P::Runtime>,
-) -> Result<Received, PullError> {
+    progress: &mut TransferProgress<P::Runtime>,
+) -> Result<ReceivedSnapshot, PullError> {
     let trailer = loop {
-        match part(stream).await? {
+        match next_part(stream).await? {
             PulledPart::Chunk(chunk) => {
                 progress.add(chunk.len());
-                receiver.take(chunk).await?;
+                receiver.write_chunk(chunk).await?;
             }
-            PulledPart::End(trailer) => break Trailer::decode(&trailer).map_err(peer)?,
-            PulledPart::Begin(_) | PulledPart::Failed(_) => return Err(peer("a snapshot that begins twice")),
+            PulledPart::End(trailer) => break Trailer::decode(&trailer).map_err(peer_error)?,
+            PulledPart::Begin(_) | PulledPart::Failed(_) => return Err(peer_error("a snapshot that begins twice")),
         }
     };
     progress.arrived();
@@ -260,48 +263,48 @@ enum PullError {
     Disk(StoreError),
 }
 
-fn peer(why: impl ToString) -> PullError {
+fn peer_error(why: impl ToString) -> PullError {
     PullError::Peer(why.to_string())
 }
 
 impl From<CallError> for PullError {
     fn from(error: CallError) -> Self {
-        if error.is_removal() { Self::Removed } else { peer(error) }
+        if error.is_removal() { Self::Removed } else { peer_error(error) }
     }
 }
 
 impl From<StoreError> for PullError {
     fn from(error: StoreError) -> Self {
         match error {
-            StoreError::Snapshot(error) => peer(error),
+            StoreError::Snapshot(error) => peer_error(error),
             error => Self::Disk(error),
         }
     }
 }
 
-async fn part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<PulledPart, PullError> {
+async fn next_part<R: AsyncRuntime>(stream: &mut PullStream<R>) -> Result<PulledPart, PullError> {
     match stream.next().await {
-        Ok(PulledPart::Failed(failure)) => Err(peer(failure)),
+        Ok(PulledPart::Failed(failure)) => Err(peer_error(failure)),
         Ok(part) => Ok(part),
-        Err(error) => Err(peer(error)),
+        Err(error) => Err(peer_error(error)),
     }
 }
 
 /// A snapshot that a peer pulls from this node.
-struct Pulled<R: AsyncRuntime> {
+struct PullSender<R: AsyncRuntime> {
     parts: SnapshotParts,
-    progress: TransferReport<R>,
+    progress: TransferProgress<R>,
     /// Dropped when the last part is on its way.
-    sending: Option<Send<R>>,
+    sending: Option<SendGuard<R>>,
 }
 
-impl<R: AsyncRuntime> Pulled<R> {
+impl<R: AsyncRuntime> PullSender<R> {
     /// The next part to send; `None` after the last. It waits for the disk.
     fn next(mut self) -> Option<(PulledPart, Self)> {
         let part = match self.parts.next() {
             Ok(part) => part?,
             Err(error) => {
-                self.progress.give_up(&error);
+                self.progress.abort(&error);
                 let failure = WriteError::NotApplied(Reason::Storage(error.to_string()));
                 return Some((PulledPart::Failed(failure), self));
             }
@@ -310,7 +313,7 @@ impl<R: AsyncRuntime> Pulled<R> {
             EncodedPart::Manifest(manifest) => PulledPart::Begin(manifest),
             EncodedPart::Chunk(chunk) => {
                 self.progress.add(chunk.len());
-                self.sending.iter().for_each(|sending| sending.note_sent(self.progress.bytes()));
+                self.sending.iter().for_each(|sending| sending.record_sent(self.progress.bytes()));
                 PulledPart::Chunk(chunk)
             }
             EncodedPart::Trailer(trailer) => {
@@ -325,17 +328,17 @@ impl<R: AsyncRuntime> Pulled<R> {
     }
 }
 
-impl<P: Platform> Base<P> {
+impl<P: Platform> NodeContext<P> {
     /// Sends this node's durable state to a member whose own is lost.
     pub(crate) fn serve_pull(
         self: &Arc<Self>,
         from: &PeerIdentity,
         at_least: LogId,
-        begun: Option<Begun>,
+        partial: Option<PullProgress>,
     ) -> BoxStream<'static, PulledPart> {
         let (node, from) = (self.clone(), from.clone());
         let parts = async move {
-            match node.pulled(&from, at_least, begun).await {
+            match node.start_pull(&from, at_least, partial).await {
                 Ok(pulled) => {
                     stream::unfold(pulled, |pulled| async { P::Runtime::spawn_blocking(|| pulled.next()).await.ok()? })
                         .boxed()
@@ -346,33 +349,34 @@ impl<P: Platform> Base<P> {
         stream::once(parts).flatten().boxed()
     }
 
-    async fn pulled(
+    async fn start_pull(
         &self,
         from: &PeerIdentity,
         at_least: LogId,
-        begun: Option<Begun>,
-    ) -> Result<Pulled<P::Runtime>, WriteError> {
+        partial: Option<PullProgress>,
+    ) -> Result<PullSender<P::Runtime>, WriteError> {
         let not_ready = |why: &str| WriteError::NotApplied(Reason::NotReady(why.to_owned()));
         let cluster = self.identity.cluster();
         if cluster == ClusterId::NONE || from.cluster_id != cluster {
             return Err(not_ready("not members of the same cluster"));
         }
         let store = &self.store;
-        let rest = begun.and_then(|begun| {
-            let manifest = Manifest::decode(&begun.manifest).ok()?;
+        let rest = partial.and_then(|partial| {
+            let manifest = Manifest::decode(&partial.manifest).ok()?;
             let mut chunks = store.state_at(&manifest)?;
-            chunks.go_on(begun.point);
+            chunks.resume_from(partial.point);
             Some((manifest, chunks))
         });
         let (manifest, chunks) = rest.unwrap_or_else(|| store.durable_state());
         if manifest.applied < Some(at_least) {
             // The peer asks again.
-            let _ = self.consensus.make_snapshot().await;
+            let _ = self.consensus.trigger_snapshot().await;
             return Err(not_ready("this node has no snapshot that is new enough yet"));
         }
-        let way = format!("to node {}, which has lost its state,", from.node_id);
-        let sending = store.sending().begin(from.node_id, manifest.clone().into(), chunks.base().clone());
-        let progress = TransferReport::begin(way, chunks.trailer().bytes).of(chunks.base().live_bytes());
-        Ok(Pulled { parts: SnapshotParts::new((manifest, chunks)), progress, sending: Some(sending) })
+        let direction = format!("to node {}, which has lost its state,", from.node_id);
+        let sending = store.sending().start(from.node_id, manifest.clone().into(), chunks.base().clone());
+        let progress =
+            TransferProgress::start(direction, chunks.trailer().bytes).with_total(chunks.base().live_bytes());
+        Ok(PullSender { parts: SnapshotParts::new((manifest, chunks)), progress, sending: Some(sending) })
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tracing::Level;
 
 use crate::platform::Instant;
-use crate::transport::{CallError, NotSent};
+use crate::transport::{CallError, NotSentReason};
 
 /// Nodes are started one after another: one that is missing for less than this is not logged.
-const TELL_AFTER: Duration = Duration::from_secs(2);
+const LOG_AFTER: Duration = Duration::from_secs(2);
 /// At most this many reasons are logged for one node, until it is there.
 const REASONS_MAX: usize = 8;
 
@@ -25,59 +25,69 @@ pub struct MissingPeer {
 }
 
 /// Whether a node is missing, and why.
-pub(crate) struct Missing<I>(Option<Missed<I>>);
+pub(crate) struct Absence<I>(Option<AbsenceRecord<I>>);
 
-struct Missed<I> {
+struct AbsenceRecord<I> {
     peer: MissingPeer,
     since: I,
     /// The reasons that were logged, without digits: another port or term is no new reason.
-    told: BTreeSet<String>,
+    logged: BTreeSet<String>,
 }
 
-impl<I> Default for Missing<I> {
+impl<I> Default for Absence<I> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<I: Instant> Missing<I> {
+impl<I: Instant> Absence<I> {
     /// The peer did not answer, or refused. `told` is the level at which this is logged, `None` if it is logged elsewhere: a
     /// warning is about a peer that is there and refuses.
-    pub(crate) fn miss(&mut self, peer: MissingPeer, told: Option<Level>) -> News {
+    pub(crate) fn record_failure(&mut self, peer: MissingPeer, log_level: Option<Level>) -> AbsenceEvent {
         let now = I::now();
-        let missed = self.0.get_or_insert_with(|| Missed { peer: peer.clone(), since: now, told: BTreeSet::new() });
-        missed.peer = peer;
-        let reason: String = missed.peer.why.chars().filter(|c| !c.is_ascii_digit()).collect();
-        let is_late = now.saturating_duration_since(missed.since) >= TELL_AFTER;
-        let Some(level) = told.filter(|_| is_late && missed.told.len() < REASONS_MAX) else { return News::None };
-        if missed.told.insert(reason) { News::Missing(missed.peer.clone(), level) } else { News::None }
+        let record =
+            self.0.get_or_insert_with(|| AbsenceRecord { peer: peer.clone(), since: now, logged: BTreeSet::new() });
+        record.peer = peer;
+        let reason: String = record.peer.why.chars().filter(|c| !c.is_ascii_digit()).collect();
+        let is_late = now.saturating_duration_since(record.since) >= LOG_AFTER;
+        let Some(level) = log_level.filter(|_| is_late && record.logged.len() < REASONS_MAX) else {
+            return AbsenceEvent::None;
+        };
+        if record.logged.insert(reason) {
+            AbsenceEvent::Missing(record.peer.clone(), level)
+        } else {
+            AbsenceEvent::None
+        }
     }
 
     /// It is there, or is not expected any more.
-    pub(crate) fn found(&mut self) -> News {
-        self.0.take().filter(|missed| !missed.told.is_empty()).map_or(News::None, |missed| News::Back(missed.peer.name))
+    pub(crate) fn clear(&mut self) -> AbsenceEvent {
+        self.0
+            .take()
+            .filter(|record| !record.logged.is_empty())
+            .map_or(AbsenceEvent::None, |record| AbsenceEvent::Back(record.peer.name))
     }
 
     /// Why it is missing, if that has lasted for `at_least`.
-    pub(crate) fn why_for(&self, at_least: Duration) -> Option<String> {
-        let missed = self.0.as_ref().filter(|missed| I::now().saturating_duration_since(missed.since) >= at_least);
-        missed.map(|missed| missed.peer.why.clone())
+    pub(crate) fn reason_after(&self, at_least: Duration) -> Option<String> {
+        let record = self.0.as_ref().filter(|record| I::now().saturating_duration_since(record.since) >= at_least);
+        record.map(|record| record.peer.why.clone())
     }
 
     pub(crate) fn peer(&self) -> Option<&MissingPeer> {
-        self.0.as_ref().map(|missed| &missed.peer)
+        self.0.as_ref().map(|record| &record.peer)
     }
 }
 
 /// What there is to log about a node, once no lock is held.
 #[must_use]
-pub(crate) enum News {
+pub(crate) enum AbsenceEvent {
     None,
     Missing(MissingPeer, Level),
     Back(String),
 }
 
-impl News {
+impl AbsenceEvent {
     pub(crate) fn log(self) {
         match self {
             Self::None => {}
@@ -94,10 +104,10 @@ impl News {
 }
 
 /// The error without the outcome of the request, which does not matter for a mere question.
-pub(crate) fn why(error: &CallError) -> String {
+pub(crate) fn call_reason(error: &CallError) -> String {
     match error {
-        CallError::NotSent(NotSent::Unreachable(why)) => why.clone(),
-        CallError::NotSent(NotSent::Refused(refusal)) => refusal.text.clone(),
+        CallError::NotSent(NotSentReason::Unreachable(why)) => why.clone(),
+        CallError::NotSent(NotSentReason::Rejected(error)) => error.text.clone(),
         CallError::NotSent(error) => error.to_string(),
         CallError::Unknown(error) => format!("no answer: {error}"),
     }

@@ -12,21 +12,21 @@ use std::time::Duration;
 
 use quorate_core::wire::AppendRequest;
 
-use super::Writes;
+use super::WritePath;
 use crate::platform::{AsyncRuntime, Platform, WatchReceiver};
-use crate::raft::log_store::Amount;
+use crate::raft::log_store::LogSize;
 
 /// At a follower this many times as many entries may wait as at a leader: a follower that applies as fast as the leader never refuses
 /// any, and does not keep the leader from a quorum.
-const FOLLOWER_TIMES: usize = 4;
+const FOLLOWER_FACTOR: usize = 4;
 
 /// What a stream has brought since this node last checked whether it keeps up: a check takes locks.
-pub(crate) struct Unchecked(Amount);
+pub(crate) struct UncheckedAppends(LogSize);
 
-impl Unchecked {
+impl UncheckedAppends {
     /// For a new stream, whose first entries are checked.
     pub(crate) fn new() -> Self {
-        Self(Amount { entries: usize::MAX, bytes: usize::MAX })
+        Self(LogSize { entries: usize::MAX, bytes: usize::MAX })
     }
 
     fn add(&mut self, request: &AppendRequest) {
@@ -36,34 +36,34 @@ impl Unchecked {
     }
 }
 
-impl<P: Platform> Writes<P> {
+impl<P: Platform> WritePath<P> {
     /// How many entries may wait at a leader: as many as writes may be under way.
-    pub(crate) fn unapplied_max(&self) -> Amount {
-        let config = &self.base.config;
-        Amount { entries: config.writes_in_flight_max, bytes: config.in_flight_bytes_max() }
+    pub(crate) fn unapplied_max(&self) -> LogSize {
+        let config = &self.ctx.config;
+        LogSize { entries: config.writes_in_flight_max, bytes: config.in_flight_bytes_max() }
     }
 
     /// Waits until this follower has applied enough to take the entries of a request. `false`: that takes too long, and the leader has
     /// to send them again.
-    pub(crate) async fn has_room_for(&self, request: &AppendRequest, unchecked: &mut Unchecked) -> bool {
+    pub(crate) async fn wait_for_capacity(&self, request: &AppendRequest, unchecked: &mut UncheckedAppends) -> bool {
         if request.entries.is_empty() {
             return true;
         }
         unchecked.add(request);
-        let most = self.unapplied_max();
-        if !unchecked.0.exceeds(most) {
+        let limit = self.unapplied_max();
+        if !unchecked.0.exceeds(limit) {
             return true;
         }
-        *unchecked = Unchecked(Amount { entries: 0, bytes: 0 });
-        let most = most.times(FOLLOWER_TIMES);
-        let keeps_up = |applied| !self.base.log.to_apply(applied).exceeds(most);
-        if keeps_up(self.base.store.applied()) {
+        *unchecked = UncheckedAppends(LogSize { entries: 0, bytes: 0 });
+        let limit = limit.times(FOLLOWER_FACTOR);
+        let keeps_up = |applied| !self.ctx.log.apply_backlog(applied).exceeds(limit);
+        if keeps_up(self.ctx.store.applied()) {
             return true;
         }
-        let mut applied = self.base.store.applied_watch();
+        let mut applied = self.ctx.store.applied_watch();
         // Sooner than the leader gives the stream up: otherwise it would begin another one, and each would hold what it has brought.
-        let within = Duration::from_millis(self.base.config.transport.append_idle_ms / 2);
+        let timeout = Duration::from_millis(self.ctx.config.transport.append_idle_ms / 2);
         let caught_up = applied.wait_until(|applied| keeps_up(*applied));
-        matches!(P::Runtime::timeout(within, caught_up).await, Ok(Ok(_)))
+        matches!(P::Runtime::timeout(timeout, caught_up).await, Ok(Ok(_)))
     }
 }

@@ -12,11 +12,11 @@ use crate::sync::{Arc, Mutex};
 pub(crate) struct WriteLimit {
     writes_max: usize,
     bytes_max: usize,
-    taken: Mutex<Taken>,
+    state: Mutex<LimitState>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct LimitState {
     writes: usize,
     bytes: usize,
     waiting: VecDeque<(usize, oneshot::Sender<WritePermit>)>,
@@ -25,39 +25,39 @@ struct Taken {
 /// The permit of a write, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct WritePermit {
-    room: Arc<WriteLimit>,
+    limit: Arc<WriteLimit>,
     bytes: usize,
 }
 
 impl WriteLimit {
     pub(crate) fn new(writes_max: usize, bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { writes_max, bytes_max, taken: Mutex::default() })
+        Arc::new(Self { writes_max, bytes_max, state: Mutex::default() })
     }
 
     /// Waits for a permit for this many bytes. A write that is larger than the limit gets one when it is alone. The future may be
     /// dropped.
-    pub(crate) async fn enter(self: &Arc<Self>, bytes: usize) -> WritePermit {
+    pub(crate) async fn acquire(self: &Arc<Self>, bytes: usize) -> WritePermit {
         loop {
-            let told = {
-                let mut taken = lock(&self.taken);
-                if taken.waiting.is_empty() && self.take(&mut taken, bytes) {
-                    return WritePermit { room: self.clone(), bytes };
+            let granted = {
+                let mut state = lock(&self.state);
+                if state.waiting.is_empty() && self.try_acquire(&mut state, bytes) {
+                    return WritePermit { limit: self.clone(), bytes };
                 }
                 let (sender, receiver) = oneshot::channel();
-                taken.waiting.push_back((bytes, sender));
+                state.waiting.push_back((bytes, sender));
                 receiver
             };
-            if let Ok(place) = told.await {
-                return place;
+            if let Ok(permit) = granted.await {
+                return permit;
             }
         }
     }
 
-    fn take(&self, taken: &mut Taken, bytes: usize) -> bool {
-        let fits = taken.writes < self.writes_max && taken.bytes.saturating_add(bytes) <= self.bytes_max;
-        if fits || taken.writes == 0 {
-            taken.writes += 1;
-            taken.bytes += bytes;
+    fn try_acquire(&self, state: &mut LimitState, bytes: usize) -> bool {
+        let fits = state.writes < self.writes_max && state.bytes.saturating_add(bytes) <= self.bytes_max;
+        if fits || state.writes == 0 {
+            state.writes += 1;
+            state.bytes += bytes;
             return true;
         }
         false
@@ -65,26 +65,26 @@ impl WriteLimit {
 
     /// How many writes are under way.
     pub(crate) fn writes(&self) -> usize {
-        lock(&self.taken).writes
+        lock(&self.state).writes
     }
 
     /// Gives permits to the writes that have waited longest, as far as the limit allows.
     fn admit(self: &Arc<Self>) {
         loop {
-            let (place, sender) = {
-                let mut taken = lock(&self.taken);
-                while taken.waiting.front().is_some_and(|(_, sender)| sender.is_canceled()) {
-                    taken.waiting.pop_front();
+            let (permit, sender) = {
+                let mut state = lock(&self.state);
+                while state.waiting.front().is_some_and(|(_, sender)| sender.is_canceled()) {
+                    state.waiting.pop_front();
                 }
-                let Some((bytes, sender)) = taken.waiting.pop_front() else { return };
-                if !self.take(&mut taken, bytes) {
-                    taken.waiting.push_front((bytes, sender));
+                let Some((bytes, sender)) = state.waiting.pop_front() else { return };
+                if !self.try_acquire(&mut state, bytes) {
+                    state.waiting.push_front((bytes, sender));
                     return;
                 }
-                (WritePermit { room: self.clone(), bytes }, sender)
+                (WritePermit { limit: self.clone(), bytes }, sender)
             };
             // If that write no longer waits, the permit is dropped here, which admits the next one.
-            drop(sender.send(place));
+            drop(sender.send(permit));
         }
     }
 }
@@ -92,10 +92,10 @@ impl WriteLimit {
 impl Drop for WritePermit {
     fn drop(&mut self) {
         {
-            let mut taken = lock(&self.room.taken);
-            taken.writes -= 1;
-            taken.bytes -= self.bytes;
+            let mut state = lock(&self.limit.state);
+            state.writes -= 1;
+            state.bytes -= self.bytes;
         }
-        self.room.admit();
+        self.limit.admit();
     }
 }

@@ -5,10 +5,10 @@
 //! instead of the entry (design: FoundationDB's `commit_unknown_result`, and its idempotency ids).
 
 pub(crate) mod backlog;
+mod backpressure;
 mod batcher;
-mod begin;
-mod forwarded;
 mod limit;
+mod slow_forwarded;
 mod stopwatch;
 mod ticks;
 
@@ -23,46 +23,46 @@ use quorate_core::Command;
 use quorate_core::wire::{ForwardWrite, Reason, Request, Response, WriteError};
 
 use super::Node;
-use super::base::Base;
-use super::disk::{Compaction, Space};
-use super::leadership::Leaders;
+use super::context::NodeContext;
+use super::disk::{LogCompactor, SpaceTracker};
+use super::leadership::LeaderState;
 use super::lifecycle::Lifecycle;
-use super::requests::{Requests, Retry};
+use super::requests::{RequestContext, RequestRetry};
 use crate::error::Written;
-use crate::own_writes::{OwnWrite, OwnWrites};
+use crate::local_writes::{LocalWrite, LocalWrites};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2};
-use crate::raft::consensus::{AppliedCommand, Attempt, Consensus};
+use crate::raft::consensus::{AppliedCommand, AttemptResult, Consensus};
 use crate::transport::CallError;
+use backpressure::OverloadLog;
 use batcher::Batcher;
-use begin::Overload;
-pub use forwarded::SlowForwarded;
 use limit::WriteLimit;
+pub use slow_forwarded::SlowForwarded;
 pub use stopwatch::{Stopwatch, WriteTimes};
 
 /// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members know stamps.
-const STAMPS: u32 = 1;
+const STAMP_LEVEL: u32 = 1;
 /// Longest wait for requests under way when a node stops.
-const DRAIN: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The writes that are under way.
-pub(crate) struct Writes<P: Platform> {
+pub(crate) struct WritePath<P: Platform> {
     /// Limits this node's writes, and those that other nodes forward to it.
     limit: Arc<WriteLimit>,
     batcher: Arc<Batcher<P>>,
     /// Those of its own clients.
-    own: Arc<OwnWrites>,
+    local: Arc<LocalWrites>,
     /// How many of these have ended with an error.
     failed: AtomicU64,
     slow_forwarded: SlowForwarded,
-    overload: Mutex<Overload<Moment<P>>>,
+    overload: Mutex<OverloadLog<Moment<P>>>,
     /// Whether a tick is under way. There is one at a time, however slowly it is applied.
     is_ticking: AtomicBool,
-    base: Arc<Base<P>>,
+    ctx: Arc<NodeContext<P>>,
     life: Arc<Lifecycle<P>>,
-    space: Arc<Space<P>>,
-    compaction: Arc<Compaction<P>>,
-    leaders: Arc<Leaders<P>>,
-    requests: Arc<Requests<P>>,
+    space: Arc<SpaceTracker<P>>,
+    compaction: Arc<LogCompactor<P>>,
+    leaders: Arc<LeaderState<P>>,
+    requests: Arc<RequestContext<P>>,
 }
 
 impl<P: Platform> Node<P> {
@@ -98,7 +98,7 @@ impl<P: Platform> Node<P> {
     /// Reads a stopwatch. That takes locks.
     #[doc(hidden)]
     pub fn write_times(&self, stopwatch: &Stopwatch<P>) -> WriteTimes {
-        stopwatch.read(&self.inner.base)
+        stopwatch.read(&self.inner.ctx)
     }
 
     /// The slow writes that were forwarded to this node.
@@ -108,25 +108,25 @@ impl<P: Platform> Node<P> {
     }
 }
 
-impl<P: Platform> Writes<P> {
+impl<P: Platform> WritePath<P> {
     pub(crate) fn new(
-        base: &Arc<Base<P>>,
+        ctx: &Arc<NodeContext<P>>,
         life: &Arc<Lifecycle<P>>,
-        space: &Arc<Space<P>>,
-        compaction: &Arc<Compaction<P>>,
-        leaders: &Arc<Leaders<P>>,
-        requests: &Arc<Requests<P>>,
-        own: Arc<OwnWrites>,
+        space: &Arc<SpaceTracker<P>>,
+        compaction: &Arc<LogCompactor<P>>,
+        leaders: &Arc<LeaderState<P>>,
+        requests: &Arc<RequestContext<P>>,
+        local: Arc<LocalWrites>,
     ) -> Self {
         Self {
-            limit: WriteLimit::new(base.config.writes_in_flight_max, base.config.in_flight_bytes_max()),
-            batcher: Batcher::new(base.clone()),
-            own,
+            limit: WriteLimit::new(ctx.config.writes_in_flight_max, ctx.config.in_flight_bytes_max()),
+            batcher: Batcher::new(ctx.clone()),
+            local,
             failed: AtomicU64::new(0),
             slow_forwarded: SlowForwarded::default(),
             overload: Mutex::default(),
             is_ticking: AtomicBool::new(false),
-            base: base.clone(),
+            ctx: ctx.clone(),
             life: life.clone(),
             space: space.clone(),
             compaction: compaction.clone(),
@@ -137,9 +137,9 @@ impl<P: Platform> Writes<P> {
 
     /// See [`Node::write`].
     pub(crate) async fn write(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
-        let written = self.write_while_there_is_time(command, stopwatch).await;
+        let written = self.write_with_retries(command, stopwatch).await;
         if let Err(WriteError::NotApplied(Reason::Overloaded)) = written {
-            self.tell_overload();
+            self.log_overload();
         }
         if written.is_err() {
             self.failed.fetch_add(1, Ordering::Relaxed);
@@ -159,49 +159,54 @@ impl<P: Platform> Writes<P> {
 
     /// Handles a write that another node forwarded. It is not forwarded further.
     pub(crate) async fn handle_write(&self, forwarded: ForwardWrite) -> Response {
-        let timeout = Duration::from_millis(forwarded.deadline_ms).min(self.base.config.request_timeout);
-        let begun = Moment::<P>::now();
+        let timeout = Duration::from_millis(forwarded.deadline_ms).min(self.ctx.config.request_timeout);
+        let started = Moment::<P>::now();
         // Within half of the time: the other node must learn that it was not applied before its own time is over.
-        let _place = match self.begin_forwarded(forwarded.command.bytes.len(), timeout / 2).await {
-            Ok(place) => place,
+        let _permit = match self.admit_forwarded(forwarded.command.bytes.len(), timeout / 2).await {
+            Ok(permit) => permit,
             Err(error) => return Response::Failed(error),
         };
-        let timeout = timeout.saturating_sub(begun.elapsed());
-        let Some(term) = self.base.leads_in() else { return Response::NotLeader(self.base.leader_hint()) };
-        let kept_from = self.slow_forwarded.kept_from();
-        let mut stopwatch = kept_from.map_or_else(Stopwatch::default, |_| Stopwatch::since(begun));
-        stopwatch.attempt_begins(true);
+        let timeout = timeout.saturating_sub(started.elapsed());
+        let Some(term) = self.ctx.leader_term() else { return Response::NotLeader(self.ctx.leader_hint()) };
+        let threshold = self.slow_forwarded.threshold();
+        let mut stopwatch = threshold.map_or_else(Stopwatch::default, |_| Stopwatch::since(started));
+        stopwatch.start_attempt(true);
         let attempt = self.propose(term, forwarded.command, timeout).await;
-        stopwatch.attempt_ends(&attempt);
+        stopwatch.end_attempt(&attempt);
         match attempt {
-            Attempt::Done((log_id, response)) => {
-                if kept_from.is_some_and(|from| begun.elapsed() >= from) {
-                    self.slow_forwarded.add(log_id.index, stopwatch.read(&self.base));
+            AttemptResult::Done((log_id, response)) => {
+                if threshold.is_some_and(|from| started.elapsed() >= from) {
+                    self.slow_forwarded.add(log_id.index, stopwatch.read(&self.ctx));
                 }
                 Response::Written { log_id, response }
             }
-            Attempt::Again(_) => Response::NotLeader(self.base.leader_hint()),
-            Attempt::Failed(e) => Response::Failed(e),
+            AttemptResult::Retry(_) => Response::NotLeader(self.ctx.leader_hint()),
+            AttemptResult::Failed(e) => Response::Failed(e),
         }
     }
 
     /// Has a command committed and applied, if this node leads in `term`: the time in a command counts only there.
-    pub(crate) async fn propose(&self, term: u64, command: Command, timeout: Duration) -> Attempt<AppliedCommand> {
+    pub(crate) async fn propose(
+        &self,
+        term: u64,
+        command: Command,
+        timeout: Duration,
+    ) -> AttemptResult<AppliedCommand> {
         // Before consensus sees it: an entry that it has been given must be written.
         if self.space.no_space_to_commit() {
-            return Attempt::Failed(WriteError::NotApplied(Reason::DiskFull(self.space.who_is_full())));
+            return AttemptResult::Failed(WriteError::NotApplied(Reason::DiskFull(self.space.full_member_names())));
         }
         // A tick can be proposed again, too.
-        let is_repeatable = command.stamp.is_some() || command.is_tick;
-        let (proposed, pending) = Consensus::prepare(term, self.leaders.timed(term, command));
+        let is_retryable = command.stamp.is_some() || command.is_tick;
+        let (proposed, pending) = Consensus::prepare(term, self.leaders.with_leader_time(term, command));
         self.batcher.add(proposed);
-        let proposal = pin!(self.base.consensus.outcome(pending));
-        let answer = self.requests.answer(self.base.node_id(), is_repeatable, timeout, proposal).await;
-        answer.unwrap_or_else(|reason| Attempt::Failed(WriteError::Unknown(reason)))
+        let proposal = pin!(self.ctx.consensus.outcome(pending));
+        let response = self.requests.await_response(self.ctx.node_id(), is_retryable, timeout, proposal).await;
+        response.unwrap_or_else(|reason| AttemptResult::Failed(WriteError::Unknown(reason)))
     }
 
     pub(crate) async fn drain(&self) {
-        if P::Runtime::timeout(DRAIN, self.idle()).await.is_err() {
+        if P::Runtime::timeout(DRAIN_TIMEOUT, self.idle()).await.is_err() {
             tracing::warn!("this node stops while writes are under way: their clients do not learn the outcome");
         }
     }
@@ -213,112 +218,112 @@ impl<P: Platform> Writes<P> {
         }
     }
 
-    async fn write_while_there_is_time(
-        &self,
-        command: Bytes,
-        stopwatch: &mut Stopwatch<P>,
-    ) -> Result<Written, WriteError> {
-        let (_place, mut retry) = self.begin_own(command.len()).await?;
+    async fn write_with_retries(&self, command: Bytes, stopwatch: &mut Stopwatch<P>) -> Result<Written, WriteError> {
+        let (_permit, mut retry) = self.admit_local(command.len()).await?;
         // In a cluster with a member that does not know stamps, no attempt follows an uncertain one.
-        let own = (self.base.store.feature_level() >= STAMPS).then(|| self.own.begin());
-        let command = Command { stamp: own.as_ref().map(OwnWrite::stamp), ..command.into() };
+        let local = (self.ctx.store.feature_level() >= STAMP_LEVEL).then(|| self.local.register());
+        let command = Command { stamp: local.as_ref().map(LocalWrite::stamp), ..command.into() };
         loop {
-            match self.propose_somewhere(&command, &retry, stopwatch).await {
-                Attempt::Done((log_id, Some(response))) => return Ok(Written { log_id, response }),
+            match self.attempt_write(&command, &retry, stopwatch).await {
+                AttemptResult::Done((log_id, Some(response))) => return Ok(Written { log_id, response }),
                 // No earlier attempt can have been applied. So its number is not new, or the replicas know no member with this id.
-                Attempt::Done((_, None)) => {
+                AttemptResult::Done((_, None)) => {
                     let why =
                         "it was removed, or its disk was set back to an older state: restart it, and look at its log";
                     return Err(WriteError::NotApplied(Reason::NotAdmitted(why.to_owned())));
                 }
-                Attempt::Failed(error) => {
-                    return match (error, &own) {
+                AttemptResult::Failed(error) => {
+                    return match (error, &local) {
                         // Boxed, since it is rare: the future of a write is moved several times, and should be small.
-                        (WriteError::Unknown(reason), Some(own)) => {
-                            self.settle(own, command, retry, reason, stopwatch).boxed().await
+                        (WriteError::Unknown(reason), Some(local)) => {
+                            self.retry_unknown(local, command, retry, reason, stopwatch).boxed().await
                         }
                         (error, _) => Err(error),
                     };
                 }
-                Attempt::Again(reason) => retry.pause(reason).await?,
+                AttemptResult::Retry(reason) => retry.pause(reason).await?,
             }
         }
     }
 
     /// Waits until this node has applied a write whose outcome is uncertain. Until the leader is known to have applied it, proposes the
     /// `command` again.
-    async fn settle(
+    async fn retry_unknown(
         &self,
-        own: &OwnWrite,
+        local: &LocalWrite,
         command: Command,
-        mut retry: Retry<'_, P>,
+        mut retry: RequestRetry<'_, P>,
         uncertain: Reason,
         stopwatch: &mut Stopwatch<P>,
     ) -> Result<Written, WriteError> {
         let propose = async {
             let mut reason = uncertain.clone();
             while retry.pause(reason).await.is_ok() {
-                reason = match self.propose_somewhere(&command, &retry, stopwatch).await {
-                    Attempt::Done((log_id, Some(response))) => return Some(Written { log_id, response }),
+                reason = match self.attempt_write(&command, &retry, stopwatch).await {
+                    AttemptResult::Done((log_id, Some(response))) => return Some(Written { log_id, response }),
                     // This copy came after the one that was applied. A node that has applied both has the response, unless it got a
                     // snapshot instead of the first: then nobody can tell it any more.
-                    Attempt::Done((log_id, None)) => {
-                        let _ = self.base.wait_applied(log_id, retry.left()).await;
+                    AttemptResult::Done((log_id, None)) => {
+                        let _ = self.ctx.wait_applied(log_id, retry.left()).await;
                         return None;
                     }
-                    Attempt::Failed(error) => error.reason().clone(),
-                    Attempt::Again(reason) => reason,
+                    AttemptResult::Failed(error) => error.reason().clone(),
+                    AttemptResult::Retry(reason) => reason,
                 };
             }
             None
         };
-        match P::Runtime::select2(own.applied(), propose).await {
+        match P::Runtime::select2(local.wait_applied(), propose).await {
             Select2::First(written) | Select2::Second(Some(written)) => Ok(written),
             // It may have been applied in the last moment.
             Select2::Second(None) => {
-                let written = own.applied().now_or_never();
-                written.ok_or_else(|| WriteError::Unknown(self.space.why_uncommitted(uncertain)))
+                let written = local.wait_applied().now_or_never();
+                written.ok_or_else(|| WriteError::Unknown(self.space.uncommitted_reason(uncertain)))
             }
         }
     }
 
     /// One attempt: here, if this node leads, else at the leader.
-    async fn propose_somewhere(
+    async fn attempt_write(
         &self,
         command: &Command,
-        retry: &Retry<'_, P>,
+        retry: &RequestRetry<'_, P>,
         stopwatch: &mut Stopwatch<P>,
-    ) -> Attempt<AppliedCommand> {
-        let leads_in = self.base.leads_in();
-        stopwatch.attempt_begins(leads_in.is_some());
+    ) -> AttemptResult<AppliedCommand> {
+        let leads_in = self.ctx.leader_term();
+        stopwatch.start_attempt(leads_in.is_some());
         let attempt = match leads_in {
             Some(term) => self.propose(term, command.clone(), retry.left()).await,
             None => self.forward_write(command.clone(), retry.left()).await,
         };
-        stopwatch.attempt_ends(&attempt);
+        stopwatch.end_attempt(&attempt);
         attempt
     }
 
-    async fn forward_write(&self, command: Command, left: Duration) -> Attempt<AppliedCommand> {
-        let Some((leader, target)) = self.base.other_leader() else { return Attempt::Again(Reason::NoLeader) };
+    async fn forward_write(&self, command: Command, left: Duration) -> AttemptResult<AppliedCommand> {
+        let Some((leader, target)) = self.ctx.other_leader() else { return AttemptResult::Retry(Reason::NoLeader) };
         let deadline_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
         let has_stamp = command.stamp.is_some();
-        let request = Request::Write(ForwardWrite { origin: self.base.node_id(), hops: 1, deadline_ms, command });
-        let call = pin!(self.base.transport.call(&target, &request, left));
-        let answer = self.requests.answer(leader, has_stamp, left, call).await;
-        match answer.unwrap_or_else(|reason| Ok(Response::Failed(WriteError::Unknown(reason)))) {
-            Ok(Response::Written { log_id, response }) => Attempt::Done((log_id, response)),
-            Ok(Response::NotLeader(_)) => Attempt::Again(Reason::NoLeader),
+        let request = Request::Write(ForwardWrite { origin: self.ctx.node_id(), hops: 1, deadline_ms, command });
+        let call = pin!(self.ctx.transport.call(&target, &request, left));
+        let response = self.requests.await_response(leader, has_stamp, left, call).await;
+        match response.unwrap_or_else(|reason| Ok(Response::Failed(WriteError::Unknown(reason)))) {
+            Ok(Response::Written { log_id, response }) => AttemptResult::Done((log_id, response)),
+            Ok(Response::NotLeader(_)) => AttemptResult::Retry(Reason::NoLeader),
             Ok(Response::Failed(WriteError::NotApplied(reason))) => match reason {
                 Reason::TooLarge { .. } | Reason::Invalid(_) | Reason::DiskFull(_) => {
-                    Attempt::Failed(WriteError::NotApplied(reason))
+                    AttemptResult::Failed(WriteError::NotApplied(reason))
                 }
-                reason => Attempt::Again(reason.of_peer()),
+                reason => AttemptResult::Retry(reason.of_peer()),
             },
-            Ok(Response::Failed(unknown)) => Attempt::Failed(unknown),
-            Ok(_) => Attempt::Failed(WriteError::Unknown(Reason::Invalid("an answer to another question".into()))),
-            Err(CallError::NotSent(e)) => Attempt::Again(Reason::Unreachable(e.to_string())),
-            Err(CallError::Unknown(e)) => Attempt::Failed(WriteError::Unknown(Reason::Unreachable(e.to_string()))),
+            Ok(Response::Failed(unknown)) => AttemptResult::Failed(unknown),
+            Ok(_) => {
+                AttemptResult::Failed(WriteError::Unknown(Reason::Invalid("an answer to another question".into())))
+            }
+            Err(CallError::NotSent(e)) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
+            Err(CallError::Unknown(e)) => {
+                AttemptResult::Failed(WriteError::Unknown(Reason::Unreachable(e.to_string())))
+            }
         }
     }
 }

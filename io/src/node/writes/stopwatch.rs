@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_core::wire::{Reason, WriteError};
 
-use crate::node::base::Base;
+use crate::node::context::NodeContext;
 use crate::platform::{Instant, Moment, Platform};
-use crate::raft::consensus::{AppliedCommand, Attempt};
+use crate::raft::consensus::{AppliedCommand, AttemptResult};
 
 /// The parts of a write's time. They do not overlap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct WriteTimes {
 
 /// Follows one write. The default does not run, and reads no clock.
 pub struct Stopwatch<P: Platform> {
-    stage: Stage,
+    stage: WriteStage,
     /// When the stage began.
     since: Option<Moment<P>>,
     /// Of the earlier stages.
@@ -37,7 +37,7 @@ pub struct Stopwatch<P: Platform> {
 }
 
 #[derive(Clone, Copy)]
-enum Stage {
+enum WriteStage {
     Queue,
     Leader,
     Proposed,
@@ -46,65 +46,65 @@ enum Stage {
 
 impl<P: Platform> Default for Stopwatch<P> {
     fn default() -> Self {
-        Self { stage: Stage::Queue, since: None, times: WriteTimes::default(), index: None }
+        Self { stage: WriteStage::Queue, since: None, times: WriteTimes::default(), index: None }
     }
 }
 
 impl<P: Platform> Stopwatch<P> {
     /// One that runs from this moment on.
-    pub fn since(begun: Moment<P>) -> Self {
-        Self { since: Some(begun), ..Self::default() }
+    pub fn since(started: Moment<P>) -> Self {
+        Self { since: Some(started), ..Self::default() }
     }
 
     /// The index of its entry, if another node has led and has answered.
     pub fn forwarded_index(&self) -> Option<u64> {
-        self.index.filter(|_| matches!(self.stage, Stage::Forwarded))
+        self.index.filter(|_| matches!(self.stage, WriteStage::Forwarded))
     }
 
-    pub(super) fn attempt_begins(&mut self, is_here: bool) {
+    pub(super) fn start_attempt(&mut self, is_local: bool) {
         let Some(since) = &mut self.since else { return };
         let now = Moment::<P>::now();
-        *self.times.of(self.stage) += now.saturating_duration_since(std::mem::replace(since, now));
-        self.stage = if is_here { Stage::Proposed } else { Stage::Forwarded };
+        *self.times.stage_mut(self.stage) += now.saturating_duration_since(std::mem::replace(since, now));
+        self.stage = if is_local { WriteStage::Proposed } else { WriteStage::Forwarded };
     }
 
     /// An attempt that failed counts for the reason why it did, and so does the pause after it.
-    pub(super) fn attempt_ends(&mut self, attempt: &Attempt<AppliedCommand>) {
+    pub(super) fn end_attempt(&mut self, attempt: &AttemptResult<AppliedCommand>) {
         match attempt {
-            Attempt::Done((log_id, _)) => self.index = Some(log_id.index),
-            Attempt::Again(Reason::Overloaded) => self.stage = Stage::Queue,
-            Attempt::Failed(WriteError::Unknown(Reason::Timeout)) => {}
-            Attempt::Again(_) | Attempt::Failed(_) => self.stage = Stage::Leader,
+            AttemptResult::Done((log_id, _)) => self.index = Some(log_id.index),
+            AttemptResult::Retry(Reason::Overloaded) => self.stage = WriteStage::Queue,
+            AttemptResult::Failed(WriteError::Unknown(Reason::Timeout)) => {}
+            AttemptResult::Retry(_) | AttemptResult::Failed(_) => self.stage = WriteStage::Leader,
         }
     }
 
     /// The times until now, also of a write that has not ended.
-    pub(super) fn read(&self, Base { log, store, .. }: &Base<P>) -> WriteTimes {
+    pub(super) fn read(&self, NodeContext { log, store, .. }: &NodeContext<P>) -> WriteTimes {
         let (mut times, now) = (self.times, Moment::<P>::now());
         let Some(since) = self.since else { return times };
         let mut until = now;
-        if let Stage::Proposed = self.stage {
+        if let WriteStage::Proposed = self.stage {
             // The index of a write without an answer is not known. The first entry that is not applied stands for it.
             let index = self.index.unwrap_or_else(|| store.applied().map_or(0, |applied| applied.index + 1));
-            until = log.milestones().committed_at(index).map_or(now, |at| at.max(since).min(now));
+            until = log.timeline().committed_at(index).map_or(now, |at| at.max(since).min(now));
             times.apply = now.saturating_duration_since(until);
         }
-        if let Stage::Proposed | Stage::Forwarded = self.stage {
-            times.log_sync = log.milestones().flushing(self.index, since, until);
+        if let WriteStage::Proposed | WriteStage::Forwarded = self.stage {
+            times.log_sync = log.timeline().flush_wait(self.index, since, until);
         }
         let rest = until.saturating_duration_since(since).saturating_sub(times.log_sync);
-        *times.of(self.stage) += rest;
+        *times.stage_mut(self.stage) += rest;
         times
     }
 }
 
 impl WriteTimes {
-    fn of(&mut self, stage: Stage) -> &mut Duration {
+    fn stage_mut(&mut self, stage: WriteStage) -> &mut Duration {
         match stage {
-            Stage::Queue => &mut self.queue,
-            Stage::Leader => &mut self.leader,
-            Stage::Proposed => &mut self.quorum,
-            Stage::Forwarded => &mut self.forwarded,
+            WriteStage::Queue => &mut self.queue,
+            WriteStage::Leader => &mut self.leader,
+            WriteStage::Proposed => &mut self.quorum,
+            WriteStage::Forwarded => &mut self.forwarded,
         }
     }
 }

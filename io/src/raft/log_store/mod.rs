@@ -6,14 +6,14 @@
 //! stream implies that everything before it is durable. `committed`, `truncate` and `purge` are only queued in
 //! the stream.
 
-mod alone;
-mod load;
-mod milestones;
+mod force_new_cluster;
 mod open;
 mod reader;
 mod slow_disk;
 #[cfg(test)]
 mod tests;
+mod timeline;
+mod usage;
 mod worker;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -39,15 +39,15 @@ use crate::jobs::{Jobs, lock};
 use crate::platform::{Instant, Moment, Platform};
 use crate::raft::types::{self, Types, entry_from, log_id_from, log_id_to, raft, vote_from};
 use crate::timings::{Histogram, Timings};
-use milestones::Milestones;
-use worker::Hold;
+use timeline::LogTimeline;
+use worker::SegmentPin;
 
-pub(crate) use load::Amount;
 pub use open::{LogDir, OpenError, OpenedLog, open};
-pub(crate) use open::{Peeked, peek, scan_dir};
+pub(crate) use open::{LogSummary, peek, scan_dir};
 pub use reader::LogReader;
 #[cfg(test)]
 pub(crate) use tests::TempDir as TestDir;
+pub(crate) use usage::LogSize;
 
 /// How the log store behaves.
 #[derive(Clone, Copy, Debug)]
@@ -75,13 +75,13 @@ impl Default for LogConfig {
 }
 
 /// What waits for a record to become durable.
-enum Waiter<R: AsyncRuntime> {
+enum FlushWaiter<R: AsyncRuntime> {
     Append(IOFlushed<Types<R>>),
     Record(futures_channel::oneshot::Sender<io::Result<()>>),
 }
 
-impl<R: AsyncRuntime> Waiter<R> {
-    fn tell(self, result: io::Result<()>) {
+impl<R: AsyncRuntime> FlushWaiter<R> {
+    fn notify(self, result: io::Result<()>) {
         match self {
             Self::Append(callback) => callback.io_completed(result),
             // An error only says that the caller was cancelled; the record is durable all the same.
@@ -91,7 +91,7 @@ impl<R: AsyncRuntime> Waiter<R> {
 }
 
 /// One entry of the log.
-struct Slot {
+struct EntrySlot {
     id: LogId,
     ticket: u64,
     /// About how many bytes it takes, in memory or on disk.
@@ -99,14 +99,14 @@ struct Slot {
     /// Bytes of this entry and of those before it. Only the difference between two slots has a meaning.
     end: u64,
     /// Where it is on disk, once it is.
-    place: Option<RecordLocation>,
+    location: Option<RecordLocation>,
     /// Its content, while it is cached; always while it is not on disk.
     entry: Option<raft::Entry>,
 }
 
-impl Slot {
+impl EntrySlot {
     /// Bytes of the entries before it.
-    fn begin(&self) -> u64 {
+    fn start(&self) -> u64 {
         self.end - self.size as u64
     }
 
@@ -125,14 +125,14 @@ fn entry_bytes(entry: &raft::Entry) -> usize {
 }
 
 /// What the log holds now, durable or not.
-struct State<R: AsyncRuntime> {
+struct LogStoreState<R: AsyncRuntime> {
     vote: Option<Vote>,
     /// The term of the last vote that is durable.
     durable_term: u64,
     committed: Option<LogId>,
     purged: Option<LogId>,
     /// Consecutive entries after `purged`.
-    slots: VecDeque<Slot>,
+    slots: VecDeque<EntrySlot>,
     /// How many slots from the front are durable.
     durable: usize,
     /// How many slots from the front have left the cache.
@@ -143,21 +143,21 @@ struct State<R: AsyncRuntime> {
     /// Bytes of entries that are not durable yet.
     unflushed_bytes: usize,
     /// Records that the worker has not taken yet, each with its waiter.
-    inbox: Vec<(Record, Option<Waiter<R>>)>,
+    inbox: Vec<(Record, Option<FlushWaiter<R>>)>,
     /// Ticket of the last record.
-    pushed: u64,
+    last_ticket: u64,
     seal: bool,
     closing: bool,
     /// The first I/O error. Nothing is written after it, and nothing more is reported as durable.
     failed: Option<(io::ErrorKind, String)>,
     /// The segments that may be read. Their files are opened when they are: a log may have more of them than a process may
     /// have open files.
-    segments: BTreeMap<u64, Hold>,
+    segments: BTreeMap<u64, SegmentPin>,
 }
 
-impl<R: AsyncRuntime> State<R> {
+impl<R: AsyncRuntime> LogStoreState<R> {
     /// The state of a log that was opened: all `slots` are on disk and none is cached.
-    fn recovered(base: &Base, mut slots: VecDeque<Slot>, segments: BTreeMap<u64, Hold>) -> Self {
+    fn recovered(base: &Base, mut slots: VecDeque<EntrySlot>, segments: BTreeMap<u64, SegmentPin>) -> Self {
         let mut bytes = 0;
         for slot in &mut slots {
             bytes += slot.size;
@@ -175,7 +175,7 @@ impl<R: AsyncRuntime> State<R> {
             cached_bytes: 0,
             unflushed_bytes: 0,
             inbox: Vec::new(),
-            pushed: 0,
+            last_ticket: 0,
             seal: false,
             closing: false,
             failed: None,
@@ -209,10 +209,10 @@ impl<R: AsyncRuntime> State<R> {
         }
     }
 
-    fn push(&mut self, record: Record, waiter: Option<Waiter<R>>) -> u64 {
+    fn push(&mut self, record: Record, waiter: Option<FlushWaiter<R>>) -> u64 {
         self.inbox.push((record, waiter));
-        self.pushed += 1;
-        self.pushed
+        self.last_ticket += 1;
+        self.last_ticket
     }
 
     fn check(&self) -> io::Result<()> {
@@ -233,19 +233,19 @@ impl<R: AsyncRuntime> State<R> {
     }
 }
 
-impl<P: Platform> Drop for Shared<P> {
+impl<P: Platform> Drop for LogStoreInner<P> {
     fn drop(&mut self) {
         // The worker ends when it finds no handle left.
         self.wake();
     }
 }
 
-type StateOf<P> = State<<P as Platform>::Runtime>;
+type LogStoreStateOf<P> = LogStoreState<<P as Platform>::Runtime>;
 /// Publishes up to which entry the local log is durable.
 pub type DurableSender<P> = WatchSenderOf<Types<<P as Platform>::Runtime>, Option<LogId>>;
 
-struct Shared<P: Platform> {
-    state: Mutex<StateOf<P>>,
+struct LogStoreInner<P: Platform> {
+    state: Mutex<LogStoreStateOf<P>>,
     config: LogConfig,
     /// Only under the state's lock, so that it never goes back by a race. (A watch sender need not be `Sync`.) `None` once
     /// the log has failed: a task that waits for an entry to be durable then gets an error.
@@ -253,13 +253,13 @@ struct Shared<P: Platform> {
     /// Ticket of the last unsealed flush; 0 when sealed.
     unsealed: Mutex<WatchSenderOf<Types<P::Runtime>, u64>>,
     flushes: Histogram,
-    milestones: Mutex<Milestones<Moment<P>>>,
+    timeline: Mutex<LogTimeline<Moment<P>>>,
     wake: OnceLock<<P::Disk as Disk>::Wake>,
     /// The worker that reads entries that have left the cache, and their directory; none in memory mode.
     on_disk: Option<(Jobs<P::Disk>, PathBuf)>,
 }
 
-impl<P: Platform> Shared<P> {
+impl<P: Platform> LogStoreInner<P> {
     fn wake(&self) {
         if let Some(wake) = self.wake.get() {
             wake.wake();
@@ -267,14 +267,14 @@ impl<P: Platform> Shared<P> {
     }
 
     /// Publishes the durable id; call it with the state locked.
-    fn publish(&self, state: &StateOf<P>) {
+    fn publish(&self, state: &LogStoreStateOf<P>) {
         if let Some(durable) = &*lock(&self.durable) {
             durable.send_if_different(state.durable_id());
         }
     }
 
     /// In memory mode there is no worker, and everything counts as durable at once.
-    fn settle_in_memory(&self, state: &mut StateOf<P>) -> Vec<Waiter<P::Runtime>> {
+    fn flush_in_memory(&self, state: &mut LogStoreStateOf<P>) -> Vec<FlushWaiter<P::Runtime>> {
         if self.on_disk.is_some() {
             return Vec::new();
         }
@@ -287,7 +287,7 @@ impl<P: Platform> Shared<P> {
 
 /// The log store. Cheap to clone; all clones are the same log.
 pub struct LogStore<P: Platform> {
-    shared: Arc<Shared<P>>,
+    shared: Arc<LogStoreInner<P>>,
 }
 
 impl<P: Platform> Clone for LogStore<P> {
@@ -304,20 +304,20 @@ impl<P: Platform> Debug for LogStore<P> {
 
 impl<P: Platform> LogStore<P> {
     fn new(
-        state: StateOf<P>,
+        state: LogStoreStateOf<P>,
         config: LogConfig,
         on_disk: Option<(Jobs<P::Disk>, PathBuf)>,
         durable: DurableSender<P>,
     ) -> Self {
         durable.send_if_different(state.durable_id());
         let (unsealed, _) = Types::<P::Runtime>::watch_channel(0);
-        let shared = Shared {
+        let shared = LogStoreInner {
             state: Mutex::new(state),
             config,
             durable: Mutex::new(Some(durable)),
             unsealed: Mutex::new(unsealed),
             flushes: Histogram::default(),
-            milestones: Mutex::default(),
+            timeline: Mutex::default(),
             wake: OnceLock::new(),
             on_disk,
         };
@@ -327,7 +327,7 @@ impl<P: Platform> LogStore<P> {
     /// A log in memory only. It loses its votes with the process: the node must get a new identity at
     /// every start.
     pub fn in_memory(config: LogConfig, durable: DurableSender<P>) -> Self {
-        let state = State::recovered(&Base::default(), VecDeque::new(), BTreeMap::new());
+        let state = LogStoreState::recovered(&Base::default(), VecDeque::new(), BTreeMap::new());
         Self::new(state, config, None, durable)
     }
 
@@ -353,18 +353,18 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// When the latest entries became durable and committed.
-    pub(crate) fn milestones(&self) -> MutexGuard<'_, Milestones<Moment<P>>> {
-        lock(&self.shared.milestones)
+    pub(crate) fn timeline(&self) -> MutexGuard<'_, LogTimeline<Moment<P>>> {
+        lock(&self.shared.timeline)
     }
 
     /// Whether the log has this entry, or has purged it, so that appending it again takes no space.
-    pub(crate) fn holds(&self, id: LogId) -> bool {
+    pub(crate) fn contains(&self, id: LogId) -> bool {
         lock(&self.shared.state).id_at(id.index).is_some_and(|own| own == id || own.index > id.index)
     }
 
     /// Why a leader that has these entries cannot be, in words: this log has committed another entry in the place of one of them, or has followed
     /// another leader in the same term.
-    pub(crate) fn contradicted_by(&self, leader: &Vote, ids: impl IntoIterator<Item = LogId>) -> Option<String> {
+    pub(crate) fn find_conflict(&self, leader: &Vote, ids: impl IntoIterator<Item = LogId>) -> Option<String> {
         let state = lock(&self.shared.state);
         if let Some(vote) = state.vote {
             // A leader of the past may send what was never committed.
@@ -391,7 +391,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// Gives back the space that the log keeps for later, since the disk is full.
-    pub(crate) fn make_room(&self) {
+    pub(crate) fn release_spares(&self) {
         self.shared.wake();
     }
 
@@ -427,21 +427,21 @@ impl<P: Platform> LogStore<P> {
     ///
     /// # Errors
     /// The log failed, or was closed.
-    pub(crate) async fn record_snapshot(&self, upto: LogId) -> io::Result<()> {
-        self.write_through(Record::Committed(upto), |state| state.committed = state.committed.max(Some(upto))).await
+    pub(crate) async fn record_snapshot(&self, up_to: LogId) -> io::Result<()> {
+        self.write_durably(Record::Committed(up_to), |state| state.committed = state.committed.max(Some(up_to))).await
     }
 
     /// Returns once a record is durable; `note` makes the same change in memory.
-    async fn write_through(&self, record: Record, note: impl FnOnce(&mut StateOf<P>)) -> io::Result<()> {
+    async fn write_durably(&self, record: Record, update: impl FnOnce(&mut LogStoreStateOf<P>)) -> io::Result<()> {
         let (sender, receiver) = futures_channel::oneshot::channel();
-        let settled = {
+        let flushed = {
             let mut state = lock(&self.shared.state);
             state.check()?;
-            note(&mut state);
-            state.push(record, Some(Waiter::Record(sender)));
-            self.shared.settle_in_memory(&mut state)
+            update(&mut state);
+            state.push(record, Some(FlushWaiter::Record(sender)));
+            self.shared.flush_in_memory(&mut state)
         };
-        settled.into_iter().for_each(|waiter| waiter.tell(Ok(())));
+        flushed.into_iter().for_each(|waiter| waiter.notify(Ok(())));
         self.shared.wake();
         receiver.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
@@ -450,16 +450,16 @@ impl<P: Platform> LogStore<P> {
     ///
     /// # Errors
     /// The log failed, or was closed.
-    pub(crate) async fn wait_durable(&self, upto: LogId) -> io::Result<()> {
+    pub(crate) async fn wait_durable(&self, up_to: LogId) -> io::Result<()> {
         let durable = lock(&self.shared.durable).as_ref().map(WatchSender::subscribe);
         let mut durable = durable.ok_or(io::ErrorKind::BrokenPipe)?;
-        durable.wait_until(|durable| *durable >= Some(upto)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        durable.wait_until(|durable| *durable >= Some(up_to)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         Ok(())
     }
 
     /// The last entry to purge so that the newest `keep_bytes` of entries stay; `None` if the log is no longer than
     /// that.
-    pub fn excess(&self, keep_bytes: usize) -> Option<u64> {
+    pub fn purge_point(&self, keep_bytes: usize) -> Option<u64> {
         let state = lock(&self.shared.state);
         let mut kept = 0;
         let over = state.slots.iter().rev().find(|slot| {
@@ -492,7 +492,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// Writes nothing more, as after an I/O error.
-    pub(crate) fn give_up(&self, why: &str) {
+    pub(crate) fn fence(&self, why: &str) {
         lock(&self.shared.state).failed.get_or_insert_with(|| (io::ErrorKind::Other, why.to_owned()));
         self.shared.wake();
     }
@@ -512,7 +512,7 @@ impl<P: Platform> LogStore<P> {
             // Waits for a record that changes nothing: the committed id that the log has already.
             let committed = state.committed.unwrap_or_default();
             let record = if state.committed.is_some() { Record::Committed(committed) } else { no_op(&state) };
-            state.push(record, Some(Waiter::Record(sender)));
+            state.push(record, Some(FlushWaiter::Record(sender)));
         }
         self.shared.wake();
         receiver.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
@@ -520,7 +520,7 @@ impl<P: Platform> LogStore<P> {
 }
 
 /// A record that changes nothing.
-fn no_op<R: AsyncRuntime>(state: &State<R>) -> Record {
+fn no_op<R: AsyncRuntime>(state: &LogStoreState<R>) -> Record {
     state.vote.map_or(Record::Truncate(state.last()), Record::Vote)
 }
 
@@ -538,7 +538,7 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
 
     async fn save_vote(&mut self, vote: &raft::Vote) -> io::Result<()> {
         let vote = vote_from(vote);
-        self.write_through(Record::Vote(vote), |state| state.vote = Some(vote)).await?;
+        self.write_durably(Record::Vote(vote), |state| state.vote = Some(vote)).await?;
         let mut state = lock(&self.shared.state);
         state.durable_term = state.durable_term.max(vote.term);
         Ok(())
@@ -552,11 +552,11 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
             return Ok(());
         }
         state.committed = Some(committed);
-        self.milestones().commits(committed.index, Moment::<P>::now());
+        self.timeline().record_commit(committed.index, Moment::<P>::now());
         // Needs no flush of its own: it is written with the next one.
         state.push(Record::Committed(committed), None);
-        let settled = self.shared.settle_in_memory(&mut state);
-        debug_assert!(settled.is_empty(), "a settled log has no waiters left");
+        let flushed = self.shared.flush_in_memory(&mut state);
+        debug_assert!(flushed.is_empty(), "a settled log has no waiters left");
         Ok(())
     }
 
@@ -569,14 +569,14 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         I: IntoIterator<Item = raft::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let settled = {
+        let flushed = {
             let mut state = lock(&self.shared.state);
             if let Err(e) = state.check() {
                 drop(state);
                 callback.io_completed(Err(io::Error::new(e.kind(), e.to_string())));
                 return Err(e);
             }
-            let mut waiter = Some(Waiter::Append(callback));
+            let mut waiter = Some(FlushWaiter::Append(callback));
             let mut entries = entries.into_iter().peekable();
             while let Some(entry) = entries.next() {
                 let record = Record::Entry(entry_from(&entry));
@@ -588,14 +588,14 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
                 state.unflushed_bytes += size;
                 let id = log_id_from(&entry.log_id);
                 let end = state.slots.back().map_or(0, |last| last.end) + size as u64;
-                state.slots.push_back(Slot { id, ticket, size, end, place: None, entry: Some(entry) });
+                state.slots.push_back(EntrySlot { id, ticket, size, end, location: None, entry: Some(entry) });
             }
-            let mut settled = self.shared.settle_in_memory(&mut state);
+            let mut flushed = self.shared.flush_in_memory(&mut state);
             // An empty append needs no flush: openraft does not use it to wait for earlier entries.
-            settled.extend(waiter);
-            settled
+            flushed.extend(waiter);
+            flushed
         };
-        settled.into_iter().for_each(|waiter| waiter.tell(Ok(())));
+        flushed.into_iter().for_each(|waiter| waiter.notify(Ok(())));
         self.shared.wake();
         Ok(())
     }
@@ -617,16 +617,16 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
         state.evicted = state.evicted.min(len);
         state.push(Record::Truncate(after), None);
         self.shared.publish(&state);
-        self.shared.settle_in_memory(&mut state);
+        self.shared.flush_in_memory(&mut state);
         Ok(())
     }
 
     async fn purge(&mut self, log_id: raft::LogId) -> io::Result<()> {
-        let upto = log_id_from(&log_id);
+        let up_to = log_id_from(&log_id);
         {
             let mut state = lock(&self.shared.state);
             state.check()?;
-            while state.slots.front().is_some_and(|slot| slot.id.index <= upto.index) {
+            while state.slots.front().is_some_and(|slot| slot.id.index <= up_to.index) {
                 let durable = state.durable > 0;
                 if let Some(slot) = state.slots.pop_front() {
                     state.cached_bytes -= slot.cached();
@@ -636,10 +636,10 @@ impl<P: Platform> RaftLogStorage<Types<P::Runtime>> for LogStore<P> {
                     state.evicted = state.evicted.saturating_sub(1);
                 }
             }
-            state.purged = Some(upto);
-            state.push(Record::Purge(upto), None);
+            state.purged = Some(up_to);
+            state.push(Record::Purge(up_to), None);
             self.shared.publish(&state);
-            self.shared.settle_in_memory(&mut state);
+            self.shared.flush_in_memory(&mut state);
         }
         self.shared.wake();
         Ok(())

@@ -12,29 +12,29 @@ use quorate_core::log::format::{
     segment_name,
 };
 use quorate_core::log::record::{self, Record};
-use quorate_core::log::recovery::{DamageKind, Recovered, SegmentFacts, recover, scan_segment};
+use quorate_core::log::recovery::{CorruptionKind, Recovered, SegmentFacts, recover, scan_segment};
 use quorate_core::log::writer::LogOptions;
-use quorate_core::log::{Damage, LogWriter, WriteStep};
+use quorate_core::log::{LogCorruption, LogWriter, WriteStep};
 use quorate_core::{LogId, Membership, Payload};
 
-use super::worker::{Hold, LogWorker, Segments};
-use super::{DurableSender, LogConfig, LogStore, Slot, State};
+use super::worker::{LogWorker, SegmentFiles, SegmentPin};
+use super::{DurableSender, EntrySlot, LogConfig, LogStore, LogStoreState};
 use crate::jobs::Jobs;
 use crate::platform::Platform;
 use crate::reread::{drop_cached, read_checked, read_decoded};
-use crate::reserve::{Reserve, replace_spending};
+use crate::reserve::{Reserve, replace_file_reserved};
 
 /// Why a log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// Durable data is damaged. Nothing was changed.
-    #[error("{}: {damage}. Nothing was changed{}", dir.display(), what_to_do(damage))]
+    #[error("{}: {damage}. Nothing was changed{}", dir.display(), recovery_advice(damage))]
     Damage {
         /// The data directory.
         dir: PathBuf,
         /// What is damaged.
-        damage: Damage,
+        damage: LogCorruption,
     },
     /// The identity file is damaged. Nothing was changed.
     #[error("{}: {error}", path.display())]
@@ -54,7 +54,7 @@ pub enum OpenError {
     },
 }
 
-fn what_to_do(damage: &Damage) -> &'static str {
+fn recovery_advice(damage: &LogCorruption) -> &'static str {
     match damage.kind.is_newer() {
         true => "",
         false => {
@@ -100,13 +100,13 @@ pub struct LogDir<'a, D: Disk> {
 /// # Errors
 /// See [`OpenError`].
 pub async fn open<P: Platform>(
-    place: LogDir<'_, P::Disk>,
+    location: LogDir<'_, P::Disk>,
     config: LogConfig,
     fresh: LogIdentity,
     applied: Option<LogId>,
     durable: DurableSender<P>,
 ) -> Result<OpenedLog<P>, OpenError> {
-    let LogDir { disk, jobs, path: dir, reserve } = place;
+    let LogDir { disk, jobs, path: dir, reserve } = location;
     let (job_dir, reserve) = (dir.to_owned(), reserve.clone());
     let recovery = move |disk: &P::Disk| recover_dir::<P>(disk, &job_dir, reserve, config, fresh, applied);
     let stopped = |e| OpenError::Io { path: dir.to_owned(), error: io::Error::other(e) };
@@ -124,7 +124,7 @@ pub async fn open<P: Platform>(
 
 /// What is read from a log before it is opened.
 #[derive(Debug)]
-pub(crate) struct Peeked {
+pub(crate) struct LogSummary {
     pub(crate) identity: LogIdentity,
     /// The boot epoch of the last start; opening the log increases it by one.
     pub(crate) boot_epoch: u64,
@@ -139,27 +139,27 @@ pub(crate) struct Peeked {
 ///
 /// # Errors
 /// See [`OpenError`].
-pub(crate) async fn peek<D: Disk>(jobs: &Jobs<D>, dir: &Path) -> Result<Option<Peeked>, OpenError> {
+pub(crate) async fn peek<D: Disk>(jobs: &Jobs<D>, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
     let (job_dir, path) = (dir.to_owned(), dir.to_owned());
     let stopped = |e| OpenError::Io { path, error: io::Error::other(e) };
     jobs.run(move |disk| peek_dir(disk, &job_dir)).await.map_err(stopped)?
 }
 
-fn peek_dir<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Peeked>, OpenError> {
+fn peek_dir<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogSummary>, OpenError> {
     let known = read_identity(disk, dir)?;
     // The state will be fetched: it will have the entries that were purged.
-    let recovered = recover_confirmed(disk, dir, known, |facts| {
-        recover(facts, known, None).or_else(|damage| match damage.kind {
-            DamageKind::StoreBehindPurge { purged, .. } => recover(facts, known, Some(purged)),
+    let recovered = recover_confirmed(disk, dir, known, |scans| {
+        recover(scans, known, None).or_else(|damage| match damage.kind {
+            CorruptionKind::StoreBehindPurge { purged, .. } => recover(scans, known, Some(purged)),
             _ => Err(damage),
         })
     })?;
     let Some(identity) = known.or(recovered.log) else { return Ok(None) };
     let mut membership = None;
-    if let Some((_, place, _)) = recovered.entries.iter().rfind(|(.., membership)| *membership) {
-        let path = dir.join(segment_name(place.segment));
-        let whole = |bytes: &[u8]| record::checksum(bytes) == place.crc;
-        let bytes = read_exactly(disk, &path, place.offset, place.len.into(), whole)?;
+    if let Some((_, location, _)) = recovered.entries.iter().rfind(|(.., membership)| *membership) {
+        let path = dir.join(segment_name(location.segment));
+        let is_intact = |bytes: &[u8]| record::checksum(bytes) == location.crc;
+        let bytes = read_exactly(disk, &path, location.offset, location.len.into(), is_intact)?;
         if let Ok(Record::Entry(entry)) = record::decode_one(&bytes.into())
             && let Payload::Membership(found) = entry.payload
         {
@@ -168,10 +168,10 @@ fn peek_dir<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Peeked>, OpenError> 
     }
     let base = recovered.resume.base;
     let installed = base.committed.filter(|committed| Some(*committed) > base.last);
-    Ok(Some(Peeked { identity, boot_epoch: base.boot_epoch, snapshot: base.purged.max(installed), membership }))
+    Ok(Some(LogSummary { identity, boot_epoch: base.boot_epoch, snapshot: base.purged.max(installed), membership }))
 }
 
-type Parts<P> = (super::StateOf<P>, LogWriter, Segments<<P as Platform>::Disk>, LogIdentity);
+type RecoveredLogParts<P> = (super::LogStoreStateOf<P>, LogWriter, SegmentFiles<<P as Platform>::Disk>, LogIdentity);
 
 fn recover_dir<P: Platform>(
     disk: &P::Disk,
@@ -180,11 +180,11 @@ fn recover_dir<P: Platform>(
     config: LogConfig,
     fresh: LogIdentity,
     applied: Option<LogId>,
-) -> Result<Parts<P>, OpenError> {
+) -> Result<RecoveredLogParts<P>, OpenError> {
     let known = read_identity(disk, dir)?;
-    let recovered = recover_confirmed(disk, dir, known, |facts| recover(facts, known, applied))?;
+    let recovered = recover_confirmed(disk, dir, known, |scans| recover(scans, known, applied))?;
     let identity = known.or(recovered.log).unwrap_or(fresh);
-    report(dir, &recovered);
+    log_recovery(dir, &recovered);
     if known.is_none() && (recovered.resume.base.vote.is_some() || recovered.resume.base.last.is_some()) {
         let path = dir.join(identity::FILE_NAME);
         tracing::warn!(path = %path.display(), "this file was missing, and is written again: the log has the same identity");
@@ -198,7 +198,7 @@ fn recover_dir<P: Platform>(
         resume.last_batch = Some((segment, offset, bytes));
     }
     let base = resume.base.clone();
-    let mut segments = Segments::new(disk.clone(), dir.to_owned(), reserve.clone(), config.options.segment_bytes);
+    let mut segments = SegmentFiles::new(disk.clone(), dir.to_owned(), reserve.clone(), config.options.segment_bytes);
     let options = LogOptions { segment_bytes: segments.segment_bytes(), ..config.options };
     let (mut writer, first) = LogWriter::open(identity, options, resume);
     let io_error = |path: &Path, error| OpenError::Io { path: path.to_owned(), error };
@@ -207,23 +207,23 @@ fn recover_dir<P: Platform>(
     if known.is_none() {
         let path = dir.join(identity::FILE_NAME);
         let content = identity::encode(identity);
-        replace_spending(disk, Some(&reserve), &path, &content).map_err(|e| io_error(&path, e))?;
+        replace_file_reserved(disk, Some(&reserve), &path, &content).map_err(|e| io_error(&path, e))?;
     }
     let created = first.steps.iter().filter_map(|step| match step {
         WriteStep::Create { segment, .. } => Some(*segment),
         _ => None,
     });
-    let readable = entries.iter().map(|(_, place, _)| place.segment).chain(created);
-    let readable = readable.map(|segment| (segment, Hold::default())).collect();
-    let slots = entries.into_iter().map(|(id, place, _)| Slot {
+    let readable = entries.iter().map(|(_, location, _)| location.segment).chain(created);
+    let readable = readable.map(|segment| (segment, SegmentPin::default())).collect();
+    let slots = entries.into_iter().map(|(id, location, _)| EntrySlot {
         id,
         ticket: 0,
-        size: place.len as usize,
+        size: location.len as usize,
         end: 0,
-        place: Some(place),
+        location: Some(location),
         entry: None,
     });
-    let state = State::recovered(&base, slots.collect(), readable);
+    let state = LogStoreState::recovered(&base, slots.collect(), readable);
     Ok((state, writer, segments, identity))
 }
 
@@ -245,7 +245,7 @@ fn read_identity<D: Disk>(disk: &D, dir: &Path) -> Result<Option<LogIdentity>, O
     }
 }
 
-type Facts = BTreeMap<u64, SegmentFacts>;
+type SegmentScans = BTreeMap<u64, SegmentFacts>;
 
 /// Scans the log and lets `decide` interpret it. Before the log is refused, or a part of it cut or removed, because of the
 /// content of a segment, that segment is read again, from the disk.
@@ -253,39 +253,39 @@ fn recover_confirmed<D: Disk>(
     disk: &D,
     dir: &Path,
     known: Option<LogIdentity>,
-    decide: impl Fn(&Facts) -> Result<Recovered, Damage>,
+    decide: impl Fn(&SegmentScans) -> Result<Recovered, LogCorruption>,
 ) -> Result<Recovered, OpenError> {
-    let mut facts = scan_dir(disk, dir, known)?;
+    let mut scans = scan_dir(disk, dir, known)?;
     let mut confirmed = BTreeSet::new();
     loop {
-        let decided = decide(&facts);
-        let doubtful = suspects(&facts, &decided).find(|segment| !confirmed.contains(segment));
-        let Some(segment) = doubtful else {
+        let decided = decide(&scans);
+        let suspect = suspect_segments(&scans, &decided).find(|segment| !confirmed.contains(segment));
+        let Some(segment) = suspect else {
             return decided.map_err(|damage| OpenError::Damage { dir: dir.to_owned(), damage });
         };
         let path = dir.join(segment_name(segment));
         drop_cached(disk, &path).map_err(|error| OpenError::Io { path, error })?;
-        facts.insert(segment, scan(disk, dir, segment, known)?);
+        scans.insert(segment, scan(disk, dir, segment, known)?);
         confirmed.insert(segment);
     }
 }
 
 /// The segments that would lose data.
-fn suspects(facts: &Facts, decided: &Result<Recovered, Damage>) -> impl Iterator<Item = u64> {
+fn suspect_segments(scans: &SegmentScans, decided: &Result<Recovered, LogCorruption>) -> impl Iterator<Item = u64> {
     let (mut suspects, removed) = match decided {
         Ok(recovered) => (Vec::from_iter(recovered.cut.map(|(segment, _)| segment)), &recovered.resume.delete[..]),
         Err(damage) => (vec![damage.segment], &[][..]),
     };
     // Other removed segments are not suspect: a newer segment says that they are not needed.
-    suspects.extend(removed.iter().filter(|segment| facts.get(segment).is_some_and(|facts| facts.batches.is_empty())));
+    suspects.extend(removed.iter().filter(|segment| scans.get(segment).is_some_and(|scans| scans.batches.is_empty())));
     // The end of the log may have read as if nothing had been written there.
-    suspects.extend(facts.keys().next_back());
-    suspects.retain(|segment| facts.contains_key(segment));
+    suspects.extend(scans.keys().next_back());
+    suspects.retain(|segment| scans.contains_key(segment));
     suspects.into_iter()
 }
 
 /// Reads one segment after another, never more than one at a time.
-pub(crate) fn scan_dir<D: Disk>(disk: &D, dir: &Path, known: Option<LogIdentity>) -> Result<Facts, OpenError> {
+pub(crate) fn scan_dir<D: Disk>(disk: &D, dir: &Path, known: Option<LogIdentity>) -> Result<SegmentScans, OpenError> {
     let names = disk.list(dir).map_err(|error| OpenError::Io { path: dir.to_owned(), error })?;
     let numbers = names.iter().filter_map(|name| parse_segment_name(name));
     numbers.map(|number| Ok((number, scan(disk, dir, number, known)?))).collect()
@@ -296,7 +296,7 @@ fn scan<D: Disk>(disk: &D, dir: &Path, number: u64, known: Option<LogIdentity>) 
     let io_error = |error| OpenError::Io { path: path.clone(), error };
     let len = disk.open(&path, OpenMode::Read).and_then(|file| file.len()).map_err(io_error)?;
     if len > SEGMENT_BYTES_MAX {
-        let damage = Damage { segment: number, offset: SEGMENT_BYTES_MAX, kind: DamageKind::TooLong(len) };
+        let damage = LogCorruption { segment: number, offset: SEGMENT_BYTES_MAX, kind: CorruptionKind::TooLong(len) };
         return Err(OpenError::Damage { dir: dir.to_owned(), damage });
     }
     let bytes = read_file(disk, &path).map_err(io_error)?;
@@ -315,12 +315,12 @@ fn read_exactly<D: Disk>(
     path: &Path,
     offset: u64,
     len: u64,
-    is_whole: impl Fn(&[u8]) -> bool,
+    is_intact: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<u8>, OpenError> {
     let io_error = |error| OpenError::Io { path: path.to_owned(), error };
     let file = disk.open(path, OpenMode::Read).map_err(io_error)?;
     let mut bytes = vec![0; usize::try_from(len).map_err(|e| io_error(io::Error::other(e)))?];
-    let check = |read: &[u8]| match read.len() as u64 == len && is_whole(read) {
+    let check = |read: &[u8]| match read.len() as u64 == len && is_intact(read) {
         true => Ok(()),
         false => {
             Err(io::Error::other(format!("the bytes at offset {offset} differ from an earlier read: check the disk")))
@@ -330,7 +330,7 @@ fn read_exactly<D: Disk>(
     Ok(bytes)
 }
 
-fn report(dir: &Path, recovered: &Recovered) {
+fn log_recovery(dir: &Path, recovered: &Recovered) {
     let base = &recovered.resume.base;
     if let Some((segment, offset)) = recovered.cut {
         let segment = segment_name(segment);

@@ -16,8 +16,8 @@ use quorate_core::log::format::{segment_name, spare_name};
 use quorate_core::log::record::{self, Record};
 use quorate_core::log::writer::RecordLocation;
 
-use super::worker::Hold;
-use super::{Shared, entry_bytes, entry_to_raft};
+use super::worker::SegmentPin;
+use super::{LogStoreInner, entry_bytes, entry_to_raft};
 use crate::jobs::lock;
 use crate::platform::Platform;
 use crate::raft::types::{Types, raft, vote_to};
@@ -27,42 +27,43 @@ use crate::reread::read_checked;
 const EMFILE: i32 = 24;
 const ENFILE: i32 = 23;
 /// How often opening is then tried again, for ten seconds in all.
-const OPENED_IN_VAIN_MAX: u32 = 100;
-const OPEN_AGAIN: Duration = Duration::from_millis(100);
+const OPEN_RETRIES_MAX: u32 = 100;
+const OPEN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A reader of the log. Sees every entry as soon as it was appended, durable or not.
 pub struct LogReader<P: Platform> {
-    shared: Arc<Shared<P>>,
+    shared: Arc<LogStoreInner<P>>,
 }
 
 /// An entry to read from disk: its id, and where it is.
-type Wanted = (LogId, RecordLocation, Hold);
+type UncachedEntry = (LogId, RecordLocation, SegmentPin);
 
 impl<P: Platform> LogReader<P> {
-    pub(super) fn new(shared: Arc<Shared<P>>) -> Self {
+    pub(super) fn new(shared: Arc<LogStoreInner<P>>) -> Self {
         Self { shared }
     }
 
     /// Entries of `[start, end)`, at most about `bytes_max` bytes of commands but at least one entry.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<raft::Entry>> {
-        let mut in_vain = 0;
+        let mut retries = 0;
         loop {
-            let (mut found, wanted) = self.find(start, end, bytes_max)?;
-            let Some(first) = wanted.first().map(|(id, ..)| id.index) else { return Ok(found) };
+            let (mut found, uncached) = self.find(start, end, bytes_max)?;
+            let Some(first) = uncached.first().map(|(id, ..)| id.index) else { return Ok(found) };
             let Some((jobs, dir)) = self.shared.on_disk.clone() else {
                 return Err(io::Error::other("an in-memory log has no entries on disk"));
             };
-            let error = match jobs.run(move |disk| read_entries(disk, &dir, &wanted)).await.map_err(io::Error::other)? {
-                // Only the oldest entries leave the cache, so what is read comes before what was found.
-                Ok(mut entries) => {
-                    entries.append(&mut found);
-                    return Ok(entries);
-                }
-                Err(error) => error,
-            };
-            if error.kind() == io::ErrorKind::ResourceBusy && in_vain < OPENED_IN_VAIN_MAX {
-                in_vain += 1;
-                P::Runtime::sleep(OPEN_AGAIN).await;
+            let error =
+                match jobs.run(move |disk| read_entries(disk, &dir, &uncached)).await.map_err(io::Error::other)? {
+                    // Only the oldest entries leave the cache, so what is read comes before what was found.
+                    Ok(mut entries) => {
+                        entries.append(&mut found);
+                        return Ok(entries);
+                    }
+                    Err(error) => error,
+                };
+            if error.kind() == io::ErrorKind::ResourceBusy && retries < OPEN_RETRIES_MAX {
+                retries += 1;
+                P::Runtime::sleep(OPEN_RETRY_DELAY).await;
                 continue;
             }
             let mut state = lock(&self.shared.state);
@@ -77,8 +78,8 @@ impl<P: Platform> LogReader<P> {
     }
 
     /// The entries that are cached, and where those before them are on disk.
-    fn find(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<(Vec<raft::Entry>, Vec<Wanted>)> {
-        let (mut found, mut wanted) = (Vec::new(), Vec::new());
+    fn find(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<(Vec<raft::Entry>, Vec<UncachedEntry>)> {
+        let (mut found, mut uncached) = (Vec::new(), Vec::new());
         let state = lock(&self.shared.state);
         let first = state.first_index();
         let from = usize::try_from(start.max(first) - first).map_err(io::Error::other)?;
@@ -87,31 +88,31 @@ impl<P: Platform> LogReader<P> {
             if bytes > bytes_max {
                 break;
             }
-            match (&slot.entry, slot.place) {
+            match (&slot.entry, slot.location) {
                 (Some(entry), _) => {
                     bytes += entry_bytes(entry);
                     found.push(entry.clone());
                 }
-                (None, Some(place)) => {
-                    let hold = state.segments.get(&place.segment).cloned();
-                    let hold = hold.ok_or_else(|| io::Error::other("a needed segment is not there"))?;
-                    bytes += place.len as usize;
-                    wanted.push((slot.id, place, hold));
+                (None, Some(location)) => {
+                    let pin = state.segments.get(&location.segment).cloned();
+                    let pin = pin.ok_or_else(|| io::Error::other("a needed segment is not there"))?;
+                    bytes += location.len as usize;
+                    uncached.push((slot.id, location, pin));
                 }
                 (None, None) => return Err(io::Error::other("an entry is neither cached nor on disk")),
             }
         }
-        Ok((found, wanted))
+        Ok((found, uncached))
     }
 }
 
 /// Opens one segment after another.
-fn read_entries<D: Disk>(disk: &D, dir: &Path, wanted: &[Wanted]) -> io::Result<Vec<raft::Entry>> {
-    let mut entries = Vec::with_capacity(wanted.len());
-    for of_one in wanted.chunk_by(|(_, a, _), (_, b, _)| a.segment == b.segment) {
-        let segment = of_one[0].1.segment;
+fn read_entries<D: Disk>(disk: &D, dir: &Path, uncached: &[UncachedEntry]) -> io::Result<Vec<raft::Entry>> {
+    let mut entries = Vec::with_capacity(uncached.len());
+    for group in uncached.chunk_by(|(_, a, _), (_, b, _)| a.segment == b.segment) {
+        let segment = group[0].1.segment;
         let file = match disk.open(&dir.join(segment_name(segment)), OpenMode::Read) {
-            // Only this read still needs it, so it has become a spare one: see `Segments`.
+            // Only this read still needs it, so it has become a spare one: see `SegmentFiles`.
             Err(e) if e.kind() == io::ErrorKind::NotFound => disk.open(&dir.join(spare_name(segment)), OpenMode::Read),
             opened => opened,
         };
@@ -121,28 +122,28 @@ fn read_entries<D: Disk>(disk: &D, dir: &Path, wanted: &[Wanted]) -> io::Result<
             let kind = if is_busy { io::ErrorKind::ResourceBusy } else { e.kind() };
             io::Error::new(kind, format!("{}: {e}", segment_name(segment)))
         })?;
-        for (id, place, _) in of_one {
-            entries.push(read_entry(&file, *id, *place)?);
+        for (id, location, _) in group {
+            entries.push(read_entry(&file, *id, *location)?);
         }
     }
     Ok(entries)
 }
 
-fn read_entry(file: &impl File, id: LogId, place: RecordLocation) -> io::Result<raft::Entry> {
+fn read_entry(file: &impl File, id: LogId, location: RecordLocation) -> io::Result<raft::Entry> {
     let failed = |e: io::Error| {
-        io::Error::new(e.kind(), format!("{} at offset {}: {e}", segment_name(place.segment), place.offset))
+        io::Error::new(e.kind(), format!("{} at offset {}: {e}", segment_name(location.segment), location.offset))
     };
-    let damaged = |what: String| failed(io::Error::new(io::ErrorKind::InvalidData, what));
-    let mut buf = vec![0; place.len as usize];
-    let check = |bytes: &[u8]| match bytes.len() == place.len as usize && record::checksum(bytes) == place.crc {
+    let corrupt = |what: String| failed(io::Error::new(io::ErrorKind::InvalidData, what));
+    let mut buf = vec![0; location.len as usize];
+    let check = |bytes: &[u8]| match bytes.len() == location.len as usize && record::checksum(bytes) == location.crc {
         true => Ok(()),
         false => Err(io::Error::new(io::ErrorKind::InvalidData, format!("entry {id} is not what was written"))),
     };
-    read_checked(file, place.offset, &mut buf, check).map_err(failed)?;
+    read_checked(file, location.offset, &mut buf, check).map_err(failed)?;
     match record::decode_one(&Bytes::from(buf)) {
         Ok(Record::Entry(entry)) if entry.log_id == id => entry_to_raft(entry),
-        Ok(_) => Err(damaged(format!("entry {id} is not where it was written"))),
-        Err(e) => Err(damaged(format!("entry {id} is unreadable: {e}"))),
+        Ok(_) => Err(corrupt(format!("entry {id} is not where it was written"))),
+        Err(e) => Err(corrupt(format!("entry {id} is unreadable: {e}"))),
     }
 }
 

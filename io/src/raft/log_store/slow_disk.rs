@@ -7,17 +7,17 @@ use std::time::Duration;
 /// worst.
 const SLOW: Duration = Duration::from_millis(300);
 /// After this many slow flushes, each less than a minute after the one before, the disk counts as slow.
-const TOLD_AFTER: u32 = 3;
+const WARN_AFTER: u32 = 3;
 /// After this long without a slow flush the disk counts as fast again.
-const OVER_AFTER: Duration = Duration::from_secs(60);
+const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
 /// A change that is worth a log message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SpeedChange {
+pub(super) enum DiskSpeedChange {
     /// Flushes are slow; the longest of them.
     Slow(Duration),
     /// Flushes are no longer slow; how many were.
-    Over(u32),
+    Recovered(u32),
 }
 
 /// Counts slow flushes.
@@ -31,22 +31,22 @@ pub(super) struct SlowFlushes {
 
 impl SlowFlushes {
     /// A flush took `took`, and ended `after` the one before.
-    pub(super) fn took(&mut self, took: Duration, after: Duration) -> Option<SpeedChange> {
+    pub(super) fn record(&mut self, took: Duration, after: Duration) -> Option<DiskSpeedChange> {
         self.fast_for = self.fast_for.saturating_add(after);
-        let is_over = self.fast_for >= OVER_AFTER;
+        let is_recovered = self.fast_for >= RECOVERED_AFTER;
         if took >= SLOW {
-            if is_over && self.count < TOLD_AFTER {
+            if is_recovered && self.count < WARN_AFTER {
                 *self = Self::default();
             }
             (self.count, self.fast_for) = (self.count.saturating_add(1), Duration::ZERO);
             self.longest = self.longest.max(took);
-            return (self.count == TOLD_AFTER).then_some(SpeedChange::Slow(self.longest));
+            return (self.count == WARN_AFTER).then_some(DiskSpeedChange::Slow(self.longest));
         }
-        if !is_over || self.count == 0 {
+        if !is_recovered || self.count == 0 {
             return None;
         }
         let SlowFlushes { count, .. } = std::mem::take(self);
-        (count >= TOLD_AFTER).then_some(SpeedChange::Over(count))
+        (count >= WARN_AFTER).then_some(DiskSpeedChange::Recovered(count))
     }
 }
 
@@ -58,20 +58,20 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_slow_disk_is_told_once_and_that_it_is_over() {
+    fn slow_disk_and_its_recovery_are_each_reported_once() {
         let mut flushes = SlowFlushes::default();
-        let mut took = |took, after| flushes.took(took, after);
+        let mut took = |took, after| flushes.record(took, after);
         assert_eq!((took(SECOND, SECOND), took(FAST, SECOND), took(SECOND * 2, SECOND)), (None, None, None));
-        assert_eq!(took(SECOND, SECOND), Some(SpeedChange::Slow(SECOND * 2)));
+        assert_eq!(took(SECOND, SECOND), Some(DiskSpeedChange::Slow(SECOND * 2)));
         assert!((0..100).all(|_| took(SECOND, SECOND).is_none()), "it goes on");
         assert!((0..59).all(|_| took(FAST, SECOND).is_none()), "it may come back");
-        assert_eq!(took(FAST, SECOND), Some(SpeedChange::Over(103)));
+        assert_eq!(took(FAST, SECOND), Some(DiskSpeedChange::Recovered(103)));
         assert!((0..1000).all(|_| took(FAST, SECOND).is_none()));
     }
 
     #[test]
-    fn a_slow_flush_now_and_then_is_not_worth_a_line() {
+    fn isolated_slow_flushes_are_not_reported() {
         let mut flushes = SlowFlushes::default();
-        assert!((0..100).all(|_| flushes.took(SECOND, OVER_AFTER).is_none()));
+        assert!((0..100).all(|_| flushes.record(SECOND, RECOVERED_AFTER).is_none()));
     }
 }

@@ -11,8 +11,8 @@ use quorate_core::disk::{Disk, File, OpenMode, Step, Worker};
 use quorate_core::log::format::{segment_name, spare_name};
 use quorate_core::log::{Flush, LogWriter, WriteStep};
 
-use super::slow_disk::{SlowFlushes, SpeedChange};
-use super::{Shared, Waiter};
+use super::slow_disk::{DiskSpeedChange, SlowFlushes};
+use super::{FlushWaiter, LogStoreInner};
 use crate::jobs::{Jobs, lock};
 use crate::platform::{Moment, Platform};
 use crate::reserve::Reserve;
@@ -31,30 +31,30 @@ fn spares_max(volume_bytes: Option<u64>, segment_bytes: u64) -> usize {
 
 /// Performs flush steps on a directory.
 ///
-/// After [`reuse`](Self::reuse), a segment that is to be deleted becomes a *spare* one: its file gets a name under which
+/// After [`enable_recycling`](Self::enable_recycling), a segment that is to be deleted becomes a *spare* one: its file gets a name under which
 /// recovery only deletes it, until it is cleared, synced and renamed to be a new segment. So it never has old bytes under its
 /// new name, and the log never goes on from it. This avoids freeing and reserving space, which makes syncs of
 /// other files wait: 20 ms for a segment if the file system is mounted with `discard`.
-pub(super) struct Segments<D: Disk> {
+pub(super) struct SegmentFiles<D: Disk> {
     disk: D,
     dir: PathBuf,
     reserve: Reserve<D>,
     segment_bytes: u64,
     current: Option<(u64, D::File)>,
-    reuses: bool,
+    recycles: bool,
     /// Segments that the flush under way deletes: until it has been performed, they may be read.
     retiring: BTreeSet<u64>,
-    /// Each with the [`Hold`] that its readers share.
-    spares: Vec<(u64, Hold)>,
+    /// Each with the [`SegmentPin`] that its readers share.
+    spares: Vec<(u64, SegmentPin)>,
     spares_max: usize,
     /// Files that are deleted, and keep their space until they are closed.
     deleted: Vec<D::File>,
 }
 
 /// Every reader of a segment has a clone: the file does not become another segment as long as there is one.
-pub(super) type Hold = Arc<()>;
+pub(super) type SegmentPin = Arc<()>;
 
-impl<D: Disk> Segments<D> {
+impl<D: Disk> SegmentFiles<D> {
     pub(super) fn new(disk: D, dir: PathBuf, reserve: Reserve<D>, segment_bytes: u64) -> Self {
         let (retiring, spares) = (BTreeSet::new(), Vec::new());
         let spares_max = spares_max(disk.volume_bytes(&dir), segment_bytes);
@@ -64,7 +64,7 @@ impl<D: Disk> Segments<D> {
             reserve,
             segment_bytes,
             current: None,
-            reuses: false,
+            recycles: false,
             retiring,
             spares,
             spares_max,
@@ -73,25 +73,25 @@ impl<D: Disk> Segments<D> {
     }
 
     /// From now on deleted segments are reused. Not while a log is recovered: their numbers may be used again then.
-    pub(super) fn reuse(&mut self) {
-        self.reuses = true;
+    pub(super) fn enable_recycling(&mut self) {
+        self.recycles = true;
     }
 
     /// No reader can open `segment` any more.
-    fn retire(&mut self, segment: u64, hold: Hold) {
+    fn retire(&mut self, segment: u64, pin: SegmentPin) {
         if self.retiring.remove(&segment) {
-            self.spares.push((segment, hold));
+            self.spares.push((segment, pin));
         }
     }
 
     /// Takes a spare segment that has no readers any more.
     fn take_spare(&mut self) -> Option<u64> {
-        let at = self.spares.iter().position(|(_, hold)| Arc::strong_count(hold) == 1)?;
+        let at = self.spares.iter().position(|(_, pin)| Arc::strong_count(pin) == 1)?;
         Some(self.spares.remove(at).0)
     }
 
-    fn keeps_another(&self) -> bool {
-        self.reuses && !self.reserve.is_full() && self.spares.len() + self.retiring.len() < self.spares_max
+    fn wants_spare(&self) -> bool {
+        self.recycles && !self.reserve.is_full() && self.spares.len() + self.retiring.len() < self.spares_max
     }
 
     /// On a full disk the space is more important than spare segments.
@@ -99,13 +99,13 @@ impl<D: Disk> Segments<D> {
         if !self.reserve.is_full() {
             return;
         }
-        for (segment, hold) in std::mem::take(&mut self.spares) {
+        for (segment, pin) in std::mem::take(&mut self.spares) {
             let path = self.spare_path(segment);
             // Nothing depends on this: the file stays a spare one, and the next start deletes it at the latest.
             if let Err(error) = self.delete(&path) {
                 let path = path.display();
                 tracing::warn!(%error, %path, "the disk is full, and a file that is no longer needed cannot be deleted");
-                self.spares.push((segment, hold));
+                self.spares.push((segment, pin));
             }
         }
     }
@@ -114,7 +114,7 @@ impl<D: Disk> Segments<D> {
     fn delete(&mut self, path: &Path) -> io::Result<()> {
         // While a log is recovered no task closes the files, and the space is needed; and a purge may delete more segments than a
         // process may have open files.
-        let is_kept = self.reuses && self.deleted.len() < SPARES_MAX;
+        let is_kept = self.recycles && self.deleted.len() < SPARES_MAX;
         let file = is_kept.then(|| self.disk.open(path, OpenMode::Read));
         self.disk.remove(path)?;
         self.deleted.extend(file.and_then(Result::ok));
@@ -152,12 +152,12 @@ impl<D: Disk> Segments<D> {
                 | WriteStep::Trim { segment, .. }
                 | WriteStep::Delete { segment } => *segment,
             };
-            self.step(step).map_err(|e| named(&self.path(segment), &e))
+            self.step(step).map_err(|e| with_path(&self.path(segment), &e))
         })
     }
 
     /// A new file with space for `len` bytes.
-    fn created(&self, path: &Path, len: u64) -> io::Result<D::File> {
+    fn create_file(&self, path: &Path, len: u64) -> io::Result<D::File> {
         let mut file = None;
         self.reserve.spend(|| {
             if file.is_none() {
@@ -169,12 +169,12 @@ impl<D: Disk> Segments<D> {
     }
 
     /// The same with an existing file.
-    fn cleared(&self, path: &Path, len: u64) -> io::Result<D::File> {
+    fn recycle_file(&self, path: &Path, len: u64) -> io::Result<D::File> {
         let cleared = self.disk.open(path, OpenMode::Existing).and_then(|file| {
             self.reserve.spend(|| file.clear(len))?;
             Ok(file)
         });
-        cleared.map_err(|e| named(path, &e))
+        cleared.map_err(|e| with_path(path, &e))
     }
 
     fn step(&mut self, step: &WriteStep) -> io::Result<()> {
@@ -183,8 +183,8 @@ impl<D: Disk> Segments<D> {
                 let path = self.path(*segment);
                 let spare = self.take_spare().map(|spare| self.spare_path(spare));
                 let file = match &spare {
-                    Some(spare) => self.cleared(spare, *len)?,
-                    None => self.created(&path, *len)?,
+                    Some(spare) => self.recycle_file(spare, *len)?,
+                    None => self.create_file(&path, *len)?,
                 };
                 write(&self.reserve, &file, 0, header)?;
                 file.sync()?;
@@ -203,13 +203,13 @@ impl<D: Disk> Segments<D> {
             }
             WriteStep::Sync { segment } => self.file(*segment)?.sync(),
             // The space that is reserved after its end is needed when the segment becomes another one.
-            WriteStep::Trim { .. } if self.reuses && !self.reserve.is_full() => Ok(()),
+            WriteStep::Trim { .. } if self.recycles && !self.reserve.is_full() => Ok(()),
             // Not through `file`: the current segment stays the current one.
             WriteStep::Trim { segment, len } => {
                 let file = self.disk.open(&self.path(*segment), OpenMode::Existing)?;
                 self.reserve.spend(|| file.set_len(*len))
             }
-            WriteStep::Delete { segment } if self.keeps_another() => {
+            WriteStep::Delete { segment } if self.wants_spare() => {
                 self.retiring.insert(*segment);
                 self.reserve.spend(|| self.disk.rename(&self.path(*segment), &self.spare_path(*segment)))
             }
@@ -227,53 +227,53 @@ fn write<D: Disk>(reserve: &Reserve<D>, file: &D::File, offset: u64, bytes: &[u8
     reserve.spend(|| file.write_at(offset, bytes))
 }
 
-fn named(path: &Path, e: &io::Error) -> io::Error {
+fn with_path(path: &Path, e: &io::Error) -> io::Error {
     io::Error::new(e.kind(), format!("{}: {e}", path.display()))
 }
 
 /// The log's [`Worker`].
 pub(super) struct LogWorker<P: Platform> {
-    shared: Weak<Shared<P>>,
+    shared: Weak<LogStoreInner<P>>,
     writer: LogWriter,
-    segments: Segments<P::Disk>,
+    segments: SegmentFiles<P::Disk>,
     /// The waiters and their tickets, in order.
-    waiting: VecDeque<(u64, Waiter<P::Runtime>)>,
+    waiting: VecDeque<(u64, FlushWaiter<P::Runtime>)>,
     failed: bool,
     /// When the flush that is under way began, and when the last one was over.
-    begun: Moment<P>,
+    started: Moment<P>,
     ended: Moment<P>,
     slow: SlowFlushes,
 }
 
 /// A flush that has been performed.
-pub(super) struct Flushed {
+pub(super) struct FlushResult {
     flush: Flush,
     result: io::Result<()>,
 }
 
 impl<P: Platform> LogWorker<P> {
-    pub(super) fn new(shared: &Arc<Shared<P>>, writer: LogWriter, mut segments: Segments<P::Disk>) -> Self {
-        segments.reuse();
+    pub(super) fn new(shared: &Arc<LogStoreInner<P>>, writer: LogWriter, mut segments: SegmentFiles<P::Disk>) -> Self {
+        segments.enable_recycling();
         let (waiting, now) = (VecDeque::new(), Moment::<P>::now());
-        let (begun, ended, slow) = (now, now, SlowFlushes::default());
-        Self { shared: Arc::downgrade(shared), writer, segments, waiting, failed: false, begun, ended, slow }
+        let (started, ended, slow) = (now, now, SlowFlushes::default());
+        Self { shared: Arc::downgrade(shared), writer, segments, waiting, failed: false, started, ended, slow }
     }
 
     /// Measures flushes, and logs when they have become slow.
-    fn measure(&mut self, shared: &Shared<P>) {
+    fn measure(&mut self, shared: &LogStoreInner<P>) {
         let now = Moment::<P>::now();
         let before = std::mem::replace(&mut self.ended, now);
-        let took = now.saturating_duration_since(self.begun);
+        let took = now.saturating_duration_since(self.started);
         shared.flushes.record(took);
-        lock(&shared.milestones).flush_ends(now);
-        match self.slow.took(took, now.saturating_duration_since(before)) {
+        lock(&shared.timeline).end_flush(now);
+        match self.slow.record(took, now.saturating_duration_since(before)) {
             None => {}
-            Some(SpeedChange::Slow(longest)) => {
+            Some(DiskSpeedChange::Slow(longest)) => {
                 let dir = self.segments.dir.display();
                 let ms = longest.as_millis();
                 tracing::warn!(%dir, "the disk is slow: syncs of the log take up to {ms} ms, and writes may wait for them");
             }
-            Some(SpeedChange::Over(count)) => {
+            Some(DiskSpeedChange::Recovered(count)) => {
                 tracing::info!("the disk is no longer slow: {count} syncs of the log were");
             }
         }
@@ -281,7 +281,7 @@ impl<P: Platform> LogWorker<P> {
 
     /// Fails all present and future waiters: what is on the disk after an I/O error is unknown, and a second sync
     /// could succeed for pages that the first one lost.
-    fn fail(&mut self, shared: &Shared<P>, error: &io::Error) {
+    fn fail(&mut self, shared: &LogStoreInner<P>, error: &io::Error) {
         self.failed = true;
         let mut orphans: Vec<_> = self.waiting.drain(..).map(|(_, waiter)| waiter).collect();
         {
@@ -291,7 +291,7 @@ impl<P: Platform> LogWorker<P> {
             orphans.extend(state.inbox.drain(..).filter_map(|(_, waiter)| waiter));
         }
         for waiter in orphans {
-            waiter.tell(Err(io::Error::new(error.kind(), error.to_string())));
+            waiter.notify(Err(io::Error::new(error.kind(), error.to_string())));
         }
     }
 }
@@ -307,15 +307,15 @@ fn close<D: Disk>(jobs: Jobs<D>, mut deleted: Vec<D::File>) {
 }
 
 impl<P: Platform> Worker for LogWorker<P> {
-    type Done = Flushed;
+    type Done = FlushResult;
 
     fn work(&mut self) -> Step<Self::Done> {
         let Some(shared) = self.shared.upgrade() else { return Step::Stop };
         if self.failed {
             return Step::Stop;
         }
-        let given_up = lock(&shared.state).failed.clone();
-        if let Some((kind, text)) = given_up {
+        let failure = lock(&shared.state).failed.clone();
+        if let Some((kind, text)) = failure {
             self.fail(&shared, &io::Error::new(kind, text));
             return Step::Stop;
         }
@@ -339,15 +339,15 @@ impl<P: Platform> Worker for LogWorker<P> {
         let Some(mut flush) = self.writer.next_batch() else {
             return if closing { Step::Stop } else { Step::Idle };
         };
-        self.begun = Moment::<P>::now();
-        lock(&shared.milestones).flush_begins(flush.placed.last().map(|(_, id, _)| id.index), self.begun);
+        self.started = Moment::<P>::now();
+        lock(&shared.timeline).start_flush(flush.placed.last().map(|(_, id, _)| id.index), self.started);
         let result = self.segments.perform(&flush.steps);
         // The bytes are no longer needed; the segment numbers in these steps are.
         flush.steps.retain(|s| matches!(s, WriteStep::Create { .. } | WriteStep::Delete { .. }));
-        Step::Done(Flushed { flush, result })
+        Step::Done(FlushResult { flush, result })
     }
 
-    fn done(&mut self, Flushed { flush, result }: Self::Done) {
+    fn done(&mut self, FlushResult { flush, result }: Self::Done) {
         let Some(shared) = self.shared.upgrade() else { return };
         if let Err(e) = result {
             tracing::error!(error = %e, "cannot write the log: this node stops");
@@ -360,7 +360,7 @@ impl<P: Platform> Worker for LogWorker<P> {
             let mut state = lock(&shared.state);
             for step in &flush.steps {
                 match step {
-                    WriteStep::Create { segment, .. } => drop(state.segments.insert(*segment, Hold::default())),
+                    WriteStep::Create { segment, .. } => drop(state.segments.insert(*segment, SegmentPin::default())),
                     WriteStep::Delete { segment } => {
                         self.segments.retire(*segment, state.segments.remove(segment).unwrap_or_default());
                     }
@@ -368,14 +368,14 @@ impl<P: Platform> Worker for LogWorker<P> {
                 }
             }
             let first = state.first_index();
-            for (ticket, id, place) in &flush.placed {
+            for (ticket, id, location) in &flush.placed {
                 let slot = id.index.checked_sub(first).and_then(|at| state.slots.get_mut(at as usize));
                 // The entry may have been truncated since, and another be in its place: credit by ticket.
                 if let Some(slot) = slot.filter(|slot| slot.ticket == *ticket) {
-                    slot.place = Some(*place);
+                    slot.location = Some(*location);
                 }
             }
-            while let Some(slot) = state.slots.get(state.durable).filter(|slot| slot.place.is_some()) {
+            while let Some(slot) = state.slots.get(state.durable).filter(|slot| slot.location.is_some()) {
                 state.unflushed_bytes -= slot.size;
                 state.durable += 1;
             }
@@ -385,7 +385,7 @@ impl<P: Platform> Worker for LogWorker<P> {
         lock(&shared.unsealed).send_if_different(if flush.sealed { 0 } else { flush.through });
         while self.waiting.front().is_some_and(|(ticket, _)| *ticket <= flush.through) {
             if let Some((_, waiter)) = self.waiting.pop_front() {
-                waiter.tell(Ok(()));
+                waiter.notify(Ok(()));
             }
         }
     }

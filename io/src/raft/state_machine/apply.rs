@@ -15,8 +15,8 @@ use super::StateMachineStore;
 use crate::error::Written;
 use crate::jobs::lock;
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::raft::types::{Response, Types, log_id_from, membership_from, raft};
-use crate::store::{Batch, StoreError};
+use crate::raft::types::{ApplyResponse, Types, log_id_from, membership_from, raft};
+use crate::store::{ApplyBatch, StoreError};
 
 /// At most this many entries are applied before readers see them and their proposers are answered.
 const PUBLISH_EVERY: usize = 64;
@@ -39,25 +39,25 @@ impl<P: Platform> StateMachineStore<P> {
             while entries.len() > 0 {
                 let store = self.clone();
                 *lock(&self.inner.applying_since) = Some(Moment::<P>::now());
-                let applied = self.inner.applier.run(move |_| store.apply_some(entries)).await;
+                let applied = self.inner.applier.run(move |_| store.apply_batch(entries)).await;
                 *lock(&self.inner.applying_since) = None;
-                let Unpublished { batch, answers, rest } = applied.map_err(StoreError::from)??;
+                let UnpublishedBatch { batch, responses, rest } = applied.map_err(StoreError::from)??;
                 entries = rest;
-                self.publish(batch, answers);
-                self.keep_up().await?;
+                self.publish(batch, responses);
+                self.apply_backpressure().await?;
             }
         }
         Ok(())
     }
 
     /// Makes a batch visible, then answers its proposers.
-    fn publish(&self, batch: Batch, answers: Answers<P::Runtime>) {
+    fn publish(&self, batch: ApplyBatch, responses: ApplyResponses<P::Runtime>) {
         let [committed, active] = {
             let mut layers = lock(&self.inner.layers);
             let replaced = layers.publish(batch);
             // Whoever sees that an entry is applied can rely on it that a response to an own write is there.
             if let Some(own_writes) = &self.inner.owner.own_writes {
-                own_writes.applied(answers.own_writes);
+                own_writes.record_applied(responses.own_writes);
             }
             replaced
         };
@@ -65,44 +65,48 @@ impl<P: Platform> StateMachineStore<P> {
         active.into_iter().for_each(|layer| self.discard(layer));
         self.update_applied();
         self.update_pressure();
-        *lock(&self.inner.next_deadline) = answers.next_deadline;
-        for (responder, response) in answers.proposed_here {
-            responder.send(Response(response));
+        *lock(&self.inner.next_deadline) = responses.next_deadline;
+        for (responder, response) in responses.proposed_here {
+            responder.send(ApplyResponse(response));
         }
     }
 
     /// Applies entries for a while, and returns the rest. The changes are not visible yet.
-    fn apply_some(&self, mut entries: Entries<P::Runtime>) -> io::Result<Unpublished<P::Runtime>> {
+    fn apply_batch(&self, mut entries: EntriesToApply<P::Runtime>) -> io::Result<UnpublishedBatch<P::Runtime>> {
         let (mut proposed_here, mut own_writes) = (Vec::with_capacity(entries.len()), Vec::new());
-        let mut batch = Batch::new(self.view());
-        let begun = Moment::<P>::now();
+        let mut batch = ApplyBatch::new(self.view());
+        let started = Moment::<P>::now();
         for next in entries.by_ref() {
             let (entry, responder) = next?;
             let response = self.apply_entry(&mut batch, &entry)?;
-            own_writes.extend(self.answer_to_own(&entry, response.as_ref()));
+            own_writes.extend(self.local_response(&entry, response.as_ref()));
             proposed_here.extend(responder.map(|responder| (responder, response)));
-            if begun.elapsed() > PUBLISH_WITHIN {
+            if started.elapsed() > PUBLISH_WITHIN {
                 break;
             }
         }
         let context = context(batch.position_mut().applied.unwrap_or_default(), &mut batch);
-        let next_deadline = self.guarded(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
+        let next_deadline = self.catch_panic(context.log_id, || self.inner.machine.next_deadline(&context, &batch))?;
         batch.check()?;
         batch.finish();
-        self.inner.meters.applies.record(begun.elapsed());
-        Ok(Unpublished { batch, answers: Answers { proposed_here, own_writes, next_deadline }, rest: entries })
+        self.inner.metrics.applies.record(started.elapsed());
+        Ok(UnpublishedBatch {
+            batch,
+            responses: ApplyResponses { proposed_here, own_writes, next_deadline },
+            rest: entries,
+        })
     }
 
     /// The number of a write that this node has taken, and its response.
-    fn answer_to_own(&self, entry: &raft::Entry, response: Option<&Bytes>) -> Option<(u64, Written)> {
+    fn local_response(&self, entry: &raft::Entry, response: Option<&Bytes>) -> Option<(u64, Written)> {
         let raft::Payload::Normal(Command { stamp: Some(stamp), .. }) = &entry.payload else { return None };
-        let is_own = self.inner.owner.own_writes.as_ref().is_some_and(|own_writes| own_writes.has(stamp));
+        let is_own = self.inner.owner.own_writes.as_ref().is_some_and(|own_writes| own_writes.owns(stamp));
         let response = response.filter(|_| is_own)?.clone();
         Some((stamp.number, Written { log_id: log_id_from(&entry.log_id), response }))
     }
 
     /// Applies one entry to the batch. Readers see all of its changes or none. Returns the machine's response, if it was called.
-    fn apply_entry(&self, batch: &mut Batch, entry: &raft::Entry) -> Result<Option<Bytes>, StoreError> {
+    fn apply_entry(&self, batch: &mut ApplyBatch, entry: &raft::Entry) -> Result<Option<Bytes>, StoreError> {
         let at = log_id_from(&entry.log_id);
         if batch.position_mut().applied >= Some(at) {
             return Err(StoreError::Refused(format!("entry {at} is already applied")));
@@ -113,7 +117,7 @@ impl<P: Platform> StateMachineStore<P> {
             raft::Payload::Membership(membership) => {
                 let membership = membership_from(membership);
                 self.inner.feature_level.fetch_max(membership.feature_level(), Ordering::AcqRel);
-                batch.enter(StoredMembership { log_id: Some(at), membership });
+                batch.set_membership(StoredMembership { log_id: Some(at), membership });
                 None
             }
         };
@@ -130,9 +134,9 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Lets the machine do what a command says, as every replica does. Returns the response, if it was called for a client.
-    fn apply_command(&self, batch: &mut Batch, at: LogId, command: &Command) -> Result<Option<Bytes>, StoreError> {
+    fn apply_command(&self, batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Option<Bytes>, StoreError> {
         if let Some(led_ns) = command.led_ns {
-            batch.passes(at.term, led_ns);
+            batch.advance_time(at.term, led_ns);
         }
         if command.is_tick {
             self.call_machine(at, batch, |machine, context, batch| machine.on_deadline(context, batch))?;
@@ -142,9 +146,9 @@ impl<P: Platform> StateMachineStore<P> {
             return Ok(None);
         }
         let bytes = &command.bytes;
-        batch.applies(bytes);
+        batch.set_command(bytes);
         let response = self.call_machine(at, batch, |machine, context, batch| machine.apply(context, bytes, batch))?;
-        batch.position_mut().digest.answered(at.index, &response);
+        batch.position_mut().digest.add_response(at.index, &response);
         Ok(Some(response))
     }
 
@@ -155,30 +159,30 @@ impl<P: Platform> StateMachineStore<P> {
     fn call_machine<T>(
         &self,
         at: LogId,
-        batch: &mut Batch,
-        call: impl FnOnce(&dyn StateMachine, &Context, &mut Batch) -> T,
+        batch: &mut ApplyBatch,
+        call: impl FnOnce(&dyn StateMachine, &Context, &mut ApplyBatch) -> T,
     ) -> Result<T, StoreError> {
         // Only when there is a command: a removed node need not be able to apply what comes after its removal.
-        self.remember(self.check_program(batch.position_mut()))?;
+        self.record_fault(self.check_compatible(batch.position_mut()))?;
         let context = context(at, batch);
-        let done = self.guarded(at, || call(&*self.inner.machine, &context, batch));
+        let done = self.catch_panic(at, || call(&*self.inner.machine, &context, batch));
         // If the store could not be read, that is the reason for whatever the machine did.
         batch.check()?;
-        match batch.given_up() {
-            Some(what) => Err(self.gave_up(at, what.clone())),
+        match batch.failure() {
+            Some(what) => Err(self.machine_failed(at, what.clone())),
             None => done,
         }
     }
 
     /// Calls the machine at an entry. If it panics, that is an error.
-    fn guarded<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T, StoreError> {
+    fn catch_panic<T>(&self, at: LogId, call: impl FnOnce() -> T) -> Result<T, StoreError> {
         catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-            self.gave_up(at, text.unwrap_or("it did not say why").to_owned())
+            self.machine_failed(at, text.unwrap_or("it did not say why").to_owned())
         })
     }
 
-    fn gave_up(&self, at: LogId, what: String) -> StoreError {
+    fn machine_failed(&self, at: LogId, what: String) -> StoreError {
         let error = StoreError::Machine { at, what };
         self.inner.fault.set(error.clone());
         error
@@ -186,10 +190,10 @@ impl<P: Platform> StateMachineStore<P> {
 }
 
 /// Entries to apply, each with the responder for its proposer.
-type Entries<R> = vec::IntoIter<Result<EntryResponder<Types<R>>, io::Error>>;
+type EntriesToApply<R> = vec::IntoIter<Result<EntryResponder<Types<R>>, io::Error>>;
 
 /// The machine's responses.
-struct Answers<R: AsyncRuntime> {
+struct ApplyResponses<R: AsyncRuntime> {
     /// Each with the responder for its proposer.
     proposed_here: Vec<(ApplyResponder<Types<R>>, Option<Bytes>)>,
     /// To this node's own writes, with their numbers.
@@ -199,16 +203,16 @@ struct Answers<R: AsyncRuntime> {
 }
 
 /// Some entries that were applied, and are not visible yet.
-struct Unpublished<R: AsyncRuntime> {
-    batch: Batch,
-    answers: Answers<R>,
+struct UnpublishedBatch<R: AsyncRuntime> {
+    batch: ApplyBatch,
+    responses: ApplyResponses<R>,
     /// The entries that are still to be applied.
-    rest: Entries<R>,
+    rest: EntriesToApply<R>,
 }
 
 /// What the machine is told about an entry.
-fn context(at: LogId, batch: &mut Batch) -> Context {
+fn context(at: LogId, batch: &mut ApplyBatch) -> Context {
     let version = batch.position_mut().membership.membership.machine_version();
-    let kept = batch.kept();
+    let kept = batch.system();
     Context::new(at).as_version(version).at(kept.time.now()).after_restores(kept.restores)
 }

@@ -8,23 +8,23 @@ use std::time::Duration;
 use openraft::storage::RaftSnapshotBuilder;
 use quorate_core::disk::Disk;
 
-use super::{OnDisk, Snapshot, StateMachineStore};
+use super::{DiskStore, Snapshot, StateMachineStore};
 use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform, WatchReceiver};
 use crate::raft::types::Types;
 use crate::snapshot::SnapshotData;
-use crate::store::{BaseView, Committed, Freeze, Schedule, StoreError, Writer};
+use crate::store::{BaseView, CommitResult, FrozenLayer, PacerSchedule, StoreError, StoreWriter};
 
 /// At this many times [`StoreConfig::dirty_bytes_max`](super::StoreConfig::dirty_bytes_max) nothing more is applied until some of it
 /// is durable. Proposals are refused a little earlier.
-const DIRTY_TIMES_MAX: u64 = 4;
+const DIRTY_FACTOR_MAX: u64 = 4;
 /// Between two attempts to make a commit durable on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(500);
 
 /// Makes one frozen layer durable.
 pub struct SnapshotBuilder<P: Platform> {
     pub(super) store: StateMachineStore<P>,
-    pub(super) freeze: Option<Freeze>,
+    pub(super) freeze: Option<FrozenLayer>,
 }
 
 impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> {
@@ -32,7 +32,7 @@ impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> 
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         if let Some(freeze) = self.freeze.take() {
-            self.store.commit(freeze, WhenFull::Wait).await?;
+            self.store.commit(freeze, DiskFullPolicy::Wait).await?;
         }
         self.store.snapshot()
     }
@@ -40,48 +40,48 @@ impl<P: Platform> RaftSnapshotBuilder<Types<P::Runtime>> for SnapshotBuilder<P> 
 
 /// What a commit does when it finds no space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WhenFull {
+pub(super) enum DiskFullPolicy {
     Wait,
     /// Leaves the work to the next commit: the applied entries can be read.
-    Leave,
+    Skip,
 }
 
 impl<P: Platform> StateMachineStore<P> {
     /// Applied entries are in memory until they are committed to the store. A node cannot limit how many entries the cluster
     /// commits: if its disk does not keep up, it applies no more until some are durable.
-    pub(super) async fn keep_up(&self) -> Result<(), StoreError> {
-        if self.dirty_bytes() <= self.inner.dirty_bytes_max.saturating_mul(DIRTY_TIMES_MAX) {
+    pub(super) async fn apply_backpressure(&self) -> Result<(), StoreError> {
+        if self.dirty_bytes() <= self.inner.dirty_bytes_max.saturating_mul(DIRTY_FACTOR_MAX) {
             return Ok(());
         }
-        self.commit_applied(WhenFull::Leave).await
+        self.commit_applied(DiskFullPolicy::Skip).await
     }
 
     /// Makes everything durable that is applied now.
-    pub(super) async fn commit_applied(&self, when_full: WhenFull) -> Result<(), StoreError> {
+    pub(super) async fn commit_applied(&self, on_full: DiskFullPolicy) -> Result<(), StoreError> {
         let freeze = lock(&self.inner.layers).freeze();
         match freeze {
-            Some(freeze) => self.commit(freeze, when_full).await,
+            Some(freeze) => self.commit(freeze, on_full).await,
             None => Ok(()),
         }
     }
 
     /// Makes a frozen layer durable and puts it into the base. Also returns if something newer was faster.
-    async fn commit(&self, freeze: Freeze, when_full: WhenFull) -> Result<(), StoreError> {
+    async fn commit(&self, freeze: FrozenLayer, on_full: DiskFullPolicy) -> Result<(), StoreError> {
         self.check()?;
-        let upto = freeze.to.applied;
-        self.inner.durable.clone().wait_until(|durable| *durable >= upto).await.map_err(|_| StoreError::Stopped)?;
-        let begun = Moment::<P>::now();
+        let up_to = freeze.to.applied;
+        self.inner.durable.clone().wait_until(|durable| *durable >= up_to).await.map_err(|_| StoreError::Stopped)?;
+        let started = Moment::<P>::now();
         let (base, paused) = match (&self.inner.disk, &freeze.base) {
             (_, BaseView::Memory(base)) => {
                 let (mut base, layer) = (base.clone(), freeze.layer.clone());
                 let merge = move || {
-                    base.change(layer.whole());
+                    base.change(layer.materialize());
                     BaseView::Memory(base)
                 };
                 let base = if freeze.layer.is_large() { self.inner.applier.run(|_| merge()).await? } else { merge() };
                 (base, Duration::ZERO)
             }
-            (Some(disk), BaseView::Disk(_)) => match self.commit_to(disk, &freeze, when_full).await? {
+            (Some(disk), BaseView::Disk(_)) => match self.commit_to(disk, &freeze, on_full).await? {
                 Some(committed) => committed,
                 None => return Ok(()),
             },
@@ -91,9 +91,9 @@ impl<P: Platform> StateMachineStore<P> {
         self.discard_committed(freeze.layer);
         self.update_pressure();
         // Alerts take a long commit for a slow disk.
-        let took = begun.elapsed().saturating_sub(paused);
-        self.inner.meters.commits.record(took);
-        tracing::info!(upto = upto.map(|id| id.to_string()), took_ms = took.as_millis() as u64, "made a snapshot");
+        let took = started.elapsed().saturating_sub(paused);
+        self.inner.metrics.commits.record(took);
+        tracing::info!(upto = up_to.map(|id| id.to_string()), took_ms = took.as_millis() as u64, "made a snapshot");
         Ok(())
     }
 
@@ -101,25 +101,25 @@ impl<P: Platform> StateMachineStore<P> {
     /// faster, or if the disk is full and `when_full` says so.
     async fn commit_to(
         &self,
-        disk: &OnDisk<P::Disk>,
-        freeze: &Freeze,
-        when_full: WhenFull,
+        disk: &DiskStore<P::Disk>,
+        freeze: &FrozenLayer,
+        on_full: DiskFullPolicy,
     ) -> Result<Option<(BaseView, Duration)>, StoreError> {
-        let (home, mut has_waited) = (&disk.home, false);
+        let (store_dir, mut has_waited) = (&disk.store_dir, false);
         loop {
             let (committed, paused) = self.try_commit(disk, freeze.clone()).await?;
             match committed {
-                Committed::Done(view) => return Ok(Some((BaseView::Disk(view), paused))),
-                Committed::Superseded => return Ok(None),
-                Committed::Full => home.mark_full(),
+                CommitResult::Done(view) => return Ok(Some((BaseView::Disk(view), paused))),
+                CommitResult::Superseded => return Ok(None),
+                CommitResult::Full => store_dir.mark_full(),
             }
             // The log comes first: it must write what was under way when the disk became full.
             let log_is_idle = || self.inner.owner.log.as_ref().is_none_or(|log| log.unflushed_bytes() == 0);
-            if has_waited && log_is_idle() && self.remember(home.lend().await)? {
+            if has_waited && log_is_idle() && self.record_fault(store_dir.borrow_reserve().await)? {
                 continue;
             }
             has_waited = true;
-            if when_full == WhenFull::Leave {
+            if on_full == DiskFullPolicy::Skip {
                 return Ok(None);
             }
             P::Runtime::sleep(FULL_RETRY).await;
@@ -129,11 +129,15 @@ impl<P: Platform> StateMachineStore<P> {
         }
     }
 
-    async fn try_commit(&self, disk: &OnDisk<P::Disk>, freeze: Freeze) -> Result<(Committed, Duration), StoreError> {
+    async fn try_commit(
+        &self,
+        disk: &DiskStore<P::Disk>,
+        freeze: FrozenLayer,
+    ) -> Result<(CommitResult, Duration), StoreError> {
         let (store, dirty_bytes_max) = (Arc::downgrade(&self.inner), self.inner.dirty_bytes_max);
-        let commit = move |writer: &mut Writer<_>, disk: &P::Disk| {
+        let commit = move |writer: &mut StoreWriter<_>, disk: &P::Disk| {
             let throttled = disk.clone();
-            let schedule = Schedule {
+            let schedule = PacerSchedule {
                 frozen_bytes: freeze.layer.bytes,
                 dirty_bytes_max,
                 active_bytes: Box::new(move || store.upgrade().map_or(0, |store| lock(&store.layers).active_bytes())),

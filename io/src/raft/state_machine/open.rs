@@ -6,13 +6,17 @@ use std::sync::{Arc, Mutex};
 use quorate_core::snapshot::Manifest;
 use quorate_core::{LogId, StateMachine};
 
-use super::{DurableWatch, Inner, Location, Meters, OnDisk, Owner, StateMachineStore, check_version};
+use super::{
+    DiskStore, DurableWatch, StateMachineInner, StateMachineStore, StoreLocation, StoreMetrics, StoreOwner,
+    check_version,
+};
 use crate::jobs::Jobs;
 use crate::platform::{Platform, Watch, WatchOf};
+use crate::snapshot_transfer::{PartialSnapshots, SnapshotSends};
 use crate::store::{
-    self, BaseView, Fault, Layers, MemoryBase, Position, Reporting, Setup, StoreError, Thresholds, Writer,
+    self, ApplyState, BaseView, Layers, MemoryBase, ReadHooks, StoreError, StoreFault, StoreSetup, StoreWriter,
+    Thresholds,
 };
-use crate::transfer::{PartialSnapshots, Sending};
 
 impl<P: Platform> StateMachineStore<P> {
     /// Opens a store that belongs to no node: it answers no writes, and records snapshots in no log.
@@ -21,21 +25,21 @@ impl<P: Platform> StateMachineStore<P> {
     /// The disk fails, the data is damaged, or a newer program wrote it.
     pub async fn open(
         applier: Jobs<P::Disk>,
-        location: Location<P::Disk>,
+        location: StoreLocation<P::Disk>,
         dirty_bytes_max: u64,
         machine: Arc<dyn StateMachine>,
         durable: DurableWatch<P>,
     ) -> Result<Self, StoreError> {
         let opened = OpenedStore::open(applier, location, dirty_bytes_max, machine, durable).await?;
-        Ok(opened.owned_by(Owner::NONE))
+        Ok(opened.owned_by(StoreOwner::NONE))
     }
 }
 
-/// The durable state as it was found. Nothing can be applied to it until it has an [`Owner`].
+/// The durable state as it was found. Nothing can be applied to it until it has an [`StoreOwner`].
 pub(crate) struct OpenedStore<P: Platform> {
     layers: Layers,
-    disk: Option<OnDisk<P::Disk>>,
-    setup: Arc<Setup>,
+    disk: Option<DiskStore<P::Disk>>,
+    setup: Arc<StoreSetup>,
     next_generation: Arc<AtomicU64>,
     dirty_bytes_max: u64,
     machine: Arc<dyn StateMachine>,
@@ -52,28 +56,28 @@ impl<P: Platform> OpenedStore<P> {
     /// The disk fails, the data is damaged, or a newer program wrote it.
     pub(crate) async fn open(
         applier: Jobs<P::Disk>,
-        location: Location<P::Disk>,
+        location: StoreLocation<P::Disk>,
         dirty_bytes_max: u64,
         machine: Arc<dyn StateMachine>,
         durable: DurableWatch<P>,
     ) -> Result<Self, StoreError> {
         let (layout, next_generation) = (machine.layout(), Arc::new(AtomicU64::new(1)));
         let (epoch, base, manifest, disk) = match location {
-            Location::Memory => (0, BaseView::Memory(MemoryBase::default()), Manifest::default(), None),
-            Location::Dir(home) => {
-                let opening = home.clone();
-                let index = Arc::new(home.jobs.run(move |disk| store::open::open(disk, &opening)).await??);
+            StoreLocation::Memory => (0, BaseView::Memory(MemoryBase::default()), Manifest::default(), None),
+            StoreLocation::Dir(store_dir) => {
+                let opening = store_dir.clone();
+                let index = Arc::new(store_dir.jobs.run(move |disk| store::open::open(disk, &opening)).await??);
                 next_generation.store(index.generation() + 1, Ordering::Relaxed);
-                let writer = Writer::new(home.clone(), layout, next_generation.clone(), index.clone());
-                let disk = OnDisk { home, writer: Arc::new(Mutex::new(writer)) };
+                let writer = StoreWriter::new(store_dir.clone(), layout, next_generation.clone(), index.clone());
+                let disk = DiskStore { store_dir, writer: Arc::new(Mutex::new(writer)) };
                 (index.generation(), BaseView::Disk(index.clone()), index.manifest().clone(), Some(disk))
             }
         };
-        let position = Position::from(manifest);
+        let position = ApplyState::from(manifest);
         check_version(&*machine, &position)?;
-        let thresholds = disk.as_ref().map_or_else(Thresholds::default, |disk| disk.home.thresholds);
-        let reporting = Reporting { fault: Fault::default(), meter: P::ROW_METER };
-        let setup = Arc::new(Setup { reporting, layout, thresholds });
+        let thresholds = disk.as_ref().map_or_else(Thresholds::default, |disk| disk.store_dir.thresholds);
+        let hooks = ReadHooks { fault: StoreFault::default(), meter: P::ROW_METER };
+        let setup = Arc::new(StoreSetup { hooks, layout, thresholds });
         let layers = Layers::new(epoch, base, position, setup.clone());
         Ok(Self { layers, disk, setup, next_generation, dirty_bytes_max, machine, durable, applier })
     }
@@ -84,14 +88,14 @@ impl<P: Platform> OpenedStore<P> {
     }
 
     /// The store, ready for entries.
-    pub(crate) fn owned_by(self, owner: Owner<P>) -> StateMachineStore<P> {
+    pub(crate) fn owned_by(self, owner: StoreOwner<P>) -> StateMachineStore<P> {
         let Self { layers, disk, setup, next_generation, dirty_bytes_max, machine, durable, applier } = self;
-        let ((position, _), fault) = (layers.durable(), setup.reporting.fault.clone());
+        let ((position, _), fault) = (layers.durable(), setup.hooks.fault.clone());
         let (applied, _) = WatchOf::<P>::channel(position.applied);
         let feature_level = position.membership.membership.feature_level().into();
         let (pressure, _) = WatchOf::<P>::channel(false);
         StateMachineStore {
-            inner: Arc::new(Inner {
+            inner: Arc::new(StateMachineInner {
                 layers: Mutex::new(layers),
                 disk,
                 setup,
@@ -103,7 +107,7 @@ impl<P: Platform> OpenedStore<P> {
                 applied: Mutex::new(applied),
                 next_generation,
                 is_rewriting: AtomicBool::new(false),
-                sending: Sending::default(),
+                sending: SnapshotSends::default(),
                 partial_snapshots: PartialSnapshots::default(),
                 closed: AtomicBool::new(false),
                 applier,
@@ -111,7 +115,7 @@ impl<P: Platform> OpenedStore<P> {
                 feature_level,
                 next_deadline: Mutex::default(),
                 applying_since: Mutex::default(),
-                meters: Meters::default(),
+                metrics: StoreMetrics::default(),
                 fault,
             }),
         }
@@ -119,6 +123,6 @@ impl<P: Platform> OpenedStore<P> {
 
     /// As [`StateMachineStore::close`].
     pub(crate) async fn close(self) {
-        self.owned_by(Owner::NONE).close().await;
+        self.owned_by(StoreOwner::NONE).close().await;
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::StateMachineStore;
 use crate::jobs::{Priority, lock};
 use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
-use crate::store::{Estimate, FORMAT_2, Goal, Rewritten, StoreError, Writer};
+use crate::store::{FORMAT_2, RewriteGoal, RewriteResult, RowSizeEstimate, StoreError, StoreWriter};
 
 /// After each step, a rewrite that nobody waits for pauses so many times as long as the step took.
-const PAUSE_TIMES: u32 = 3;
+const PAUSE_FACTOR: u32 = 3;
 /// A step also makes up for the commits during the pause before it. Without this limit, steps and pauses would lengthen each other under load,
 /// and commits wait for each step.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -21,7 +21,7 @@ impl<P: Platform> StateMachineStore<P> {
     }
 
     /// Whether a commit may free a noticeable amount of disk space.
-    pub(crate) fn may_free_much(&self, estimate: Estimate) -> bool {
+    pub(crate) fn may_free_much(&self, estimate: RowSizeEstimate) -> bool {
         lock(&self.inner.layers).may_free_much(estimate)
     }
 
@@ -53,7 +53,7 @@ impl<P: Platform> StateMachineStore<P> {
     async fn rewrite_until(&self, defragment: Option<u64>) -> Result<(), StoreError> {
         while let Some(took) = self.rewrite_step(defragment).await? {
             if defragment.is_none() {
-                P::Runtime::sleep((took * PAUSE_TIMES).min(PAUSE_MAX)).await;
+                P::Runtime::sleep((took * PAUSE_FACTOR).min(PAUSE_MAX)).await;
             }
         }
         Ok(())
@@ -68,18 +68,18 @@ impl<P: Platform> StateMachineStore<P> {
         let Some(disk) = &self.inner.disk else { return Ok(None) };
         self.check()?;
         self.inner.is_rewriting.store(true, Ordering::Relaxed);
-        let goal = Goal { may_convert: self.may_convert(), defragment };
-        let step = move |writer: &mut Writer<_>, disk: &_| Ok((Moment::<P>::now(), writer.rewrite(disk, goal)?));
-        let (begun, rewritten) = self.change_files(disk, Priority::Low, step).await?;
+        let goal = RewriteGoal { may_convert: self.may_convert(), defragment };
+        let step = move |writer: &mut StoreWriter<_>, disk: &_| Ok((Moment::<P>::now(), writer.rewrite(disk, goal)?));
+        let (started, rewritten) = self.change_files(disk, Priority::Low, step).await?;
         self.inner
             .is_rewriting
-            .store(matches!(rewritten, Rewritten::Stepped { is_done: false, .. }), Ordering::Relaxed);
+            .store(matches!(rewritten, RewriteResult::Stepped { is_done: false, .. }), Ordering::Relaxed);
         match rewritten {
-            Rewritten::Stepped { is_done, epoch, durable } => {
+            RewriteResult::Stepped { is_done, epoch, durable } => {
                 lock(&self.inner.layers).rewritten(epoch, durable);
-                Ok((!is_done).then(|| begun.elapsed()))
+                Ok((!is_done).then(|| started.elapsed()))
             }
-            Rewritten::Abandoned(error) => Err(error),
+            RewriteResult::Abandoned(error) => Err(error),
         }
     }
 }

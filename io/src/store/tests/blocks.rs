@@ -11,7 +11,7 @@ use quorate_core::disk::File;
 use quorate_core::store_file::{BLOCK_BYTES, StoreFileError};
 
 use crate::jobs::lock;
-use crate::store::blocks::{Backend, Blocks, OpenBlocksError};
+use crate::store::blocks::{BlockFile, OpenBlocksError, RedbBackend};
 
 const TABLE: TableDefinition<'static, u32, &[u8]> = TableDefinition::new("t");
 const GENERATION: u64 = 7;
@@ -27,7 +27,7 @@ enum Op {
 }
 
 #[derive(Debug, Default)]
-struct Disk {
+struct MemFileState {
     bytes: Vec<u8>,
     /// What a cache has in their place.
     cached: Option<Vec<u8>>,
@@ -39,7 +39,7 @@ struct Disk {
 
 /// A file in memory that remembers what was done to it.
 #[derive(Clone, Debug, Default)]
-struct MemFile(Arc<Mutex<Disk>>);
+struct MemFile(Arc<Mutex<MemFileState>>);
 
 fn perform(bytes: &mut Vec<u8>, op: &Op) {
     match op {
@@ -55,7 +55,7 @@ fn perform(bytes: &mut Vec<u8>, op: &Op) {
 
 impl MemFile {
     fn of(bytes: &[u8]) -> Self {
-        Self(Arc::new(Mutex::new(Disk { bytes: bytes.to_vec(), ..Disk::default() })))
+        Self(Arc::new(Mutex::new(MemFileState { bytes: bytes.to_vec(), ..MemFileState::default() })))
     }
 
     fn bytes(&self) -> Vec<u8> {
@@ -106,24 +106,24 @@ impl File for MemFile {
 }
 
 /// A database on blocks on a file, open for writing all the time.
-struct Rig {
+struct Fixture {
     // Before the blocks, to which it writes as it goes.
     database: Database,
-    blocks: Arc<Blocks>,
+    blocks: Arc<BlockFile>,
     file: MemFile,
 }
 
-impl Rig {
+impl Fixture {
     fn new(file: MemFile) -> Self {
-        let blocks = Arc::new(Blocks::create(Box::new(file.clone()), GENERATION));
+        let blocks = Arc::new(BlockFile::create(Box::new(file.clone()), GENERATION));
         Self::start(file, blocks).unwrap()
     }
 
-    fn start(file: MemFile, blocks: Arc<Blocks>) -> Result<Self, String> {
-        std::mem::forget(blocks.writing());
-        blocks.let_spill();
+    fn start(file: MemFile, blocks: Arc<BlockFile>) -> Result<Self, String> {
+        std::mem::forget(blocks.write_guard());
+        blocks.enable_spill();
         let database = catch_unwind(AssertUnwindSafe(|| {
-            Database::builder().set_cache_size(1 << 20).create_with_backend(Backend(blocks.clone()))
+            Database::builder().set_cache_size(1 << 20).create_with_backend(RedbBackend(blocks.clone()))
         }));
         let database = database.map_err(|_| "a panic".to_owned())?.map_err(|e| e.to_string())?;
         Ok(Self { database, blocks, file })
@@ -131,8 +131,8 @@ impl Rig {
 
     fn reopen(bytes: &[u8]) -> Result<Self, String> {
         let file = MemFile::of(bytes);
-        let blocks = Blocks::open(Box::new(file.clone()), GENERATION).map_err(|e| format!("{e:?}"))?;
-        blocks.settle_header().unwrap();
+        let blocks = BlockFile::open(Box::new(file.clone()), GENERATION).map_err(|e| format!("{e:?}"))?;
+        blocks.resync_header().unwrap();
         Self::start(file, Arc::new(blocks))
     }
 
@@ -169,17 +169,17 @@ fn pairs(tag: u8) -> Model {
 }
 
 /// What a later process finds in these bytes; an error is damage that it reports.
-fn found(bytes: &[u8]) -> Result<Model, String> {
-    Rig::reopen(bytes)?.get().map_err(|e| e.to_string())
+fn recover(bytes: &[u8]) -> Result<Model, String> {
+    Fixture::reopen(bytes)?.get().map_err(|e| e.to_string())
 }
 
 /// A file after two commits and what it was after the first, both as a crash leaves them.
 fn two_commits() -> (Vec<u8>, Vec<u8>) {
-    let rig = Rig::new(MemFile::default());
-    rig.put(&pairs(1)).unwrap();
-    let before = rig.file.bytes();
-    rig.put(&pairs(2)).unwrap();
-    (before, rig.file.bytes())
+    let fx = Fixture::new(MemFile::default());
+    fx.put(&pairs(1)).unwrap();
+    let before = fx.file.bytes();
+    fx.put(&pairs(2)).unwrap();
+    (before, fx.file.bytes())
 }
 
 fn blocks_of(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
@@ -187,8 +187,8 @@ fn blocks_of(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
 }
 
 /// Damaged bytes are refused, or read as if they were whole. Returns whether they were refused.
-fn refused(bytes: &[u8], what: impl std::fmt::Debug) -> bool {
-    match found(bytes) {
+fn is_rejected(bytes: &[u8], what: impl std::fmt::Debug) -> bool {
+    match recover(bytes) {
         Ok(found) => {
             assert!(found == pairs(2), "{what:?}: wrong pairs");
             false
@@ -199,13 +199,13 @@ fn refused(bytes: &[u8], what: impl std::fmt::Debug) -> bool {
 
 /// Every byte of every block and of its sum: nothing else than what was written is ever read.
 #[test]
-fn every_changed_byte_of_a_block_is_found() {
+fn every_corrupt_byte_of_a_block_is_detected() {
     let (_, bytes) = two_commits();
     let file = MemFile::of(&bytes);
-    let blocks = Blocks::open(Box::new(file.clone()), GENERATION).unwrap();
+    let blocks = BlockFile::open(Box::new(file.clone()), GENERATION).unwrap();
     let mut count = 0;
     let numbers = 1..=(bytes.len() / BLOCK_BYTES - 5) as u64;
-    let read = |blocks: &Blocks, number: u64| {
+    let read = |blocks: &BlockFile, number: u64| {
         let mut out = vec![0; BLOCK_BYTES];
         blocks.get(number, &mut out).map(|()| out)
     };
@@ -222,9 +222,9 @@ fn every_changed_byte_of_a_block_is_found() {
         }
         let sum = GROUPS_AT + (*number as usize - 1) * 4;
         for at in sum..sum + 4 {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 1 << (at % 8);
-            let blocks = Blocks::open(Box::new(MemFile::of(&damaged)), GENERATION).unwrap();
+            let mut corrupt = bytes.clone();
+            corrupt[at] ^= 1 << (at % 8);
+            let blocks = BlockFile::open(Box::new(MemFile::of(&corrupt)), GENERATION).unwrap();
             read(&blocks, *number).expect_err("its sum is changed");
         }
     }
@@ -232,13 +232,13 @@ fn every_changed_byte_of_a_block_is_found() {
 }
 
 #[test]
-fn what_only_a_cache_has_wrong_is_no_damage() {
+fn corruption_only_in_the_page_cache_is_cured_by_a_reread() {
     let (_, bytes) = two_commits();
     let (mut wrong, file) = (bytes.clone(), MemFile::of(&bytes));
     wrong.iter_mut().step_by(100).for_each(|byte| *byte ^= 1);
     lock(&file.0).cached = Some(wrong.clone());
-    let blocks = Blocks::open(Box::new(file.clone()), GENERATION).expect("the header is read again");
-    let whole = Blocks::open(Box::new(MemFile::of(&bytes)), GENERATION).expect("whole");
+    let blocks = BlockFile::open(Box::new(file.clone()), GENERATION).expect("the header is read again");
+    let whole = BlockFile::open(Box::new(MemFile::of(&bytes)), GENERATION).expect("whole");
     let (mut read, mut expected) = (vec![0; BLOCK_BYTES], vec![0; BLOCK_BYTES]);
     let mut count = 0;
     for number in 1..=(bytes.len() / BLOCK_BYTES - 5) as u64 {
@@ -249,27 +249,27 @@ fn what_only_a_cache_has_wrong_is_no_damage() {
             count += 1;
         }
     }
-    assert!(count > 10 && blocks.damage().is_none(), "{count}, {:?}", blocks.damage());
+    assert!(count > 10 && blocks.corruption().is_none(), "{count}, {:?}", blocks.corruption());
 }
 
 /// What damage does to a simulated disk depends on every byte: they must not depend on how redb was built. `Cargo.toml` has
 /// the profile.
 #[test]
-fn sums_that_only_a_cache_has_wrong_are_not_written_back() {
+fn checksums_corrupt_only_in_the_page_cache_are_not_written_back() {
     let (_, bytes) = two_commits();
     let file = MemFile::of(&bytes);
     let mut cached = bytes.clone();
     cached[GROUPS_AT..GROUPS_AT + BLOCK_BYTES].fill(7);
     lock(&file.0).cached = Some(cached);
-    let blocks = Blocks::open(Box::new(file.clone()), GENERATION).expect("the header is whole");
-    blocks.settle_header().expect("it can be written");
-    let rig = Rig::start(file, Arc::new(blocks)).expect("the store is whole");
-    rig.put(&pairs(3)).expect("it commits");
-    assert_eq!(found(&rig.file.bytes()), Ok(pairs(3)));
+    let blocks = BlockFile::open(Box::new(file.clone()), GENERATION).expect("the header is whole");
+    blocks.resync_header().expect("it can be written");
+    let fx = Fixture::start(file, Arc::new(blocks)).expect("the store is whole");
+    fx.put(&pairs(3)).expect("it commits");
+    assert_eq!(recover(&fx.file.bytes()), Ok(pairs(3)));
 }
 
 #[test]
-fn what_a_page_does_not_use_is_the_same_in_every_build() {
+fn page_padding_is_the_same_in_every_build() {
     let (_, bytes) = two_commits();
     let leaves: Vec<&[u8]> =
         bytes.chunks(BLOCK_BYTES).filter(|b| b.windows(60).any(|value| value == [2; 60])).collect();
@@ -278,39 +278,39 @@ fn what_a_page_does_not_use_is_the_same_in_every_build() {
 
 /// Every byte of the header, and a sample of all others, through redb.
 #[test]
-fn a_changed_byte_is_harmless_or_found() {
+fn corrupt_byte_is_harmless_or_detected() {
     let (_, bytes) = two_commits();
     let mut count = 0;
     let content = |at: usize| bytes[at] != 0 && (at >= GROUPS_AT || at % BLOCK_BYTES < 320);
     for at in (0..bytes.len()).filter(|at| (content(*at) && (*at < GROUPS_AT || at % 29 == 0)) || at % 1009 == 0) {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 1 << (at % 8);
-        let refused = refused(&damaged, at);
-        assert!(at >= GROUPS_AT || !refused, "a copy of the header at {at} is repaired");
-        count += usize::from(refused);
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 1 << (at % 8);
+        let rejected = is_rejected(&corrupt, at);
+        assert!(at >= GROUPS_AT || !rejected, "a copy of the header at {at} is repaired");
+        count += usize::from(rejected);
     }
     assert!(count > 100, "{count}");
 }
 
 #[test]
-fn misdirected_swapped_and_lost_writes_of_blocks_are_harmless_or_found() {
+fn misdirected_swapped_and_lost_writes_are_harmless_or_detected() {
     let (before, bytes) = two_commits();
     let (mut misdirected, mut swapped, mut lost) = (0, 0, 0);
     for one in blocks_of(&bytes).filter(|one| one.start >= GROUPS_AT) {
         let others = blocks_of(&bytes).filter(|other| other.start > one.start);
         for other in others.filter(|other| ((one.start + other.start) / BLOCK_BYTES).is_multiple_of(3)) {
-            let mut damaged = bytes.clone();
-            damaged.copy_within(one.clone(), other.start);
-            misdirected += usize::from(refused(&damaged, ("misdirected", &one, &other)));
-            damaged[one.clone()].copy_from_slice(&bytes[other.clone()]);
-            swapped += usize::from(refused(&damaged, ("swapped", &one, &other)));
+            let mut corrupt = bytes.clone();
+            corrupt.copy_within(one.clone(), other.start);
+            misdirected += usize::from(is_rejected(&corrupt, ("misdirected", &one, &other)));
+            corrupt[one.clone()].copy_from_slice(&bytes[other.clone()]);
+            swapped += usize::from(is_rejected(&corrupt, ("swapped", &one, &other)));
         }
-        let mut damaged = bytes.clone();
-        damaged[one.clone()].fill(0);
+        let mut corrupt = bytes.clone();
+        corrupt[one.clone()].fill(0);
         if let Some(old) = before.get(one.clone()) {
-            damaged[one.clone()].copy_from_slice(old);
+            corrupt[one.clone()].copy_from_slice(old);
         }
-        lost += usize::from(damaged != bytes && refused(&damaged, ("lost", &one)));
+        lost += usize::from(corrupt != bytes && is_rejected(&corrupt, ("lost", &one)));
     }
     assert!(misdirected > 10 && swapped > 10 && lost > 3, "{misdirected} {swapped} {lost}");
 }
@@ -320,38 +320,38 @@ fn one_copy_of_the_header_is_enough() {
     let (before, bytes) = two_commits();
     let copies = [0..2 * BLOCK_BYTES, 2 * BLOCK_BYTES..4 * BLOCK_BYTES];
     for copy in &copies {
-        let mut damaged = bytes.clone();
-        damaged[copy.clone()].fill(0xee);
-        let rig = Rig::reopen(&damaged).unwrap();
-        assert_eq!(rig.get().unwrap(), pairs(2));
-        let repaired = rig.file.bytes();
+        let mut corrupt = bytes.clone();
+        corrupt[copy.clone()].fill(0xee);
+        let fx = Fixture::reopen(&corrupt).unwrap();
+        assert_eq!(fx.get().unwrap(), pairs(2));
+        let repaired = fx.file.bytes();
         assert_eq!(repaired[copies[0].clone()], repaired[copies[1].clone()]);
         // A write that never reached the medium.
-        damaged[copy.clone()].copy_from_slice(&before[copy.clone()]);
-        assert_eq!(found(&damaged).unwrap(), pairs(2));
+        corrupt[copy.clone()].copy_from_slice(&before[copy.clone()]);
+        assert_eq!(recover(&corrupt).unwrap(), pairs(2));
     }
-    let mut damaged = bytes.clone();
-    damaged[..GROUPS_AT].fill(0xee);
-    let opened = Blocks::open(Box::new(MemFile::of(&damaged)), GENERATION);
+    let mut corrupt = bytes.clone();
+    corrupt[..GROUPS_AT].fill(0xee);
+    let opened = BlockFile::open(Box::new(MemFile::of(&corrupt)), GENERATION);
     assert!(matches!(opened, Err(OpenBlocksError::Header(StoreFileError::Damaged))), "{opened:?}");
-    let other = Blocks::open(Box::new(MemFile::of(&bytes)), GENERATION + 1);
+    let other = BlockFile::open(Box::new(MemFile::of(&bytes)), GENERATION + 1);
     assert!(
         matches!(other, Err(OpenBlocksError::Header(StoreFileError::Damaged))),
         "another generation's file: {other:?}"
     );
     let mut newer = bytes;
     newer[4] = 9;
-    assert_eq!(found(&newer).unwrap(), pairs(2), "a changed byte is no new version");
+    assert_eq!(recover(&newer).unwrap(), pairs(2), "a changed byte is no new version");
     newer[2 * BLOCK_BYTES + 4] = 9;
-    let newer = Blocks::open(Box::new(MemFile::of(&newer)), GENERATION);
+    let newer = BlockFile::open(Box::new(MemFile::of(&newer)), GENERATION);
     assert!(matches!(newer, Err(OpenBlocksError::Header(StoreFileError::Damaged))), "nor are two of them: {newer:?}");
 }
 
 #[test]
-fn a_truncated_file_is_found() {
+fn truncated_file_is_detected() {
     let (_, bytes) = two_commits();
-    let refusals = (0..bytes.len()).step_by(3000).filter(|len| refused(&bytes[..*len], len)).count();
-    assert!(refusals > 10, "{refusals}");
+    let rejections = (0..bytes.len()).step_by(3000).filter(|len| is_rejected(&bytes[..*len], len)).count();
+    assert!(rejections > 10, "{rejections}");
 }
 
 /// What the medium may hold when the power goes after the first `done` operations: those before the last sync, and of
@@ -378,69 +378,69 @@ fn crash_images(start: &[u8], journal: &[Op], done: usize) -> Vec<Vec<u8>> {
 fn check_crashes(start: &[u8], journal: &[Op], before: &Model, after: &Model) {
     for done in 0..=journal.len() {
         for image in crash_images(start, journal, done) {
-            let found = found(&image).unwrap_or_else(|e| panic!("after {done} of {}: {e}", journal.len()));
+            let found = recover(&image).unwrap_or_else(|e| panic!("after {done} of {}: {e}", journal.len()));
             assert!(found == *after || (done < journal.len() && found == *before), "after {done} of {}", journal.len());
         }
     }
 }
 
 #[test]
-fn a_power_loss_in_a_commit_leaves_the_one_or_the_other() {
-    let rig = Rig::new(MemFile::default());
-    rig.put(&pairs(1)).unwrap();
-    let start = rig.file.bytes();
-    lock(&rig.file.0).journal.clear();
-    rig.put(&pairs(2)).unwrap();
-    let journal = lock(&rig.file.0).journal.clone();
+fn commit_is_atomic_under_power_loss() {
+    let fx = Fixture::new(MemFile::default());
+    fx.put(&pairs(1)).unwrap();
+    let start = fx.file.bytes();
+    lock(&fx.file.0).journal.clear();
+    fx.put(&pairs(2)).unwrap();
+    let journal = lock(&fx.file.0).journal.clone();
     assert!(journal.len() > 10);
     check_crashes(&start, &journal, &pairs(1), &pairs(2));
 }
 
 #[test]
-fn a_full_disk_at_any_write_fails_nothing() {
+fn full_disk_at_any_write_spills_to_memory() {
     for space in 0.. {
-        let rig = Rig::new(MemFile::default());
-        rig.put(&pairs(1)).unwrap();
-        let start = rig.file.bytes();
-        lock(&rig.file.0).journal.clear();
-        lock(&rig.file.0).space = Some(space);
-        rig.put(&pairs(2)).unwrap();
-        assert_eq!(rig.get().unwrap(), pairs(2), "space for {space}");
-        if !rig.blocks.is_spilled() {
+        let fx = Fixture::new(MemFile::default());
+        fx.put(&pairs(1)).unwrap();
+        let start = fx.file.bytes();
+        lock(&fx.file.0).journal.clear();
+        lock(&fx.file.0).space = Some(space);
+        fx.put(&pairs(2)).unwrap();
+        assert_eq!(fx.get().unwrap(), pairs(2), "space for {space}");
+        if !fx.blocks.is_spilled() {
             assert!(space > 10);
             return;
         }
-        let journal = lock(&rig.file.0).journal.clone();
+        let journal = lock(&fx.file.0).journal.clone();
         for image in crash_images(&start, &journal, journal.len()) {
             // The last header may be whole: then the commit counts, though it was not reported.
-            let found = found(&image).unwrap();
+            let found = recover(&image).unwrap();
             assert!(found == pairs(1) || found == pairs(2), "space for {space}");
         }
-        assert!(!rig.blocks.flush().unwrap());
-        lock(&rig.file.0).space = Some(1);
-        let _ = rig.blocks.flush().unwrap();
-        assert_eq!(rig.get().unwrap(), pairs(2));
-        lock(&rig.file.0).space = None;
-        assert!(rig.blocks.flush().unwrap());
-        assert!(!rig.blocks.is_spilled());
-        let journal = lock(&rig.file.0).journal.clone();
+        assert!(!fx.blocks.flush().unwrap());
+        lock(&fx.file.0).space = Some(1);
+        let _ = fx.blocks.flush().unwrap();
+        assert_eq!(fx.get().unwrap(), pairs(2));
+        lock(&fx.file.0).space = None;
+        assert!(fx.blocks.flush().unwrap());
+        assert!(!fx.blocks.is_spilled());
+        let journal = lock(&fx.file.0).journal.clone();
         if space % 7 == 3 {
             check_crashes(&start, &journal, &pairs(1), &pairs(2));
         }
-        rig.put(&pairs(3)).unwrap();
-        assert_eq!(found(&rig.file.bytes()).unwrap(), pairs(3));
+        fx.put(&pairs(3)).unwrap();
+        assert_eq!(recover(&fx.file.bytes()).unwrap(), pairs(3));
     }
 }
 
 /// redb syncs what a header refers to before it writes the header; the blocks do so whatever redb does.
 #[test]
-fn a_header_is_never_ahead_of_its_blocks() {
+fn header_is_never_durable_before_its_blocks() {
     for space in [None, Some(0), Some(1), Some(2), Some(3)] {
         let file = MemFile::default();
-        let blocks = Arc::new(Blocks::create(Box::new(file.clone()), GENERATION));
-        std::mem::forget(blocks.writing());
-        blocks.let_spill();
-        let backend = Backend(blocks);
+        let blocks = Arc::new(BlockFile::create(Box::new(file.clone()), GENERATION));
+        std::mem::forget(blocks.write_guard());
+        blocks.enable_spill();
+        let backend = RedbBackend(blocks);
         let write = |tag: u8| {
             backend.write(0, &[tag; 320]).unwrap();
             backend.write(u64::from(tag) * 4096, &[tag; 4096]).unwrap();
@@ -457,8 +457,8 @@ fn a_header_is_never_ahead_of_its_blocks() {
         let journal = lock(&file.0).journal.clone();
         for done in 0..=journal.len() {
             for image in crash_images(&start, &journal, done) {
-                let reopened = Blocks::open(Box::new(MemFile::of(&image)), GENERATION);
-                let reopened = Backend(Arc::new(reopened.expect("one copy is whole")));
+                let reopened = BlockFile::open(Box::new(MemFile::of(&image)), GENERATION);
+                let reopened = RedbBackend(Arc::new(reopened.expect("one copy is whole")));
                 let (mut tag, mut block) = ([0], [0; 4096]);
                 reopened.read(0, &mut tag).unwrap();
                 assert!(tag == [2] || (tag == [1] && done < journal.len()), "{space:?}, {done}: {tag:?}");
@@ -471,29 +471,29 @@ fn a_header_is_never_ahead_of_its_blocks() {
 
 #[test]
 fn nothing_is_written_after_a_failed_sync() {
-    let rig = Rig::new(MemFile::default());
-    rig.put(&pairs(1)).unwrap();
-    lock(&rig.file.0).fail_sync = true;
+    let fx = Fixture::new(MemFile::default());
+    fx.put(&pairs(1)).unwrap();
+    lock(&fx.file.0).fail_sync = true;
     // A full disk, says the sync: that is no reason to believe it the next time.
-    rig.put(&pairs(2)).unwrap_err();
-    lock(&rig.file.0).fail_sync = false;
-    let bytes = rig.file.bytes();
-    rig.put(&pairs(3)).unwrap_err();
+    fx.put(&pairs(2)).unwrap_err();
+    lock(&fx.file.0).fail_sync = false;
+    let bytes = fx.file.bytes();
+    fx.put(&pairs(3)).unwrap_err();
     // redb has given up by itself; the blocks do not rely on it.
-    let backend = Backend(rig.blocks.clone());
+    let backend = RedbBackend(fx.blocks.clone());
     backend.write(4096, &[1; 4096]).unwrap_err();
     backend.sync_data().unwrap_err();
-    drop(rig.database);
-    assert_eq!(rig.file.bytes(), bytes);
-    assert_eq!(found(&bytes).unwrap(), pairs(1));
+    drop(fx.database);
+    assert_eq!(fx.file.bytes(), bytes);
+    assert_eq!(recover(&bytes).unwrap(), pairs(1));
 }
 
 #[test]
 fn any_offset_and_length_reads_back() {
     let file = MemFile::default();
-    let blocks = Arc::new(Blocks::create(Box::new(file.clone()), GENERATION));
-    std::mem::forget(blocks.writing());
-    let backend = Backend(blocks);
+    let blocks = Arc::new(BlockFile::create(Box::new(file.clone()), GENERATION));
+    std::mem::forget(blocks.write_guard());
+    let backend = RedbBackend(blocks);
     let mut model = vec![0; 3 * 1024 * BLOCK_BYTES];
     backend.set_len(model.len() as u64).unwrap();
     let stretches =
@@ -504,8 +504,8 @@ fn any_offset_and_length_reads_back() {
         model[at..at + len].copy_from_slice(&data);
     }
     backend.sync_data().unwrap();
-    let reopened = Blocks::open(Box::new(MemFile::of(&file.bytes())), GENERATION).unwrap();
-    for backend in [backend, Backend(Arc::new(reopened))] {
+    let reopened = BlockFile::open(Box::new(MemFile::of(&file.bytes())), GENERATION).unwrap();
+    for backend in [backend, RedbBackend(Arc::new(reopened))] {
         assert_eq!(backend.len().unwrap(), model.len() as u64);
         for (at, len) in stretches {
             let mut out = vec![0; len];
@@ -521,8 +521,8 @@ fn any_offset_and_length_reads_back() {
 #[test]
 fn many_blocks_are_synced_in_slices_and_a_failed_slice_ends_all_writing() {
     let file = MemFile::default();
-    let blocks = Arc::new(Blocks::create(Box::new(file.clone()), GENERATION));
-    let (_writing, backend) = (blocks.writing(), Backend(blocks.clone()));
+    let blocks = Arc::new(BlockFile::create(Box::new(file.clone()), GENERATION));
+    let (_writing, backend) = (blocks.write_guard(), RedbBackend(blocks.clone()));
     let write = |block: usize| backend.write((block * BLOCK_BYTES) as u64, &[1; BLOCK_BYTES]);
     (1..=2_048).try_for_each(write).unwrap();
     assert_eq!(Vec::from_iter(lock(&file.0).journal.split(|op| *op == Op::Sync).map(<[Op]>::len)), [1_024; 2]);

@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_core::{Command, NodeId, Stamp, StateRef};
 
-use super::rig::{Change, CutDisk, Pairs, Rig, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs};
+use super::fixture::{
+    Change, CrashDisk, Fixture, Pairs, THRESHOLDS, TempDir, block_on, change_model, copy_of, encode, pairs,
+};
 use crate::jobs::Priority;
 use crate::raft::types::raft;
-use crate::store::{Estimate, StoreError, open};
+use crate::store::{RowSizeEstimate, StoreError, open};
 use crate::tokio::RealDisk;
 
 const VALUE_BYTES: usize = 10_000;
@@ -27,60 +29,60 @@ fn value_files(dir: &TempDir) -> Vec<String> {
 }
 
 /// A store in format 2, and what it should hold.
-struct Subject {
-    rig: Rig,
-    disk: CutDisk,
+struct CheckedStore {
+    fx: Fixture,
+    disk: CrashDisk,
     dir: TempDir,
     model: Pairs,
     index: u64,
 }
 
-impl Subject {
+impl CheckedStore {
     async fn new() -> Self {
-        let (dir, disk) = (TempDir::new(), CutDisk::never());
-        let mut rig = Rig::open(Some((&disk, &dir))).await.unwrap();
-        rig.upgrade(1).await;
-        rig.store.rewrite().await.unwrap();
-        Self { rig, disk, dir, model: Pairs::new(), index: 1 }
+        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
+        fx.upgrade(1).await;
+        fx.store.rewrite().await.unwrap();
+        Self { fx, disk, dir, model: Pairs::new(), index: 1 }
     }
 
     async fn apply(&mut self, changes: &[Change]) {
         self.index += 1;
-        self.rig.apply(self.index, changes).await;
+        self.fx.apply(self.index, changes).await;
         change_model(&mut self.model, changes);
     }
 
     async fn commit(&mut self, changes: &[Change]) {
         self.apply(changes).await;
-        self.rig.build().await.unwrap();
+        self.fx.build().await.unwrap();
     }
 
     /// The length of all value files, once those that nothing holds are removed.
     async fn value_bytes(&self) -> usize {
-        self.rig.store.staging_place().unwrap().0.jobs.run(|_| ()).await.unwrap();
+        self.fx.store.staging_dir().unwrap().0.jobs.run(|_| ()).await.unwrap();
         value_files(&self.dir).iter().map(|name| self.dir.0.join(name).metadata().unwrap().len() as usize).sum()
     }
 
     /// Checks the state, and the same after a restart. Returns the directory.
     async fn check(mut self) -> TempDir {
-        self.rig.build().await.unwrap();
-        assert!(pairs(&self.rig.store.view()) == self.model);
-        self.rig.close().await;
+        self.fx.build().await.unwrap();
+        assert!(pairs(&self.fx.store.view()) == self.model);
+        self.fx.close().await;
         assert_eq!(open::inspect(&RealDisk, &self.dir.0).unwrap().unwrap().pairs, self.model.len() as u64);
-        let rig = Rig::open(Some((&CutDisk::never(), &self.dir))).await.unwrap();
-        assert!(pairs(&rig.store.view()) == self.model);
-        rig.close().await;
+        let fx = Fixture::open(Some((&CrashDisk::healthy(), &self.dir))).await.unwrap();
+        assert!(pairs(&fx.store.view()) == self.model);
+        fx.close().await;
         self.dir
     }
 }
 
 #[test]
-fn a_value_that_moves_to_other_rows_is_written_once_and_never_read() {
+fn copied_value_is_written_once_and_never_read() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         // From the same layer, from the frozen one, and from the base.
         it.apply(&[large([1], 7), vec![copy_of(2, 1)]].concat()).await;
-        let mut builder = openraft::storage::RaftStateMachine::get_snapshot_builder(&mut it.rig.store).await;
+        let mut builder = openraft::storage::RaftStateMachine::get_snapshot_builder(&mut it.fx.store).await;
         it.apply(&[copy_of(3, 2)]).await;
         openraft::storage::RaftSnapshotBuilder::build_snapshot(&mut builder).await.unwrap();
         drop(builder);
@@ -94,19 +96,19 @@ fn a_value_that_moves_to_other_rows_is_written_once_and_never_read() {
 }
 
 #[test]
-fn a_count_visits_two_buckets_and_leaves_out_the_rows_of_quorate() {
+fn count_visits_two_buckets_and_excludes_system_rows() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         let key = |n: u16| n.to_be_bytes().to_vec();
         it.commit(&Vec::from_iter((0..=u16::MAX).step_by(8).map(|n| (key(n), Some(vec![1; 20]))))).await;
         let stamp = Some(Stamp { origin: NodeId(1), boot_epoch: 1, number: 1, oldest: 1 });
         it.index += 1;
         let stamped = raft::Payload::Normal(Command { stamp, ..encode(&[]).into() });
-        it.rig.apply_payload(it.index, stamped).await.unwrap();
+        it.fx.apply_payload(it.index, stamped).await.unwrap();
         it.commit(&[]).await;
         it.apply(&[(key(1), Some(vec![])), (key(8), None), (key(16), None), (key(24), Some(vec![2]))]).await;
-        let view = it.rig.store.view();
-        let count = |from, to| view.query_passing(THRESHOLDS.bucket_rows, |state| state.count(from, to));
+        let view = it.fx.store.view();
+        let count = |from, to| view.query_bounded(THRESHOLDS.bucket_rows, |state| state.count(from, to));
         assert_eq!(count(Unbounded, Unbounded), Some(8_191));
         assert_eq!(count(Excluded(&[0, 1]), Excluded(&[0xff])), Some(8_192 - 32 - 3));
         assert_eq!(count(Included(&[0xff]), Unbounded), Some(32));
@@ -117,17 +119,17 @@ fn a_count_visits_two_buckets_and_leaves_out_the_rows_of_quorate() {
 }
 
 #[test]
-fn a_file_without_live_values_goes_with_the_commit_or_the_last_view() {
+fn dead_value_file_is_removed_after_the_commit_and_the_last_view() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         it.commit(&large(0..20, 1)).await;
-        let (view, before) = (it.rig.store.view(), it.model.clone());
+        let (view, before) = (it.fx.store.view(), it.model.clone());
         it.apply(&removed(0..20)).await;
-        assert!(it.rig.store.may_free_much(Estimate::Mean));
+        assert!(it.fx.store.may_free_much(RowSizeEstimate::Mean));
         it.commit(&[]).await;
         assert!(pairs(&view) == before && it.value_bytes().await > 19 * VALUE_BYTES);
         drop(view);
-        assert_eq!((it.value_bytes().await, it.rig.store.may_free_much(Estimate::WorstCase)), (0, false));
+        assert_eq!((it.value_bytes().await, it.fx.store.may_free_much(RowSizeEstimate::WorstCase)), (0, false));
         it.commit(&large(0..2, 2)).await;
         it.check().await;
     });
@@ -136,10 +138,12 @@ fn a_file_without_live_values_goes_with_the_commit_or_the_last_view() {
 #[test]
 fn only_the_worst_case_estimate_covers_a_few_large_rows_among_many_small_ones() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         let small = (0..1_000_u16).map(|n| (n.to_be_bytes().to_vec(), Some(vec![1])));
         it.commit(&Vec::from_iter(small.chain(large(0..20, 1)))).await;
-        let estimates = |it: &Subject| [Estimate::Mean, Estimate::WorstCase].map(|by| it.rig.store.may_free_much(by));
+        let estimates = |it: &CheckedStore| {
+            [RowSizeEstimate::Mean, RowSizeEstimate::WorstCase].map(|by| it.fx.store.may_free_much(by))
+        };
         assert_eq!(estimates(&it), [false, false]);
         it.apply(&removed(0..20)).await;
         assert_eq!(estimates(&it), [false, true]);
@@ -148,15 +152,15 @@ fn only_the_worst_case_estimate_covers_a_few_large_rows_among_many_small_ones() 
 }
 
 #[test]
-fn no_job_of_a_rewrite_writes_or_frees_much_of_a_large_index() {
+fn rewrite_jobs_write_and_free_a_bounded_amount() {
     const JOB_BYTES_MAX: u64 = 256 << 10;
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         it.commit(&Vec::from_iter((0..2_000_u16).map(|n| (n.to_be_bytes().repeat(500), Some(vec![1]))))).await;
         let (traffic, mut steps) = (it.disk.traffic(), Vec::new());
         traffic.written.store(0, SeqCst);
         for _ in 0..10_000 {
-            let is_done = it.rig.store.rewrite_step(Some(3)).await.unwrap().is_none();
+            let is_done = it.fx.store.rewrite_step(Some(3)).await.unwrap().is_none();
             steps.push(traffic.written.swap(0, SeqCst));
             if is_done {
                 break;
@@ -173,18 +177,18 @@ fn no_job_of_a_rewrite_writes_or_frees_much_of_a_large_index() {
 #[test]
 fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         it.commit(&large(0..100, 1)).await;
-        let (view, files) = (it.rig.store.view(), value_files(&it.dir).len());
+        let (view, files) = (it.fx.store.view(), value_files(&it.dir).len());
         it.commit(&removed(0..100)).await;
         it.apply(&removed([0])).await;
-        let (jobs, dir) = (it.rig.store.staging_place().unwrap().0.jobs, it.dir.0.clone());
+        let (jobs, dir) = (it.fx.store.staging_dir().unwrap().0.jobs, it.dir.0.clone());
         let (resume, paused) = std::sync::mpsc::channel::<()>();
         jobs.post(move |_| _ = paused.recv());
         drop(view);
         let (jobs, before) = (jobs.with_priority(Priority::High), dir.read_dir().unwrap().count());
         let after = jobs.run(move |_| dir.read_dir().unwrap().count());
-        let (built, after, ()) = futures_util::future::join3(it.rig.build(), after, async { drop(resume) }).await;
+        let (built, after, ()) = futures_util::future::join3(it.fx.build(), after, async { drop(resume) }).await;
         built.unwrap();
         assert!(files > 10);
         assert_eq!(before - after.unwrap(), 4, "two before the commit, and two before the count");
@@ -194,17 +198,17 @@ fn a_commit_waits_for_few_of_the_files_that_are_being_removed() {
 }
 
 #[test]
-fn garbage_is_reclaimed_once_it_is_due_while_commits_go_on() {
+fn garbage_is_collected_concurrently_with_commits() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         it.commit(&large(0..200, 1)).await;
-        it.rig.store.rewrite().await.unwrap();
+        it.fx.store.rewrite().await.unwrap();
         it.commit(&removed([0])).await;
-        assert!(!it.rig.store.is_rewrite_due());
+        assert!(!it.fx.store.is_rewrite_due());
         it.commit(&removed((0..200).filter(|key| key % 4 != 1))).await;
-        assert!(it.rig.store.is_rewrite_due() && it.value_bytes().await > 190 * VALUE_BYTES);
+        assert!(it.fx.store.is_rewrite_due() && it.value_bytes().await > 190 * VALUE_BYTES);
         let mut steps = 0;
-        while it.rig.store.rewrite_step(None).await.unwrap().is_some() {
+        while it.fx.store.rewrite_step(None).await.unwrap().is_some() {
             steps += 1;
             it.commit(&[copy_of(0, 197), (vec![5], (steps % 2 == 0).then(|| vec![steps]))]).await;
             // A row of the active layer that refers to a file which the rewrite drops.
@@ -212,22 +216,22 @@ fn garbage_is_reclaimed_once_it_is_due_while_commits_go_on() {
         }
         it.commit(&[]).await;
         assert!(steps > 10 && it.value_bytes().await < (60 + 2 * usize::from(steps)) * VALUE_BYTES, "{steps}");
-        it.rig.store.defragment().await.unwrap();
+        it.fx.store.defragment().await.unwrap();
         assert!(it.value_bytes().await < 54 * VALUE_BYTES);
         it.check().await;
     });
 }
 
 #[test]
-fn a_commit_of_large_values_does_not_make_the_next_step_long() {
+fn commit_of_large_values_does_not_lengthen_the_next_rewrite_step() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         it.commit(&large(0..200, 1)).await;
         it.commit(&removed((0..200).filter(|key| key % 4 != 1))).await;
-        assert!(it.rig.store.rewrite_step(None).await.unwrap().is_some());
+        assert!(it.fx.store.rewrite_step(None).await.unwrap().is_some());
         it.commit(&large(200..203, 2)).await;
         let before = it.disk.value_reads();
-        assert!(it.rig.store.rewrite_step(None).await.unwrap().is_some());
+        assert!(it.fx.store.rewrite_step(None).await.unwrap().is_some());
         assert_eq!(it.disk.value_reads() - before, 2);
         it.check().await;
     });
@@ -236,39 +240,39 @@ fn a_commit_of_large_values_does_not_make_the_next_step_long() {
 #[test]
 fn a_store_keeps_format_1_until_all_members_can_read_format_2() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CutDisk::never());
-        let mut rig = Rig::open(Some((&disk, &dir))).await.unwrap();
-        rig.apply(1, &large(0..50, 1)).await;
-        rig.build().await.unwrap();
-        assert!(!rig.store.is_rewrite_due());
-        rig.store.defragment().await.unwrap();
-        let (hash, digest) = (rig.store.state_hash().unwrap(), rig.store.view().digest());
+        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
+        fx.apply(1, &large(0..50, 1)).await;
+        fx.build().await.unwrap();
+        assert!(!fx.store.is_rewrite_due());
+        fx.store.defragment().await.unwrap();
+        let (hash, digest) = (fx.store.state_hash().unwrap(), fx.store.view().digest());
         assert_eq!(value_files(&dir), [""; 0]);
 
-        rig.upgrade(2).await;
-        assert!(rig.store.is_rewrite_due());
-        rig.store.rewrite().await.unwrap();
-        assert!(!rig.store.is_rewrite_due() && !value_files(&dir).is_empty());
-        assert_eq!((rig.store.state_hash().unwrap(), rig.store.view().digest()), (hash, digest));
+        fx.upgrade(2).await;
+        assert!(fx.store.is_rewrite_due());
+        fx.store.rewrite().await.unwrap();
+        assert!(!fx.store.is_rewrite_due() && !value_files(&dir).is_empty());
+        assert_eq!((fx.store.state_hash().unwrap(), fx.store.view().digest()), (hash, digest));
     });
 }
 
 #[test]
 fn a_full_disk_delays_a_commit_and_ends_a_rewrite() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         it.commit(&large(0..20, 1)).await;
-        assert!(it.rig.store.rewrite_step(Some(u64::MAX)).await.unwrap().is_some());
+        assert!(it.fx.store.rewrite_step(Some(u64::MAX)).await.unwrap().is_some());
         it.apply(&large(10..40, 2)).await;
         it.disk.set_full(true);
-        let (disk, store, durable) = (it.disk.clone(), it.rig.store.clone(), it.rig.store.durable());
+        let (disk, store, durable) = (it.disk.clone(), it.fx.store.clone(), it.fx.store.durable());
         let full = async {
             ::tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             assert!(store.defragment().await.unwrap_err().is_full());
             assert_eq!((store.durable(), store.fault().is_none()), (durable, true));
             disk.set_full(false);
         };
-        futures_util::future::join(it.rig.build(), full).await.0.unwrap();
+        futures_util::future::join(it.fx.build(), full).await.0.unwrap();
         drop(store);
         assert!(it.value_bytes().await < 52 * VALUE_BYTES);
         it.check().await;
@@ -276,59 +280,59 @@ fn a_full_disk_delays_a_commit_and_ends_a_rewrite() {
 }
 
 #[test]
-fn with_little_room_a_defragmentation_takes_several_passes_and_without_any_it_says_so() {
+fn defragmentation_takes_several_passes_with_little_space_and_fails_with_none() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         it.commit(&large(0..200, 1)).await;
         it.commit(&removed((0..200).filter(|key| key % 4 != 1))).await;
-        let used = it.rig.store.file_bytes();
+        let used = it.fx.store.file_bytes();
         it.disk.set_volume(used + 10_000);
-        assert!(it.rig.store.defragment().await.unwrap_err().is_full());
+        assert!(it.fx.store.defragment().await.unwrap_err().is_full());
         it.disk.set_volume(used + 300_000);
-        it.rig.store.defragment().await.unwrap();
+        it.fx.store.defragment().await.unwrap();
         assert!(it.value_bytes().await < 51 * VALUE_BYTES);
         it.check().await;
     });
 }
 
 #[test]
-fn a_conversion_that_has_run_out_of_room_is_repeated_only_with_more() {
+fn conversion_that_ran_out_of_space_is_retried_only_with_more_space() {
     block_on(async {
-        let (dir, disk) = (TempDir::new(), CutDisk::never());
-        let mut rig = Rig::open(Some((&disk, &dir))).await.unwrap();
-        rig.apply(1, &large(0..200, 1)).await;
-        rig.upgrade(2).await;
-        rig.build().await.unwrap();
-        disk.set_volume(rig.store.file_bytes() + 500_000);
-        assert!(rig.store.rewrite().await.unwrap_err().is_full());
-        assert!(rig.store.rewrite_step(None).await.unwrap_err().is_full());
+        let (dir, disk) = (TempDir::new(), CrashDisk::healthy());
+        let mut fx = Fixture::open(Some((&disk, &dir))).await.unwrap();
+        fx.apply(1, &large(0..200, 1)).await;
+        fx.upgrade(2).await;
+        fx.build().await.unwrap();
+        disk.set_volume(fx.store.file_bytes() + 500_000);
+        assert!(fx.store.rewrite().await.unwrap_err().is_full());
+        assert!(fx.store.rewrite_step(None).await.unwrap_err().is_full());
         disk.set_volume(u64::MAX);
-        rig.store.rewrite().await.unwrap();
-        assert!(!rig.store.is_rewrite_due());
+        fx.store.rewrite().await.unwrap();
+        assert!(!fx.store.is_rewrite_due());
     });
 }
 
 #[test]
-fn a_damaged_cut_or_missing_value_file_is_found() {
+fn corrupt_truncated_or_missing_value_file_is_detected() {
     let flip = |mut bytes: Vec<u8>| {
         bytes[100] ^= 1;
         Some(bytes)
     };
-    let harms: [fn(Vec<u8>) -> _; 3] = [flip, |bytes| Some(bytes[..100].to_vec()), |_| None];
-    for harm in harms {
+    let corruptions: [fn(Vec<u8>) -> _; 3] = [flip, |bytes| Some(bytes[..100].to_vec()), |_| None];
+    for corrupt in corruptions {
         block_on(async {
-            let mut it = Subject::new().await;
+            let mut it = CheckedStore::new().await;
             it.commit(&large([1], 1)).await;
             let dir = it.check().await;
             let path = dir.0.join(&value_files(&dir)[0]);
-            match harm(std::fs::read(&path).unwrap()) {
+            match corrupt(std::fs::read(&path).unwrap()) {
                 Some(bytes) => std::fs::write(&path, bytes).unwrap(),
                 None => std::fs::remove_file(&path).unwrap(),
             }
             let names_it = |error: Option<_>| matches!(error, Some(StoreError::Damaged { file, .. }) if file == path);
             assert!(names_it(open::inspect(&RealDisk, &dir.0).err()));
-            let error = Rig::open(Some((&CutDisk::never(), &dir))).await.and_then(|rig| {
-                let (view, seen) = (rig.store.view(), Cell::new(false));
+            let error = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.and_then(|fx| {
+                let (view, seen) = (fx.store.view(), Cell::new(false));
                 assert_eq!(view.get_value(&[1]).map(|value| value.len()), Some(VALUE_BYTES));
                 view.check().unwrap();
                 view.range(Unbounded, Unbounded, &mut |_, _| seen.replace(true));
@@ -343,7 +347,7 @@ fn a_damaged_cut_or_missing_value_file_is_found() {
 #[test]
 fn runs_of_removed_and_appended_rows_change_no_other_row() {
     block_on(async {
-        let mut it = Subject::new().await;
+        let mut it = CheckedStore::new().await;
         let key = |n: u16| n.to_be_bytes().to_vec();
         let put = |n: u16| (key(n), Some(vec![n as u8; 20]));
         it.commit(&Vec::from_iter((0..8_000).step_by(2).map(put))).await;
@@ -355,11 +359,11 @@ fn runs_of_removed_and_appended_rows_change_no_other_row() {
             _ => (n % 2 == 0).then(|| (key(n), None)),
         });
         it.apply(&Vec::from_iter(changes)).await;
-        let view = it.rig.store.view();
+        let view = it.fx.store.view();
         assert!((0..10_000).map(key).all(|key| view.get(&key).as_deref() == it.model.get(&key).map(Vec::as_slice)));
         drop(view);
-        it.rig.build().await.unwrap();
-        assert_eq!(it.rig.store.view().count(Unbounded, Unbounded), 1_003);
+        it.fx.build().await.unwrap();
+        assert_eq!(it.fx.store.view().count(Unbounded, Unbounded), 1_003);
         it.check().await;
     });
 }

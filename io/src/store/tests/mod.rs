@@ -3,9 +3,9 @@
 mod blocks;
 mod crash;
 mod disk_full;
+mod fixture;
 mod format_2;
 mod model;
 mod pacing;
-mod rig;
 mod store;
 mod transfer;

@@ -6,8 +6,8 @@ use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use proptest::prelude::*;
 use quorate_core::{LogId, StateRef};
 
-use super::rig::{
-    Change, CutDisk, Pairs, Rig, TempDir, TestPlatform, block_on, change_model, copy_of, pairs, pairs_between,
+use super::fixture::{
+    Change, CrashDisk, Fixture, Pairs, TempDir, TestPlatform, block_on, change_model, copy_of, pairs, pairs_between,
 };
 use crate::raft::state_machine::SnapshotBuilder;
 use crate::raft::types::log_id_from;
@@ -95,7 +95,7 @@ struct Model {
 
 struct World {
     dir: Option<TempDir>,
-    rig: Rig,
+    fx: Fixture,
     model: Model,
     index: u64,
     /// With the last entry of the layer that each is to commit.
@@ -105,16 +105,16 @@ struct World {
 
 impl World {
     async fn new(dir: Option<TempDir>) -> Self {
-        let disk = CutDisk::never();
-        let rig = Rig::open(dir.as_ref().map(|dir| (&disk, dir))).await.unwrap();
-        Self { dir, rig, model: Model::default(), index: 0, builders: vec![], held: vec![] }
+        let disk = CrashDisk::healthy();
+        let fx = Fixture::open(dir.as_ref().map(|dir| (&disk, dir))).await.unwrap();
+        Self { dir, fx, model: Model::default(), index: 0, builders: vec![], held: vec![] }
     }
 
     async fn perform(&mut self, op: &Op) {
         match op {
             Op::Apply(changes) => {
                 self.index += 1;
-                self.rig.apply(self.index, changes).await;
+                self.fx.apply(self.index, changes).await;
                 self.model.newest.0 = Some(LogId::new(1, self.index));
                 change_model(&mut self.model.newest.1, changes);
             }
@@ -123,7 +123,7 @@ impl World {
                     self.model.frozen = Some(self.model.newest.clone());
                 }
                 let frozen = self.model.frozen.as_ref().and_then(|(id, _)| *id);
-                self.builders.push((self.rig.store.get_snapshot_builder().await, frozen));
+                self.builders.push((self.fx.store.get_snapshot_builder().await, frozen));
             }
             Op::Build if !self.builders.is_empty() => {
                 let (mut builder, frozen) = self.builders.remove(0);
@@ -133,47 +133,47 @@ impl World {
                     self.model.durable = self.model.frozen.take().unwrap();
                 }
                 assert_eq!(snapshot.meta.last_log_id.as_ref().map(log_id_from), self.model.durable.0);
-                assert_eq!(self.rig.store.durable(), self.model.durable.0);
+                assert_eq!(self.fx.store.durable(), self.model.durable.0);
             }
             Op::Build => {}
-            Op::Hold => self.held.push((self.rig.store.view(), self.model.newest.1.clone())),
+            Op::Hold => self.held.push((self.fx.store.view(), self.model.newest.1.clone())),
             Op::Restart => self.restart().await,
             Op::Install(changes, is_upgraded) => self.install(changes, *is_upgraded).await,
             Op::Upgrade => {
                 self.index += 1;
-                self.rig.upgrade(self.index).await;
+                self.fx.upgrade(self.index).await;
                 self.model.newest.0 = Some(LogId::new(1, self.index));
             }
             Op::Rewrite(steps) => {
                 for _ in 0..*steps {
-                    self.rig.store.rewrite_step(Some(u64::MAX)).await.unwrap();
+                    self.fx.store.rewrite_step(Some(u64::MAX)).await.unwrap();
                 }
             }
         }
-        assert_eq!(self.rig.store.applied(), self.model.newest.0);
+        assert_eq!(self.fx.store.applied(), self.model.newest.0);
     }
 
     async fn restart(&mut self) {
         let Some(dir) = &self.dir else { return };
         self.builders.clear();
         self.held.clear();
-        let placeholder = Rig::open(None).await.unwrap();
-        std::mem::replace(&mut self.rig, placeholder).close().await;
-        self.rig = Rig::open(Some((&CutDisk::never(), dir))).await.unwrap();
+        let placeholder = Fixture::open(None).await.unwrap();
+        std::mem::replace(&mut self.fx, placeholder).close().await;
+        self.fx = Fixture::open(Some((&CrashDisk::healthy(), dir))).await.unwrap();
         self.model.newest = self.model.durable.clone();
         self.model.frozen = None;
     }
 
     async fn install(&mut self, changes: &[Change], is_upgraded: bool) {
         self.index += 10;
-        let mut other = Rig::open(None).await.unwrap();
+        let mut other = Fixture::open(None).await.unwrap();
         if is_upgraded {
             other.upgrade(1).await;
         }
         other.apply(self.index, changes).await;
         let snapshot = other.build().await.unwrap();
-        let data = self.rig.receive(&snapshot).await;
-        self.rig.store.install_snapshot(&snapshot.meta, data).await.unwrap();
+        let data = self.fx.receive(&snapshot).await;
+        self.fx.store.install_snapshot(&snapshot.meta, data).await.unwrap();
         let mut installed = Pairs::new();
         change_model(&mut installed, changes);
         self.model.newest = (Some(LogId::new(1, self.index)), installed);
@@ -182,7 +182,7 @@ impl World {
     }
 
     fn check(&self, bounds: &Bounds) {
-        check(&self.rig.store.view(), &self.model.newest.1, bounds);
+        check(&self.fx.store.view(), &self.model.newest.1, bounds);
         for (view, model) in &self.held {
             check(view, model, bounds);
         }
@@ -192,7 +192,7 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
     #[test]
-    fn the_store_is_a_map(
+    fn store_matches_the_map_model(
         ops in proptest::collection::vec(op(), 0..50),
         bounds in proptest::collection::vec((bound(), bound()), 50),
     ) {
@@ -206,9 +206,9 @@ proptest! {
                     world.check(bounds);
                 }
                 if comparable {
-                    let hashes = worlds.each_ref().map(|world| world.rig.store.state_hash().unwrap());
+                    let hashes = worlds.each_ref().map(|world| world.fx.store.state_hash().unwrap());
                     prop_assert_eq!(hashes[0], hashes[1]);
-                    prop_assert_eq!(worlds[0].rig.store.view().digest(), worlds[1].rig.store.view().digest());
+                    prop_assert_eq!(worlds[0].fx.store.view().digest(), worlds[1].fx.store.view().digest());
                 }
             }
             Ok(())

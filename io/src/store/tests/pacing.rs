@@ -9,56 +9,61 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::{Layout, LogId, Value};
 
-use super::rig::{CutDisk, Rig, TempDir, block_on, home, pairs};
+use super::fixture::{CrashDisk, Fixture, TempDir, block_on, pairs, store_dir};
 use crate::store::index::IndexView;
 use crate::store::key::LayerKey;
 use crate::store::tail::StoreTail;
-use crate::store::{BaseView, Committed, Freeze, Layer, Position, Reporting, Schedule, Thresholds, Writer, open};
+use crate::store::{
+    ApplyState, BaseView, CommitResult, FrozenLayer, MemLayer, PacerSchedule, ReadHooks, StoreWriter, Thresholds, open,
+};
 
 const ROWS: u16 = 256;
 const HEAD_BYTES: usize = 3 << 10;
 /// All tails are two slices, so later pauses are in the index.
 const TAIL_BYTES: usize = 8 << 10;
 
-fn layer() -> Layer {
-    let mut layer = Layer::default();
+fn layer() -> MemLayer {
+    let mut layer = MemLayer::default();
     for row in 0..ROWS {
         let bytes = |len| Bytes::from(vec![row as u8; len]);
-        let tail = StoreTail::in_memory(bytes(TAIL_BYTES), &Reporting::default());
+        let tail = StoreTail::in_memory(bytes(TAIL_BYTES), &ReadHooks::default());
         layer.set(LayerKey::copy_of(&[b'k', row as u8]), Some(Value::from_parts(bytes(HEAD_BYTES), Some(tail))));
     }
     layer
 }
 
 /// Runs `job` on the worker of an empty store in format 2.
-async fn with_writer(dir: &TempDir, job: impl FnOnce(&CutDisk, Writer<CutDisk>, Arc<IndexView>) + Send + 'static) {
-    let mut rig = Rig::open(Some((&CutDisk::never(), dir))).await.unwrap();
-    rig.upgrade(1).await;
-    rig.store.rewrite().await.unwrap();
-    rig.close().await;
+async fn with_writer(
+    dir: &TempDir,
+    job: impl FnOnce(&CrashDisk, StoreWriter<CrashDisk>, Arc<IndexView>) + Send + 'static,
+) {
+    let mut fx = Fixture::open(Some((&CrashDisk::healthy(), dir))).await.unwrap();
+    fx.upgrade(1).await;
+    fx.store.rewrite().await.unwrap();
+    fx.close().await;
 
-    let mut home = home(&CutDisk::never(), &dir.0);
-    home.thresholds = Thresholds::default();
-    let jobs = home.jobs.clone();
+    let mut store_dir = store_dir(&CrashDisk::healthy(), &dir.0);
+    store_dir.thresholds = Thresholds::default();
+    let jobs = store_dir.jobs.clone();
     let done = jobs.run(move |disk| {
-        let base = Arc::new(open::open(disk, &home).unwrap());
-        job(disk, Writer::new(home, Layout::default(), Arc::default(), base.clone()), base);
+        let base = Arc::new(open::open(disk, &store_dir).unwrap());
+        job(disk, StoreWriter::new(store_dir, Layout::default(), Arc::default(), base.clone()), base);
     });
     done.await.unwrap();
     jobs.finish().await;
 }
 
 /// Overwrites all rows of a commit.
-fn freeze_after(base: &Arc<IndexView>) -> Freeze {
+fn freeze_after(base: &Arc<IndexView>) -> FrozenLayer {
     let from = base.manifest().applied;
-    let to = Position { applied: Some(LogId::new(1, from.map_or(2, |id| id.index + 1))), ..Position::default() };
-    Freeze { epoch: base.generation(), from, to, layer: layer(), base: BaseView::Disk(base.clone()) }
+    let to = ApplyState { applied: Some(LogId::new(1, from.map_or(2, |id| id.index + 1))), ..ApplyState::default() };
+    FrozenLayer { epoch: base.generation(), from, to, layer: layer(), base: BaseView::Disk(base.clone()) }
 }
 
 /// Pauses after every slice, and calls `pause` with the number of each, from 1.
-fn pausing(freeze: &Freeze, pause: impl Fn(u64) + Send + 'static) -> Schedule {
+fn pausing(freeze: &FrozenLayer, pause: impl Fn(u64) + Send + 'static) -> PacerSchedule {
     let (applied, pauses) = (AtomicU64::new(0), AtomicU64::new(1));
-    Schedule {
+    PacerSchedule {
         frozen_bytes: freeze.layer.bytes,
         dirty_bytes_max: u64::MAX,
         active_bytes: Box::new(move || applied.fetch_add(1, Relaxed)),
@@ -67,19 +72,19 @@ fn pausing(freeze: &Freeze, pause: impl Fn(u64) + Send + 'static) -> Schedule {
 }
 
 /// Commits with a fault in one of the pauses, retries with free space, and returns how many rows the reopened store has.
-async fn rows_after(fault: fn(&CutDisk), faulty_pause: u64) -> usize {
+async fn rows_after(fault: fn(&CrashDisk), faulty_pause: u64) -> usize {
     let dir = TempDir::new();
     with_writer(&dir, move |disk, mut writer, base| {
         let (freeze, faulty) = (freeze_after(&base), disk.clone());
         let schedule = pausing(&freeze, move |pause| _ = (pause == faulty_pause).then(|| fault(&faulty)));
         let first = writer.commit_paced(disk, &freeze, schedule);
-        assert!(matches!(first, Ok((Committed::Full, _)) | Err(_)), "pause {faulty_pause}: {first:?}");
+        assert!(matches!(first, Ok((CommitResult::Full, _)) | Err(_)), "pause {faulty_pause}: {first:?}");
         disk.set_full(false);
-        assert_eq!(matches!(writer.commit(disk, &freeze), Ok(Committed::Done(_))), first.is_ok());
+        assert_eq!(matches!(writer.commit(disk, &freeze), Ok(CommitResult::Done(_))), first.is_ok());
     })
     .await;
 
-    let reopened = Rig::open(Some((&CutDisk::never(), &dir))).await.unwrap();
+    let reopened = Fixture::open(Some((&CrashDisk::healthy(), &dir))).await.unwrap();
     reopened.store.view().verify().unwrap();
     let rows = pairs(&reopened.store.view());
     assert!(rows.iter().all(|(key, value)| *value == [key[1]; HEAD_BYTES + TAIL_BYTES]));
@@ -88,7 +93,7 @@ async fn rows_after(fault: fn(&CutDisk), faulty_pause: u64) -> usize {
 
 #[test]
 fn a_crash_in_a_pause_leaves_the_previous_commit() {
-    (1..=4).for_each(|pause| assert_eq!(block_on(rows_after(|disk| disk.cut_after(0), pause)), 0));
+    (1..=4).for_each(|pause| assert_eq!(block_on(rows_after(|disk| disk.crash_after(0), pause)), 0));
 }
 
 #[test]
@@ -103,7 +108,7 @@ fn reads_do_not_wait_for_a_pause_after_an_old_reader_has_ended_during_a_commit()
             let mut commit = |base: Arc<IndexView>, pause: Box<dyn Fn(u64) + Send>| {
                 let freeze = freeze_after(&base);
                 match writer.commit_paced(disk, &freeze, pausing(&freeze, pause)).unwrap().0 {
-                    Committed::Done(view) => view,
+                    CommitResult::Done(view) => view,
                     other => panic!("{other:?}"),
                 }
             };

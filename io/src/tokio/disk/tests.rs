@@ -29,7 +29,7 @@ fn multi_threaded() -> Runtime {
 }
 
 #[test]
-fn a_file_can_be_read_wherever_a_host_runs() {
+fn file_is_readable_from_every_kind_of_runtime_thread() {
     let dir = Dir::new("hosts");
     let file = RealDisk.open(&dir.0.join("file"), OpenMode::Create).unwrap();
     file.write_at(0, b"content").unwrap();
@@ -69,7 +69,7 @@ fn a_file_can_be_read_wherever_a_host_runs() {
 
 /// As when the server of a network file system has restarted and no longer knows the lock.
 #[test]
-fn a_process_notices_that_it_has_lost_its_lock_to_another() {
+fn lock_taken_over_by_another_process_is_detected() {
     let dir = Dir::new("lock");
     let mut first = RealDisk.lock(&dir.0).unwrap();
     RealDisk.take(&mut first).unwrap();
@@ -88,7 +88,7 @@ fn a_process_notices_that_it_has_lost_its_lock_to_another() {
 }
 
 #[test]
-fn directories_above_that_cannot_be_synced_stop_nobody() {
+fn create_dir_all_tolerates_ancestors_that_cannot_be_synced() {
     let dir = Dir::new("above");
     // procfs syncs no directory, and this way leads through some.
     let through = Path::new("/proc/self/root").join(dir.0.strip_prefix("/").unwrap());
@@ -100,7 +100,7 @@ fn directories_above_that_cannot_be_synced_stop_nobody() {
 }
 
 #[test]
-fn a_directory_that_is_gone_or_another_is_not_held() {
+fn removed_or_replaced_directory_is_not_held() {
     let dir = Dir::new("held");
     let (disk, data, aside) = (RealDisk, dir.0.join("data"), dir.0.join("aside"));
     disk.create_dir_all(&data).unwrap();

@@ -13,41 +13,41 @@
 use std::io;
 
 use bytes::BytesMut;
-use quorate_core::wire::{FrameKind, HANDSHAKE_BYTES_MAX, Refusal, decode_frame};
+use quorate_core::wire::{FrameKind, HANDSHAKE_BYTES_MAX, HandshakeError, decode_frame};
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::refusal::{denied, refuse};
-use crate::protection::PeerToken;
-use crate::tokio::stream::Socket;
+use super::reject::{denied, reject};
+use crate::security::PeerToken;
+use crate::tokio::stream::PeerSocket;
 
 /// As the length of a frame it is far too large: an older release closes the connection.
 pub(super) const MAGIC: [u8; 4] = *b"QTK1";
 
 const DIALLING: &[u8] = b"dialling";
 const ACCEPTING: &[u8] = b"accepting";
-const DIFFERENT: &str = "the two nodes have different peer tokens: give all nodes the same";
+const TOKEN_MISMATCH: &str = "the two nodes have different peer tokens: give all nodes the same";
 
 /// A nonce or a proof.
-type Word = [u8; 32];
+type ChallengeBytes = [u8; 32];
 
-pub(super) async fn dial(token: &PeerToken, socket: &mut Socket) -> io::Result<()> {
+pub(super) async fn dial(token: &PeerToken, socket: &mut PeerSocket) -> io::Result<()> {
     let (key, own) = (key(token), nonce()?);
     send(socket, &own).await?;
-    let other = answer(socket).await?;
+    let other = receive_response(socket).await?;
     send(socket, hmac::sign(&key, &[DIALLING, &own, &other].concat()).as_ref()).await?;
-    let proof = answer(socket).await?;
-    hmac::verify(&key, &[ACCEPTING, &own, &other].concat(), &proof).map_err(|_| denied(DIFFERENT))
+    let proof = receive_response(socket).await?;
+    hmac::verify(&key, &[ACCEPTING, &own, &other].concat(), &proof).map_err(|_| denied(TOKEN_MISMATCH))
 }
 
-pub(super) async fn accept(token: &PeerToken, socket: &mut Socket) -> io::Result<()> {
+pub(super) async fn accept(token: &PeerToken, socket: &mut PeerSocket) -> io::Result<()> {
     let (key, own) = (key(token), nonce()?);
     let other = receive(socket).await?;
     send(socket, &own).await?;
     let proof = receive(socket).await?;
     if hmac::verify(&key, &[DIALLING, &other, &own].concat(), &proof).is_err() {
-        return Err(refuse(socket, DIFFERENT).await);
+        return Err(reject(socket, TOKEN_MISMATCH).await);
     }
     send(socket, hmac::sign(&key, &[ACCEPTING, &other, &own].concat()).as_ref()).await
 }
@@ -56,23 +56,23 @@ fn key(token: &PeerToken) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, token.secret())
 }
 
-fn nonce() -> io::Result<Word> {
-    let mut nonce = Word::default();
+fn nonce() -> io::Result<ChallengeBytes> {
+    let mut nonce = ChallengeBytes::default();
     SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("the system gives no random bytes"))?;
     Ok(nonce)
 }
 
-async fn send(socket: &mut Socket, word: &[u8]) -> io::Result<()> {
+async fn send(socket: &mut PeerSocket, word: &[u8]) -> io::Result<()> {
     socket.write_all(&[&MAGIC, word].concat()).await
 }
 
-async fn receive(socket: &mut Socket) -> io::Result<Word> {
-    let (mut magic, mut word) = ([0; 4], Word::default());
+async fn receive(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
+    let (mut magic, mut word) = ([0; 4], ChallengeBytes::default());
     socket.read_exact(&mut magic).await?;
     if magic != MAGIC {
         socket.put_back(&magic);
         return Err(denied(
-            reason(socket).await.unwrap_or("it does not prove the peer token: is it a peer?".to_owned()),
+            read_rejection(socket).await.unwrap_or("it does not prove the peer token: is it a peer?".to_owned()),
         ));
     }
     socket.read_exact(&mut word).await?;
@@ -80,7 +80,7 @@ async fn receive(socket: &mut Socket) -> io::Result<Word> {
 }
 
 /// As [`receive`], from the accepting end.
-async fn answer(socket: &mut Socket) -> io::Result<Word> {
+async fn receive_response(socket: &mut PeerSocket) -> io::Result<ChallengeBytes> {
     receive(socket).await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => denied(
             "it closes the connection instead of proving the peer token: it stops, is busy, or is of an older release",
@@ -90,11 +90,11 @@ async fn answer(socket: &mut Socket) -> io::Result<Word> {
 }
 
 /// The text of the refusal that comes next, if one does. It is a stranger's, and goes into a line of the log.
-async fn reason(socket: &mut Socket) -> Option<String> {
+async fn read_rejection(socket: &mut PeerSocket) -> Option<String> {
     let mut buf = BytesMut::new();
     loop {
         if let Some(frame) = decode_frame(&mut buf, HANDSHAKE_BYTES_MAX).ok()? {
-            return Refusal::decode(frame.payload)
+            return HandshakeError::decode(frame.payload)
                 .ok()
                 .filter(|_| frame.kind == FrameKind::Refused)
                 .map(|it| it.text.replace(char::is_control, " "));

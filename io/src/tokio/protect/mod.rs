@@ -11,17 +11,17 @@
 //! Whatever is refused is answered with a `Refused` frame, which every release understands, and which says what to change.
 
 mod challenge;
-mod refusal;
-mod secure;
+mod mtls;
+mod reject;
 
 use std::io;
 
 use tokio::io::AsyncReadExt;
 
-use super::stream::{PeerRead, PeerWrite, Socket};
+use super::stream::{PeerRead, PeerSocket, PeerWrite};
 use super::tls::{PeerTls, TlsError, host_of};
-use crate::protection::{PeerMode, PeerToken, TlsFiles};
-use refusal::refuse;
+use crate::security::{PeerMode, PeerToken, TlsFiles};
+use reject::reject;
 
 /// What a node demands of its connections with peers. The default is nothing.
 #[derive(Clone, Debug, Default)]
@@ -52,13 +52,13 @@ impl Protection {
     }
 
     /// Whether there is a certificate or a token.
-    pub(super) fn is_any(&self) -> bool {
+    pub(super) fn is_enabled(&self) -> bool {
         self.tls.is_some() || self.token.is_some()
     }
 
     /// Why strangers get in, if they do.
-    pub(super) fn gap(&self) -> Option<String> {
-        if !self.is_any() {
+    pub(super) fn insecure_reason(&self) -> Option<String> {
+        if !self.is_enabled() {
             return Some("without TLS and without a peer token: set one of them".to_owned());
         }
         let is_open = !self.requires_tls() && !self.requires_token();
@@ -76,10 +76,14 @@ impl Protection {
     }
 
     /// For a connection that was made to `name` (`host:port`).
-    pub(super) async fn dialled(&self, name: &str, mut socket: Socket) -> io::Result<(PeerRead, PeerWrite)> {
+    pub(super) async fn secure_outbound(
+        &self,
+        name: &str,
+        mut socket: PeerSocket,
+    ) -> io::Result<(PeerRead, PeerWrite)> {
         let is_on = self.mode != PeerMode::Accept;
         match (&self.tls, &self.token) {
-            (Some(tls), _) if is_on => return secure::dial(tls, name, socket).await,
+            (Some(tls), _) if is_on => return mtls::dial(tls, name, socket).await,
             (tls, Some(token)) if is_on || tls.is_some() => challenge::dial(token, &mut socket).await?,
             _ => {}
         }
@@ -87,13 +91,13 @@ impl Protection {
     }
 
     /// For a connection that was accepted.
-    pub(super) async fn accepted(&self, mut socket: Socket) -> io::Result<(PeerRead, PeerWrite)> {
+    pub(super) async fn secure_inbound(&self, mut socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
         let mut first = [0; 4];
         socket.read_exact(&mut first).await?;
         socket.put_back(&first);
         let (is_tls, is_challenge) = (matches!(first, [0x16, 3, 1..=4, _]), first == challenge::MAGIC);
         let why = match (&self.tls, &self.token) {
-            (Some(tls), _) if is_tls => return secure::accept(tls, socket).await,
+            (Some(tls), _) if is_tls => return mtls::accept(tls, socket).await,
             (None, _) if is_tls => {
                 "the dialling node speaks TLS, and the dialled one has no peer certificate: give it one, or put the \
                  dialling one into the mode accept"
@@ -116,6 +120,6 @@ impl Protection {
             }
             _ => return Ok(socket.into_halves()),
         };
-        Err(refuse(&mut socket, why).await)
+        Err(reject(&mut socket, why).await)
     }
 }

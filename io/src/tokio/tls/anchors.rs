@@ -43,17 +43,17 @@ pub(super) struct ClientVerifier {
 
 /// The end of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
+pub(super) enum TlsRole {
     Server,
     Client,
 }
 
 /// What an end has presented, and when.
 #[derive(Clone, Copy)]
-pub(super) struct Chain<'a> {
+pub(super) struct CertChain<'a> {
     pub(super) leaf: &'a CertificateDer<'a>,
     pub(super) intermediates: &'a [CertificateDer<'a>],
-    pub(super) role: Role,
+    pub(super) role: TlsRole,
     pub(super) now: UnixTime,
 }
 
@@ -71,7 +71,7 @@ impl Anchors {
 
     /// Checks everything but the host name. If the anchor is at fault, the error is [`CertificateError::Other`] with a [`TlsError`],
     /// whose text continues "the certificate".
-    pub(super) fn verify(&self, chain: Chain<'_>) -> Result<(), Error> {
+    pub(super) fn verify(&self, chain: CertChain<'_>) -> Result<(), Error> {
         let is_pinned = |anchor: &&Anchor| !anchor.certificate.is_ca && anchor.der[..] == chain.leaf[..];
         if let Some(pinned) = self.anchors.iter().find(is_pinned) {
             return verify_pinned(&pinned.certificate, chain);
@@ -96,24 +96,24 @@ impl Anchors {
     }
 
     /// rustls does not return the path that it has found, so this offers it only as many intermediates as the anchor allows.
-    fn check_length(&self, anchor: &Anchor, chain: Chain<'_>) -> Result<(), String> {
+    fn check_length(&self, anchor: &Anchor, chain: CertChain<'_>) -> Result<(), String> {
         let max = anchor.intermediates_max;
         let allowed: Vec<_> =
             chain.intermediates.iter().filter(|der| der[..] != anchor.der[..]).take(max).cloned().collect();
-        let shortened = Chain { leaf: chain.leaf, intermediates: &allowed, role: chain.role, now: chain.now };
+        let shortened = CertChain { leaf: chain.leaf, intermediates: &allowed, role: chain.role, now: chain.now };
         self.verify_path(store_of([anchor]), shortened)
             .map_err(|_| format!("allows at most {max} intermediate CAs (pathlen): use a shorter chain"))
     }
 
-    fn verify_path(&self, roots: RootCertStore, chain: Chain<'_>) -> Result<(), Error> {
-        let Chain { leaf, intermediates, role, now } = chain;
+    fn verify_path(&self, roots: RootCertStore, chain: CertChain<'_>) -> Result<(), Error> {
+        let CertChain { leaf, intermediates, role, now } = chain;
         match role {
-            Role::Server => {
+            TlsRole::Server => {
                 let (leaf, algorithms) =
                     (ParsedCertificate::try_from(leaf)?, self.provider.signature_verification_algorithms.all);
                 verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
             }
-            Role::Client => {
+            TlsRole::Client => {
                 // It fails only if there are no roots.
                 let built = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), self.provider.clone()).build();
                 let verifier = built.map_err(|_| CertificateError::UnknownIssuer)?;
@@ -132,7 +132,7 @@ impl ServerCertVerifier for Anchors {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(Chain { leaf, intermediates, role: Role::Server, now })?;
+        self.verify(CertChain { leaf, intermediates, role: TlsRole::Server, now })?;
         verify_server_name(&ParsedCertificate::try_from(leaf)?, name)?;
         Ok(ServerCertVerified::assertion())
     }
@@ -175,7 +175,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.anchors.verify(Chain { leaf, intermediates, role: Role::Client, now })?;
+        self.anchors.verify(CertChain { leaf, intermediates, role: TlsRole::Client, now })?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -237,7 +237,7 @@ impl Anchor {
     }
 
     /// The error continues a sentence about the anchor.
-    fn check_may_sign(&self, chain: Chain<'_>) -> Result<(), String> {
+    fn check_may_sign(&self, chain: CertChain<'_>) -> Result<(), String> {
         if !self.is_authority {
             return Err("is not a CA (it lacks CA:TRUE): use a certificate that a CA has signed".to_owned());
         }
@@ -252,7 +252,7 @@ impl Anchor {
     }
 }
 
-impl Role {
+impl TlsRole {
     fn is_allowed_by(self, certificate: &Certificate) -> bool {
         match self {
             Self::Server => certificate.for_servers,
@@ -269,7 +269,7 @@ impl Role {
 }
 
 /// The issuer of a pinned certificate does not matter.
-fn verify_pinned(certificate: &Certificate, chain: Chain<'_>) -> Result<(), Error> {
+fn verify_pinned(certificate: &Certificate, chain: CertChain<'_>) -> Result<(), Error> {
     // Rejects version 1 and unknown critical extensions.
     ParsedCertificate::try_from(chain.leaf)?;
     let at = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)));
@@ -282,8 +282,8 @@ fn verify_pinned(certificate: &Certificate, chain: Chain<'_>) -> Result<(), Erro
     }
     if !chain.role.is_allowed_by(certificate) {
         let required = match chain.role {
-            Role::Server => ExtendedKeyPurpose::ServerAuth,
-            Role::Client => ExtendedKeyPurpose::ClientAuth,
+            TlsRole::Server => ExtendedKeyPurpose::ServerAuth,
+            TlsRole::Client => ExtendedKeyPurpose::ClientAuth,
         };
         return Err(CertificateError::InvalidPurposeContext { required, presented: Vec::new() }.into());
     }

@@ -11,8 +11,8 @@ use rustls::sign::SingleCertAndKey;
 
 use super::certificate::host_of;
 use super::error::TlsError;
-use super::material::{Material, Usage, provider};
-use super::watched::{Paths, Watched};
+use super::material::{CertUsage, TlsMaterial, provider};
+use super::reload::{TlsPaths, TlsReloader};
 
 /// Where Debian and Alpine, Red Hat, and SUSE keep the public CAs.
 const SYSTEM_BUNDLES: [&str; 3] =
@@ -20,7 +20,7 @@ const SYSTEM_BUNDLES: [&str; 3] =
 
 /// TLS for dialling, which follows the changes of its files. Clones share it.
 #[derive(Clone, Debug)]
-pub struct ClientTls(Watched<Arc<ClientConfig>>);
+pub struct ClientTls(TlsReloader<Arc<ClientConfig>>);
 
 impl ClientTls {
     /// Reads and checks the files. Without `trusted_ca` the system's CAs are trusted. `own` is a certificate and its key.
@@ -30,9 +30,10 @@ impl ClientTls {
     pub fn load(trusted_ca: Option<&Path>, own: Option<(&Path, &Path)>, alpn: &[&[u8]]) -> Result<Self, TlsError> {
         let of_system = || SYSTEM_BUNDLES.into_iter().map(PathBuf::from).find(|path| path.exists());
         let own = own.map(|(cert, key)| (cert.to_owned(), key.to_owned()));
-        let paths = Paths { own, trusted_ca: trusted_ca.map(Path::to_owned).or_else(of_system), usage: Usage::Client };
+        let paths =
+            TlsPaths { own, trusted_ca: trusted_ca.map(Path::to_owned).or_else(of_system), usage: CertUsage::Client };
         let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
-        Watched::load(paths, move |material| config(material, &alpn)).map(Self)
+        TlsReloader::load(paths, move |material| config(material, &alpn)).map(Self)
     }
 
     /// For one connection. It reads no file.
@@ -57,7 +58,7 @@ pub fn server_name(addr: &str) -> Result<ServerName<'static>, TlsError> {
         .map_err(|_| TlsError(format!("no certificate can be valid for {host:?}: use a DNS name or an IP address")))
 }
 
-pub(super) fn config(material: &Material, alpn: &[Vec<u8>]) -> Result<Arc<ClientConfig>, TlsError> {
+pub(super) fn config(material: &TlsMaterial, alpn: &[Vec<u8>]) -> Result<Arc<ClientConfig>, TlsError> {
     let no_ca = || TlsError("this system has no bundle of CAs: name the file of the CA to trust".to_owned());
     let anchors = material.trust.as_ref().ok_or_else(no_ca)?.anchors.clone();
     let builder = ClientConfig::builder_with_provider(provider())

@@ -13,9 +13,9 @@ use super::error::TlsError;
 pub(super) fn failure(error: &io::Error, own: Option<(&Path, &Certificate)>, trusted: Option<&Path>) -> String {
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error.to_string() };
     match error {
-        Error::InvalidCertificate(error) => format!("its certificate {}", fault(error, trusted)),
+        Error::InvalidCertificate(error) => format!("its certificate {}", certificate_error(error, trusted)),
         Error::NoCertificatesPresented => "it has shown no certificate, and one is required".to_owned(),
-        Error::AlertReceived(alert) => refusal(*alert, own),
+        Error::AlertReceived(alert) => alert_text(*alert, own),
         Error::InvalidMessage(_) => "it does not speak TLS: use TLS at both ends, or at neither".to_owned(),
         Error::PeerIncompatible(why) => {
             format!("it has no version or cipher of TLS 1.3 or 1.2 in common with this end ({why:?})")
@@ -26,7 +26,7 @@ pub(super) fn failure(error: &io::Error, own: Option<(&Path, &Certificate)>, tru
 }
 
 /// The end of a sentence that begins with "the certificate".
-pub(super) fn fault(error: &CertificateError, trusted: Option<&Path>) -> String {
+pub(super) fn certificate_error(error: &CertificateError, trusted: Option<&Path>) -> String {
     let day = |time: &UnixTime| date(i64::try_from(time.as_secs()).unwrap_or(i64::MAX));
     match error {
         CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}: renew it", day(not_after)),
@@ -68,7 +68,7 @@ fn bare(name: &str) -> &str {
 }
 
 /// The other end has sent an alert, which is only a number: the details are in the own certificate.
-fn refusal(alert: AlertDescription, own: Option<(&Path, &Certificate)>) -> String {
+fn alert_text(alert: AlertDescription, own: Option<(&Path, &Certificate)>) -> String {
     let Some((path, own)) = own else {
         return match alert {
             AlertDescription::CertificateRequired | AlertDescription::BadCertificate => {

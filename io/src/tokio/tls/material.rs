@@ -9,16 +9,16 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, InconsistentKeys};
 
-use super::anchors::{Anchors, Chain, ClientVerifier, Role};
+use super::anchors::{Anchors, CertChain, ClientVerifier, TlsRole};
 use super::certificate::Certificate;
 use super::error::TlsError;
 use super::explain;
 use super::pem;
-use crate::protection::TlsFiles;
+use crate::security::TlsFiles;
 
 /// What is in use.
 #[derive(Clone, Debug)]
-pub struct Loaded {
+pub struct TlsStatus {
     /// The own certificate.
     pub certificate: Option<Certificate>,
     /// The CAs.
@@ -34,9 +34,9 @@ pub struct Loaded {
 /// The first thing that is wrong.
 pub fn check(files: &TlsFiles) -> Result<Certificate, TlsError> {
     let (cert, key) = (pem::read_file(&files.cert)?, pem::read_file(&files.key)?);
-    let own = Own::parse((&files.cert, &cert), (&files.key, &key), Usage::Any)?;
+    let own = TlsIdentity::parse((&files.cert, &cert), (&files.key, &key), CertUsage::Any)?;
     if let Some(path) = &files.trusted_ca {
-        Trust::parse(path, &pem::read_file(path)?)?.has_signed(&own)?;
+        TrustBundle::parse(path, &pem::read_file(path)?)?.verify(&own)?;
     }
     Ok(own.certificate)
 }
@@ -48,7 +48,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 
 /// What an own certificate is needed for.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Usage {
+pub(super) enum CertUsage {
     Any,
     Server,
     Client,
@@ -57,14 +57,14 @@ pub(super) enum Usage {
 
 /// The own certificate and its key.
 #[derive(Clone)]
-pub(super) struct Own {
+pub(super) struct TlsIdentity {
     pub(super) path: PathBuf,
     pub(super) certificate: Certificate,
     pub(super) key: Arc<CertifiedKey>,
 }
 
-impl Own {
-    pub(super) fn parse(cert: (&Path, &[u8]), key: (&Path, &[u8]), usage: Usage) -> Result<Self, TlsError> {
+impl TlsIdentity {
+    pub(super) fn parse(cert: (&Path, &[u8]), key: (&Path, &[u8]), usage: CertUsage) -> Result<Self, TlsError> {
         let ((path, cert), (key_path, key)) = (cert, key);
         let chain = pem::certificates(path, cert)?;
         let certificate = Certificate::parse(&chain[0]).map_err(|error| TlsError::of(path, error))?;
@@ -78,7 +78,7 @@ impl Own {
                     TlsError::of(key_path, why)
                 }
                 rustls::Error::InvalidCertificate(error) => {
-                    TlsError::of(path, format_args!("the certificate {}", explain::fault(&error, None)))
+                    TlsError::of(path, format_args!("the certificate {}", explain::certificate_error(&error, None)))
                 }
                 _ => TlsError::of(
                     key_path,
@@ -92,10 +92,10 @@ impl Own {
             ));
         }
         let (lacks, user) = match usage {
-            Usage::Server if !certificate.for_servers => ("serverAuth", "a server"),
-            Usage::Client if !certificate.for_clients => ("clientAuth", "a client"),
-            Usage::Peer if !certificate.for_servers => ("serverAuth", "a peer"),
-            Usage::Peer if !certificate.for_clients => ("clientAuth", "a peer"),
+            CertUsage::Server if !certificate.for_servers => ("serverAuth", "a server"),
+            CertUsage::Client if !certificate.for_clients => ("clientAuth", "a client"),
+            CertUsage::Peer if !certificate.for_servers => ("serverAuth", "a peer"),
+            CertUsage::Peer if !certificate.for_clients => ("clientAuth", "a peer"),
             _ => return Ok(Self { path: path.to_owned(), certificate, key: Arc::new(key) }),
         };
         Err(TlsError::of(
@@ -107,13 +107,13 @@ impl Own {
 
 /// The CAs of a bundle.
 #[derive(Clone)]
-pub(super) struct Trust {
+pub(super) struct TrustBundle {
     pub(super) path: PathBuf,
     pub(super) certificates: Vec<Certificate>,
     pub(super) anchors: Arc<Anchors>,
 }
 
-impl Trust {
+impl TrustBundle {
     pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
         let anchors = Anchors::new(path, pem::certificates(path, bytes)?, provider());
         let certificates = anchors.certificates();
@@ -129,17 +129,21 @@ impl Trust {
     }
 
     /// Whether an end that trusts these CAs accepts the certificate.
-    pub(super) fn has_signed(&self, own: &Own) -> Result<(), TlsError> {
-        let role = if own.certificate.for_servers { Role::Server } else { Role::Client };
-        let chain = Chain { leaf: &own.key.cert[0], intermediates: &own.key.cert[1..], role, now: UnixTime::now() };
+    pub(super) fn verify(&self, own: &TlsIdentity) -> Result<(), TlsError> {
+        let role = if own.certificate.for_servers { TlsRole::Server } else { TlsRole::Client };
+        let chain = CertChain { leaf: &own.key.cert[0], intermediates: &own.key.cert[1..], role, now: UnixTime::now() };
         self.anchors.verify(chain).map_err(|error| {
             let why = match &error {
                 rustls::Error::InvalidCertificate(
                     error @ (CertificateError::UnknownIssuer | CertificateError::BadSignature),
                 ) => {
-                    format!("(issuer {}) {}", own.certificate.issuer, explain::fault(error, Some(&self.path)))
+                    format!(
+                        "(issuer {}) {}",
+                        own.certificate.issuer,
+                        explain::certificate_error(error, Some(&self.path))
+                    )
                 }
-                rustls::Error::InvalidCertificate(error) => explain::fault(error, Some(&self.path)),
+                rustls::Error::InvalidCertificate(error) => explain::certificate_error(error, Some(&self.path)),
                 other => format!("cannot be verified: {other}"),
             };
             TlsError::of(&own.path, format_args!("the certificate {why}"))
@@ -149,7 +153,7 @@ impl Trust {
 
 /// All that one end has.
 #[derive(Clone, Default)]
-pub(super) struct Material {
-    pub(super) own: Option<Own>,
-    pub(super) trust: Option<Trust>,
+pub(super) struct TlsMaterial {
+    pub(super) own: Option<TlsIdentity>,
+    pub(super) trust: Option<TrustBundle>,
 }

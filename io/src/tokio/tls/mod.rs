@@ -5,21 +5,21 @@
 
 mod anchors;
 mod certificate;
-mod choice;
 mod client;
 mod error;
 mod explain;
 mod material;
 mod peer;
 mod pem;
+mod policy;
+mod reload;
 mod server;
-mod watched;
 
 pub use certificate::{Certificate, date};
-pub use choice::Choice;
 pub use client::{ClientTls, server_name};
 pub use error::TlsError;
-pub use material::{Loaded, check};
+pub use material::{TlsStatus, check};
+pub use policy::TlsPolicy;
 pub use server::{ClientCerts, ServerTls};
 
 pub(super) use certificate::host_of;

@@ -7,23 +7,23 @@ use rustls::{ClientConfig, ServerConfig};
 
 use super::certificate::Certificate;
 use super::error::TlsError;
-use super::material::Usage;
+use super::material::CertUsage;
+use super::reload::{TlsPaths, TlsReloader};
 use super::server::ClientCerts;
-use super::watched::{Paths, Watched};
 use super::{client, server};
-use crate::protection::TlsFiles;
+use crate::security::TlsFiles;
 
 /// So that a peer's port and a client's are not taken for each other.
 const ALPN: &[u8] = b"quorate-peer";
 
 /// Mutual TLS, which follows the changes of its files. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerTls(Watched<Ends>);
+pub(crate) struct PeerTls(TlsReloader<PeerTlsConfigs>);
 
 #[derive(Clone)]
-struct Ends {
-    accepting: Arc<ServerConfig>,
-    dialling: Arc<ClientConfig>,
+struct PeerTlsConfigs {
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
 }
 
 impl PeerTls {
@@ -35,25 +35,25 @@ impl PeerTls {
             ));
         }
         let own = Some((files.cert.clone(), files.key.clone()));
-        let paths = Paths { own, trusted_ca: files.trusted_ca.clone(), usage: Usage::Peer };
-        let watched = Watched::load(paths, |material| {
+        let paths = TlsPaths { own, trusted_ca: files.trusted_ca.clone(), usage: CertUsage::Peer };
+        let reloader = TlsReloader::load(paths, |material| {
             let alpn = [ALPN.to_vec()];
             let accepting = server::config(material, ClientCerts::Required, &alpn)?;
-            Ok(Ends { accepting, dialling: client::config(material, &alpn)? })
+            Ok(PeerTlsConfigs { server: accepting, client: client::config(material, &alpn)? })
         })?;
-        let material = watched.material();
+        let material = reloader.material();
         if let (Some(own), Some(trust)) = (&material.own, &material.trust) {
-            trust.has_signed(own)?;
+            trust.verify(own)?;
         }
-        Ok(Self(watched))
+        Ok(Self(reloader))
     }
 
-    pub(crate) fn accepting(&self) -> Arc<ServerConfig> {
-        self.0.get().accepting
+    pub(crate) fn server_config(&self) -> Arc<ServerConfig> {
+        self.0.get().server
     }
 
-    pub(crate) fn dialling(&self) -> Arc<ClientConfig> {
-        self.0.get().dialling
+    pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
+        self.0.get().client
     }
 
     pub(crate) fn certificate(&self) -> Option<Certificate> {

@@ -27,7 +27,8 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
 
 /// At least one certificate.
 pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Vec<_> = CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|_| damaged(path))?;
+    let found: Vec<_> =
+        CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|_| invalid_pem(path))?;
     if !found.is_empty() {
         return Ok(found);
     }
@@ -56,11 +57,11 @@ pub(super) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, T
             path,
             "has no private key in PEM format (PKCS#8, PKCS#1 or SEC1); convert it with `openssl pkey`",
         ),
-        _ => damaged(path),
+        _ => invalid_pem(path),
     })
 }
 
-fn damaged(path: &Path) -> TlsError {
+fn invalid_pem(path: &Path) -> TlsError {
     TlsError::of(path, "is not valid PEM: it is cut off or damaged; copy it again")
 }
 

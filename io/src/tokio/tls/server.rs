@@ -7,11 +7,11 @@ use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 
-use super::choice::Choice;
 use super::error::TlsError;
-use super::material::{Loaded, Material, Usage};
-use super::watched::{Paths, Watched};
-use crate::protection::TlsFiles;
+use super::material::{CertUsage, TlsMaterial, TlsStatus};
+use super::policy::TlsPolicy;
+use super::reload::{TlsPaths, TlsReloader};
+use crate::security::TlsFiles;
 
 /// Whether clients show certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum ClientCerts {
 
 /// TLS for a listener, which follows the changes of its files. Clones share it.
 #[derive(Clone, Debug)]
-pub struct ServerTls(Watched<Arc<ServerConfig>>);
+pub struct ServerTls(TlsReloader<Arc<ServerConfig>>);
 
 impl ServerTls {
     /// Reads and checks the files. `alpn` are the protocols that are offered, the preferred one first.
@@ -34,18 +34,23 @@ impl ServerTls {
     /// # Errors
     /// What is wrong with a file.
     pub fn load(files: &TlsFiles, clients: ClientCerts, alpn: &[&[u8]]) -> Result<Self, TlsError> {
-        Self::load_with(files, clients, alpn, Choice::default())
+        Self::load_with(files, clients, alpn, TlsPolicy::default())
     }
 
     /// The same with fewer versions or ciphers.
     ///
     /// # Errors
     /// What is wrong with a file, or that no cipher is left.
-    pub fn load_with(files: &TlsFiles, clients: ClientCerts, alpn: &[&[u8]], choice: Choice) -> Result<Self, TlsError> {
+    pub fn load_with(
+        files: &TlsFiles,
+        clients: ClientCerts,
+        alpn: &[&[u8]],
+        policy: TlsPolicy,
+    ) -> Result<Self, TlsError> {
         let own = Some((files.cert.clone(), files.key.clone()));
-        let paths = Paths { own, trusted_ca: files.trusted_ca.clone(), usage: Usage::Server };
+        let paths = TlsPaths { own, trusted_ca: files.trusted_ca.clone(), usage: CertUsage::Server };
         let alpn: Vec<_> = alpn.iter().map(|name| name.to_vec()).collect();
-        Watched::load(paths, move |material| config_with(material, clients, &alpn, &choice)).map(Self)
+        TlsReloader::load(paths, move |material| config_with(material, clients, &alpn, &policy)).map(Self)
     }
 
     /// For one connection. It reads no file.
@@ -54,7 +59,7 @@ impl ServerTls {
     }
 
     /// What is in use.
-    pub fn loaded(&self) -> Loaded {
+    pub fn loaded(&self) -> TlsStatus {
         self.0.loaded()
     }
 
@@ -73,18 +78,18 @@ impl ServerTls {
 }
 
 pub(super) fn config(
-    material: &Material,
+    material: &TlsMaterial,
     clients: ClientCerts,
     alpn: &[Vec<u8>],
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    config_with(material, clients, alpn, &Choice::default())
+    config_with(material, clients, alpn, &TlsPolicy::default())
 }
 
 fn config_with(
-    material: &Material,
+    material: &TlsMaterial,
     clients: ClientCerts,
     alpn: &[Vec<u8>],
-    choice: &Choice,
+    policy: &TlsPolicy,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let own = material.own.as_ref().ok_or_else(|| TlsError("a server needs a certificate".to_owned()))?;
     let verifier = match (clients, &material.trust) {
@@ -96,7 +101,7 @@ fn config_with(
             ));
         }
     };
-    let mut config = choice
+    let mut config = policy
         .builder()?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone())));

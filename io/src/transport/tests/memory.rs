@@ -22,7 +22,7 @@ type Stream = (MemoryRead, MemoryWrite);
 #[derive(Clone, Debug)]
 pub(super) struct MemoryNet {
     listeners: Arc<Mutex<BTreeMap<String, mpsc::UnboundedSender<Stream>>>>,
-    names: Arc<Mutex<BTreeMap<String, Name>>>,
+    names: Arc<Mutex<BTreeMap<String, FakeDnsEntry>>>,
     /// Changes when all connections are cut.
     cut: watch::Sender<u64>,
     alive: Alive,
@@ -30,7 +30,7 @@ pub(super) struct MemoryNet {
 
 /// What a name stands for, and how long it takes to learn that.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Name(pub(super) Duration, pub(super) Vec<&'static str>);
+pub(super) struct FakeDnsEntry(pub(super) Duration, pub(super) Vec<&'static str>);
 
 /// A caller that connects there waits permanently.
 pub(super) const DEAD: &str = "dead:1";
@@ -64,7 +64,7 @@ impl MemoryNet {
     }
 
     /// From now on a name is looked up like this; other names are addresses.
-    pub(super) fn name(&self, addr: &str, name: Name) {
+    pub(super) fn name(&self, addr: &str, name: FakeDnsEntry) {
         self.names.lock().unwrap().insert(addr.to_owned(), name);
     }
 
@@ -130,9 +130,9 @@ impl Net for MemoryNet {
     type Write = MemoryWrite;
     type Listener = MemoryListener;
 
-    async fn look_up(&self, addr: &str) -> io::Result<Vec<String>> {
+    async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
         let name = self.names.lock().unwrap().get(addr).cloned();
-        let Some(Name(takes, found)) = name else { return Ok(vec![addr.to_owned()]) };
+        let Some(FakeDnsEntry(takes, found)) = name else { return Ok(vec![addr.to_owned()]) };
         TokioRuntime::sleep(takes).await;
         match found.is_empty() {
             true => Err(io::Error::other("no such host")),

@@ -1,7 +1,7 @@
 //! The transport over a network in memory, on tokio.
 
 mod memory;
-mod names;
+mod resolver;
 mod streams;
 
 use std::future::{Future, pending};
@@ -16,8 +16,9 @@ use openraft_rt_tokio::TokioRuntime;
 use quorate_core::process::Process;
 use quorate_core::snapshot::{ResumePoint, Trailer};
 use quorate_core::wire::{
-    Answer, AppendRequest, AppendResponse, Begun, FRAME_BYTES_MAX, FrameKind, Hello, PROTOCOL_VERSION, PulledPart,
-    Reason, Refusal, RefusalCode, Request, Response, SnapshotMeta, SnapshotPart, Welcome, WriteError,
+    AppendRequest, AppendResponse, FRAME_BYTES_MAX, FrameKind, HandshakeError, Hello, PROTOCOL_VERSION, PullProgress,
+    PulledPart, Reason, RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta, SnapshotPart, Welcome,
+    WriteError,
 };
 use quorate_core::{ClusterId, LogId, NodeId, Vote};
 use tokio::sync::watch;
@@ -40,7 +41,7 @@ fn run(test: impl Future<Output = ()> + Send + 'static) {
 
 /// Answers bootstrap messages: `hang` never, everything else with the same bytes.
 struct TestService {
-    refuse: Mutex<Option<Refusal>>,
+    reject: Mutex<Option<HandshakeError>>,
     hellos: Mutex<Vec<Hello>>,
     /// Peers whose last connection has closed.
     gone: watch::Sender<u64>,
@@ -55,7 +56,7 @@ struct TestService {
 impl TestService {
     fn new() -> Arc<Self> {
         Arc::new(Self {
-            refuse: Mutex::new(None),
+            reject: Mutex::new(None),
             hellos: Mutex::default(),
             gone: watch::Sender::new(0),
             taken: watch::Sender::new(0),
@@ -66,9 +67,9 @@ impl TestService {
 }
 
 /// Counts an ended stream, however it ends.
-struct Ended(Arc<watch::Sender<u64>>);
+struct StreamEndGuard(Arc<watch::Sender<u64>>);
 
-impl Drop for Ended {
+impl Drop for StreamEndGuard {
     fn drop(&mut self) {
         self.0.send_modify(|n| *n += 1);
     }
@@ -80,7 +81,7 @@ async fn reaches(sender: &watch::Sender<u64>, wanted: u64) {
 }
 
 impl PeerService for TestService {
-    fn pull(&self, _: PeerIdentity, at_least: LogId, _: Option<Begun>) -> BoxStream<'static, PulledPart> {
+    fn pull(&self, _: PeerIdentity, at_least: LogId, _: Option<PullProgress>) -> BoxStream<'static, PulledPart> {
         let last = match at_least.index {
             0 => PulledPart::Failed(WriteError::NotApplied(Reason::NotReady("none".to_owned()))),
             _ => PulledPart::End(Bytes::new()),
@@ -89,18 +90,18 @@ impl PeerService for TestService {
         futures_util::stream::iter((0..at_least.index).map(chunk).chain([last])).boxed()
     }
 
-    fn doubt(&self, _: &Hello) {}
+    fn on_duplicate(&self, _: &Hello) {}
 
-    fn gone(&self, _: NodeId) {
+    fn on_disconnect(&self, _: NodeId) {
         self.gone.send_modify(|n| *n += 1);
     }
 
-    fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
+    fn admit(&self, hello: &Hello) -> Result<(), HandshakeError> {
         self.hellos.lock().unwrap().push(hello.clone());
-        self.refuse.lock().unwrap().clone().map_or(Ok(()), Err)
+        self.reject.lock().unwrap().clone().map_or(Ok(()), Err)
     }
 
-    async fn call(&self, _from: PeerIdentity, request: Request) -> Answer {
+    async fn call(&self, _from: PeerIdentity, request: Request) -> ResponseEnvelope {
         let response = match request {
             Request::Bootstrap(message) if &message[..] == b"hang" => pending().await,
             Request::Bootstrap(message) if &message[..] == b"large" => Response::Bootstrap(large()),
@@ -116,7 +117,7 @@ impl PeerService for TestService {
         requests: BoxStream<'static, AppendRequest>,
     ) -> BoxStream<'static, AppendResponse> {
         let (taken, allowed) = (self.taken.clone(), self.allowed.clone());
-        let ended = Ended(Arc::new(self.ended.clone()));
+        let ended = StreamEndGuard(Arc::new(self.ended.clone()));
         requests
             .then(move |request| {
                 let _ended = &ended;
@@ -132,7 +133,7 @@ impl PeerService for TestService {
     }
 
     /// Of a snapshot at entry 9 there is something.
-    fn begun(&self, _: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint> {
+    fn resume_point(&self, _: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint> {
         let tally = Trailer { chunks: 3, ..Trailer::default() };
         meta.last_log_id
             .filter(|last| last.index == 9)
@@ -144,15 +145,15 @@ impl PeerService for TestService {
         _from: PeerIdentity,
         mut parts: BoxStream<'static, SnapshotPart>,
     ) -> Result<Vote, WriteError> {
-        let _ended = Ended(Arc::new(self.ended.clone()));
-        let mut begun = None;
+        let _ended = StreamEndGuard(Arc::new(self.ended.clone()));
+        let mut started = None;
         loop {
             let next = *self.taken.borrow() + 1;
             reaches(&self.allowed, next).await;
             match parts.next().await {
-                Some(SnapshotPart::Begin { vote, .. }) => begun = Some(vote),
+                Some(SnapshotPart::Begin { vote, .. }) => started = Some(vote),
                 Some(SnapshotPart::Chunk(_)) => self.taken.send_modify(|n| *n += 1),
-                Some(SnapshotPart::End(trailer)) if &trailer[..] == b"good" => return Ok(begun.unwrap()),
+                Some(SnapshotPart::End(trailer)) if &trailer[..] == b"good" => return Ok(started.unwrap()),
                 _ => return Err(WriteError::NotApplied(Reason::Invalid("bad trailer".to_owned()))),
             }
         }
@@ -163,31 +164,32 @@ fn start(boot_epoch: u64, run: u64) -> Process {
     Process { boot_epoch, run, ..Process::default() }
 }
 
-fn identity(node: u64, cluster_id: ClusterId) -> Identity {
+fn identity(node: u64, cluster_id: ClusterId) -> SharedIdentity {
     let (node_id, name) = (NodeId(node), format!("n{node}"));
-    Identity::new(LocalIdentity { cluster_id, node_id, process: start(1, node), name, membership: None })
+    SharedIdentity::new(LocalIdentity { cluster_id, node_id, process: start(1, node), name, membership: None })
 }
 
 /// One node that accepts and one that dials.
 struct Pair {
     net: MemoryNet,
     service: Arc<TestService>,
-    server: Server,
-    peers: Peers<TestPlatform>,
-    target: Target,
+    server: PeerServer,
+    peers: PeerClient<TestPlatform>,
+    target: PeerTarget,
 }
 
 async fn pair(config: TransportConfig) -> Pair {
     let net = MemoryNet::new();
     let platform = TestPlatform(net.clone());
     let service = TestService::new();
-    let server = Server::start(&platform, "b:1", identity(2, CLUSTER), config.clone(), service.clone()).await.unwrap();
-    let peers = Peers::new(platform, identity(1, CLUSTER), config);
+    let server =
+        PeerServer::start(&platform, "b:1", identity(2, CLUSTER), config.clone(), service.clone()).await.unwrap();
+    let peers = PeerClient::new(platform, identity(1, CLUSTER), config);
     Pair { net, service, server, peers, target: target() }
 }
 
-fn target() -> Target {
-    Target { node: Some(SERVER), addrs: vec!["b:1".to_owned()] }
+fn target() -> PeerTarget {
+    PeerTarget { node: Some(SERVER), addrs: vec!["b:1".to_owned()] }
 }
 
 fn bootstrap(text: &str) -> Request {
@@ -205,7 +207,7 @@ impl Pair {
 }
 
 #[test]
-fn requests_are_in_flight_together_and_get_their_own_responses() {
+fn concurrent_requests_get_their_own_responses() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let hang = bootstrap("hang");
@@ -228,7 +230,7 @@ fn large() -> Bytes {
 }
 
 #[test]
-fn a_response_that_fits_no_frame_comes_in_parts_and_others_between_them() {
+fn large_response_is_chunked_and_interleaved_with_others() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         assert!(large().len() > FRAME_BYTES_MAX);
@@ -245,19 +247,19 @@ fn a_deadline_leaves_the_outcome_unknown_and_the_connection_usable() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let result = pair.peers.call(&pair.target, &bootstrap("hang"), Duration::from_millis(50)).await;
-        assert_eq!(result, Err(CallError::Unknown(Lost::Timeout)));
+        assert_eq!(result, Err(CallError::Unknown(UnknownReason::Timeout)));
         pair.echo("again").await.unwrap();
         assert_eq!(pair.service.hellos.lock().unwrap().len(), 1);
     });
 }
 
 #[test]
-fn a_request_that_fits_no_frame_is_not_sent() {
+fn oversized_request_is_not_sent() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let request = Request::Bootstrap(Bytes::from(vec![0; FRAME_BYTES_MAX]));
         let result = pair.peers.call(&pair.target, &request, SECONDS).await;
-        assert!(matches!(result, Err(CallError::NotSent(NotSent::TooLarge { .. }))));
+        assert!(matches!(result, Err(CallError::NotSent(NotSentReason::TooLarge { .. }))));
         pair.echo("again").await.unwrap();
     });
 }
@@ -271,7 +273,7 @@ fn a_broken_connection_leaves_the_outcome_unknown_and_is_replaced() {
         let mut hanging = Box::pin(pair.peers.call(&pair.target, &hang, SECONDS));
         assert!(futures_util::poll!(&mut hanging).is_pending());
         pair.net.cut_all();
-        assert!(matches!(hanging.await, Err(CallError::Unknown(Lost::Disconnected(_)))));
+        assert!(matches!(hanging.await, Err(CallError::Unknown(UnknownReason::Disconnected(_)))));
         pair.echo("second").await.unwrap();
         assert_eq!(pair.service.hellos.lock().unwrap().len(), 2);
     });
@@ -282,13 +284,14 @@ fn an_unreachable_peer_fails_fast_and_is_dialled_again() {
     run(async {
         let net = MemoryNet::new();
         let platform = TestPlatform(net.clone());
-        let peers = Peers::new(platform.clone(), identity(1, CLUSTER), TransportConfig::default());
+        let peers = PeerClient::new(platform.clone(), identity(1, CLUSTER), TransportConfig::default());
         for _ in 0..3 {
             let result = peers.call(&target(), &bootstrap("x"), SECONDS).await;
-            assert!(matches!(result, Err(CallError::NotSent(NotSent::Unreachable(_)))));
+            assert!(matches!(result, Err(CallError::NotSent(NotSentReason::Unreachable(_)))));
         }
         let config = TransportConfig::default();
-        let _server = Server::start(&platform, "b:1", identity(2, CLUSTER), config, TestService::new()).await.unwrap();
+        let _server =
+            PeerServer::start(&platform, "b:1", identity(2, CLUSTER), config, TestService::new()).await.unwrap();
         while peers.call(&target(), &bootstrap("x"), SECONDS).await.is_err() {
             TokioRuntime::sleep(Duration::from_millis(5)).await;
         }
@@ -305,36 +308,37 @@ fn the_next_address_is_tried() {
 }
 
 #[test]
-fn refusals_arrive_with_their_reason() {
+fn handshake_rejections_carry_their_reason() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
-        let dial = |cluster, target: Target| {
-            let peers = Peers::new(TestPlatform(pair.net.clone()), identity(3, cluster), TransportConfig::default());
+        let dial = |cluster, target: PeerTarget| {
+            let peers =
+                PeerClient::new(TestPlatform(pair.net.clone()), identity(3, cluster), TransportConfig::default());
             async move {
                 match peers.call(&target, &bootstrap("x"), SECONDS).await {
-                    Err(CallError::NotSent(NotSent::Refused(refusal))) => Some(refusal.code),
+                    Err(CallError::NotSent(NotSentReason::Rejected(error))) => Some(error.code),
                     Ok(_) => None,
                     Err(e) => panic!("{e}"),
                 }
             }
         };
-        assert_eq!(dial(ClusterId(5), target()).await, Some(RefusalCode::OtherCluster));
-        let other = Target { node: Some(NodeId(9)), ..target() };
-        assert_eq!(dial(CLUSTER, other.clone()).await, Some(RefusalCode::NotThisNode));
-        assert_eq!(dial(ClusterId::NONE, Target { node: None, ..target() }).await, None);
-        *pair.service.refuse.lock().unwrap() = Some(Refusal::new(RefusalCode::Removed, "gone"));
-        assert_eq!(dial(CLUSTER, target()).await, Some(RefusalCode::Removed));
-        assert_eq!(dial(CLUSTER, other).await, Some(RefusalCode::Removed), "whomever it looked for");
-        assert_eq!(dial(ClusterId(5), target()).await, Some(RefusalCode::OtherCluster));
+        assert_eq!(dial(ClusterId(5), target()).await, Some(RejectCode::OtherCluster));
+        let other = PeerTarget { node: Some(NodeId(9)), ..target() };
+        assert_eq!(dial(CLUSTER, other.clone()).await, Some(RejectCode::NotThisNode));
+        assert_eq!(dial(ClusterId::NONE, PeerTarget { node: None, ..target() }).await, None);
+        *pair.service.reject.lock().unwrap() = Some(HandshakeError::new(RejectCode::Removed, "gone"));
+        assert_eq!(dial(CLUSTER, target()).await, Some(RejectCode::Removed));
+        assert_eq!(dial(CLUSTER, other).await, Some(RejectCode::Removed), "whomever it looked for");
+        assert_eq!(dial(ClusterId(5), target()).await, Some(RejectCode::OtherCluster));
     });
 }
 
 #[test]
-fn an_older_boot_epoch_is_refused() {
+fn older_boot_epoch_is_rejected() {
     run(async {
         let net = MemoryNet::new();
         let platform = TestPlatform(net.clone());
-        let peers = Peers::new(platform.clone(), identity(1, CLUSTER), TransportConfig::default());
+        let peers = PeerClient::new(platform.clone(), identity(1, CLUSTER), TransportConfig::default());
         let mut listener = net.listen("b:1").await.unwrap();
         let epochs = async {
             for process in [start(5, 1), start(4, 2)] {
@@ -355,12 +359,13 @@ fn an_older_boot_epoch_is_refused() {
             let result = peers.call(&target(), &bootstrap("x"), SECONDS).await;
             let disconnected = matches!(
                 result,
-                Err(CallError::Unknown(Lost::Disconnected(_)) | CallError::NotSent(NotSent::Unreachable(_)))
+                Err(CallError::Unknown(UnknownReason::Disconnected(_))
+                    | CallError::NotSent(NotSentReason::Unreachable(_)))
             );
             assert!(disconnected, "{result:?}");
             let result = peers.call(&target(), &bootstrap("x"), SECONDS).await;
-            let Err(CallError::NotSent(NotSent::Distrusted(refusal))) = result else { panic!("{result:?}") };
-            assert_eq!(refusal.code, RefusalCode::StaleEpoch);
+            let Err(CallError::NotSent(NotSentReason::StaleProcess(error))) = result else { panic!("{result:?}") };
+            assert_eq!(error.code, RejectCode::StaleEpoch);
         };
         futures_util::future::join(epochs, calls).await;
     });
@@ -374,8 +379,8 @@ fn joining_a_cluster_means_a_new_handshake() {
         let (service, config) = (TestService::new(), TransportConfig::default());
         let here = identity(1, ClusterId::NONE);
         let there = identity(2, ClusterId::NONE);
-        let server = Server::start(&platform, "b:1", there, config.clone(), service.clone()).await.unwrap();
-        let peers = Peers::new(platform, here.clone(), config);
+        let server = PeerServer::start(&platform, "b:1", there, config.clone(), service.clone()).await.unwrap();
+        let peers = PeerClient::new(platform, here.clone(), config);
         let pair = Pair { net, service, server, peers, target: target() };
         pair.echo("blank").await.unwrap();
         here.set_cluster(CLUSTER);
@@ -449,19 +454,19 @@ async fn stalled_peer(net: &MemoryNet) -> impl Future<Output = (memory::MemoryRe
 }
 
 #[test]
-fn a_full_send_queue_refuses() {
+fn full_send_queue_rejects_requests() {
     run(async {
         let net = MemoryNet::new();
         let stalled = stalled_peer(&net).await;
         let config = TransportConfig { queue_frames_max: 4, ..Default::default() };
-        let peers = Peers::new(TestPlatform(net.clone()), identity(1, CLUSTER), config);
+        let peers = PeerClient::new(TestPlatform(net.clone()), identity(1, CLUSTER), config);
         let calls = async {
             let request = bootstrap(&"x".repeat(10_000));
             let target = target();
             let calls = (0..20).map(|_| peers.call(&target, &request, Duration::from_millis(300)));
             let results = join_all(calls).await;
-            let refused = |r: &&Result<_, _>| **r == Err(CallError::NotSent(NotSent::Overloaded));
-            let unknown = |r: &&Result<_, _>| **r == Err(CallError::Unknown(Lost::Timeout));
+            let refused = |r: &&Result<_, _>| **r == Err(CallError::NotSent(NotSentReason::Overloaded));
+            let unknown = |r: &&Result<_, _>| **r == Err(CallError::Unknown(UnknownReason::Timeout));
             assert!(results.iter().filter(refused).count() >= 10);
             assert!(results.iter().filter(unknown).count() >= 4);
         };
@@ -470,7 +475,7 @@ fn a_full_send_queue_refuses() {
 }
 
 #[test]
-fn as_many_answers_as_requests_were_taken_may_wait() {
+fn send_queue_holds_a_response_for_every_accepted_request() {
     run(async {
         const REQUESTS: u64 = 100;
         let config = TransportConfig { queue_frames_max: 4, requests_max: REQUESTS as usize, ..Default::default() };
@@ -491,16 +496,16 @@ fn as_many_answers_as_requests_were_taken_may_wait() {
 }
 
 #[test]
-fn a_silent_connection_is_given_up() {
+fn silent_connection_is_closed() {
     run(async {
         let net = MemoryNet::new();
         let stalled = stalled_peer(&net).await;
         let config = TransportConfig { ping_ms: 20, silence_ms_max: 100, ..Default::default() };
-        let peers = Peers::new(TestPlatform(net.clone()), identity(1, CLUSTER), config);
+        let peers = PeerClient::new(TestPlatform(net.clone()), identity(1, CLUSTER), config);
         let (target, request) = (target(), bootstrap("x"));
         let call = peers.call(&target, &request, SECONDS);
         let (result, _halves) = futures_util::future::join(call, stalled).await;
-        assert!(matches!(result, Err(CallError::Unknown(Lost::Disconnected(why))) if why.contains("silent")));
+        assert!(matches!(result, Err(CallError::Unknown(UnknownReason::Disconnected(why))) if why.contains("silent")));
     });
 }
 
@@ -517,7 +522,7 @@ fn pings_keep_an_idle_connection_open() {
 }
 
 #[test]
-fn too_many_requests_at_once_are_refused_as_not_applied() {
+fn excess_concurrent_requests_are_rejected_as_not_applied() {
     run(async {
         let pair = pair(TransportConfig { requests_max: 2, ..Default::default() }).await;
         let (hang, target) = (bootstrap("hang"), target());
@@ -553,9 +558,9 @@ fn shutdown_ends_everything() {
         let mut hanging = Box::pin(pair.peers.call(&pair.target, &hang, SECONDS));
         assert!(futures_util::poll!(&mut hanging).is_pending());
         pair.server.shutdown();
-        assert!(matches!(hanging.await, Err(CallError::Unknown(Lost::Disconnected(_)))));
+        assert!(matches!(hanging.await, Err(CallError::Unknown(UnknownReason::Disconnected(_)))));
         pair.peers.shutdown();
-        assert_eq!(pair.echo("later").await, Err(CallError::NotSent(NotSent::Stopped)));
+        assert_eq!(pair.echo("later").await, Err(CallError::NotSent(NotSentReason::Stopped)));
         while pair.net.halves() > 0 {
             TokioRuntime::sleep(Duration::from_millis(1)).await;
         }

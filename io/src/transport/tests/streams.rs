@@ -21,7 +21,7 @@ fn append(index: u64) -> AppendRequest {
 }
 
 #[test]
-fn appends_are_pipelined_within_the_window_and_answered_in_order() {
+fn appends_are_pipelined_within_the_window_and_acked_in_order() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         pair.service.allowed.send_replace(0);
@@ -31,20 +31,20 @@ fn appends_are_pipelined_within_the_window_and_answered_in_order() {
             append(i)
         });
         let stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
-        let answers = TokioRuntime::spawn(stream.into_stream().collect::<Vec<_>>());
+        let responses = TokioRuntime::spawn(stream.into_stream().collect::<Vec<_>>());
         polls.wait_for(|n| *n == 64).await.unwrap();
         TokioRuntime::sleep(Duration::from_millis(50)).await;
         assert_eq!(*polls.borrow(), 64, "the window is 64 requests");
         pair.service.allowed.send_replace(u64::MAX);
         let expected: Vec<_> = (0..300).map(|i| Ok(AppendResponse::Success(Some(LogId::new(1, i))))).collect();
-        assert_eq!(answers.await.unwrap(), expected);
+        assert_eq!(responses.await.unwrap(), expected);
         reaches(&pair.service.ended, 1).await;
     });
 }
 
 /// The leader counts an answer as given to the last request that it fits.
 #[test]
-fn an_answer_that_would_be_taken_for_that_of_a_later_request_is_not_handed_on() {
+fn response_that_also_matches_a_later_request_is_suppressed() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let success = |index| Ok(AppendResponse::Success(Some(LogId::new(1, index))));
@@ -54,11 +54,11 @@ fn an_answer_that_would_be_taken_for_that_of_a_later_request_is_not_handed_on() 
         let requests = [append(0), append(1), empty(), empty(), append(2)];
         let input = stream::iter(requests).inspect(move |_| polled.send_modify(|n| *n += 1));
         let stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
-        let answers = TokioRuntime::spawn(stream.into_stream().collect::<Vec<_>>());
+        let responses = TokioRuntime::spawn(stream.into_stream().collect::<Vec<_>>());
         polls.wait_for(|n| *n == 5).await.unwrap();
         pair.service.allowed.send_replace(u64::MAX);
         // Of the answers to entry 1 and to the two requests behind it only the last.
-        assert_eq!(answers.await.unwrap(), [success(0), success(1), success(2)]);
+        assert_eq!(responses.await.unwrap(), [success(0), success(1), success(2)]);
         // One that is taken later does not stand in the way.
         let (sender, receiver) = futures_channel::mpsc::unbounded();
         let mut stream = pair.peers.open_append_stream(&pair.target, receiver, SECONDS).await.unwrap();
@@ -70,7 +70,7 @@ fn an_answer_that_would_be_taken_for_that_of_a_later_request_is_not_handed_on() 
 }
 
 #[test]
-fn what_is_committed_is_told_with_the_next_entries_or_soon() {
+fn commit_index_is_piggybacked_or_sent_after_a_short_delay() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let success = |index| Ok(AppendResponse::Success(Some(LogId::new(1, index))));
@@ -97,11 +97,11 @@ fn what_is_committed_is_told_with_the_next_entries_or_soon() {
         pair.service.allowed.send_replace(3);
         sender.unbounded_send(append(2)).unwrap();
         sender.unbounded_send(committed(2, 1)).unwrap();
-        let answer = TokioRuntime::spawn(async move { (stream.next().await, stream) });
+        let response = TokioRuntime::spawn(async move { (stream.next().await, stream) });
         TokioRuntime::sleep(Duration::from_millis(20)).await;
         pair.service.allowed.send_replace(u64::MAX);
-        let (answer, mut stream) = answer.await.unwrap();
-        assert_eq!((answer, *pair.service.taken.borrow()), (Some(success(2)), 5));
+        let (response, mut stream) = response.await.unwrap();
+        assert_eq!((response, *pair.service.taken.borrow()), (Some(success(2)), 5));
         // What waits when the leader has no more to say is told.
         sender.unbounded_send(committed(2, 2)).unwrap();
         drop(sender);
@@ -118,9 +118,9 @@ fn a_large_append_is_sent_in_pieces() {
         let request = AppendRequest { entries, ..append(0) };
         let input = stream::iter([request]);
         let stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
-        let answers: Vec<_> = stream.into_stream().map(|answer| answer.unwrap()).collect().await;
-        assert!(answers.len() > 5);
-        assert_eq!(answers.last(), Some(&AppendResponse::Success(Some(LogId::new(1, 49)))));
+        let responses: Vec<_> = stream.into_stream().map(|response| response.unwrap()).collect().await;
+        assert!(responses.len() > 5);
+        assert_eq!(responses.last(), Some(&AppendResponse::Success(Some(LogId::new(1, 49)))));
     });
 }
 
@@ -154,7 +154,7 @@ fn a_stream_may_begin_after_one_that_was_opened_later() {
 }
 
 #[test]
-fn a_lost_connection_is_an_error_of_the_stream_and_credits_nothing_to_the_next() {
+fn lost_connection_fails_the_stream_and_does_not_affect_the_next() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         pair.service.allowed.send_replace(3);
@@ -165,20 +165,20 @@ fn a_lost_connection_is_an_error_of_the_stream_and_credits_nothing_to_the_next()
             assert_eq!(stream.next().await, Some(Ok(expected)));
         }
         pair.net.cut_all();
-        assert!(matches!(stream.next().await, Some(Err(CallError::Unknown(Lost::Disconnected(_))))));
+        assert!(matches!(stream.next().await, Some(Err(CallError::Unknown(UnknownReason::Disconnected(_))))));
         assert_eq!(stream.next().await, None);
         pair.service.allowed.send_replace(u64::MAX);
         let input = stream::iter(100..102).map(append);
         let stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
-        let answers: Vec<_> = stream.into_stream().collect().await;
+        let responses: Vec<_> = stream.into_stream().collect().await;
         let expected: Vec<_> = (100..102).map(|i| Ok(AppendResponse::Success(Some(LogId::new(1, i))))).collect();
-        assert_eq!(answers, expected);
+        assert_eq!(responses, expected);
     });
 }
 
 /// The stream may notice the loss when it sends, and not when it waits for an answer.
 #[test]
-fn a_request_that_cannot_be_sent_does_not_make_those_before_it_unsent() {
+fn send_failure_in_mid_stream_is_an_unknown_outcome() {
     run(async {
         let pair = pair(TransportConfig { append_bytes_max: 1, stream_requests_max: 2, ..Default::default() }).await;
         pair.service.allowed.send_replace(1);
@@ -192,18 +192,18 @@ fn a_request_that_cannot_be_sent_does_not_make_those_before_it_unsent() {
             TokioRuntime::sleep(Duration::from_millis(1)).await;
         }
         let next = stream.next().await;
-        assert!(matches!(next, Some(Err(CallError::Unknown(Lost::Disconnected(_))))), "{next:?}");
+        assert!(matches!(next, Some(Err(CallError::Unknown(UnknownReason::Disconnected(_))))), "{next:?}");
     });
 }
 
 #[test]
-fn an_answer_that_does_not_come_is_a_timeout() {
+fn missing_response_times_out() {
     run(async {
         let pair = pair(TransportConfig { append_idle_ms: 50, ..Default::default() }).await;
         pair.service.allowed.send_replace(0);
         let input = stream::iter(0..1).map(append);
         let mut stream = pair.peers.open_append_stream(&pair.target, input, SECONDS).await.unwrap();
-        assert_eq!(stream.next().await, Some(Err(CallError::Unknown(Lost::Timeout))));
+        assert_eq!(stream.next().await, Some(Err(CallError::Unknown(UnknownReason::Timeout))));
         reaches(&pair.service.ended, 1).await;
     });
 }
@@ -270,7 +270,7 @@ fn a_snapshot_goes_over_its_own_connection_with_back_pressure() {
                 Err(e) => break e,
             }
         };
-        assert_eq!(error, CallError::Unknown(Lost::Timeout));
+        assert_eq!(error, CallError::Unknown(UnknownReason::Timeout));
         assert_eq!(sent, 1 + TransportConfig::default().chunks_max);
         drop(stream);
         pair.service.allowed.send_replace(u64::MAX);
@@ -279,7 +279,7 @@ fn a_snapshot_goes_over_its_own_connection_with_back_pressure() {
 }
 
 #[test]
-fn whoever_works_on_a_snapshot_has_all_the_time_in_the_world() {
+fn keepalives_prevent_a_timeout_of_a_slow_snapshot_receiver() {
     run(async {
         let config =
             TransportConfig { snapshot_silence_ms: 200, ping_ms: 1, stream_requests_max: 8, ..Default::default() };
@@ -304,7 +304,7 @@ fn whoever_works_on_a_snapshot_has_all_the_time_in_the_world() {
 }
 
 #[test]
-fn a_peer_that_has_a_part_of_a_snapshot_says_how_much() {
+fn receiver_with_a_partial_snapshot_returns_a_resume_point() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let mut stream = pair.peers.open_snapshot_stream(&pair.target, SECONDS).await.unwrap();
@@ -313,14 +313,14 @@ fn a_peer_that_has_a_part_of_a_snapshot_says_how_much() {
             last_membership: StoredMembership::default(),
             digest: Digest::NOTHING,
         };
-        let answer = stream.begin(&SnapshotPart::Begin { vote: VOTE, meta }).await;
-        let Ok(SnapshotReply::GoOn(point)) = answer else { panic!("{answer:?}") };
+        let response = stream.begin(&SnapshotPart::Begin { vote: VOTE, meta }).await;
+        let Ok(SnapshotReply::GoOn(point)) = response else { panic!("{response:?}") };
         assert_eq!((point.tally.chunks, &point.after[..]), (3, &b"key"[..]));
     });
 }
 
 #[test]
-fn a_snapshot_that_is_not_taken_says_why() {
+fn rejected_snapshot_returns_the_reason() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         let mut stream = pair.peers.open_snapshot_stream(&pair.target, SECONDS).await.unwrap();
@@ -332,7 +332,7 @@ fn a_snapshot_that_is_not_taken_says_why() {
 }
 
 #[test]
-fn a_snapshot_is_pulled_part_by_part_or_refused() {
+fn snapshot_is_pulled_in_parts_or_rejected() {
     run(async {
         let pair = pair(TransportConfig::default()).await;
         // More than may be under way, so that permits are what moves it on.

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::address::Address;
 use crate::cli::go;
-use crate::cli::node::{CommonArgs, NodeSettings, bad, dialable};
+use crate::cli::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
 use crate::config::{ConfigError, Dialect, DialectListener, NAME_RULE, ServerConfig, is_name};
 
 /// A node with the flags and the REST interface of hraftd.
@@ -44,30 +44,35 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
-        dialable("--raddr", &self.raddr)?;
+        check_dialable("--raddr", &self.raddr)?;
         // In Go an empty text is a flag that is not set, and scripts write -join "$JOIN".
-        let address = |text: String| text.parse::<Address>().map_err(|error| bad("--join", &text, &error.to_string()));
+        let address =
+            |text: String| text.parse::<Address>().map_err(|error| invalid_flag("--join", &text, &error.to_string()));
         let join = self.join.filter(|text| !text.is_empty()).map(address).transpose()?;
         let name = self.id.filter(|id| !id.is_empty()).unwrap_or_else(|| self.raddr.to_string());
         if !is_name(&name) {
-            return Err(bad("--id", &name, NAME_RULE));
+            return Err(invalid_flag("--id", &name, NAME_RULE));
         }
         let request = json!({ "addr": self.raddr.to_string(), "id": name }).to_string();
-        let place = NodeSettings {
+        let settings = NodeSettings {
             name,
-            storage: if self.inmem { Storage::Memory } else { Storage::Dir(super::placed(self.raft_data_path)) },
+            storage: if self.inmem {
+                Storage::Memory
+            } else {
+                Storage::Dir(super::resolve_data_dir(self.raft_data_path))
+            },
             peer_listen: vec![self.raddr.clone()],
             peer_advertise: vec![self.raddr],
             initial_cluster: Vec::new(),
             initial_state: if join.is_some() { InitialState::Existing } else { InitialState::New },
             join: Vec::new(),
             force_new_cluster: false,
-            front: Some(DialectListener {
+            dialect: Some(DialectListener {
                 dialect: Dialect::Hraftd,
                 listen: self.haddr,
                 join: join.map(|address| (address, request)),
             }),
         };
-        self.common.at(place)
+        self.common.into_config(settings)
     }
 }

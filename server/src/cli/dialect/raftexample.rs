@@ -7,9 +7,9 @@ use quorate::{InitialState, Storage};
 
 use crate::address::Address;
 use crate::cli::go;
-use crate::cli::node::{CommonArgs, NodeSettings, bad, dialable};
+use crate::cli::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
+use crate::comma_list::CommaList;
 use crate::config::{ConfigError, Dialect, DialectListener, ServerConfig};
-use crate::list::List;
 
 /// A node with the flags and the REST interface of etcd's raftexample. Its data is in ./raftexample-<ID>.
 #[derive(Debug, Parser)]
@@ -21,7 +21,7 @@ pub(crate) struct Args {
 
     /// Peer addresses of the nodes 1, 2, …
     #[arg(long, value_name = "ADDR,…", default_value = "http://127.0.0.1:9021")]
-    cluster: List<Address>,
+    cluster: CommaList<Address>,
 
     /// Port at which this node listens for clients, on every interface
     #[arg(long, default_value_t = 9121, value_parser = go::integer::<u16>)]
@@ -37,10 +37,14 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
-        let List(cluster) = self.cluster;
-        cluster.iter().try_for_each(|address| dialable("--cluster", address))?;
+        let CommaList(cluster) = self.cluster;
+        cluster.iter().try_for_each(|address| check_dialable("--cluster", address))?;
         if let Some(twice) = (1..cluster.len()).find(|index| cluster[..*index].contains(&cluster[*index])) {
-            return Err(bad("--cluster", &cluster[twice], "the address is in the list twice; remove one of them"));
+            return Err(invalid_flag(
+                "--cluster",
+                &cluster[twice],
+                "the address is in the list twice; remove one of them",
+            ));
         }
         let place = usize::try_from(self.id).ok().and_then(|id| id.checked_sub(1));
         let Some(own) = place.and_then(|place| cluster.get(place)).cloned() else {
@@ -48,16 +52,16 @@ impl Args {
                 "--cluster has {} addresses, and --id must be the place of one of them, counted from 1",
                 cluster.len()
             );
-            return Err(bad("--id", &self.id, &why));
+            return Err(invalid_flag("--id", &self.id, &why));
         };
         let others: Vec<_> = cluster.iter().filter(|address| **address != own).cloned().collect();
         if self.join && others.is_empty() {
             let why = "--join also needs the addresses of the nodes that already run: list every node, in the same order on each";
-            return Err(bad("--cluster", &own, why));
+            return Err(invalid_flag("--cluster", &own, why));
         }
         let place = NodeSettings {
             name: self.id.to_string(),
-            storage: Storage::Dir(super::placed(PathBuf::from(format!("raftexample-{}", self.id)))),
+            storage: Storage::Dir(super::resolve_data_dir(PathBuf::from(format!("raftexample-{}", self.id)))),
             peer_listen: vec![own.clone()],
             peer_advertise: vec![own],
             // A list of one is how the first node of a cluster is started that others join.
@@ -68,12 +72,12 @@ impl Args {
             initial_state: InitialState::New,
             join: if self.join { others } else { Vec::new() },
             force_new_cluster: false,
-            front: Some(DialectListener {
+            dialect: Some(DialectListener {
                 dialect: Dialect::Raftexample,
                 listen: Address::every(self.port),
                 join: None,
             }),
         };
-        self.common.at(place)
+        self.common.into_config(place)
     }
 }

@@ -8,11 +8,11 @@ use clap::{Parser, ValueEnum};
 use quorate::{InitialState, Storage};
 
 use crate::address::Address;
-use crate::cli::node::{CommonArgs, NodeSettings, bad, dialable, initial_members};
-use crate::config::{ConfigError, Dialect, DialectListener, NAME_RULE, ServerConfig, Unused, is_name};
+use crate::cli::node::{CommonArgs, NodeSettings, check_dialable, initial_members, invalid_flag};
+use crate::config::{ConfigError, Dialect, DialectListener, IgnoredSetting, NAME_RULE, ServerConfig, is_name};
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum KvStore {
+enum StoreBackend {
     Boltdb,
     Memory,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Args {
 
     /// `boltdb` keeps the state on disk, `memory` only in memory (a restart loses it)
     #[arg(long, env = "KV_STORE", default_value = "boltdb")]
-    kv_store: KvStore,
+    kv_store: StoreBackend,
 
     /// Host at which this node listens for clients
     #[arg(long, env = "HTTP_ADDR", value_name = "HOST", default_value = "0.0.0.0")]
@@ -82,17 +82,18 @@ impl Args {
             None => host_name()?,
         };
         if !is_name(&name) {
-            return Err(bad("NODE_ID", &name, NAME_RULE));
+            return Err(invalid_flag("NODE_ID", &name, NAME_RULE));
         }
         let peers = self.peers.as_deref().map_or(Ok(Vec::new()), |list| initial_members("PEERS", list, '@'))?;
         let peer_advertise = self.advertised(&name, &peers)?;
-        let unused = self.overruled_by(&peer_advertise);
-        let place = NodeSettings {
+        let unused = self.overridden_by(&peer_advertise);
+        let settings = NodeSettings {
             storage: match self.kv_store {
-                KvStore::Boltdb => Storage::Dir(
-                    self.state_dir.map_or_else(|| PathBuf::from("/tmp").join(name.replace('/', "_")), super::placed),
+                StoreBackend::Boltdb => Storage::Dir(
+                    self.state_dir
+                        .map_or_else(|| PathBuf::from("/tmp").join(name.replace('/', "_")), super::resolve_data_dir),
                 ),
-                KvStore::Memory => Storage::Memory,
+                StoreBackend::Memory => Storage::Memory,
             },
             name,
             peer_listen: vec![address("RAFT_ADDR", &self.raft_addr, self.raft_port)?],
@@ -101,15 +102,15 @@ impl Args {
             initial_state: InitialState::New,
             join: Vec::new(),
             force_new_cluster: false,
-            front: Some(DialectListener {
+            dialect: Some(DialectListener {
                 dialect: Dialect::Raftstarter,
                 listen: address("HTTP_ADDR", &self.http_addr, self.http_port)?,
                 join: None,
             }),
         };
-        let config = self.common.at(place)?;
+        let config = self.common.into_config(settings)?;
         config.security.check_peers("PEERS", self.peers.as_deref().unwrap_or_default())?;
-        Ok(ServerConfig { unused, ..config })
+        Ok(ServerConfig { ignored: unused, ..config })
     }
 
     /// The address that peers dial. In raft-starter that is the entry in `peers`, whatever the node advertises.
@@ -118,32 +119,32 @@ impl Args {
             return Ok(listed.clone());
         }
         if let Some(list) = &self.peers {
-            return Err(bad(
+            return Err(invalid_flag(
                 "PEERS",
                 list,
                 &format!("this node, {name:?}, is not in the list; add it, or set NODE_ID"),
             ));
         }
         let host = self.raft_advertise_addr.clone().map_or_else(own_ip, Ok)?;
-        let told = address("RAFT_ADVERTISE_ADDR", &host, self.raft_advertise_port.unwrap_or(self.raft_port))?;
-        dialable("RAFT_ADVERTISE_ADDR", &told)?;
-        Ok(told)
+        let explicit = address("RAFT_ADVERTISE_ADDR", &host, self.raft_advertise_port.unwrap_or(self.raft_port))?;
+        check_dialable("RAFT_ADVERTISE_ADDR", &explicit)?;
+        Ok(explicit)
     }
 
     /// The variables that name another address than the one that peers dial.
-    fn overruled_by(&self, dialled: &Address) -> Vec<Unused> {
+    fn overridden_by(&self, dialled: &Address) -> Vec<IgnoredSetting> {
         let is_other = |host: &&String| address("RAFT_ADVERTISE_ADDR", host, dialled.port()).as_ref() != Ok(dialled);
         let host = self.raft_advertise_addr.as_ref().filter(is_other).map(|_| "RAFT_ADVERTISE_ADDR");
         let port = self.raft_advertise_port.filter(|port| *port != dialled.port()).map(|_| "RAFT_ADVERTISE_PORT");
         let why = format!("peers dial this node's entry in PEERS, {dialled}");
-        host.into_iter().chain(port).map(|variable| Unused::new(variable, &why)).collect()
+        host.into_iter().chain(port).map(|variable| IgnoredSetting::new(variable, &why)).collect()
     }
 }
 
 fn address(variable: &str, host: &str, port: u16) -> Result<Address, ConfigError> {
     let is_bare_v6 = host.contains(':') && !host.starts_with('[');
     let text = if is_bare_v6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-    text.parse().map_err(|error| bad(variable, host, &format!("{error}")))
+    text.parse().map_err(|error| invalid_flag(variable, host, &format!("{error}")))
 }
 
 fn host_name() -> Result<String, ConfigError> {

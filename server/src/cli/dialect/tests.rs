@@ -8,7 +8,7 @@ fn parse(args: &str) -> Result<ServerConfig, ConfigError> {
 
 fn node(args: &str) -> (NodeConfig, String) {
     let config = parse(args).unwrap_or_else(|error| panic!("{args}: {error}"));
-    let listen = config.front.as_ref().expect("a dialect").listen.to_string();
+    let listen = config.dialect.as_ref().expect("a dialect").listen.to_string();
     assert!(config.api_listen().is_empty(), "the REST API is served only if --api-addr asks for it");
     (config.node_config(&[]), listen)
 }
@@ -40,25 +40,25 @@ fn raftstarter_takes_its_address_from_its_peers() {
 }
 
 #[test]
-fn raftstarter_prefers_its_peers_to_what_it_advertises() {
-    for (told, unused) in [
+fn raftstarter_peers_override_advertise_flags() {
+    for (flags, unused) in [
         ("--raft-advertise-addr 10.0.0.1", &["RAFT_ADVERTISE_ADDR"][..]),
         ("--raft-advertise-port 2", &["RAFT_ADVERTISE_PORT"]),
         ("--raft-advertise-addr H --raft-advertise-port 1", &[]),
     ] {
-        let config = parse(&format!("--dialect raftstarter --node-id a --peers a@h:1,b@g:1 {told}")).expect(told);
+        let config = parse(&format!("--dialect raftstarter --node-id a --peers a@h:1,b@g:1 {flags}")).expect(flags);
         assert_eq!(config.node_config(&[]).peer_addrs, ["h:1"]);
-        assert_eq!(config.unused.iter().map(|unused| unused.setting.as_str()).collect::<Vec<_>>(), unused);
+        assert_eq!(config.ignored.iter().map(|unused| unused.setting.as_str()).collect::<Vec<_>>(), unused);
     }
 }
 
 #[test]
-fn flags_have_the_forms_of_go() {
+fn flags_follow_go_syntax() {
     let twice = "--dialect raftexample --id 1 --id 0x2 --cluster x:1,y:1 --cluster a:1,b:1";
-    for (join, asked) in [("--join=true", &["a:1"][..]), ("-join=1", &["a:1"]), ("--join --join=false", &[])] {
+    for (join, expected) in [("--join=true", &["a:1"][..]), ("-join=1", &["a:1"]), ("--join --join=false", &[])] {
         let (config, _) = node(&format!("{twice} {join}"));
         assert_eq!(config.peer_addrs, ["b:1"]);
-        assert_eq!(config.join, asked, "{join}");
+        assert_eq!(config.join, expected, "{join}");
     }
     assert_eq!(node("--dialect hraftd -inmem=true d").0.storage, Storage::Memory);
     let (config, _) = node("--dialect hraftd -inmem=false -id= -join a:1 -join= d");
@@ -96,14 +96,14 @@ fn raftexample_numbers_its_nodes() {
 }
 
 #[test]
-fn hraftd_asks_whom_it_is_told() {
+fn hraftd_sends_join_request_to_join_address() {
     let (config, listen) = node("--dialect hraftd -id node0 ./node0");
     assert_eq!((config.name.as_str(), listen.as_str()), ("node0", "localhost:11000"));
     assert_eq!(config.peer_addrs, ["localhost:12000"]);
     assert_eq!(config.initial_state, InitialState::New);
     let config =
         parse("--dialect hraftd -haddr localhost:11001 -raddr localhost:12001 -join :11000 -inmem d").expect("valid");
-    let (to, request) = config.front.as_ref().and_then(|front| front.join.clone()).expect("it joins");
+    let (to, request) = config.dialect.as_ref().and_then(|front| front.join.clone()).expect("it joins");
     assert_eq!(to.to_string(), "0.0.0.0:11000");
     assert_eq!(request, r#"{"addr":"localhost:12001","id":"localhost:12001"}"#);
     let config = config.node_config(&[]);
@@ -111,7 +111,7 @@ fn hraftd_asks_whom_it_is_told() {
 }
 
 #[test]
-fn only_a_first_node_without_a_list_begins_alone() {
+fn single_node_bootstrap_needs_no_peers_and_no_join() {
     for (args, begins_alone) in [
         ("", true),
         ("--join n1:2380", false),
@@ -130,14 +130,14 @@ fn only_a_first_node_without_a_list_begins_alone() {
 }
 
 #[test]
-fn the_rest_api_stands_beside_a_dialect() {
+fn rest_api_can_be_served_with_a_dialect() {
     let config = parse("--dialect raftexample --api-addr :8081").expect("valid");
     assert_eq!(config.api_listen()[0].to_string(), "0.0.0.0:8081");
     assert_eq!(config.node_config(config.api_listen()).api_addrs, ["127.0.0.1:8081"]);
 }
 
 #[test]
-fn what_is_wrong_is_one_line() {
+fn invalid_flags_give_one_line_errors() {
     for (args, parts) in [
         ("--dialect consul", &["--dialect", "consul", "etcd", "raftexample"][..]),
         ("--dialect", &["--dialect", "value"]),

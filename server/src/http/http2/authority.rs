@@ -17,11 +17,11 @@ const PADDED_OR_PRIORITY: u8 = 0x28;
 const AUTHORITY: usize = 1;
 /// How the wrong values begin, and the letter `X`: as they are, and in Huffman's code.
 const PLAIN: ([&[u8]; 2], u8) = ([b"http://", b"#i"], b'X');
-const CODED: ([&[u8]; 2], u8) = ([b"\x9d\x29\xae\xe3\x0c", b"\xff\xa3"], 0xfc);
+const HUFFMAN: ([&[u8]; 2], u8) = ([b"\x9d\x29\xae\xe3\x0c", b"\xff\xa3"], 0xfc);
 
 /// Stands between the socket and `h2`.
 #[derive(Debug)]
-pub(super) struct Mender {
+pub(super) struct AuthorityRewriter {
     bytes: BytesMut,
     /// So many bytes may pass. Some of them may not have arrived yet.
     cleared: usize,
@@ -29,7 +29,7 @@ pub(super) struct Mender {
     is_needed: Option<bool>,
 }
 
-impl Mender {
+impl AuthorityRewriter {
     pub(super) fn new() -> Self {
         Self { bytes: BytesMut::new(), cleared: PREFACE_BYTES, is_needed: None }
     }
@@ -51,7 +51,7 @@ impl Mender {
     }
 
     /// Gives out bytes, and returns whether there were any.
-    pub(super) fn pass(&mut self, out: &mut ReadBuf<'_>) -> bool {
+    pub(super) fn read_into(&mut self, out: &mut ReadBuf<'_>) -> bool {
         let ready = self.cleared.min(self.bytes.len());
         let len = ready.min(out.remaining());
         out.put_slice(&self.bytes[..len]);
@@ -67,15 +67,15 @@ impl Mender {
         let len = u32::from_be_bytes([0, high, middle, low]) as usize;
         if kind == HEADERS && len <= PAYLOAD_BYTES_MAX {
             // Go sets neither flag.
-            let is_mended = flags & PADDED_OR_PRIORITY == 0 && mend(rest.get_mut(..len)?).is_some();
-            self.is_needed.get_or_insert(is_mended);
+            let is_rewritten = flags & PADDED_OR_PRIORITY == 0 && rewrite(rest.get_mut(..len)?).is_some();
+            self.is_needed.get_or_insert(is_rewritten);
         }
         Some(FRAME_HEAD_BYTES + len)
     }
 }
 
 /// `None` if the block has no wrong authority.
-fn mend(block: &mut [u8]) -> Option<()> {
+fn rewrite(block: &mut [u8]) -> Option<()> {
     let mut at = 0;
     loop {
         let (bits, has_value) = match block.get(at)? {
@@ -89,11 +89,11 @@ fn mend(block: &mut [u8]) -> Option<()> {
             continue;
         }
         // A name that no table has: the pseudo-headers are over.
-        let is_coded = block.get(at).filter(|_| name != 0)? & 0x80 != 0;
+        let is_huffman = block.get(at).filter(|_| name != 0)? & 0x80 != 0;
         let len = integer(block, &mut at, 7)?;
         let value = block.get_mut(at..at + len)?;
         if name == AUTHORITY {
-            let (wrong, letter) = if is_coded { CODED } else { PLAIN };
+            let (wrong, letter) = if is_huffman { HUFFMAN } else { PLAIN };
             return wrong.iter().any(|begins| value.starts_with(begins)).then(|| value.fill(letter));
         }
         at += len;
@@ -129,18 +129,18 @@ mod tests {
         [vec![0; PREFACE_BYTES], [head(authority), frame(0, &head(b"\x02#i"))].concat().repeat(2)].concat()
     }
 
-    fn mended(sent: &[u8], cut: usize) -> (Vec<u8>, bool) {
-        let (mut mender, mut out) = (Mender::new(), [0; 1024]);
+    fn rewritten(sent: &[u8], cut: usize) -> (Vec<u8>, bool) {
+        let (mut rewriter, mut out) = (AuthorityRewriter::new(), [0; 1024]);
         let mut out = ReadBuf::new(&mut out);
         for piece in sent.chunks(cut) {
-            mender.push(piece);
-            mender.pass(&mut out);
+            rewriter.push(piece);
+            rewriter.read_into(&mut out);
         }
-        (out.filled().to_vec(), mender.is_done())
+        (out.filled().to_vec(), rewriter.is_done())
     }
 
     #[test]
-    fn only_wrong_authorities_change_however_the_bytes_arrive() {
+    fn only_invalid_authorities_are_rewritten_for_any_chunking() {
         for (sent, seen) in [
             (&b"\x03a:1"[..], &b"\x03a:1"[..]),
             (b"\x0ahttp://a:1", b"\x0aXXXXXXXXXX"),
@@ -148,18 +148,18 @@ mod tests {
             (b"\x83\xff\xa3\x7f", b"\x83\xfc\xfc\xfc"),
         ] {
             for cut in 1..150 {
-                assert_eq!(mended(&connection(sent), cut), (connection(seen), sent == seen));
+                assert_eq!(rewritten(&connection(sent), cut), (connection(seen), sent == seen));
             }
         }
     }
 
     #[test]
-    fn damaged_frames_are_left_to_h2() {
+    fn corrupt_frames_are_left_to_h2() {
         let whole = connection(b"\x03a:1");
         for (at, byte) in (0..whole.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
             let mut sent = whole.clone();
             sent[at] = byte;
-            assert!(mended(&sent, 7).0.iter().zip(&sent).all(|(seen, sent)| seen == sent || *seen == b'X'));
+            assert!(rewritten(&sent, 7).0.iter().zip(&sent).all(|(seen, sent)| seen == sent || *seen == b'X'));
         }
     }
 }

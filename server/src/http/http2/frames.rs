@@ -8,7 +8,7 @@ const LENGTH_BYTES: usize = 3;
 
 /// A place in the bytes of a client.
 #[derive(Debug)]
-pub(super) struct Frames {
+pub(super) struct FrameScanner {
     /// What is left of a frame whose length is known.
     rest: usize,
     /// The part of the next length that has come, and how many bytes that is.
@@ -16,13 +16,13 @@ pub(super) struct Frames {
     length_bytes: usize,
 }
 
-impl Frames {
+impl FrameScanner {
     pub(super) fn new() -> Self {
         Self { rest: PREFACE_BYTES, length: 0, length_bytes: 0 }
     }
 
     /// Passes bytes until more than `allowed` frames would have begun, and lowers that by those that have. Returns how many bytes it has passed.
-    pub(super) fn pass(&mut self, bytes: &[u8], allowed: &mut usize) -> usize {
+    pub(super) fn scan(&mut self, bytes: &[u8], allowed: &mut usize) -> usize {
         let mut passed = 0;
         while let Some(byte) = bytes.get(passed) {
             if self.rest > 0 {
@@ -49,12 +49,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_stops_before_a_frame_however_the_bytes_arrive() {
+    fn scanner_stops_at_the_frame_limit_for_any_chunking() {
         let frame = |len: u16| [&[0][..], &len.to_be_bytes(), &vec![7; 6 + usize::from(len)]].concat();
         let bytes = [vec![b'P'; PREFACE_BYTES], frame(0), frame(300), frame(1)].concat();
         for piece in [1, 2, 10, 1_000] {
-            let (mut frames, mut allowed) = (Frames::new(), 2);
-            let passed: usize = bytes.chunks(piece).map(|piece| frames.pass(piece, &mut allowed)).sum();
+            let (mut frames, mut allowed) = (FrameScanner::new(), 2);
+            let passed: usize = bytes.chunks(piece).map(|piece| frames.scan(piece, &mut allowed)).sum();
             assert_eq!((passed, allowed), (PREFACE_BYTES + 9 + 309, 0), "{piece}");
         }
     }

@@ -7,11 +7,11 @@
 //! connection when two thousand small messages wait.
 
 mod authority;
+mod batched_io;
 mod exchange;
 mod frames;
-mod received;
+mod recv_body;
 mod stream;
-mod wire;
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -24,67 +24,67 @@ use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
 use tokio::time::{sleep, timeout};
 
-use self::received::{COLLECTS_EVERY_FRAMES, Collectors};
-use self::stream::{Piece, Streams};
-use self::wire::Wire;
-use super::call::{Call, Interface};
-use super::connection::{Connection, Instruction};
-use super::hosts::Hosts;
-use super::socket::Socket;
-use super::{BUFFER_BYTES_MAX, DRAIN};
-use crate::origin::Origin;
-use crate::recorder::Visit;
-use crate::rest::problem::Unread;
+use self::batched_io::BatchedIo;
+use self::recv_body::{BodyCollectors, COLLECT_INTERVAL_FRAMES};
+use self::stream::{ConnStreams, SendChunk};
+use super::call::{ApiKind, CallInfo};
+use super::connection::{CloseMode, ConnState};
+use super::hosts::HostPolicy;
+use super::socket::ClientSocket;
+use super::{BUFFER_BYTES_MAX, DRAIN_TIMEOUT};
+use crate::origin::ClientOrigin;
+use crate::request_log::TrackedConnection;
+use crate::rest::problem::BodyReadError;
 
 /// What clients are told. Memory sets a lower limit, at which a client gets an error; at this one it would wait without a word.
 const STREAMS_MAX: u32 = 20_000;
 /// What a client may send ahead. A stream gets half, so that one that is not read does not stop the others.
 const WINDOW_BYTES: u32 = 1 << 20;
 /// `h2` counts 256 bytes for each small frame that waits to be [collected](received).
-const SMALL_FRAMES_BYTES: usize = 4 * COLLECTS_EVERY_FRAMES * 256;
+const SMALL_FRAMES_BYTES: usize = 4 * COLLECT_INTERVAL_FRAMES * 256;
 /// So many streams that the server has ended are remembered, since more of their requests may be on the way.
-const ENDED_MAX: usize = 4_096;
+const RESET_STREAMS_MAX: usize = 4_096;
 /// How a connection begins; no method of HTTP/1.1 is called like this.
-pub(super) const BEGINS: &[u8; 4] = b"PRI ";
+pub(super) const PREFACE_PREFIX: &[u8; 4] = b"PRI ";
 /// A client that is silent for so long is asked whether it is there, and has as long again to answer.
-const SILENT_MAX: Duration = Duration::from_secs(10);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// When the server stops, answers that are complete have so much time to be sent.
-const LAST_BYTES_WITHIN: Duration = Duration::from_millis(100);
+const FLUSH_GRACE: Duration = Duration::from_millis(100);
 
 /// Serves the requests of a connection until its client closes it, or the server stops.
 pub(super) async fn serve(
-    socket: Socket,
-    connection: &Connection,
-    hosts: &Hosts,
-    visit: &Visit,
-    origin: &Origin,
+    socket: ClientSocket,
+    connection: &ConnState,
+    hosts: &HostPolicy,
+    visit: &TrackedConnection,
+    origin: &ClientOrigin,
     routes: impl Fn() -> Router,
 ) {
-    let wire = Wire::new(socket, visit.visitor());
-    let streams = Streams::new(connection.account().clone());
-    let Some(mut http) = greet(&wire, connection).await else { return };
-    connection.request(false);
-    connection.set_lasting(true);
+    let wire = BatchedIo::new(socket, visit.counters());
+    let streams = ConnStreams::new(connection.budget().clone());
+    let Some(mut http) = handshake(&wire, connection).await else { return };
+    connection.start_request(false);
+    connection.set_long_lived(true);
     let pings = http.ping_pong().expect("it is taken once");
-    let (mut has_yielded, mut collectors) = (false, Collectors::default());
+    let (mut has_yielded, mut collectors) = (false, BodyCollectors::default());
     // Errors of the connection are ignored: only its client needs to know them.
-    let turns = poll_fn(|cx| {
+    let io_loop = poll_fn(|cx| {
         connection.register(cx.waker());
-        if connection.instruction() == Instruction::Cut {
+        if connection.close_mode() == CloseMode::Abort {
             return Poll::Ready(());
         }
-        if connection.instruction() != Instruction::Stay && streams.ending.set(()).is_ok() {
+        if connection.close_mode() != CloseMode::KeepOpen && streams.closing.set(()).is_ok() {
             http.graceful_shutdown();
         }
-        wire.begin_turn();
+        wire.start_batch();
         while let Poll::Ready(accepted) = http.poll_accept(cx) {
             let Some(Ok((mut request, respond))) = accepted else { return Poll::Ready(()) };
             request.extensions_mut().insert(origin.clone());
-            admit(&streams, hosts, visit, routes(), request, respond, &mut collectors);
+            spawn_stream(&streams, hosts, visit, routes(), request, respond, &mut collectors);
         }
-        collectors.count(wire.frames_in_turn());
+        collectors.count(wire.frames_in_batch());
         // Answers become ready in groups, after one commit. The first one lets the tasks of the others run.
-        has_yielded = !has_yielded && streams.count() > 1 && wire.has_gathered();
+        has_yielded = !has_yielded && streams.count() > 1 && wire.has_buffered();
         if has_yielded {
             cx.waker().wake_by_ref();
         } else if let Poll::Ready(Err(_)) = wire.poll_send(cx) {
@@ -94,47 +94,50 @@ pub(super) async fn serve(
     });
     tokio::select! {
         biased;
-        () = fallen_silent(&wire, pings) => {}
-        () = wound_up(&streams) => {}
-        () = turns => {}
+        () = keepalive_expired(&wire, pings) => {}
+        () = drained(&streams) => {}
+        () = io_loop => {}
     }
 }
 
 /// Reads the rest of the client's preface; `None` if it is wrong or does not come.
-async fn greet<'a>(wire: &'a Wire, connection: &Connection) -> Option<h2::server::Connection<&'a Wire, Piece>> {
-    let greeted = Builder::new()
+async fn handshake<'a>(
+    wire: &'a BatchedIo,
+    connection: &ConnState,
+) -> Option<h2::server::Connection<&'a BatchedIo, SendChunk>> {
+    let opened = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(BUFFER_BYTES_MAX as u32)
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_window_size(WINDOW_BYTES / 2)
         .data_frame_budget(SMALL_FRAMES_BYTES)
-        .max_concurrent_reset_streams(ENDED_MAX)
+        .max_concurrent_reset_streams(RESET_STREAMS_MAX)
         // A client may take back any number of requests. No more of them wait than are read in one turn.
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)
         .handshake(wire);
-    connection.unless_over(timeout(SILENT_MAX, greeted)).await?.ok()?.ok()
+    connection.unless_closed(timeout(KEEPALIVE_TIMEOUT, opened)).await?.ok()?.ok()
 }
 
 /// Starts the task of a request, if its client still wants it, and there is room.
-fn admit(
-    streams: &Arc<Streams>,
-    hosts: &Hosts,
-    visit: &Visit,
+fn spawn_stream(
+    streams: &Arc<ConnStreams>,
+    hosts: &HostPolicy,
+    visit: &TrackedConnection,
     router: Router,
     request: Request<RecvStream>,
-    mut respond: SendResponse<Piece>,
-    collectors: &mut Collectors,
+    mut respond: SendResponse<SendChunk>,
+    collectors: &mut BodyCollectors,
 ) {
     if respond.poll_reset(&mut Context::from_waker(Waker::noop())).is_ready() {
         return;
     }
-    let call = Call::of(&request);
-    let trace = visit.request(&request, !request.body().is_end_stream(), call.lasts);
+    let call = CallInfo::of(&request);
+    let trace = visit.start_request(&request, !request.body().is_end_stream(), call.is_long_lived);
     let Some(stream) = streams.open(call, &request) else {
         // Neither has a body, which would have to wait for the client.
-        return match call.interface {
-            Interface::Grpc => drop(respond.send_response(call.refusal(Unread::Overloaded).map(drop), true)),
-            Interface::Rest | Interface::Gateway => respond.send_reset(Reason::REFUSED_STREAM),
+        return match call.api {
+            ApiKind::Grpc => drop(respond.send_response(call.reject(BodyReadError::Overloaded).map(drop), true)),
+            ApiKind::Rest | ApiKind::Gateway => respond.send_reset(Reason::REFUSED_STREAM),
         };
     };
     match hosts.check(&request) {
@@ -144,36 +147,36 @@ fn admit(
 }
 
 /// Ends when the client says nothing although it was asked.
-async fn fallen_silent(wire: &Wire, mut pings: PingPong) {
+async fn keepalive_expired(wire: &BatchedIo, mut pings: PingPong) {
     loop {
-        sleep(SILENT_MAX).await;
-        if wire.take_heard() {
+        sleep(KEEPALIVE_TIMEOUT).await;
+        if wire.take_received() {
             continue;
         }
         // Any byte counts as an answer. But `h2` sends no ping until the answer to the last one is taken.
         let _ = pings.poll_pong(&mut Context::from_waker(Waker::noop()));
         let _ = pings.send_ping(Ping::opaque());
-        sleep(SILENT_MAX).await;
+        sleep(KEEPALIVE_TIMEOUT).await;
         // If this process was paused, the answer has not been read yet.
-        sleep(LAST_BYTES_WITHIN).await;
-        if !wire.take_heard() {
+        sleep(FLUSH_GRACE).await;
+        if !wire.take_received() {
             return;
         }
     }
 }
 
 /// Ends when the connection is to end, and has sent its answers. A client need not close it.
-async fn wound_up(streams: &Streams) {
-    streams.ending.wait().await;
-    let is_busy = || !streams.are_answered();
-    let answered = async {
+async fn drained(streams: &ConnStreams) {
+    streams.closing.wait().await;
+    let is_busy = || !streams.is_finished();
+    let responded = async {
         let mut was_busy = true;
         // Requests that were on their way may still come.
         while was_busy || is_busy() {
             was_busy = is_busy();
-            sleep(LAST_BYTES_WITHIN).await;
+            sleep(FLUSH_GRACE).await;
         }
     };
     // A connection that has lost its place ends in the same time as at a stop.
-    let _ = timeout(DRAIN, answered).await;
+    let _ = timeout(DRAIN_TIMEOUT, responded).await;
 }

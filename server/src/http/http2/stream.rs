@@ -9,8 +9,8 @@ use bytes::{Buf, Bytes};
 use futures_util::task::AtomicWaker;
 use tokio::sync::SetOnce;
 
-use crate::http::account::{Account, Claim, SMALL_BYTES, Use};
-use crate::http::call::Call;
+use crate::http::call::CallInfo;
+use crate::http::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
 
 /// The price of a stream without its head: a task, and buffers for both directions.
 const STREAM_BYTES: usize = 16 << 10;
@@ -19,68 +19,69 @@ const ENTRY_BYTES: usize = 128;
 
 /// What the streams of a connection share.
 #[derive(Debug)]
-pub(super) struct Streams {
-    pub(super) account: Arc<Account>,
+pub(super) struct ConnStreams {
+    pub(super) budget: Arc<MemoryBudget>,
     /// Set when the connection is to end.
-    pub(super) ending: SetOnce<()>,
+    pub(super) closing: SetOnce<()>,
     /// How many there are that end by themselves.
-    brief: AtomicUsize,
-    lasting: AtomicUsize,
+    short_lived: AtomicUsize,
+    long_lived: AtomicUsize,
 }
 
-impl Streams {
-    pub(super) fn new(account: Arc<Account>) -> Arc<Self> {
-        Arc::new(Self { account, ending: SetOnce::new(), brief: 0.into(), lasting: 0.into() })
+impl ConnStreams {
+    pub(super) fn new(budget: Arc<MemoryBudget>) -> Arc<Self> {
+        Arc::new(Self { budget, closing: SetOnce::new(), short_lived: 0.into(), long_lived: 0.into() })
     }
 
     /// `None` if there is no room for another one.
-    pub(super) fn open<B>(self: &Arc<Self>, call: Call, request: &Request<B>) -> Option<Arc<Stream>> {
+    pub(super) fn open<B>(self: &Arc<Self>, call: CallInfo, request: &Request<B>) -> Option<Arc<H2Stream>> {
         let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + ENTRY_BYTES);
         let path = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
         let host = request.uri().authority().map_or(0, |host| host.as_str().len());
-        let claim = self.account.claim(Use::Streams, STREAM_BYTES + host + path + headers.sum::<usize>())?;
-        self.like(call).fetch_add(1, SeqCst);
-        Some(Arc::new(Stream {
-            all: self.clone(),
+        let charge =
+            self.budget.try_charge(BudgetKind::Streams, STREAM_BYTES + host + path + headers.sum::<usize>())?;
+        self.counter(call).fetch_add(1, SeqCst);
+        Some(Arc::new(H2Stream {
+            conn: self.clone(),
             call,
             unsent: 0.into(),
             sent: 0.into(),
             task: AtomicWaker::new(),
-            _claim: claim,
+            _charge: charge,
         }))
     }
 
     pub(super) fn count(&self) -> usize {
-        self.brief.load(SeqCst) + self.lasting.load(SeqCst)
+        self.short_lived.load(SeqCst) + self.long_lived.load(SeqCst)
     }
 
     /// Whether all that end by themselves have ended.
-    pub(super) fn are_answered(&self) -> bool {
-        self.brief.load(SeqCst) == 0
+    pub(super) fn is_finished(&self) -> bool {
+        self.short_lived.load(SeqCst) == 0
     }
 
-    fn like(&self, call: Call) -> &AtomicUsize {
-        if call.lasts { &self.lasting } else { &self.brief }
+    fn counter(&self, call: CallInfo) -> &AtomicUsize {
+        if call.is_long_lived { &self.long_lived } else { &self.short_lived }
     }
 }
 
 /// See the [module](self).
 #[derive(Debug)]
-pub(super) struct Stream {
-    pub(super) all: Arc<Streams>,
-    pub(super) call: Call,
+pub(super) struct H2Stream {
+    pub(super) conn: Arc<ConnStreams>,
+    pub(super) call: CallInfo,
     /// The weight of its pieces.
     unsent: AtomicUsize,
     sent: AtomicUsize,
     task: AtomicWaker,
-    _claim: Claim,
+    _charge: Charge,
 }
 
-impl Stream {
-    pub(super) fn piece(self: &Arc<Self>, bytes: Bytes, claim: Option<Arc<Claim>>) -> Piece {
+impl H2Stream {
+    pub(super) fn chunk(self: &Arc<Self>, bytes: Bytes, charge: Option<Arc<Charge>>) -> SendChunk {
         let weight = bytes.len() + ENTRY_BYTES;
         self.unsent.fetch_add(weight, SeqCst);
-        Piece { bytes, weight, stream: self.clone(), _claim: claim }
+        SendChunk { bytes, weight, stream: self.clone(), _charge: charge }
     }
 
     /// How much of the answer was written since the last call.
@@ -98,23 +99,23 @@ impl Stream {
     }
 }
 
-impl Drop for Stream {
+impl Drop for H2Stream {
     fn drop(&mut self) {
-        self.all.like(self.call).fetch_sub(1, SeqCst);
+        self.conn.counter(self.call).fetch_sub(1, SeqCst);
     }
 }
 
 /// A part of an answer, while `h2` has it. It is in memory as a whole until its last byte is written.
 #[derive(Debug)]
-pub(super) struct Piece {
+pub(super) struct SendChunk {
     bytes: Bytes,
     weight: usize,
-    stream: Arc<Stream>,
+    stream: Arc<H2Stream>,
     /// Shared by the slices of one buffer, each of which keeps all of it in memory.
-    _claim: Option<Arc<Claim>>,
+    _charge: Option<Arc<Charge>>,
 }
 
-impl Buf for Piece {
+impl Buf for SendChunk {
     fn remaining(&self) -> usize {
         self.bytes.len()
     }
@@ -129,7 +130,7 @@ impl Buf for Piece {
     }
 }
 
-impl Drop for Piece {
+impl Drop for SendChunk {
     fn drop(&mut self) {
         self.stream.unsent.fetch_sub(self.weight, SeqCst);
         self.stream.task.wake();

@@ -4,18 +4,18 @@ use quorate::TlsFiles;
 use quorate::inside::tls::{ClientCerts, ClientTls, ServerTls, server_name};
 use tokio_rustls::TlsConnector;
 
-use super::super::handshake::Handshakes;
+use super::super::handshake::HandshakeLimiter;
 use super::*;
 
-struct Rig {
-    handshakes: Handshakes,
-    source: Source,
-    server: Tls,
+struct Fixture {
+    handshakes: HandshakeLimiter,
+    per_ip: IpState,
+    server: AcceptorTls,
     client: ClientTls,
     listener: TcpListener,
 }
 
-impl Rig {
+impl Fixture {
     async fn new() -> Self {
         let dir = std::env::temp_dir().join(format!("quorate-handshake-{:016x}", rand::random::<u64>()));
         let files = TlsFiles::new(dir.join("cert"), dir.join("key"));
@@ -27,9 +27,9 @@ impl Rig {
         let files = ServerTls::load(&files, ClientCerts::None, &[]).expect("valid files");
         std::fs::remove_dir_all(dir).expect("it exists");
         Self {
-            handshakes: Handshakes::new(),
-            source: Source::default(),
-            server: Tls { files, allowed_hosts: Arc::default(), names_users: false },
+            handshakes: HandshakeLimiter::new(),
+            per_ip: IpState::default(),
+            server: AcceptorTls { files, allowed_hosts: Arc::default(), cn_is_user: false },
             client,
             listener: TcpListener::bind("127.0.0.1:0").await.expect("a port"),
         }
@@ -43,10 +43,10 @@ impl Rig {
             // The paused clock would jump while a packet is delayed.
             socket.set_nodelay(true).expect("it is a socket");
         }
-        let begun = Instant::now();
+        let start = Instant::now();
         let server = async {
-            let greeted = self.handshakes.greet(&self.server, accepted, from, &self.source).await;
-            (greeted, begun.elapsed().as_secs())
+            let result = self.handshakes.accept(&self.server, accepted, from, &self.per_ip).await;
+            (result, start.elapsed().as_secs())
         };
         // Each timer is a point at which the paused clock stops and sockets are polled.
         let ticks = async {
@@ -55,7 +55,7 @@ impl Rig {
             }
         };
         tokio::select! {
-            ((greeted, seconds), _) = async { tokio::join!(server, client(tcp)) } => (greeted.is_some(), seconds),
+            ((result, seconds), _) = async { tokio::join!(server, client(tcp)) } => (result.is_some(), seconds),
             never = ticks => never,
         }
     }
@@ -71,28 +71,28 @@ impl Rig {
 
 #[tokio::test(start_paused = true)]
 async fn a_handshake_must_end_within_ten_seconds() {
-    let rig = Rig::new().await;
-    assert_eq!(rig.outcome_after(Duration::from_millis(9_900)).await, (true, 9));
-    assert_eq!(rig.outcome_after(Duration::from_millis(10_100)).await, (false, 10));
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.outcome_after(Duration::from_millis(9_900)).await, (true, 9));
+    assert_eq!(fixture.outcome_after(Duration::from_millis(10_100)).await, (false, 10));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_of_a_handshake_has_less_than_64_kib() {
-    let rig = Rig::new().await;
+async fn handshake_messages_are_limited_to_64_kib() {
+    let fixture = Fixture::new().await;
     // Only the header of a ClientHello is sent. The node waits for the rest if it accepts the length.
     for ([_, high, middle, low], seconds) in [(0xffff_u32.to_be_bytes(), 10), (0x1_0000_u32.to_be_bytes(), 0)] {
         let header = [0x16, 3, 1, 0, 4, 1, high, middle, low];
-        let outcome = rig.outcome(async |mut tcp| tcp.write_all(&header).await.map(|()| tcp)).await;
+        let outcome = fixture.outcome(async |mut tcp| tcp.write_all(&header).await.map(|()| tcp)).await;
         assert_eq!(outcome, (false, seconds));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_has_eight_handshakes_at_once_and_all_share_1024_more() {
-    let rig = Rig::new().await;
+async fn concurrent_handshakes_are_limited_to_8_per_ip_plus_1024_shared() {
+    let fixture = Fixture::new().await;
     for (own, shared, succeeds) in [(7, 1_024, true), (8, 1_023, true), (8, 1_024, false)] {
-        let _own = rig.source.handshakes.try_acquire_many(own).expect("they are free");
-        let _shared = rig.handshakes.room.try_acquire_many(shared).expect("they are free");
-        assert_eq!(rig.outcome_after(Duration::ZERO).await.0, succeeds, "{own} and {shared}");
+        let _own = fixture.per_ip.handshakes.try_acquire_many(own).expect("they are free");
+        let _shared = fixture.handshakes.permits.try_acquire_many(shared).expect("they are free");
+        assert_eq!(fixture.outcome_after(Duration::ZERO).await.0, succeeds, "{own} and {shared}");
     }
 }

@@ -4,28 +4,28 @@ use axum::BoxError;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 
-use super::super::account::{Account, Held};
-use super::super::metered::{Claimed, Metered};
+use super::super::memory_budget::{MemoryBudget, UsedBytes};
+use super::super::metered::{MeteredBody, SharedCharge};
 use super::*;
 
 #[test]
-fn an_address_gets_its_limit_for_each_use_and_a_connection_half_of_it() {
-    for (purpose, mib) in [(Use::Streams, 512), (Use::Requests, 128), (Use::Answers, 256)] {
-        let (all, address) = (Arc::new(Totals::default()), Arc::new(Held::default()));
-        let [a, b, c] = [(); 3].map(|()| Account::new(all.clone(), address.clone()));
-        let fill = |one: &Arc<Account>| Vec::from_iter(std::iter::from_fn(|| one.claim(purpose, 1 << 20)));
-        let claims = [fill(&a), fill(&b)];
-        assert_eq!(claims.each_ref().map(Vec::len), [mib / 2; 2], "{purpose:?}");
-        assert!(c.has_room(purpose, 128 << 10) && !c.has_room(purpose, (128 << 10) + 1), "{purpose:?}");
+fn ip_gets_the_full_budget_and_a_connection_half() {
+    for (kind, mib) in [(BudgetKind::Streams, 512), (BudgetKind::Requests, 128), (BudgetKind::Responses, 256)] {
+        let (all, address) = (Arc::new(GlobalBudget::default()), Arc::new(UsedBytes::default()));
+        let [a, b, c] = [(); 3].map(|()| MemoryBudget::new(all.clone(), address.clone()));
+        let fill = |one: &Arc<MemoryBudget>| Vec::from_iter(std::iter::from_fn(|| one.try_charge(kind, 1 << 20)));
+        let charges = [fill(&a), fill(&b)];
+        assert_eq!(charges.each_ref().map(Vec::len), [mib / 2; 2], "{kind:?}");
+        assert!(c.has_capacity(kind, 128 << 10) && !c.has_capacity(kind, (128 << 10) + 1), "{kind:?}");
     }
 }
 
 #[test]
-fn an_exchange_of_http_1_counts_above_16_kib() {
-    let all = Arc::new(Totals::default());
-    let connection = Connection::new(all.clone(), Arc::default());
-    assert!(connection.hold(16 << 10) && all.held.bytes(Use::Exchange) == 0);
-    assert!(connection.hold((16 << 10) + 1) && all.held.bytes(Use::Exchange) > 16 << 10);
+fn http1_request_is_charged_above_16_kib() {
+    let all = Arc::new(GlobalBudget::default());
+    let connection = ConnState::new(all.clone(), Arc::default());
+    assert!(connection.reserve(16 << 10) && all.used.bytes(BudgetKind::Http1) == 0);
+    assert!(connection.reserve((16 << 10) + 1) && all.used.bytes(BudgetKind::Http1) > 16 << 10);
 }
 
 #[tokio::test]
@@ -52,27 +52,27 @@ async fn a_message_must_end_or_grow_by_512_kib_in_30_seconds() {
             sleep(Duration::from_secs(seconds)).await;
             Ok::<_, BoxError>(Frame::data(Bytes::from(vec![0; bytes])))
         });
-        let call = Call::of(&Request::put("/kv/a").body(()).expect("a request"));
-        let account = Account::new(Arc::default(), Arc::default());
-        let metered = Metered::new(StreamBody::new(body.boxed()), call, account, Claimed::default());
+        let call = CallInfo::of(&Request::put("/kv/a").body(()).expect("a request"));
+        let budget = MemoryBudget::new(Arc::default(), Arc::default());
+        let metered = MeteredBody::new(StreamBody::new(body.boxed()), call, budget, SharedCharge::default());
         assert_eq!(BodyExt::collect(metered).await.is_ok(), arrives, "{bytes} bytes every {seconds} s");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_of_http_2_counts_above_4_kib() {
+async fn http2_request_is_charged_above_4_kib() {
     for (bytes, counted) in [(4 << 10, 0), ((4 << 10) + 1, (4 << 10) + 1)] {
         let body = stream::iter([Ok::<_, BoxError>(Frame::data(Bytes::from(vec![0; bytes])))]);
-        let call = Call::of(&Request::put("/kv/a").body(()).expect("a request"));
-        let (all, claimed) = (Arc::new(Totals::default()), Claimed::default());
-        let account = Account::new(all.clone(), Arc::default());
-        BodyExt::collect(Metered::new(StreamBody::new(body), call, account, claimed.clone())).await.expect("a body");
-        assert_eq!(all.held.bytes(Use::Requests), counted);
+        let call = CallInfo::of(&Request::put("/kv/a").body(()).expect("a request"));
+        let (all, charged) = (Arc::new(GlobalBudget::default()), SharedCharge::default());
+        let budget = MemoryBudget::new(all.clone(), Arc::default());
+        BodyExt::collect(MeteredBody::new(StreamBody::new(body), call, budget, charged.clone())).await.expect("a body");
+        assert_eq!(all.used.bytes(BudgetKind::Requests), counted);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_stops_gives_a_request_ten_seconds() {
+async fn shutdown_gives_requests_ten_seconds() {
     for (millis, is_served) in [(9_900, true), (10_200, false)] {
         let slow = move || async move {
             sleep(Duration::from_millis(millis)).await;

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::*;
 
 /// All that the server says to these bytes.
-async fn said(server: &Server, request: &str) -> String {
+async fn response_to(server: &TestServer, request: &str) -> String {
     let mut client = server.connect().await;
     client.write_all(request.as_bytes()).await.expect("the server reads what it refuses");
     client.shutdown().await.expect("it is connected");
@@ -13,17 +13,17 @@ async fn said(server: &Server, request: &str) -> String {
 }
 
 #[track_caller]
-fn assert_problem(answer: &str, status: u16, name: &str, cause: &str) {
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{cause}: {answer:?}"));
+fn assert_problem(response: &str, status: u16, name: &str, cause: &str) {
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{cause}: {response:?}"));
     let has = |line: &str| head.lines().any(|other| other == line);
     assert!(
         has("content-type: application/problem+json") && has(&format!("content-length: {}", body.len())),
-        "{answer}"
+        "{response}"
     );
     let problem: Value = serde_json::from_str(body).expect("JSON");
-    assert_eq!(head[9..12], status.to_string(), "{answer}");
+    assert_eq!(head[9..12], status.to_string(), "{response}");
     assert_eq!((&problem["status"], &problem["type"]), (&status.into(), &format!("urn:quorate:problem:{name}").into()));
-    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains(cause)), "{cause}: {answer}");
+    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains(cause)), "{cause}: {response}");
 }
 
 #[tokio::test]
@@ -45,28 +45,28 @@ async fn a_head_that_cannot_be_parsed_gets_a_problem_that_names_the_cause() {
         (get("/", &format!("X: {}\r\n", long(2 << 20))), 431, "headers-too-large", "64 KiB"),
         (get("/", &"X: 1\r\n".repeat(100)), 431, "headers-too-large", "100 headers"),
     ] {
-        assert_problem(&said(&server, &request).await, status, name, cause);
+        assert_problem(&response_to(&server, &request).await, status, name, cause);
         // The answer to the request before it is not touched.
-        let both = said(&server, &(get("/", "") + &request)).await;
+        let both = response_to(&server, &(get("/", "") + &request)).await;
         assert_problem(both.split_once("\r\n\r\nhere").expect("the first answer").1, status, name, cause);
     }
-    within(10, "all connections end", || server.clients.places.connections().is_empty()).await;
+    wait_until(10, "all connections end", || server.http.limit.connections().is_empty()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_stays_after_such_a_problem_is_cut_off() {
+async fn connection_is_closed_after_a_parse_error() {
     let server = serving(1).await;
     let mut client = server.connect().await;
     client.write_all(b"GET /< HTTP/1.1\r\n\r\n").await.expect("it is connected");
     assert_problem(&read_all(&mut client).await, 400, "invalid-request", "%3C");
-    within(60, "the connection ends", || server.clients.places.connections().is_empty()).await;
+    wait_until(60, "the connection ends", || server.http.limit.connections().is_empty()).await;
 }
 
 #[tokio::test]
-async fn a_request_names_one_host_unless_it_is_old_or_a_probe() {
+async fn one_host_header_is_required_except_for_http_1_0_and_probes() {
     let router = Router::new().fallback(async || "here");
     let server = serving_with(4, router).await;
-    for (head, refused) in [
+    for (head, rejected) in [
         ("GET /kv/a HTTP/1.1", Some("no Host")),
         ("DELETE /kv/a HTTP/1.1", Some("no Host")),
         ("GET /kv/a HTTP/1.1\r\nHost: a\r\nHost: a", Some("more than one")),
@@ -79,10 +79,10 @@ async fn a_request_names_one_host_unless_it_is_old_or_a_probe() {
         ("GET /health HTTP/1.1", None),
         ("HEAD /readyz/non_learner HTTP/1.1", None),
     ] {
-        let answer = said(&server, &format!("{head}\r\n\r\n")).await;
-        match refused {
-            Some(cause) => assert_problem(&answer, 400, "invalid-request", cause),
-            None => assert_eq!(&answer[9..12], "200", "{head}"),
+        let response = response_to(&server, &format!("{head}\r\n\r\n")).await;
+        match rejected {
+            Some(cause) => assert_problem(&response, 400, "invalid-request", cause),
+            None => assert_eq!(&response[9..12], "200", "{head}"),
         }
     }
 }

@@ -16,44 +16,44 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::account::Use;
-use super::connection::Phase;
-use super::source::Source;
+use super::connection::ConnPhase;
+use super::memory_budget::BudgetKind;
+use super::per_ip::IpState;
 use super::*;
 use crate::rest::body::read_body;
 
 const LARGE: usize = 32 << 20;
 
 #[test]
-fn clients_leave_files_for_the_node() {
+fn connection_limit_reserves_file_descriptors_for_the_node() {
     for (files, clients) in [(256, 64), (600, 150), (1_024, 512), (10_512, 10_000), (1 << 20, 10_000), (1, 1)] {
-        assert_eq!(places_of(files), clients, "{files}");
+        assert_eq!(connections_for_fds(files), clients, "{files}");
     }
 }
 
 #[test]
-fn all_connections_share_one_budget_and_small_things_are_free() {
-    let (all, source) = (Arc::new(Totals::default()), Arc::new(Source::default()));
-    let [a, b] = [(); 2].map(|()| Connection::new(all.clone(), source.clone()));
-    assert!(a.hold(63 << 20));
-    assert!(a.hold(63 << 20), "these bytes are reserved already");
-    assert!(!b.hold(1 << 20) && b.hold(16 << 10));
+fn connections_share_one_budget_and_small_requests_are_free() {
+    let (all, source) = (Arc::new(GlobalBudget::default()), Arc::new(IpState::default()));
+    let [a, b] = [(); 2].map(|()| ConnState::new(all.clone(), source.clone()));
+    assert!(a.reserve(63 << 20));
+    assert!(a.reserve(63 << 20), "these bytes are reserved already");
+    assert!(!b.reserve(1 << 20) && b.reserve(16 << 10));
     b.release();
     a.release();
     a.release();
-    assert_eq!(all.held.bytes(Use::Exchange), 0);
-    assert!(!a.hold(usize::MAX) && b.hold(63 << 20));
+    assert_eq!(all.used.bytes(BudgetKind::Http1), 0);
+    assert!(!a.reserve(usize::MAX) && b.reserve(63 << 20));
 }
 
-struct Server {
-    at: SocketAddr,
-    clients: Arc<Clients>,
+struct TestServer {
+    address: SocketAddr,
+    http: Arc<HttpServer>,
     stop: oneshot::Sender<()>,
     serving: JoinHandle<()>,
-    _watch: JoinSet<()>,
+    _ticker: JoinSet<()>,
 }
 
-async fn serving(places: usize) -> Server {
+async fn serving(capacity: usize) -> TestServer {
     let late = async || {
         sleep(Duration::from_millis(50)).await;
         "late"
@@ -61,49 +61,49 @@ async fn serving(places: usize) -> Server {
     let large = async || vec![b'x'; LARGE];
     let whole = async |request: Request| read_body(request.into_body(), LARGE).await;
     let router = Router::new().route("/", get("here")).route("/large", get(large)).route("/slow", get(late));
-    serving_with(places, router.route("/whole", put(whole))).await
+    serving_with(capacity, router.route("/whole", put(whole))).await
 }
 
-async fn serving_with(places: usize, router: Router) -> Server {
+async fn serving_with(capacity: usize, router: Router) -> TestServer {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let at = listener.local_addr().expect("its address");
-    let clients = Clients::with_places(
-        Places::new(places, Totals::default()),
-        Hosts::default(),
-        crate::recorder::Recorder::new("n1", Duration::ZERO),
+    let clients = HttpServer::with_limit(
+        ConnectionLimit::new(capacity, GlobalBudget::default()),
+        HostPolicy::default(),
+        crate::request_log::RequestLog::new("n1", Duration::ZERO),
     );
     let (stop, stopping) = oneshot::channel();
     let serving = clients.clone().serve(listener, None, false, move || router.clone(), async { drop(stopping.await) });
     let mut watch = JoinSet::new();
-    watch.spawn(clients.clone().watch());
-    Server { at, clients, stop, serving: tokio::spawn(serving), _watch: watch }
+    watch.spawn(clients.clone().run_ticker());
+    TestServer { address: at, http: clients, stop, serving: tokio::spawn(serving), _ticker: watch }
 }
 
-impl Server {
+impl TestServer {
     async fn connect(&self) -> TcpStream {
-        TcpStream::connect(self.at).await.expect("it listens")
+        TcpStream::connect(self.address).await.expect("it listens")
     }
 
-    async fn ask(&self, client: &mut TcpStream) {
+    async fn get(&self, client: &mut TcpStream) {
         client.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
-        let mut answer = Vec::new();
-        while !answer.ends_with(b"\r\n\r\nhere") {
-            assert!(client.read_buf(&mut answer).await.expect("an answer") > 0, "the connection was closed");
+        let mut response = Vec::new();
+        while !response.ends_with(b"\r\n\r\nhere") {
+            assert!(client.read_buf(&mut response).await.expect("an answer") > 0, "the connection was closed");
         }
     }
 }
 
 /// Waits for a state, for so many seconds of the test's clock.
-async fn within(seconds: u64, what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
+async fn wait_until(seconds: u64, what: &str, holds: impl Fn() -> bool) {
+    let start = Instant::now();
     while !holds() {
-        assert!(begun.elapsed().as_secs() < seconds, "{what}: not within {seconds} s");
+        assert!(start.elapsed().as_secs() < seconds, "{what}: not within {seconds} s");
         sleep(Duration::from_millis(10)).await;
     }
 }
 
 /// Routes that behave like etcd's: they wait, follow, answer each message, or say much.
-async fn serving_like_etcd() -> Server {
+async fn serving_like_etcd() -> TestServer {
     let piece = |bytes| Ok::<_, io::Error>(vec![b'x'; bytes]);
     let waits = post(async |_: Bytes| std::future::pending::<()>().await);
     let follows = post(async |body: Body| Body::from_stream(body.into_data_stream().chain(stream::pending())));
@@ -131,42 +131,42 @@ async fn is_closed(client: &mut TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn who_has_nothing_to_ask_makes_room() {
+async fn idle_connection_is_evicted_first() {
     let server = serving(2).await;
     let (mut idle, mut busy) = (server.connect().await, server.connect().await);
-    server.ask(&mut busy).await;
+    server.get(&mut busy).await;
     for _ in 0..5 {
-        server.ask(&mut server.connect().await).await;
+        server.get(&mut server.connect().await).await;
     }
     assert!(is_closed(&mut idle).await);
 }
 
 #[tokio::test]
-async fn all_who_are_connected_may_leave_and_come_again() {
+async fn new_connections_evict_old_ones_at_the_limit() {
     let server = serving(3).await;
     let mut clients = Vec::new();
     for _ in 0..20 {
         let mut client = server.connect().await;
-        server.ask(&mut client).await;
+        server.get(&mut client).await;
         clients.push(client);
     }
-    assert!(server.clients.places.connections().len() <= 3);
+    assert!(server.http.limit.connections().len() <= 3);
 }
 
 #[tokio::test]
-async fn who_has_said_everything_is_answered_and_who_has_gone_is_forgotten() {
+async fn half_closed_client_gets_a_response_and_closed_one_is_released() {
     let server = serving(2).await;
     let mut client = server.connect().await;
     client.write_all(b"GET /slow HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
     client.shutdown().await.expect("it is connected");
-    let mut answer = String::new();
-    client.read_to_string(&mut answer).await.expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("late"), "{answer:?}");
+    let mut response = String::new();
+    client.read_to_string(&mut response).await.expect("an answer");
+    assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("late"), "{response:?}");
     let mut gone = server.connect().await;
-    server.ask(&mut gone).await;
+    server.get(&mut gone).await;
     drop(gone);
     let emptied = async {
-        while !server.clients.places.connections().is_empty() {
+        while !server.http.limit.connections().is_empty() {
             sleep(Duration::from_millis(1)).await;
         }
     };
@@ -174,11 +174,11 @@ async fn who_has_said_everything_is_answered_and_who_has_gone_is_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_comes_by_the_byte_is_cut_off() {
+async fn trickled_request_times_out() {
     let server = serving(1).await;
     let mut client = server.connect().await;
-    server.ask(&mut client).await;
-    let begun = Instant::now();
+    server.get(&mut client).await;
+    let start = Instant::now();
     for byte in b"GET / HTTP/1.1\r\nHost: a long name\r\n\r\n" {
         if client.write_all(&[*byte]).await.is_err() {
             break;
@@ -186,99 +186,99 @@ async fn a_request_that_comes_by_the_byte_is_cut_off() {
         sleep(Duration::from_secs(3)).await;
     }
     assert!(is_closed(&mut client).await);
-    assert!(begun.elapsed() >= Duration::from_secs(30));
+    assert!(start.elapsed() >= Duration::from_secs(30));
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_nobody_reads_is_cut_off_and_gives_its_bytes_back() {
+async fn unread_response_times_out_and_releases_its_memory() {
     let server = serving(1).await;
-    let held = || server.clients.places.totals.held.bytes(Use::Exchange);
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Http1);
     let mut client = server.connect().await;
     client.write_all(b"GET /large HTTP/1.1\r\nHost: a\r\n\r\n").await.expect("it is connected");
     while held() == 0 {
         sleep(Duration::from_millis(10)).await;
     }
     assert!(held() >= LARGE);
-    let begun = Instant::now();
+    let start = Instant::now();
     while held() > 0 {
-        assert!(begun.elapsed() < Duration::from_secs(90), "the connection is never closed");
+        assert!(start.elapsed() < Duration::from_secs(90), "the connection is never closed");
         sleep(Duration::from_secs(1)).await;
     }
-    assert!(begun.elapsed() >= Duration::from_secs(29), "{:?}", begun.elapsed());
+    assert!(start.elapsed() >= Duration::from_secs(29), "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_connection_is_closed_after_two_minutes() {
     let server = serving(1).await;
     let mut client = server.connect().await;
-    server.ask(&mut client).await;
-    let begun = Instant::now();
+    server.get(&mut client).await;
+    let start = Instant::now();
     assert!(is_closed(&mut client).await);
-    assert!((119..=125).contains(&begun.elapsed().as_secs()), "{:?}", begun.elapsed());
+    assert!((119..=125).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
 }
 
 #[test]
-fn who_is_waited_for_and_for_how_long() {
+fn each_phase_has_its_timeout() {
     for (phase, seconds) in [
-        (Phase::Idle, Some(121)),
-        (Phase::Receiving, Some(31)),
-        (Phase::Working, None),
+        (ConnPhase::Idle, Some(121)),
+        (ConnPhase::Receiving, Some(31)),
+        (ConnPhase::Processing, None),
         // Nothing that is written waits for the client.
-        (Phase::Answering, None),
-        (Phase::Streaming, None),
-        (Phase::Following, None),
-        (Phase::Lingering, Some(31)),
+        (ConnPhase::Responding, None),
+        (ConnPhase::Streaming, None),
+        (ConnPhase::Watching, None),
+        (ConnPhase::Lingering, Some(31)),
     ] {
-        let connection = Connection::new(Arc::default(), Arc::default());
+        let connection = ConnState::new(Arc::default(), Arc::default());
         connection.enter(phase);
         let stays = (1..1_000).find(|_| {
-            connection.look();
-            connection.instruction() != Instruction::Stay
+            connection.tick();
+            connection.close_mode() != CloseMode::KeepOpen
         });
         assert_eq!(stays, seconds, "{phase:?}");
-        let instruction = if phase == Phase::Idle { Instruction::Finish } else { Instruction::Cut };
-        assert!(seconds.is_none() || connection.instruction() == instruction, "{phase:?}");
+        let mode = if phase == ConnPhase::Idle { CloseMode::Graceful } else { CloseMode::Abort };
+        assert!(seconds.is_none() || connection.close_mode() == mode, "{phase:?}");
     }
     // A connection that was asked to finish is closed earlier.
-    let connection = Connection::new(Arc::default(), Arc::default());
-    connection.enter(Phase::Receiving);
-    connection.ask(Instruction::Finish);
-    (0..5).for_each(|_| connection.look());
-    assert_eq!(connection.instruction(), Instruction::Finish);
-    connection.look();
-    assert_eq!(connection.instruction(), Instruction::Cut);
+    let connection = ConnState::new(Arc::default(), Arc::default());
+    connection.enter(ConnPhase::Receiving);
+    connection.close(CloseMode::Graceful);
+    (0..5).for_each(|_| connection.tick());
+    assert_eq!(connection.close_mode(), CloseMode::Graceful);
+    connection.tick();
+    assert_eq!(connection.close_mode(), CloseMode::Abort);
 }
 
 const GET: &[u8] = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 
 /// Reads until the server closes its side. A reset is an error.
 async fn read_all(client: &mut TcpStream) -> String {
-    let mut answer = Vec::new();
-    client.read_to_end(&mut answer).await.expect("the connection ends in an orderly way");
-    String::from_utf8(answer).expect("text")
+    let mut response = Vec::new();
+    client.read_to_end(&mut response).await.expect("the connection ends in an orderly way");
+    String::from_utf8(response).expect("text")
 }
 
-fn is_last(answer: &str) -> bool {
-    answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close\r\n") && answer.ends_with("here")
+fn is_last(response: &str) -> bool {
+    response.starts_with("HTTP/1.1 200") && response.contains("connection: close\r\n") && response.ends_with("here")
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_stops_answers_who_is_connected() {
+async fn shutdown_responds_to_connected_clients() {
     let server = serving(10).await;
     let (mut quiet, mut busy, mut pipelining) =
         (server.connect().await, server.connect().await, server.connect().await);
-    server.ask(&mut quiet).await;
+    server.get(&mut quiet).await;
     sleep(Duration::from_secs(5)).await;
-    server.ask(&mut busy).await;
-    server.ask(&mut pipelining).await;
+    server.get(&mut busy).await;
+    server.get(&mut pipelining).await;
     // The server has not run since: only the system has accepted this one.
-    let waiting = std::net::TcpStream::connect(server.at).expect("it listens");
+    let waiting = std::net::TcpStream::connect(server.address).expect("it listens");
     waiting.set_nonblocking(true).expect("it is a socket");
     let mut waiting = TcpStream::from_std(waiting).expect("it is a socket");
     server.stop.send(()).expect("it serves");
 
     sleep(Duration::from_millis(20)).await;
-    TcpStream::connect(server.at).await.expect_err("it accepts nobody else");
+    TcpStream::connect(server.address).await.expect_err("it accepts nobody else");
     quiet.write_all(GET).await.expect("it is connected");
     pipelining.write_all(&GET.repeat(1000)).await.expect("it is connected");
     sleep(Duration::from_millis(300)).await;
@@ -286,8 +286,8 @@ async fn a_server_that_stops_answers_who_is_connected() {
         client.write_all(GET).await.expect("it is connected");
     }
     for client in [&mut quiet, &mut pipelining, &mut busy, &mut waiting] {
-        let answer = read_all(client).await;
-        assert!(is_last(&answer), "{answer:?}");
+        let response = read_all(client).await;
+        assert!(is_last(&response), "{response:?}");
     }
     drop((quiet, pipelining, busy, waiting));
     server.serving.await.expect("it does not panic");
@@ -295,27 +295,27 @@ async fn a_server_that_stops_answers_who_is_connected() {
 
 /// How many milliseconds a server takes to stop after a client has sent this and has then been quiet for some seconds. The client
 /// then sends `more`, again and again. Returns the answer, too.
-async fn stop_beside(sent: &[u8], quiet: u64, more: &[u8]) -> (u128, String) {
+async fn shutdown_with_client(sent: &[u8], quiet: u64, more: &[u8]) -> (u128, String) {
     let server = serving(1).await;
     let mut client = server.connect().await;
     client.write_all(sent).await.expect("it is connected");
     sleep(Duration::from_secs(quiet)).await;
     server.stop.send(()).expect("it serves");
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut serving = server.serving;
     while timeout(Duration::from_millis(100), &mut serving).await.is_err() {
         // The server may have closed the connection.
         let _ = client.write_all(more).await;
     }
-    let took = begun.elapsed().as_millis();
-    let mut answer = Vec::new();
+    let took = start.elapsed().as_millis();
+    let mut response = Vec::new();
     // The server may have cut it off.
-    let _ = client.read_to_end(&mut answer).await;
-    (took, String::from_utf8_lossy(&answer).into_owned())
+    let _ = client.read_to_end(&mut response).await;
+    (took, String::from_utf8_lossy(&response).into_owned())
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_client_keeps_a_server_from_stopping() {
+async fn no_client_can_block_shutdown() {
     let upload = b"PUT /whole HTTP/1.1\r\nHost: a\r\nContent-Length: 9999\r\n\r\n1".as_slice();
     let long = b"PUT /whole HTTP/1.1\r\nHost: a\r\nContent-Length: 30000000\r\n\r\n1".as_slice();
     let old = b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n".as_slice();
@@ -331,8 +331,8 @@ async fn no_client_keeps_a_server_from_stopping() {
         ("sends half a head", &upload[..20], 0, b"", 4_000..=8_000, ""),
         ("reads nothing", b"GET /large HTTP/1.1\r\nHost: a\r\n\r\n", 0, b"", 4_000..=7_000, ""),
     ] {
-        let (took, answer) = stop_beside(sent, quiet, more).await;
+        let (took, response) = shutdown_with_client(sent, quiet, more).await;
         assert!(within.contains(&took), "a client that {client}: {took} ms");
-        assert!(answer.contains(ends), "a client that {client}: {answer:?}");
+        assert!(response.contains(ends), "a client that {client}: {response:?}");
     }
 }

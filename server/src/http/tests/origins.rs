@@ -5,9 +5,9 @@ use axum::Extension;
 use super::*;
 
 #[tokio::test]
-async fn the_router_learns_the_address_over_both_versions() {
-    let told = async |Extension(origin): Extension<Origin>| format!("{:?} here", origin.address);
-    let server = serving_with(2, Router::new().route("/", get(told))).await;
+async fn router_gets_client_address_over_http1_and_http2() {
+    let handler = async |Extension(origin): Extension<ClientOrigin>| format!("{:?} here", origin.address);
+    let server = serving_with(2, Router::new().route("/", get(handler))).await;
     let mut client = server.connect().await;
     client.write_all(b"GET / HTTP/1.0\r\n\r\n").await.expect("it is connected");
     assert!(read_all(&mut client).await.ends_with("Some(127.0.0.1) here"));
@@ -15,19 +15,19 @@ async fn the_router_learns_the_address_over_both_versions() {
     let (client, connection) = h2::client::handshake(server.connect().await).await.expect("it speaks HTTP/2");
     tokio::spawn(connection);
     let request = Request::get("http://localhost/").body(()).expect("a request");
-    let (answer, _) = client.ready().await.expect("it is connected").send_request(request, true).expect("it is sent");
-    let body = answer.await.expect("an answer").into_body().data().await.expect("a body").expect("it is whole");
+    let (response, _) = client.ready().await.expect("it is connected").send_request(request, true).expect("it is sent");
+    let body = response.await.expect("an answer").into_body().data().await.expect("a body").expect("it is whole");
     assert_eq!(body, "Some(127.0.0.1) here");
 }
 
 #[tokio::test]
-async fn a_long_head_counts_until_it_is_answered() {
+async fn long_request_head_is_charged_until_the_response() {
     let server = serving(1).await;
-    let held = || server.clients.places.totals.held.bytes(Use::Exchange);
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Http1);
     let mut client = server.connect().await;
     let head = format!("GET / HTTP/1.0\r\nLong: {}", "x".repeat(40 << 10));
     client.write_all(head.as_bytes()).await.expect("it is connected");
-    within(20, "it counts", || held() >= 40 << 10).await;
+    wait_until(20, "it counts", || held() >= 40 << 10).await;
     client.write_all(b"\r\n\r\n").await.expect("it is connected");
     assert!(read_all(&mut client).await.ends_with("here"));
     assert_eq!(held(), 0);

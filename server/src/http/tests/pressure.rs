@@ -6,7 +6,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::streams::{EMPTY, call, connect, read};
 use super::*;
-use crate::http::account::Account;
+use crate::http::memory_budget::MemoryBudget;
 
 async fn panics() -> &'static str {
     tokio::task::yield_now().await;
@@ -20,7 +20,7 @@ const PANICKING: [(&str, &str, &str, &str); 3] = [
     ("POST", "/v3/kv/put", "code", "13"),
 ];
 
-async fn serving_panics() -> Server {
+async fn serving_panics() -> TestServer {
     serving_with(4, Router::new().route("/", get("here")).fallback(any(panics))).await
 }
 
@@ -36,7 +36,7 @@ async fn a_panic_in_a_handler_is_an_error_response_over_http_1() {
         assert!(head.starts_with("HTTP/1.1 500"), "{response}");
         assert_eq!(serde_json::from_str::<Value>(body).expect("JSON")[field].to_string(), value, "{response}");
     }
-    server.ask(&mut server.connect().await).await;
+    server.get(&mut server.connect().await).await;
 }
 
 /// etcd's Go client retries a write whose stream is reset.
@@ -58,14 +58,14 @@ async fn a_panic_in_a_handler_resets_no_stream_of_http_2() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewals_are_answered_while_unread_responses_have_all_memory_of_the_connection() {
+async fn keep_alives_succeed_while_response_budget_is_exhausted() {
     let server = serving_like_etcd().await;
     let (client, mut unread) = (connect(&server).await, Vec::new());
-    let held = || server.clients.places.totals.held.bytes(Use::Answers) / LARGE;
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses) / LARGE;
     for _ in 0..4 {
         unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await);
     }
-    within(60, "the responses wait", || held() == 4).await;
+    wait_until(60, "the responses wait", || held() == 4).await;
     let (response, mut out) = call(&client, "etcdserverpb.Lease/LeaseKeepAlive", EMPTY, false).await;
     let mut renewed = response.await.expect("a response").into_body();
     for _ in 0..3 {
@@ -76,7 +76,7 @@ async fn renewals_are_answered_while_unread_responses_have_all_memory_of_the_con
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewals_are_read_while_the_socket_takes_no_more_responses() {
+async fn keep_alives_are_read_while_socket_writes_are_blocked() {
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     let renews = post(async move |body: Body| {
         Body::from_stream(body.into_data_stream().inspect(move |_| arrived.send(()).expect("the test listens")))
@@ -90,10 +90,10 @@ async fn renewals_are_read_while_the_socket_takes_no_more_responses() {
     builder.initial_window_size(1 << 30).initial_connection_window_size(1 << 30);
     let (client, connection) = builder.handshake(tokio::io::join(silent, socket)).await.expect("it is connected");
     tokio::spawn(connection);
-    tokio::spawn(within(u64::MAX, "the test ends", || false));
+    tokio::spawn(wait_until(u64::MAX, "the test ends", || false));
     let _unread = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
-    let held = || server.clients.places.totals.held.bytes(Use::Answers);
-    within(60, "the response waits", || held() == LARGE).await;
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses);
+    wait_until(60, "the response waits", || held() == LARGE).await;
     // The paused clock moves only when the server can write no more.
     sleep(Duration::from_secs(1)).await;
     let (_response, mut out) = call(&client, "etcdserverpb.Lease/LeaseKeepAlive", EMPTY, false).await;
@@ -105,7 +105,7 @@ async fn renewals_are_read_while_the_socket_takes_no_more_responses() {
 }
 
 #[tokio::test]
-async fn renewals_are_collected_while_uploads_have_all_memory_for_requests() {
+async fn keep_alives_are_buffered_while_request_budget_is_exhausted() {
     const RENEWALS: &[u8] = &[0; 100_000];
     let may_read = Arc::new(Notify::new());
     let gate = may_read.clone();
@@ -114,20 +114,20 @@ async fn renewals_are_collected_while_uploads_have_all_memory_for_requests() {
         read_body(body, RENEWALS.len()).await
     });
     let server = serving_with(1, Router::new().route("/etcdserverpb.Lease/LeaseKeepAlive", late)).await;
-    let totals = &server.clients.places.totals;
-    let upload = |bytes| Account::new(totals.clone(), Arc::default()).claim(Use::Requests, bytes);
+    let totals = &server.http.limit.budget;
+    let upload = |bytes| MemoryBudget::new(totals.clone(), Arc::default()).try_charge(BudgetKind::Requests, bytes);
     let _uploads = Vec::from_iter(std::iter::from_fn(|| upload(RENEWALS.len())));
-    let uploaded = totals.held.bytes(Use::Requests);
+    let uploaded = totals.used.bytes(BudgetKind::Requests);
 
     let client = connect(&server).await;
     let (response, _) = call(&client, "etcdserverpb.Lease/LeaseKeepAlive", RENEWALS, true).await;
-    within(60, "the renewals are collected", || totals.held.bytes(Use::Requests) > uploaded).await;
+    wait_until(60, "the renewals are collected", || totals.used.bytes(BudgetKind::Requests) > uploaded).await;
     may_read.notify_one();
     assert_eq!(read(response).await, Ok((RENEWALS.len(), None)));
 }
 
 #[tokio::test]
-async fn tiny_frames_that_the_handler_does_not_read_count_as_their_bytes() {
+async fn unread_tiny_frames_are_charged_by_payload_size() {
     // More than `h2` lets wait.
     const FRAMES: usize = 20_000;
     let may_read = Arc::new(Notify::new());
@@ -142,16 +142,16 @@ async fn tiny_frames_that_the_handler_does_not_read_count_as_their_bytes() {
     for frame in 2..=FRAMES {
         out.send_data(Bytes::from_static(&[0]), frame == FRAMES).expect("it is connected");
     }
-    let held = || server.clients.places.totals.held.bytes(Use::Requests);
-    within(60, "the frames are collected", || held() >= FRAMES).await;
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Requests);
+    wait_until(60, "the frames are collected", || held() >= FRAMES).await;
     assert!(held() <= 2 * FRAMES, "{} bytes", held());
     may_read.notify_one();
     assert_eq!(read(response).await, Ok((FRAMES, None)));
-    within(60, "the memory is free", || held() == 0).await;
+    wait_until(60, "the memory is free", || held() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_burst_of_small_messages_does_not_end_the_connection_while_their_task_does_not_run() {
+async fn connection_survives_a_message_burst_while_handler_is_blocked() {
     const FRAMES: usize = 20_000;
     let may_run = Arc::new(Notify::new());
     let gate = may_run.clone();
@@ -165,8 +165,8 @@ async fn a_burst_of_small_messages_does_not_end_the_connection_while_their_task_
     for frame in 2..=FRAMES {
         out.send_data(Bytes::from_static(&[0]), frame == FRAMES).expect("it is connected");
     }
-    let held = || server.clients.places.totals.held.bytes(Use::Requests);
-    let collected = timeout(Duration::from_secs(60), within(u64::MAX, "", || held() >= FRAMES * 3 / 4)).await;
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Requests);
+    let collected = timeout(Duration::from_secs(60), wait_until(u64::MAX, "", || held() >= FRAMES * 3 / 4)).await;
     may_run.notify_one();
     collected.expect("the connection collects the frames");
     assert_eq!(read(response).await, Ok((FRAMES, None)));

@@ -6,7 +6,7 @@ const WATCH: &str = "GET /watch?key=a HTTP/1.1\r\nHost: a\r\nAccept: text/event-
 const LOCK: &str = "POST /locks/a/b HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}";
 
 /// Its watch sends pieces of so many bytes; if that is 0, nothing.
-async fn serving_rest(bytes: usize) -> Server {
+async fn serving_rest(bytes: usize) -> TestServer {
     let pieces = move || stream::repeat(bytes).take_while(|bytes| std::future::ready(*bytes > 0));
     let body = move || pieces().map(|bytes| Ok::<_, io::Error>(vec![b'x'; bytes])).chain(stream::pending());
     let waits = post(async |_: Bytes| std::future::pending::<()>().await);
@@ -16,21 +16,21 @@ async fn serving_rest(bytes: usize) -> Server {
     serving_with(20, router.route("/watch", watch).route("/locks/{*name}", waits)).await
 }
 
-async fn send(server: &Server, request: &str) -> TcpStream {
+async fn send(server: &TestServer, request: &str) -> TcpStream {
     let mut client = server.connect().await;
     client.write_all(request.as_bytes()).await.expect("it is connected");
     client
 }
 
 #[tokio::test(start_paused = true)]
-async fn they_last_until_the_client_goes_or_the_node_stops() {
+async fn watches_and_locks_last_until_disconnect_or_shutdown() {
     let server = serving_rest(0).await;
     let leaving = [send(&server, WATCH).await, send(&server, LOCK).await];
     let (mut watch, mut lock) = (send(&server, WATCH).await, send(&server, LOCK).await);
     sleep(Duration::from_secs(3_600)).await;
-    assert_eq!(server.clients.places.connections().len(), 4);
+    assert_eq!(server.http.limit.connections().len(), 4);
     drop(leaving);
-    within(3, "two have gone", || server.clients.places.connections().len() == 2).await;
+    wait_until(3, "two have gone", || server.http.limit.connections().len() == 2).await;
     server.stop.send(()).expect("it serves");
     timeout(Duration::from_secs(1), server.serving).await.expect("it stops at once").expect("it does not panic");
     let (watch, lock) = (read_all(&mut watch).await, read_all(&mut lock).await);
@@ -41,23 +41,23 @@ async fn they_last_until_the_client_goes_or_the_node_stops() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_and_lists_that_nobody_reads_count_and_are_cut_off() {
+async fn unread_events_and_lists_are_charged_and_time_out() {
     for request in [WATCH, "GET /kv HTTP/1.1\r\nHost: a\r\n\r\n"] {
         let server = serving_rest(1 << 20).await;
         let _reads_nothing = send(&server, request).await;
         sleep(Duration::from_secs(20)).await;
-        assert!(server.clients.places.totals.held.bytes(Use::Answers) > 0, "{request}");
-        within(90, "it is cut off", || server.clients.places.connections().is_empty()).await;
-        assert_eq!(server.clients.places.totals.held.bytes(Use::Answers), 0);
+        assert!(server.http.limit.budget.used.bytes(BudgetKind::Responses) > 0, "{request}");
+        wait_until(90, "it is cut off", || server.http.limit.connections().is_empty()).await;
+        assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Responses), 0);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_answer_to_a_write_counts_and_without_room_its_outcome_is_unknown() {
+async fn write_response_over_budget_reports_unknown_outcome() {
     let server = serving_rest(40 << 20).await;
     let txn = "POST /txn HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let _reads_nothing = send(&server, txn).await;
-    within(20, "it counts", || server.clients.places.totals.held.bytes(Use::Exchange) >= 40 << 20).await;
-    let answer = read_all(&mut send(&server, txn).await).await;
-    assert!(answer.starts_with("HTTP/1.1 504") && answer.contains(r#""outcome":"unknown""#), "{answer:.300}");
+    wait_until(20, "it counts", || server.http.limit.budget.used.bytes(BudgetKind::Http1) >= 40 << 20).await;
+    let response = read_all(&mut send(&server, txn).await).await;
+    assert!(response.starts_with("HTTP/1.1 504") && response.contains(r#""outcome":"unknown""#), "{response:.300}");
 }

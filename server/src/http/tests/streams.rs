@@ -7,14 +7,14 @@ use super::*;
 
 pub(super) const EMPTY: &[u8] = &[0; 5];
 
-pub(super) async fn connect(server: &Server) -> SendRequest<Bytes> {
+pub(super) async fn connect(server: &TestServer) -> SendRequest<Bytes> {
     let socket = server.connect().await;
     socket.set_nodelay(true).expect("it is a socket");
-    let greeted = h2::client::Builder::new().initial_connection_window_size(1 << 30).handshake(socket);
-    let (client, connection) = greeted.await.expect("it speaks HTTP/2");
+    let handshake = h2::client::Builder::new().initial_connection_window_size(1 << 30).handshake(socket);
+    let (client, connection) = handshake.await.expect("it speaks HTTP/2");
     tokio::spawn(connection);
     // A paused clock jumps to the next timer while bytes are on their way.
-    tokio::spawn(within(u64::MAX, "the test ends", || false));
+    tokio::spawn(wait_until(u64::MAX, "the test ends", || false));
     client
 }
 
@@ -26,14 +26,15 @@ pub(super) async fn call(
 ) -> (ResponseFuture, SendStream<Bytes>) {
     let request = Request::post(format!("http://localhost/{method}")).header("content-type", "application/grpc");
     let mut client = client.clone().ready().await.expect("it is connected");
-    let (answer, mut out) = client.send_request(request.body(()).expect("a request"), false).expect("it is connected");
+    let (response, mut out) =
+        client.send_request(request.body(()).expect("a request"), false).expect("it is connected");
     out.send_data(body.into(), ends).expect("it is connected");
-    (answer, out)
+    (response, out)
 }
 
 /// Reads an answer. Returns the length of its body and gRPC's code, or why it was reset.
-pub(super) async fn read(answer: ResponseFuture) -> Result<(usize, Option<tonic::Code>), Option<Reason>> {
-    let (head, mut body) = answer.await.map_err(|error| error.reason())?.into_parts();
+pub(super) async fn read(response: ResponseFuture) -> Result<(usize, Option<tonic::Code>), Option<Reason>> {
+    let (head, mut body) = response.await.map_err(|error| error.reason())?.into_parts();
     let mut bytes = 0;
     while let Some(piece) = body.data().await {
         let len = piece.map_err(|error| error.reason())?.len();
@@ -47,7 +48,7 @@ pub(super) async fn read(answer: ResponseFuture) -> Result<(usize, Option<tonic:
 const UNAVAILABLE: Option<tonic::Code> = Some(tonic::Code::Unavailable);
 
 #[tokio::test(start_paused = true)]
-async fn watches_and_locks_last_until_the_server_stops_and_do_not_delay_that() {
+async fn watches_and_locks_end_at_shutdown_without_delaying_it() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     let (lock, _) = call(&client, "v3lockpb.Lock/Lock", EMPTY, true).await;
@@ -56,74 +57,74 @@ async fn watches_and_locks_last_until_the_server_stops_and_do_not_delay_that() {
     let (lock, watch) = (tokio::spawn(read(lock)), tokio::spawn(read(watch)));
     sleep(Duration::from_secs(300)).await;
     assert!(!lock.is_finished() && !watch.is_finished());
-    assert_eq!(server.clients.places.totals.held.bytes(Use::Answers), 1 << 20, "one piece waits for the slow one");
+    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Responses), 1 << 20, "one piece waits for the slow one");
     server.stop.send(()).expect("it serves");
     timeout(Duration::from_secs(1), server.serving).await.expect("it stops at once").expect("it does not panic");
     assert_eq!(lock.await.expect("no panic"), Ok((0, UNAVAILABLE)));
     assert_eq!(watch.await.expect("no panic"), Ok((EMPTY.len(), UNAVAILABLE)));
-    within(1, "all tasks end", || server.clients.places.totals.held.bytes(Use::Streams) == 0).await;
+    wait_until(1, "all tasks end", || server.http.limit.budget.used.bytes(BudgetKind::Streams) == 0).await;
 }
 
 #[tokio::test]
-async fn a_server_that_stops_completes_a_long_answer() {
+async fn shutdown_completes_a_large_response() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
-    let (answer, _) = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
-    within(20, "it has begun", || server.clients.places.totals.held.bytes(Use::Answers) > 0).await;
+    let (response, _) = call(&client, "etcdserverpb.KV/Range", EMPTY, true).await;
+    wait_until(20, "it has begun", || server.http.limit.budget.used.bytes(BudgetKind::Responses) > 0).await;
     server.stop.send(()).expect("it serves");
     sleep(Duration::from_millis(300)).await;
-    assert_eq!(read(answer).await, Ok((LARGE, None)));
+    assert_eq!(read(response).await, Ok((LARGE, None)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_taken_back_is_forgotten() {
+async fn cancelled_streams_release_their_memory() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     for method in ["v3lockpb.Lock/Lock", "etcdserverpb.Watch/Watch", "v3electionpb.Election/Observe", "v3/kv/range"] {
         let (_answer, mut out) = call(&client, method, EMPTY, true).await;
         sleep(Duration::from_secs(1)).await;
-        assert!(server.clients.places.totals.held.bytes(Use::Streams) > 0, "{method}");
+        assert!(server.http.limit.budget.used.bytes(BudgetKind::Streams) > 0, "{method}");
         out.send_reset(Reason::CANCEL);
-        within(1, method, || server.clients.places.totals.held.bytes(Use::Streams) == 0).await;
+        wait_until(1, method, || server.http.limit.budget.used.bytes(BudgetKind::Streams) == 0).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_does_not_end_is_given_up() {
+async fn incomplete_request_times_out() {
     let server = serving_like_etcd().await;
     let client = connect(&server).await;
     let _long = call(&client, "etcdserverpb.Watch/Watch", b"\0\0\x10\0\0", false).await;
     let _open = call(&client, "etcdserverpb.KV/Put", EMPTY, false).await;
     sleep(Duration::from_secs(25)).await;
-    assert_eq!(server.clients.places.totals.held.bytes(Use::Requests), (1 << 20) + 5);
-    within(10, "both end", || server.clients.places.totals.held.bytes(Use::Streams) == 0).await;
-    assert_eq!(server.clients.places.totals.held.bytes(Use::Requests), 0);
+    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Requests), (1 << 20) + 5);
+    wait_until(10, "both end", || server.http.limit.budget.used.bytes(BudgetKind::Streams) == 0).await;
+    assert_eq!(server.http.limit.budget.used.bytes(BudgetKind::Requests), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_that_nobody_reads_are_reset_and_sooner_if_memory_is_short() {
+async fn unread_responses_are_reset_sooner_under_memory_pressure() {
     let server = serving_like_etcd().await;
     let (client, mut unread) = (connect(&server).await, Vec::new());
-    let held = || server.clients.places.totals.held.bytes(Use::Answers) / LARGE;
+    let held = || server.http.limit.budget.used.bytes(BudgetKind::Responses) / LARGE;
     for _ in 0..4 {
         unread.push(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await.0);
     }
     assert_eq!(read(call(&client, "etcdserverpb.KV/Range", EMPTY, true).await.0).await, Ok((0, UNAVAILABLE)));
     sleep(Duration::from_secs(20)).await;
     assert_eq!(held(), 3);
-    within(20, "all are reset", || held() == 0).await;
-    for answer in unread {
-        assert_eq!(read(answer).await, Err(Some(Reason::INTERNAL_ERROR)));
+    wait_until(20, "all are reset", || held() == 0).await;
+    for response in unread {
+        assert_eq!(read(response).await, Err(Some(Reason::INTERNAL_ERROR)));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_falls_silent_is_cut_off() {
+async fn unresponsive_client_is_disconnected() {
     let server = serving_like_etcd().await;
-    for said in [&b"PRI * HT"[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"] {
+    for preface in [&b"PRI * HT"[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"] {
         let mut client = server.connect().await;
-        client.write_all(said).await.expect("it is connected");
-        within(1, "it has a place", || !server.clients.places.connections().is_empty()).await;
-        within(35, "it is cut off", || server.clients.places.connections().is_empty()).await;
+        client.write_all(preface).await.expect("it is connected");
+        wait_until(1, "it has a place", || !server.http.limit.connections().is_empty()).await;
+        wait_until(35, "it is cut off", || server.http.limit.connections().is_empty()).await;
     }
 }

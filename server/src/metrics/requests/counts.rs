@@ -10,16 +10,16 @@ use prometheus_client::metrics::counter::ConstCounter;
 use quorate::inside::Histogram;
 
 use super::names::{GRPC_CODES, HTTP_METHODS, KEY, OTHER, ROUTES, SERVICES, grpc_type, pattern};
-use crate::metrics::page::{Labels, Page, Seconds};
+use crate::metrics::page::{Labels, MetricsPage, SecondsHistogram};
 
 /// Every status of HTTP is less.
 const HTTP_CODES: usize = 600;
 
 /// See the [module](self).
-pub(in crate::metrics) struct Requests {
+pub(in crate::metrics) struct RequestMetrics {
     /// Patterns of paths in the order of [`by_length`], each with its first series. A route has one for each of [`HTTP_METHODS`].
     patterns: Vec<(String, SeriesId)>,
-    series: Vec<Series>,
+    series: Vec<RequestSeries>,
 }
 
 /// Where a request is counted.
@@ -29,44 +29,44 @@ pub(super) struct SeriesId {
     pub(super) is_grpc: bool,
 }
 
-struct Series {
-    name: Name,
+struct RequestSeries {
+    name: SeriesName,
     /// From the first request on: most series never have one.
-    counts: OnceLock<Box<Counts>>,
+    counts: OnceLock<Box<SeriesCounts>>,
 }
 
-enum Name {
+enum SeriesName {
     Http { route: (&'static str, &'static str), method: &'static str },
     Grpc { service: &'static str, method: &'static str },
 }
 
 /// The requests of one series.
 #[derive(Default)]
-pub(super) struct Counts {
+pub(super) struct SeriesCounts {
     pub(super) started: AtomicU64,
     pub(super) received_bytes: AtomicU64,
     pub(super) sent_bytes: AtomicU64,
     /// By the status of HTTP, or the code of gRPC.
     ended: Box<[AtomicU64]>,
-    took: Histogram,
+    latency: Histogram,
 }
 
-impl Requests {
+impl RequestMetrics {
     pub(in crate::metrics) fn new() -> Self {
         let mut all = Self { patterns: Vec::new(), series: Vec::new() };
         for (service, method) in pairs(SERVICES) {
-            all.add(&format!("/{service}/{method}"), true, [Name::Grpc { service, method }]);
+            all.add(&format!("/{service}/{method}"), true, [SeriesName::Grpc { service, method }]);
         }
         for route in pairs(ROUTES) {
-            all.add(&[route.0, route.1].concat(), false, HTTP_METHODS.map(|method| Name::Http { route, method }));
+            all.add(&[route.0, route.1].concat(), false, HTTP_METHODS.map(|method| SeriesName::Http { route, method }));
         }
         all.patterns.sort_by(|(a, _), (b, _)| by_length(a).cmp(&by_length(b)));
         all
     }
 
-    fn add(&mut self, path: &str, is_grpc: bool, names: impl IntoIterator<Item = Name>) {
+    fn add(&mut self, path: &str, is_grpc: bool, names: impl IntoIterator<Item = SeriesName>) {
         self.patterns.push((pattern(path).to_owned(), SeriesId { at: self.series.len(), is_grpc }));
-        self.series.extend(names.into_iter().map(|name| Series { name, counts: OnceLock::new() }));
+        self.series.extend(names.into_iter().map(|name| RequestSeries { name, counts: OnceLock::new() }));
     }
 
     pub(super) fn find(&self, method: &str, path: &str) -> SeriesId {
@@ -80,10 +80,10 @@ impl Requests {
         SeriesId { at: first.at + method, ..first }
     }
 
-    pub(super) fn counts(&self, id: SeriesId) -> &Counts {
+    pub(super) fn counts(&self, id: SeriesId) -> &SeriesCounts {
         self.series[id.at].counts.get_or_init(|| {
             let codes = if id.is_grpc { GRPC_CODES.len() } else { HTTP_CODES };
-            Box::new(Counts { ended: (0..codes).map(|_| AtomicU64::new(0)).collect(), ..Counts::default() })
+            Box::new(SeriesCounts { ended: (0..codes).map(|_| AtomicU64::new(0)).collect(), ..SeriesCounts::default() })
         })
     }
 
@@ -99,11 +99,11 @@ impl Requests {
             + ended("GET", KEY, &[200, 304, 404, 412])
     }
 
-    pub(in crate::metrics) fn write(&self, page: &mut Page<'_>) -> fmt::Result {
+    pub(in crate::metrics) fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let used = self.series.iter().filter_map(|series| Some((&series.name, &**series.counts.get()?)));
-        let (grpc, http) = used.partition(|(name, _)| matches!(name, Name::Grpc { .. }));
-        Used(http).write_http(page)?;
-        Used(grpc).write_grpc(page)
+        let (grpc, http) = used.partition(|(name, _)| matches!(name, SeriesName::Grpc { .. }));
+        ActiveSeries(http).write_http(page)?;
+        ActiveSeries(grpc).write_grpc(page)
     }
 }
 
@@ -116,18 +116,18 @@ fn by_length(text: &str) -> (usize, &str) {
     (text.len(), text)
 }
 
-impl Counts {
-    pub(super) fn end(&self, code: usize, took: Option<Duration>) {
+impl SeriesCounts {
+    pub(super) fn end(&self, code: usize, latency: Option<Duration>) {
         if let Some(ended) = self.ended.get(code) {
             ended.fetch_add(1, Relaxed);
         }
-        if let Some(took) = took {
-            self.took.record(took);
+        if let Some(latency) = latency {
+            self.latency.record(latency);
         }
     }
 }
 
-impl Name {
+impl SeriesName {
     fn labels(&self) -> Labels {
         match *self {
             Self::Http { route, method } => vec![("method", method.to_owned()), ("route", [route.0, route.1].concat())],
@@ -152,21 +152,21 @@ impl Name {
 }
 
 /// The series of one protocol that have had a request.
-struct Used<'a>(Vec<(&'a Name, &'a Counts)>);
+struct ActiveSeries<'a>(Vec<(&'a SeriesName, &'a SeriesCounts)>);
 
-impl Used<'_> {
-    fn write_http(&self, page: &mut Page<'_>) -> fmt::Result {
+impl ActiveSeries<'_> {
+    fn write_http(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         page.family(&["quorate_http_requests_started_total"], "Requests that have begun.", self.started())?;
         page.family(&["quorate_http_requests_total"], "Requests that have ended; 499: the client left.", self.ended())?;
-        page.family(&["quorate_http_request_duration_seconds"], "Until the answer begins.", self.took())?;
+        page.family(&["quorate_http_request_duration_seconds"], "Until the answer begins.", self.latency())?;
         page.counter(&["quorate_http_received_bytes_total"], "Bodies of requests.", self.sum(|it| &it.received_bytes))?;
         page.counter(&["quorate_http_sent_bytes_total"], "Bodies of answers.", self.sum(|it| &it.sent_bytes))
     }
 
-    fn write_grpc(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn write_grpc(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         page.family(&["grpc_server_started_total"], "Calls that have begun.", self.started())?;
         page.family(&["grpc_server_handled_total"], "Calls that have ended.", self.ended())?;
-        page.family(&["grpc_server_handling_seconds"], "Until the status is sent.", self.took())?;
+        page.family(&["grpc_server_handling_seconds"], "Until the status is sent.", self.latency())?;
         let names = ["quorate_grpc_received_bytes_total", "etcd_network_client_grpc_received_bytes_total"];
         page.counter(&names, "Messages from clients.", self.sum(|it| &it.received_bytes))?;
         let names = ["quorate_grpc_sent_bytes_total", "etcd_network_client_grpc_sent_bytes_total"];
@@ -184,11 +184,11 @@ impl Used<'_> {
         })
     }
 
-    fn took(&self) -> impl Iterator<Item = (Labels, Seconds)> {
-        self.0.iter().map(|(name, counts)| (name.labels(), Seconds(counts.took.timings())))
+    fn latency(&self) -> impl Iterator<Item = (Labels, SecondsHistogram)> {
+        self.0.iter().map(|(name, counts)| (name.labels(), SecondsHistogram(counts.latency.timings())))
     }
 
-    fn sum(&self, counter: fn(&Counts) -> &AtomicU64) -> u64 {
+    fn sum(&self, counter: fn(&SeriesCounts) -> &AtomicU64) -> u64 {
         self.0.iter().map(|(_, counts)| counter(counts).load(Relaxed)).sum()
     }
 }

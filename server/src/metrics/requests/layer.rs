@@ -20,7 +20,7 @@ use openraft_rt::{AsyncRuntime, Instant};
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-use super::counts::{Counts, Requests, SeriesId};
+use super::counts::{RequestMetrics, SeriesCounts, SeriesId};
 use super::names::DIALECT;
 
 /// The status of a request whose client has left, as nginx and gRPC's gateway have it.
@@ -28,22 +28,22 @@ const CLIENT_LEFT: usize = 499;
 
 /// What the paths of a router mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Paths {
+pub(crate) enum RouteSet {
     /// They are those of the REST API, and of etcd.
-    Own,
+    Native,
     /// They are another system's, and count as one route.
     Dialect,
 }
 
 /// See the [module](self). `R` has the clock.
 pub(crate) struct CountLayer<R> {
-    requests: Arc<Requests>,
-    paths: Paths,
+    requests: Arc<RequestMetrics>,
+    paths: RouteSet,
     runtime: PhantomData<fn() -> R>,
 }
 
 impl<R> CountLayer<R> {
-    pub(in crate::metrics) fn new(requests: Arc<Requests>, paths: Paths) -> Self {
+    pub(in crate::metrics) fn new(requests: Arc<RequestMetrics>, paths: RouteSet) -> Self {
         Self { requests, paths, runtime: PhantomData }
     }
 }
@@ -55,29 +55,29 @@ impl<R> Clone for CountLayer<R> {
 }
 
 impl<R, S> Layer<S> for CountLayer<R> {
-    type Service = Counted<R, S>;
+    type Service = CountService<R, S>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Counted { layer: self.clone(), inner }
+        CountService { layer: self.clone(), inner }
     }
 }
 
 /// A service whose requests are counted.
-pub(crate) struct Counted<R, S> {
+pub(crate) struct CountService<R, S> {
     layer: CountLayer<R>,
     inner: S,
 }
 
-impl<R, S: Clone> Clone for Counted<R, S> {
+impl<R, S: Clone> Clone for CountService<R, S> {
     fn clone(&self) -> Self {
         self.layer.layer(self.inner.clone())
     }
 }
 
-impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> Service<Request> for Counted<R, S> {
+impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> Service<Request> for CountService<R, S> {
     type Response = Response;
     type Error = S::Error;
-    type Future = Answering<R, S::Future>;
+    type Future = CountFuture<R, S::Future>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -85,30 +85,31 @@ impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> S
 
     fn call(&mut self, mut request: Request) -> Self::Future {
         let CountLayer { requests, paths, .. } = &self.layer;
-        let path = if *paths == Paths::Own { request.uri().path() } else { DIALECT };
-        let place = Place { series: requests.find(request.method().as_str(), path), requests: requests.clone() };
-        place.counts().started.fetch_add(1, Relaxed);
+        let path = if *paths == RouteSet::Native { request.uri().path() } else { DIALECT };
+        let handle =
+            SeriesHandle { series: requests.find(request.method().as_str(), path), requests: requests.clone() };
+        handle.counts().started.fetch_add(1, Relaxed);
         if !request.body().is_end_stream() {
-            observe(request.body_mut(), Arriving(place.clone()));
+            observe(request.body_mut(), ReceivedBytes(handle.clone()));
         }
-        let call = Some(Call { place, begun: Some(R::Instant::now()) });
-        Answering { call, answer: self.inner.call(request) }
+        let call = Some(TrackedRequest { handle, started: Some(R::Instant::now()) });
+        CountFuture { call, inner: self.inner.call(request) }
     }
 }
 
 /// The future of an answer.
-pub(crate) struct Answering<R: AsyncRuntime, F> {
-    call: Option<Call<R>>,
-    answer: F,
+pub(crate) struct CountFuture<R: AsyncRuntime, F> {
+    call: Option<TrackedRequest<R>>,
+    inner: F,
 }
 
-impl<R: AsyncRuntime, E, F: Future<Output = Result<Response, E>> + Unpin> Future for Answering<R, F> {
+impl<R: AsyncRuntime, E, F: Future<Output = Result<Response, E>> + Unpin> Future for CountFuture<R, F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let mut response = ready!(Pin::new(&mut self.answer).poll(context))?;
+        let mut response = ready!(Pin::new(&mut self.inner).poll(context))?;
         if let Some(call) = self.call.take() {
-            call.answer(&mut response);
+            call.on_response(&mut response);
         }
         Poll::Ready(Ok(response))
     }
@@ -116,28 +117,28 @@ impl<R: AsyncRuntime, E, F: Future<Output = Result<Response, E>> + Unpin> Future
 
 /// Where a request is counted.
 #[derive(Clone)]
-struct Place {
-    requests: Arc<Requests>,
+struct SeriesHandle {
+    requests: Arc<RequestMetrics>,
     series: SeriesId,
 }
 
-impl Place {
-    fn counts(&self) -> &Counts {
+impl SeriesHandle {
+    fn counts(&self) -> &SeriesCounts {
         self.requests.counts(self.series)
     }
 }
 
 /// A request, which ends exactly once.
-struct Call<R: AsyncRuntime> {
-    place: Place,
+struct TrackedRequest<R: AsyncRuntime> {
+    handle: SeriesHandle,
     /// `None` when it has ended.
-    begun: Option<R::Instant>,
+    started: Option<R::Instant>,
 }
 
-impl<R: AsyncRuntime> Call<R> {
-    fn answer(mut self, response: &mut Response) {
+impl<R: AsyncRuntime> TrackedRequest<R> {
+    fn on_response(mut self, response: &mut Response) {
         match response.status() {
-            status if !self.place.series.is_grpc => self.end(status.as_u16().into()),
+            status if !self.handle.series.is_grpc => self.end(status.as_u16().into()),
             StatusCode::OK => self.end_by(response.headers()),
             // What clients make of an answer that is not gRPC's.
             StatusCode::NOT_FOUND => self.end(Code::Unimplemented as usize),
@@ -145,13 +146,13 @@ impl<R: AsyncRuntime> Call<R> {
         }
         match response.body().size_hint().exact() {
             // Nothing is left to learn from the body, which saves a box.
-            Some(bytes) if self.begun.is_none() => self.sent(bytes),
+            Some(bytes) if self.started.is_none() => self.sent(bytes),
             _ => observe(response.body_mut(), self),
         }
     }
 
     fn sent(&self, bytes: u64) {
-        self.place.counts().sent_bytes.fetch_add(bytes, Relaxed);
+        self.handle.counts().sent_bytes.fetch_add(bytes, Relaxed);
     }
 
     /// Ends it if these headers or trailers have a status of gRPC.
@@ -162,30 +163,30 @@ impl<R: AsyncRuntime> Call<R> {
     }
 
     fn end(&mut self, code: usize) {
-        if let Some(begun) = self.begun.take() {
-            self.place.counts().end(code, Some(begun.elapsed()));
+        if let Some(started) = self.started.take() {
+            self.handle.counts().end(code, Some(started.elapsed()));
         }
     }
 }
 
-impl<R: AsyncRuntime> Drop for Call<R> {
+impl<R: AsyncRuntime> Drop for TrackedRequest<R> {
     fn drop(&mut self) {
-        if self.begun.is_some() {
-            let code = if self.place.series.is_grpc { Code::Cancelled as usize } else { CLIENT_LEFT };
+        if self.started.is_some() {
+            let code = if self.handle.series.is_grpc { Code::Cancelled as usize } else { CLIENT_LEFT };
             // Without a time: a destructor may run outside of any task, where a simulated machine has no clock.
-            self.place.counts().end(code, None);
+            self.handle.counts().end(code, None);
         }
     }
 }
 
 /// Looks at what a body yields.
-trait Observer: Send + Unpin + 'static {
+trait BodyObserver: Send + Unpin + 'static {
     /// `None`: the body has ended, or failed.
-    fn sees(&mut self, frame: Option<&Frame<Bytes>>);
+    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>);
 }
 
-impl<R: AsyncRuntime> Observer for Call<R> {
-    fn sees(&mut self, frame: Option<&Frame<Bytes>>) {
+impl<R: AsyncRuntime> BodyObserver for TrackedRequest<R> {
+    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>) {
         let Some(frame) = frame else { return self.end(Code::Internal as usize) };
         if let Some(data) = frame.data_ref() {
             self.sent(data.len() as u64);
@@ -196,32 +197,32 @@ impl<R: AsyncRuntime> Observer for Call<R> {
 }
 
 /// Counts the bytes of a request.
-struct Arriving(Place);
+struct ReceivedBytes(SeriesHandle);
 
-impl Observer for Arriving {
-    fn sees(&mut self, frame: Option<&Frame<Bytes>>) {
+impl BodyObserver for ReceivedBytes {
+    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>) {
         if let Some(data) = frame.and_then(Frame::data_ref) {
             self.0.counts().received_bytes.fetch_add(data.len() as u64, Relaxed);
         }
     }
 }
 
-fn observe(body: &mut Body, observer: impl Observer) {
-    *body = Body::new(Observed { body: std::mem::take(body), observer });
+fn observe(body: &mut Body, observer: impl BodyObserver) {
+    *body = Body::new(ObservedBody { body: std::mem::take(body), observer });
 }
 
-struct Observed<O> {
+struct ObservedBody<O> {
     body: Body,
     observer: O,
 }
 
-impl<O: Observer> HttpBody for Observed<O> {
+impl<O: BodyObserver> HttpBody for ObservedBody<O> {
     type Data = Bytes;
     type Error = BoxError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        self.observer.sees(frame.as_ref().and_then(|frame| frame.as_ref().ok()));
+        self.observer.on_frame(frame.as_ref().and_then(|frame| frame.as_ref().ok()));
         // `Body` wraps the error again, and handlers look for its cause one level down.
         Poll::Ready(frame.map(|frame| frame.map_err(axum::Error::into_inner)))
     }

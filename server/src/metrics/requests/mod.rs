@@ -4,5 +4,5 @@ mod counts;
 mod layer;
 mod names;
 
-pub(super) use self::counts::Requests;
-pub(crate) use self::layer::{CountLayer, Paths};
+pub(super) use self::counts::RequestMetrics;
+pub(crate) use self::layer::{CountLayer, RouteSet};

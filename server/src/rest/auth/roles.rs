@@ -5,82 +5,82 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate::inside::Platform;
-use quorate_kv::Span;
-use quorate_kv::access::{Access, Edit, Permission, ROOT, Rejection, Role, RolePermission};
+use quorate_kv::KeyRange;
+use quorate_kv::auth::{Access, AuthAdminError, AuthCommand, Permission, ROOT, Role, RolePermission};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{edit, failed, name_at, parse, parse_body};
+use super::{edit, name_at, parse, parse_body, write_problem};
 use crate::percent;
-use crate::rest::api::Api;
-use crate::rest::item::range_of;
+use crate::rest::api::RestApi;
+use crate::rest::item::prefix_bounds;
 use crate::rest::problem::{Kind, Problem};
-use crate::rest::query::Query;
+use crate::rest::query::QueryParams;
 use crate::rest::response::json;
 use crate::service::Error;
 
 const ACCESSES: [(&str, Access); 3] =
     [("read", Access::Read), ("write", Access::Write), ("readwrite", Access::ReadWrite)];
-const GRANT: &str = r#"{"access": "read"}; or write, or readwrite"#;
+const GRANT_EXAMPLE: &str = r#"{"access": "read"}; or write, or readwrite"#;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewRole {
+struct RoleAddBody {
     name: String,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Grant {
+struct RoleGrantBody {
     access: String,
 }
 
-pub(super) async fn list<P: Platform>(State(api): State<Api<P>>) -> Result<Response, Problem> {
+pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
     let mut roles = api.store.roles().await?.1;
     if let Err(at) = roles.binary_search_by(|(name, _)| name.as_str().cmp(ROOT)) {
         roles.insert(at, (ROOT.to_owned(), Role::default()));
     }
-    Ok(json(&json!({ "roles": Vec::from_iter(roles.iter().map(|(name, role)| shown(name, role))) })))
+    Ok(json(&json!({ "roles": Vec::from_iter(roles.iter().map(|(name, role)| role_json(name, role))) })))
 }
 
-pub(super) async fn get<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
     let name = name_at(3, uri.path())?;
     let role = match api.store.role(&name).await {
-        Err(Error::Rejected(Rejection::RoleNotFound)) if name == ROOT => Role::default(),
+        Err(Error::AuthAdmin(AuthAdminError::RoleNotFound)) if name == ROOT => Role::default(),
         found => found?.1,
     };
-    Ok(json(&shown(&name, &role)))
+    Ok(json(&role_json(&name, &role)))
 }
 
-pub(super) async fn add<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<StatusCode, Problem> {
-    let NewRole { name } = parse(request, r#"{"name": "app"}"#).await?;
-    edit(&api, Ok(Edit::AddRole(name))).await.map(|_| StatusCode::CREATED)
+pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<StatusCode, Problem> {
+    let RoleAddBody { name } = parse(request, r#"{"name": "app"}"#).await?;
+    edit(&api, Ok(AuthCommand::AddRole(name))).await.map(|_| StatusCode::CREATED)
 }
 
-pub(super) async fn delete<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
-    edit(&api, name_at(3, uri.path()).map(Edit::DeleteRole)).await
+pub(super) async fn delete<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, name_at(3, uri.path()).map(AuthCommand::DeleteRole)).await
 }
 
-pub(super) async fn grant<P: Platform>(State(api): State<Api<P>>, request: Request) -> Result<StatusCode, Problem> {
-    let RolePermission { role, permission } = target(request.uri()).map_err(failed)?;
-    let Grant { access } = parse_body(request, GRANT).await?;
+pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<StatusCode, Problem> {
+    let RolePermission { role, permission } = target(request.uri()).map_err(write_problem)?;
+    let RoleGrantBody { access } = parse_body(request, GRANT_EXAMPLE).await?;
     let Some((_, access)) = ACCESSES.into_iter().find(|(name, _)| *name == access) else {
-        return Err(failed(Problem::new(Kind::InvalidRequest, format!("the body must be {GRANT}"))));
+        return Err(write_problem(Problem::new(Kind::InvalidRequest, format!("the body must be {GRANT_EXAMPLE}"))));
     };
     let permission = permission.map(|range| Permission { access: access.into(), ..range });
-    edit(&api, Ok(Edit::GrantPermission(RolePermission { role, permission }))).await
+    edit(&api, Ok(AuthCommand::GrantPermission(RolePermission { role, permission }))).await
 }
 
-pub(super) async fn revoke<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<StatusCode, Problem> {
-    edit(&api, target(&uri).map(Edit::RevokePermission)).await
+pub(super) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, target(&uri).map(AuthCommand::RevokePermission)).await
 }
 
 /// The role and the range of keys that a URL names.
 fn target(uri: &Uri) -> Result<RolePermission, Problem> {
-    let query = Query::parse(uri, &["key", "prefix", "from", "to"])?;
+    let query = QueryParams::parse(uri, &["key", "prefix", "from", "to"])?;
     let (key, range_end) = match ["key", "prefix", "from", "to"].map(|name| query.get(name)) {
         [Some([_, ..]), None, None, None] => (query.bytes("key"), Bytes::new()),
-        [None, Some(_), None, None] => range_of(&query.bytes("prefix")),
+        [None, Some(_), None, None] => prefix_bounds(&query.bytes("prefix")),
         [None, None, Some([_, ..]), None] => (query.bytes("from"), Bytes::from_static(b"\0")),
         // etcd's end for "all further keys" is a single 0 byte.
         [None, None, Some([_, ..]), Some(to @ [_, ..])] if to != [0] => (query.bytes("from"), query.bytes("to")),
@@ -92,23 +92,23 @@ fn target(uri: &Uri) -> Result<RolePermission, Problem> {
     Ok(RolePermission { role: name_at(3, uri.path())?, permission: Some(Permission { access: 0, key, range_end }) })
 }
 
-fn shown(name: &str, role: &Role) -> Value {
+fn role_json(name: &str, role: &Role) -> Value {
     let all = || vec![json!({ "access": "readwrite", "prefix": "" })];
-    let permissions = if name == ROOT { all() } else { role.permissions.iter().map(shown_permission).collect() };
+    let permissions = if name == ROOT { all() } else { role.permissions.iter().map(permission_json).collect() };
     json!({ "name": name, "permissions": permissions })
 }
 
-fn shown_permission(permission: &Permission) -> Value {
-    let is_prefix = |prefix: &Bytes| range_of(prefix) == (permission.key.clone(), permission.range_end.clone());
+fn permission_json(permission: &Permission) -> Value {
+    let is_prefix = |prefix: &Bytes| prefix_bounds(prefix) == (permission.key.clone(), permission.range_end.clone());
     let key = percent::encode(&permission.key);
-    let mut shown = match permission.span() {
-        Span::Key(_) => json!({ "key": key }),
+    let mut value = match permission.key_range() {
+        KeyRange::Key(_) => json!({ "key": key }),
         _ if is_prefix(&Bytes::new()) => json!({ "prefix": "" }),
         _ if is_prefix(&permission.key) => json!({ "prefix": key }),
-        Span::From(_) => json!({ "from": key }),
-        Span::Between(_, end) => json!({ "from": key, "to": percent::encode(&end) }),
+        KeyRange::From(_) => json!({ "from": key }),
+        KeyRange::Between(_, end) => json!({ "from": key, "to": percent::encode(&end) }),
     };
-    shown["access"] =
+    value["access"] =
         json!(ACCESSES.into_iter().find(|(_, access)| *access == permission.access()).map(|(name, _)| name));
-    shown
+    value
 }

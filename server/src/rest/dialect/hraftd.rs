@@ -14,25 +14,25 @@ use quorate_core::MemberStatus;
 use serde_json::{Value, json};
 
 use super::add_voter;
-use super::keys::{self, Values};
+use super::keys::{self, ValueType};
 use crate::address::Address;
 use crate::client;
-use crate::rest::api::Api;
+use crate::rest::api::RestApi;
 use crate::rest::body::read_body;
 use crate::rest::problem::{Kind, Outcome, Problem};
 use crate::rest::response::json;
-use crate::service::{Check, Right};
+use crate::service::{Authz, RootCheck};
 
 /// Time between two requests to join.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) fn router<P: Platform>(api: &Api<P>) -> Router {
-    keys::routes(api, Values::Strings)
-        .route("/join", post(api.gate(Right::Root(Check::Quorum), join::<P>)))
-        .route("/status", get(api.gate(Right::Login, status::<P>)))
+pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
+    keys::routes(api, ValueType::Strings)
+        .route("/join", post(api.auth(Authz::Root(RootCheck::Quorum), join::<P>)))
+        .route("/status", get(api.auth(Authz::User, status::<P>)))
 }
 
-async fn join<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<(), Problem> {
+async fn join<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<(), Problem> {
     let invalid = |detail: String| Problem::new(Kind::InvalidRequest, detail).with_outcome(Outcome::NotApplied);
     let body = read_body(body, api.limits.value_bytes_max).await?;
     let mut fields: BTreeMap<String, String> = serde_json::from_slice(&body).unwrap_or_default();
@@ -45,7 +45,7 @@ async fn join<P: Platform>(State(api): State<Api<P>>, body: Body) -> Result<(), 
     Ok(add_voter(&api.node, id, &address).await?)
 }
 
-async fn status<P: Platform>(State(api): State<Api<P>>) -> Response {
+async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Response {
     let cluster = api.node.cluster();
     let node = |node: Option<&MemberStatus>| -> Value {
         let address = node.and_then(|node| node.member.peer_addrs.first());
@@ -61,19 +61,20 @@ async fn status<P: Platform>(State(api): State<Api<P>>) -> Response {
 }
 
 /// Asks the node at `to` to add this one, until it agrees. hraftd asks only once, but the new node may be started first.
-pub(crate) async fn ask_to_join(to: Address, request: String) {
+pub(crate) async fn request_join(to: Address, request: String) {
     let mut last = String::new();
     loop {
-        let why =
-            match client::send(&to.clone().into(), Method::POST, "/join", Some(request.clone().into_bytes())).await {
-                Ok(answer) if answer.is_success() => return tracing::info!(%to, "joined the cluster"),
-                Ok(answer) => format!("{} ({})", answer.complaint(), answer.status),
-                Err(error) => error.to_string(),
-            };
+        let why = match client::send_json(&to.clone().into(), Method::POST, "/join", Some(request.clone().into_bytes()))
+            .await
+        {
+            Ok(response) if response.is_success() => return tracing::info!(%to, "joined the cluster"),
+            Ok(response) => format!("{} ({})", response.detail(), response.status),
+            Err(error) => error.to_string(),
+        };
         if why != last {
             tracing::warn!(%to, %why, "the cluster has not admitted this node yet; asking again every second");
             last = why;
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(JOIN_RETRY_INTERVAL).await;
     }
 }

@@ -18,70 +18,70 @@ use quorate_kv::{Command, Document};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{read, untyped, write};
+use super::{read, sniffed_response, write};
 use crate::percent;
-use crate::rest::api::Api;
+use crate::rest::api::RestApi;
 use crate::rest::body::read_body;
 use crate::rest::problem::{Kind, Outcome, Problem};
 use crate::rest::store::checked_key;
-use crate::service::Right;
+use crate::service::Authz;
 
 /// A `POST` may be as long as so many of the longest values.
-const LONGEST_VALUES_MAX: usize = 16;
+const BODY_LIMIT_FACTOR: usize = 16;
 /// Most keys of a `POST`. A short one takes many times its length in memory.
 const KEYS_MAX: usize = 150_000;
 
 /// What values may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Values {
+pub(super) enum ValueType {
     /// Strings. A key that does not exist has the empty string.
     Strings,
     /// Any JSON. A key that does not exist has null.
     Any,
 }
 
-pub(super) fn routes<P: Platform>(api: &Api<P>, values: Values) -> Router {
-    let set = post(api.gate(Right::Permission, move |State(api), body| set::<P>(api, values, body)));
+pub(super) fn routes<P: Platform>(api: &RestApi<P>, values: ValueType) -> Router {
+    let set = post(api.auth(Authz::Permission, move |State(api), body| set::<P>(api, values, body)));
     let without_key =
-        set.clone().get(api.gate(Right::Permission, no_key)).delete(api.gate(Right::Permission, nothing_removed));
-    let value = api.gate(Right::Permission, move |State(api), uri| value::<P>(api, values, uri));
+        set.clone().get(api.auth(Authz::Permission, no_key)).delete(api.auth(Authz::Permission, delete_without_key));
+    let value = api.auth(Authz::Permission, move |State(api), uri| value::<P>(api, values, uri));
     Router::new()
         .route("/key", without_key.clone())
         .route("/key/", without_key)
-        .route("/key/{*key}", set.get(value).delete(api.gate(Right::Permission, remove::<P>)))
+        .route("/key/{*key}", set.get(value).delete(api.auth(Authz::Permission, remove::<P>)))
 }
 
 async fn no_key() -> Problem {
     Problem::new(Kind::InvalidKey, "the key is missing; write /key/{key}")
 }
 
-async fn nothing_removed() -> Problem {
+async fn delete_without_key() -> Problem {
     no_key().await.with_outcome(Outcome::NotApplied)
 }
 
-async fn value<P: Platform>(api: Api<P>, values: Values, uri: Uri) -> Result<Response, Problem> {
+async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> Result<Response, Problem> {
     let key = path_key(&uri)?;
     let found = read(&api.store, key.as_bytes()).await?;
     let absent = match values {
-        Values::Strings => &b"\"\""[..],
-        Values::Any => b"null",
+        ValueType::Strings => &b"\"\""[..],
+        ValueType::Any => b"null",
     };
     // Written by hand, so that the document stays as it is.
     let mut body = format!("{{{}:", serde_json::Value::from(key)).into_bytes();
     body.extend_from_slice(found.as_deref().unwrap_or(absent));
     body.push(b'}');
-    Ok(untyped(body.into()))
+    Ok(sniffed_response(body.into()))
 }
 
-async fn set<P: Platform>(api: Api<P>, values: Values, body: Body) -> Result<(), Problem> {
+async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> Result<(), Problem> {
     let commands = commands(body, &api, values).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
     for (done, command) in commands.iter().enumerate() {
-        write(&api.store, command).await.map_err(|problem| problem.behind(done, commands.len()))?;
+        write(&api.store, command).await.map_err(|problem| problem.after_partial_batch(done, commands.len()))?;
     }
     Ok(())
 }
 
-async fn remove<P: Platform>(State(api): State<Api<P>>, uri: Uri) -> Result<(), Problem> {
+async fn remove<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<(), Problem> {
     let key = path_key(&uri).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
     write(&api.store, &Command::Delete { key: key.into(), condition: None }).await
 }
@@ -93,19 +93,19 @@ fn path_key(uri: &Uri) -> Result<String, Problem> {
     String::from_utf8(key).map_err(|_| invalid("the key is not text in UTF-8".to_owned()))
 }
 
-async fn commands<P: Platform>(body: Body, api: &Api<P>, values: Values) -> Result<Vec<Command>, Problem> {
+async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) -> Result<Vec<Command>, Problem> {
     let value_bytes_max = api.limits.value_bytes_max;
-    let body = read_body(body, value_bytes_max.saturating_mul(LONGEST_VALUES_MAX)).await?;
+    let body = read_body(body, value_bytes_max.saturating_mul(BODY_LIMIT_FACTOR)).await?;
     let bytes = 2 * body.len();
     api.store.decode(bytes, move || parse(&body, values, value_bytes_max)).await?.value
 }
 
-fn parse(body: &[u8], values: Values, value_bytes_max: usize) -> Result<Vec<Command>, Problem> {
-    let Entries(entries) = serde_json::from_slice(body).map_err(|error| {
+fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> Result<Vec<Command>, Problem> {
+    let PostedPairs(entries) = serde_json::from_slice(body).map_err(|error| {
         Problem::new(Kind::InvalidRequest, format!("the body is not a JSON object of keys and values: {error}"))
     })?;
     let command = |(key, value): (String, Box<RawValue>)| {
-        if values == Values::Strings && !value.get().starts_with('"') {
+        if values == ValueType::Strings && !value.get().starts_with('"') {
             let detail = format!("the value of {key:?} is not a string; all values must be strings");
             return Err(Problem::new(Kind::InvalidRequest, detail));
         }
@@ -121,15 +121,15 @@ fn parse(body: &[u8], values: Values, value_bytes_max: usize) -> Result<Vec<Comm
 }
 
 /// The keys and values of a `POST`.
-struct Entries(BTreeMap<String, Box<RawValue>>);
+struct PostedPairs(BTreeMap<String, Box<RawValue>>);
 
-impl<'de> Deserialize<'de> for Entries {
+impl<'de> Deserialize<'de> for PostedPairs {
     fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
         json.deserialize_map(Self(BTreeMap::new()))
     }
 }
 
-impl<'de> Visitor<'de> for Entries {
+impl<'de> Visitor<'de> for PostedPairs {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -152,10 +152,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_of_a_post_are_counted() {
+    fn post_with_too_many_keys_is_rejected() {
         for (keys, is_taken) in [(KEYS_MAX, true), (KEYS_MAX + 1, false)] {
             let entries: Vec<_> = (0..keys).map(|key| format!("\"{key}\":0")).collect();
-            assert_eq!(serde_json::from_str::<Entries>(&format!("{{{}}}", entries.join(","))).is_ok(), is_taken);
+            assert_eq!(serde_json::from_str::<PostedPairs>(&format!("{{{}}}", entries.join(","))).is_ok(), is_taken);
         }
     }
 }

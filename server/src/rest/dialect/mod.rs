@@ -16,13 +16,13 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use quorate::inside::Platform;
 use quorate::{Consistency, MemberError, NewMember, Node};
-use quorate_kv::{self as kv, Command, Limits, Span};
+use quorate_kv::{self as kv, Command, KeyRange, Limits};
 use tower::util::MapResponseLayer;
 
-use self::keys::Values;
+use self::keys::ValueType;
 use crate::address::Address;
-pub use crate::config::{Dialect, Settings};
-use crate::rest::api::Api;
+pub use crate::config::{Dialect, FlagNames};
+use crate::rest::api::RestApi;
 use crate::rest::problem::Problem;
 use crate::rest::response::uncached;
 use crate::rest::store::unexpected;
@@ -36,21 +36,21 @@ pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Rout
 
 /// The same over a store that other routers use, too.
 pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Limits) -> Router {
-    let api = Api::new(store, limits);
+    let api = RestApi::new(store, limits);
     let router = match dialect {
-        Dialect::Raftstarter => keys::routes(&api, Values::Any),
+        Dialect::Raftstarter => keys::routes(&api, ValueType::Any),
         Dialect::Raftexample => raftexample::router(&api),
         Dialect::Hraftd => hraftd::router(&api),
     };
     // These systems have no conditional writes: they would ignore the condition.
-    router.layer(from_fn(precondition::refuse)).layer(MapResponseLayer::new(uncached))
+    router.layer(from_fn(precondition::reject_any)).layer(MapResponseLayer::new(uncached))
 }
 
-pub(crate) use hraftd::ask_to_join;
+pub(crate) use hraftd::request_join;
 
 /// An answer with the type that Go guesses from its first bytes. Only text and binary data are told apart: a value must not
 /// become a page that a browser runs.
-fn untyped(body: Bytes) -> Response {
+fn sniffed_response(body: Bytes) -> Response {
     let is_binary = body.iter().take(512).any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f));
     let guessed = if is_binary { "application/octet-stream" } else { "text/plain; charset=utf-8" };
     ([(CONTENT_TYPE, guessed), (X_CONTENT_TYPE_OPTIONS, "nosniff")], body).into_response()
@@ -58,7 +58,7 @@ fn untyped(body: Bytes) -> Response {
 
 /// The document at `key`, from a linearizable read.
 async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {
-    let view = from.read_keys(Consistency::Linearizable, &Span::Key(Bytes::copy_from_slice(key))).await?;
+    let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(Bytes::copy_from_slice(key))).await?;
     Ok(store::query(&view, |state| kv::get(state, key))?.map(|found| found.value))
 }
 

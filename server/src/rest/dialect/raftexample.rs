@@ -17,16 +17,17 @@ use quorate::inside::Platform;
 use quorate_kv::{Command, Document};
 use serde::{Deserialize, Serialize};
 
-use super::{add_voter, read, untyped, write};
+use super::{add_voter, read, sniffed_response, write};
 use crate::address::Address;
-use crate::rest::api::Api;
+use crate::rest::api::RestApi;
 use crate::rest::body::read_body;
 use crate::rest::problem::{Outcome, Problem};
 use crate::rest::store::checked_key;
-use crate::service::{Check, Right};
+use crate::service::{Authz, RootCheck};
 
-pub(super) fn router<P: Platform>(api: &Api<P>) -> Router {
-    let (keys, members) = (api.gate(Right::Permission, handle::<P>), api.gate(Right::Root(Check::Quorum), handle::<P>));
+pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
+    let (keys, members) =
+        (api.auth(Authz::Permission, handle::<P>), api.auth(Authz::Root(RootCheck::Quorum), handle::<P>));
     Router::new().fallback(move |request: Request| match *request.method() {
         Method::POST | Method::DELETE => members.call(request, ()),
         _ => keys.call(request, ()),
@@ -34,7 +35,7 @@ pub(super) fn router<P: Platform>(api: &Api<P>) -> Router {
 }
 
 async fn handle<P: Platform>(
-    State(api): State<Api<P>>,
+    State(api): State<RestApi<P>>,
     method: Method,
     uri: Uri,
     body: Body,
@@ -44,8 +45,8 @@ async fn handle<P: Platform>(
     match method {
         Method::PUT => put(&api, key, body).await,
         Method::GET => match read(&api.store, &checked_key(key.into())?).await? {
-            Some(document) => Ok(untyped(raw(&document))),
-            None => Ok(failed(StatusCode::NOT_FOUND, "Failed to GET")),
+            Some(document) => Ok(sniffed_response(decode_value(&document))),
+            None => Ok(go_error(StatusCode::NOT_FOUND, "Failed to GET")),
         },
         Method::POST => add(&api, key, body).await,
         Method::DELETE => match number(key) {
@@ -54,11 +55,11 @@ async fn handle<P: Platform>(
                 Ok(_) | Err(MemberError::NotFound(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
                 Err(error) => Err(error.into()),
             },
-            None => Ok(failed(StatusCode::BAD_REQUEST, "Failed on DELETE")),
+            None => Ok(go_error(StatusCode::BAD_REQUEST, "Failed on DELETE")),
         },
         _ => {
             let allowed = ["PUT", "GET", "POST", "DELETE"].map(|method| (header::ALLOW, method));
-            let mut response = failed(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed");
+            let mut response = go_error(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed");
             for (name, method) in allowed {
                 response.headers_mut().append(name, axum::http::HeaderValue::from_static(method));
             }
@@ -67,19 +68,19 @@ async fn handle<P: Platform>(
     }
 }
 
-async fn put<P: Platform>(api: &Api<P>, key: &str, body: Body) -> Result<Response, Problem> {
+async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> Result<Response, Problem> {
     let key = checked_key(key.into()).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?.into();
     let value = read_body(body, api.limits.value_bytes_max).await?;
-    write(&api.store, &Command::Put { key, document: stored(&value), condition: None }).await?;
+    write(&api.store, &Command::Put { key, document: encode_value(&value), condition: None }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// The node need not run yet: it joins by itself when it is started with --join. In this case nothing is committed now.
-async fn add<P: Platform>(api: &Api<P>, key: &str, body: Body) -> Result<Response, Problem> {
+async fn add<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> Result<Response, Problem> {
     let url = read_body(body, api.limits.value_bytes_max).await?;
     let url = std::str::from_utf8(&url).ok().and_then(|url| url.trim().parse::<Address>().ok());
     let (Some(id), Some(url)) = (number(key), url.filter(Address::is_dialable)) else {
-        return Ok(failed(StatusCode::BAD_REQUEST, "Failed on POST"));
+        return Ok(go_error(StatusCode::BAD_REQUEST, "Failed on POST"));
     };
     match add_voter(&api.node, id, &url).await {
         Ok(()) => {}
@@ -104,7 +105,7 @@ fn number(text: &str) -> Option<String> {
 }
 
 /// As Go's `http.Error` writes it.
-fn failed(status: StatusCode, text: &str) -> Response {
+fn go_error(status: StatusCode, text: &str) -> Response {
     let no_sniff = (HeaderName::from_static("x-content-type-options"), "nosniff");
     (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (no_sniff.0, no_sniff.1)], format!("{text}\n"))
         .into_response()
@@ -113,11 +114,11 @@ fn failed(status: StatusCode, text: &str) -> Response {
 /// Bytes that are not text.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Raw {
+struct HexBytes {
     bytes: String,
 }
 
-fn stored(value: &[u8]) -> Document {
+fn encode_value(value: &[u8]) -> Document {
     let json = match std::str::from_utf8(value) {
         Ok(text) => serde_json::to_vec(text),
         Err(_) => {
@@ -125,7 +126,7 @@ fn stored(value: &[u8]) -> Document {
             for byte in value {
                 write!(bytes, "{byte:02x}").expect("a String takes everything");
             }
-            serde_json::to_vec(&Raw { bytes })
+            serde_json::to_vec(&HexBytes { bytes })
         }
     };
     let json = json.expect("strings are always JSON").into();
@@ -133,11 +134,11 @@ fn stored(value: &[u8]) -> Document {
 }
 
 /// The value as it was written. For a document that was written through the REST API, this is the document.
-fn raw(document: &Bytes) -> Bytes {
+fn decode_value(document: &Bytes) -> Bytes {
     if let Ok(text) = serde_json::from_slice::<String>(document) {
         return text.into();
     }
-    let hexadecimal = serde_json::from_slice::<Raw>(document).ok();
+    let hexadecimal = serde_json::from_slice::<HexBytes>(document).ok();
     let bytes = hexadecimal.filter(|raw| raw.bytes.is_ascii() && raw.bytes.len() % 2 == 0).and_then(|raw| {
         let pairs = (0..raw.bytes.len()).step_by(2);
         pairs.map(|at| u8::from_str_radix(&raw.bytes[at..at + 2], 16).ok()).collect::<Option<Vec<u8>>>()
@@ -150,18 +151,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_survives() {
+    fn any_value_round_trips() {
         for value in
             [&b""[..], b"foo", b"\"quoted\"\n\0", b"{\"bytes\":\"00\"}", b"\xff\x00\x80", "é\u{1F600}".as_bytes()]
         {
-            assert_eq!(raw(&stored(value).bytes()), value);
+            assert_eq!(decode_value(&encode_value(value).bytes()), value);
         }
-        assert_eq!(raw(&Bytes::from_static(b"{\"a\": 1}")), "{\"a\": 1}");
-        assert_eq!(raw(&Bytes::from_static(b"{\"bytes\":\"+1\"}")), "\x01");
+        assert_eq!(decode_value(&Bytes::from_static(b"{\"a\": 1}")), "{\"a\": 1}");
+        assert_eq!(decode_value(&Bytes::from_static(b"{\"bytes\":\"+1\"}")), "\x01");
     }
 
     #[test]
-    fn numbers_as_go_reads_them() {
+    fn node_numbers_parse_as_in_go() {
         for (text, number_of) in [("2", Some("2")), ("0x1F", Some("31")), ("0b11", Some("3")), ("0o7", Some("7"))] {
             assert_eq!(number(text).as_deref(), number_of);
         }

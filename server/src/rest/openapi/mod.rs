@@ -55,11 +55,11 @@ fn document() -> Value {
 /// The responses of an operation that has the `named` problems, and those that every request can have.
 fn responses(named: &Value, problems: &Value) -> Value {
     let mut by_status: BTreeMap<u64, BTreeSet<&str>> = BTreeMap::new();
-    let mut open: Vec<&str> = words(named).chain(["any"]).collect();
+    let mut open: Vec<&str> = strings(named).chain(["any"]).collect();
     while let Some(name) = open.pop() {
         match problems["types"][name][0].as_u64() {
             Some(status) => _ = by_status.entry(status).or_default().insert(name),
-            None => open.extend(words(problems["groups"].get(name).expect("a name is of a type or of a group"))),
+            None => open.extend(strings(problems["groups"].get(name).expect("a name is of a type or of a group"))),
         }
     }
     let response = |(status, names): (u64, BTreeSet<&str>)| {
@@ -86,14 +86,14 @@ fn to_json(yaml: &Yaml) -> Value {
         Yaml::Array(items) => items.iter().map(to_json).collect(),
         Yaml::Hash(pairs) => {
             let name = |name: &Yaml| name.as_str().map_or_else(|| to_json(name).to_string(), str::to_owned);
-            spelt_out(pairs.iter().map(|(key, value)| (name(key), to_json(value))).collect())
+            expand_shorthands(pairs.iter().map(|(key, value)| (name(key), to_json(value))).collect())
         }
         Yaml::Null | Yaml::Alias(_) | Yaml::BadValue => Value::Null,
     }
 }
 
 /// An object without the short forms of references and properties.
-fn spelt_out(mut object: Map<String, Value>) -> Value {
+fn expand_shorthands(mut object: Map<String, Value>) -> Value {
     if let Some(Value::String(target)) = object.get_mut("$ref") {
         target.insert_str(0, "#/components/");
     }
@@ -124,6 +124,6 @@ fn members(object: &mut Value) -> &mut Map<String, Value> {
     object.as_object_mut().expect("OpenAPI has an object here")
 }
 
-fn words(list: &Value) -> impl Iterator<Item = &str> {
+fn strings(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }

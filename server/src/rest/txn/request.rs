@@ -16,23 +16,23 @@ pub(super) const EXAMPLE: &str = r#"{"if": [{"key": "a", "mod_revision": 7}], "t
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Txn<'a> {
+pub(super) struct TxnBody<'a> {
     #[serde(default, borrow)]
-    r#if: Vec<Condition<'a>>,
+    r#if: Vec<CompareJson<'a>>,
     #[serde(default, borrow)]
-    then: Vec<Op<'a>>,
+    then: Vec<OpJson<'a>>,
     #[serde(default, borrow)]
-    r#else: Vec<Op<'a>>,
+    r#else: Vec<OpJson<'a>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Condition<'a> {
+struct CompareJson<'a> {
     key: String,
     #[serde(default)]
     prefix: bool,
     #[serde(default)]
-    op: Comparison,
+    op: CompareOp,
     mod_revision: Option<u64>,
     create_revision: Option<u64>,
     version: Option<u64>,
@@ -44,7 +44,7 @@ struct Condition<'a> {
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
-enum Comparison {
+enum CompareOp {
     #[default]
     #[serde(rename = "==")]
     Equal,
@@ -58,7 +58,7 @@ enum Comparison {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
-enum Op<'a> {
+enum OpJson<'a> {
     Get {
         key: Option<String>,
         prefix: Option<String>,
@@ -79,10 +79,10 @@ enum Op<'a> {
     },
 }
 
-impl Txn<'_> {
+impl TxnBody<'_> {
     pub(super) fn parse(self, limits: &Limits) -> Result<TxnRequest, Problem> {
         Ok(TxnRequest {
-            compare: each("if", self.r#if, Condition::parse)?,
+            compare: each("if", self.r#if, CompareJson::parse)?,
             success: each("then", self.then, |op| op.parse(limits))?,
             failure: each("else", self.r#else, |op| op.parse(limits))?,
         })
@@ -95,7 +95,7 @@ fn each<T, U>(list: &str, entries: Vec<T>, parse: impl Fn(T) -> Result<U, Proble
     entries.into_iter().enumerate().map(parse).collect()
 }
 
-impl Condition<'_> {
+impl CompareJson<'_> {
     fn parse(self) -> Result<Compare, Problem> {
         let (key, range_end) = if self.prefix { keys(None, Some(self.key))? } else { keys(Some(self.key), None)? };
         let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
@@ -115,17 +115,17 @@ impl Condition<'_> {
             ));
         };
         let result = match (self.op, self.exists) {
-            (Comparison::Equal, None | Some(false)) | (Comparison::NotEqual, Some(true)) => CompareResult::Equal,
-            (Comparison::Equal | Comparison::NotEqual, _) => CompareResult::NotEqual,
-            (Comparison::Less, None) => CompareResult::Less,
-            (Comparison::Greater, None) => CompareResult::Greater,
+            (CompareOp::Equal, None | Some(false)) | (CompareOp::NotEqual, Some(true)) => CompareResult::Equal,
+            (CompareOp::Equal | CompareOp::NotEqual, _) => CompareResult::NotEqual,
+            (CompareOp::Less, None) => CompareResult::Less,
+            (CompareOp::Greater, None) => CompareResult::Greater,
             (_, Some(_)) => return Err(invalid("exists can only be compared with == or !=")),
         };
         Ok(Compare { result: result.into(), target: target.into(), key, operand: Some(operand), range_end })
     }
 }
 
-impl Op<'_> {
+impl OpJson<'_> {
     fn parse(self, limits: &Limits) -> Result<RequestOp, Problem> {
         Ok(RequestOp::from(match self {
             Self::Get { key, prefix, limit } => {
@@ -159,7 +159,7 @@ impl Op<'_> {
 fn keys(key: Option<String>, prefix: Option<String>) -> Result<(Bytes, Bytes), Problem> {
     match (key, prefix) {
         (Some(key), None) => Ok((item::key(&key)?, Bytes::new())),
-        (None, Some(prefix)) => Ok(item::range_of(&item::prefix(&prefix)?)),
+        (None, Some(prefix)) => Ok(item::prefix_bounds(&item::prefix(&prefix)?)),
         _ => Err(invalid("give exactly one of key and prefix")),
     }
 }

@@ -5,22 +5,22 @@ use quorate_kv::api::{Event, EventType};
 use serde::Serialize;
 
 use crate::percent;
-use crate::rest::item::{self, Item};
+use crate::rest::item::{self, KvJson};
 use crate::rest::problem::{self, Problem};
-use crate::service::Position;
+use crate::service::FeedCursor;
 
 const EVENT_STREAM: &str = "text/event-stream";
 
 /// How messages are separated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub(crate) enum WatchFormat {
     Events,
     Lines,
 }
 
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
-pub(super) enum Message<'a> {
+pub(super) enum WatchMessage<'a> {
     /// Events follow that are later than `revision`. The store is at `current`.
     Watching {
         revision: u64,
@@ -28,47 +28,47 @@ pub(super) enum Message<'a> {
     },
     Put {
         #[serde(flatten)]
-        item: Item<'a>,
+        item: KvJson<'a>,
         #[serde(flatten)]
-        context: Context<'a>,
+        context: EventContext<'a>,
     },
     Delete {
         key: String,
         mod_revision: i64,
         #[serde(flatten)]
-        context: Context<'a>,
+        context: EventContext<'a>,
     },
     Progress {
         revision: u64,
     },
     Error {
-        problem: problem::Body<'a>,
+        problem: problem::ProblemBody<'a>,
     },
 }
 
 /// What both kinds of events have.
 #[derive(Serialize)]
-pub(super) struct Context<'a> {
+pub(super) struct EventContext<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    prev: Option<Item<'a>>,
+    prev: Option<KvJson<'a>>,
     /// Whether it ends its revision.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     last: bool,
 }
 
-impl<'a> Message<'a> {
+impl<'a> WatchMessage<'a> {
     /// `position` is that after the event.
-    pub(super) fn of(event: &'a Event, position: Position) -> Option<Self> {
+    pub(super) fn of(event: &'a Event, position: FeedCursor) -> Option<Self> {
         let kv = event.kv.as_ref()?;
-        let context = Context { prev: event.prev_kv.as_ref().map(Item::of), last: position.events == 0 };
+        let context = EventContext { prev: event.prev_kv.as_ref().map(KvJson::of), last: position.events == 0 };
         Some(match event.r#type() {
-            EventType::Put => Self::Put { item: Item::of(kv), context },
+            EventType::Put => Self::Put { item: KvJson::of(kv), context },
             EventType::Delete => Self::Delete { key: percent::encode(&kv.key), mod_revision: kv.mod_revision, context },
         })
     }
 }
 
-impl Format {
+impl WatchFormat {
     /// What a request accepts.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
@@ -86,12 +86,12 @@ impl Format {
     /// The message that ends a watch. It has no id, so a browser resumes from the one before.
     pub(crate) fn failure(self, problem: &Problem) -> Vec<u8> {
         let mut out = Vec::new();
-        self.write(&mut out, &Message::Error { problem: problem.body() }, None);
+        self.write(&mut out, &WatchMessage::Error { problem: problem.body() }, None);
         out
     }
 
     /// `position` is that after the message.
-    pub(super) fn write(self, out: &mut Vec<u8>, message: &Message<'_>, position: Option<Position>) {
+    pub(super) fn write(self, out: &mut Vec<u8>, message: &WatchMessage<'_>, position: Option<FeedCursor>) {
         let mut line = serde_json::to_vec(message).expect("a message has no map with keys other than strings");
         item::one_line(&mut line);
         if self == Self::Events {
@@ -104,14 +104,14 @@ impl Format {
 }
 
 /// `42` after all events of that revision, and `42.3` after three of them, if there are more.
-fn id(Position { revision, events }: Position) -> String {
+fn id(FeedCursor { revision, events }: FeedCursor) -> String {
     if events == 0 { revision.to_string() } else { format!("{}.{events}", revision + 1) }
 }
 
 /// The position that an [`id`] stands for.
-pub(super) fn position(id: &str) -> Option<Position> {
+pub(super) fn position(id: &str) -> Option<FeedCursor> {
     let Some((revision, events)) = id.split_once('.') else {
-        return Some(Position { revision: id.parse().ok()?, events: 0 });
+        return Some(FeedCursor { revision: id.parse().ok()?, events: 0 });
     };
-    Some(Position { revision: revision.parse::<u64>().ok()?.checked_sub(1)?, events: events.parse().ok()? })
+    Some(FeedCursor { revision: revision.parse::<u64>().ok()?.checked_sub(1)?, events: events.parse().ok()? })
 }

@@ -10,37 +10,37 @@ use axum::http::{HeaderMap, HeaderName, Uri, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use quorate::inside::Platform;
-use quorate_kv::Span;
+use quorate_kv::KeyRange;
 
-pub(crate) use self::format::Format;
+pub(crate) use self::format::WatchFormat;
 
-use self::format::Message;
-use super::api::Api;
+use self::format::WatchMessage;
+use super::api::RestApi;
 use super::item;
 use super::problem::{Kind, Problem};
-use super::query::Query;
+use super::query::QueryParams;
 use super::store::checked_key;
-use crate::service::{Feed, Position};
+use crate::service::{EventFeed, FeedCursor};
 
 /// A piece of the answer ends with the event that makes it longer than this. The server counts the memory of pieces, so one is large enough for all
 /// that a feed usually reads at once.
-const PIECE_BYTES_MAX: usize = 2 << 20;
+const CHUNK_BYTES_MAX: usize = 2 << 20;
 
 pub(crate) async fn get<P: Platform>(
-    State(api): State<Api<P>>,
+    State(api): State<RestApi<P>>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let query = Query::parse(&uri, &["key", "prefix", "from_revision", "prev"])?;
-    let (span, after, prev) = (span(&query)?, after(&query, &headers)?, query.flag("prev")?);
-    let format = Format::of(&headers);
-    let (feed, current) = Feed::open(&api.store, span, after, prev).await?;
+    let query = QueryParams::parse(&uri, &["key", "prefix", "from_revision", "prev"])?;
+    let (range, after, prev) = (key_range(&query)?, resume_cursor(&query, &headers)?, query.flag("prev")?);
+    let format = WatchFormat::of(&headers);
+    let (feed, current) = EventFeed::open(&api.store, range, after, prev).await?;
     let (mut first, position) = (Vec::new(), feed.position());
-    format.write(&mut first, &Message::Watching { revision: position.revision, current }, Some(position));
+    format.write(&mut first, &WatchMessage::Watching { revision: position.revision, current }, Some(position));
     let others = stream::unfold(Some(feed), move |feed| async move {
         let mut feed = feed?;
         Some(match feed.wait().await {
-            Ok(()) => (piece(&mut feed, format), Some(feed)),
+            Ok(()) => (next_chunk(&mut feed, format), Some(feed)),
             Err(why) => (format.failure(&why.into()), None),
         })
     });
@@ -51,35 +51,35 @@ pub(crate) async fn get<P: Platform>(
 }
 
 /// The events that there are, or else the progress.
-fn piece<P: Platform>(feed: &mut Feed<P>, format: Format) -> Vec<u8> {
+fn next_chunk<P: Platform>(feed: &mut EventFeed<P>, format: WatchFormat) -> Vec<u8> {
     let mut out = Vec::new();
-    while out.len() < PIECE_BYTES_MAX
+    while out.len() < CHUNK_BYTES_MAX
         && let Some(event) = feed.take()
     {
-        if let Some(message) = Message::of(&event, feed.position()) {
+        if let Some(message) = WatchMessage::of(&event, feed.position()) {
             format.write(&mut out, &message, Some(feed.position()));
         }
     }
     if out.is_empty() {
-        format.write(&mut out, &Message::Progress { revision: feed.position().revision }, Some(feed.position()));
+        format.write(&mut out, &WatchMessage::Progress { revision: feed.position().revision }, Some(feed.position()));
     }
     out.shrink_to_fit();
     out
 }
 
-fn span(query: &Query) -> Result<Span, Problem> {
+fn key_range(query: &QueryParams) -> Result<KeyRange, Problem> {
     match (query.get("key"), query.get("prefix")) {
         (Some(_), Some(_)) => Err(Problem::new(Kind::InvalidQuery, "give key or prefix, not both")),
-        (Some(key), None) => Ok(Span::Key(checked_key(key.to_vec())?.into())),
-        (None, _) => Ok(item::span_of(&query.bytes("prefix"))),
+        (Some(key), None) => Ok(KeyRange::Key(checked_key(key.to_vec())?.into())),
+        (None, _) => Ok(item::prefix_range(&query.bytes("prefix"))),
     }
 }
 
 /// A browser that connects again sends its first URL, so the header comes first.
-fn after(query: &Query, headers: &HeaderMap) -> Result<Option<Position>, Problem> {
+fn resume_cursor(query: &QueryParams, headers: &HeaderMap) -> Result<Option<FeedCursor>, Problem> {
     let from = query.revision("from_revision")?;
     let Some(id) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
-        return Ok(from.map(|from| Position { revision: from.saturating_sub(1), events: 0 }));
+        return Ok(from.map(|from| FeedCursor { revision: from.saturating_sub(1), events: 0 }));
     };
     let detail = "Last-Event-ID must be the id of an event of this watch, such as 42 or 42.3";
     id.to_str().ok().and_then(format::position).map(Some).ok_or_else(|| Problem::new(Kind::InvalidRequest, detail))

@@ -1,20 +1,21 @@
 //! When the certificates of the members expire.
 
-use super::facts::Facts;
-use super::shown::{Finding, ShownCertificate, Verdict};
-use crate::service::host::Validity;
+use super::facts::ClusterFacts;
+use super::response::{CertificateStatus, HealthFinding, HealthStatus};
+use crate::service::host::CertValidity;
 use crate::units::{age, date};
 
 const DAY_S: u64 = 86_400;
 /// A verdict, from so many seconds before the end on. A certificate that lives briefly, and is renewed by a machine, gets it only in the last
 /// one of so many parts of its life.
-const NOTICES: [(Verdict, u64, u64); 2] = [(Verdict::AtRisk, 3 * DAY_S, 20), (Verdict::Degraded, 14 * DAY_S, 5)];
+const EXPIRY_THRESHOLDS: [(HealthStatus, u64, u64); 2] =
+    [(HealthStatus::AtRisk, 3 * DAY_S, 20), (HealthStatus::Degraded, 14 * DAY_S, 5)];
 
 /// The first to expire first.
-pub(super) fn shown(facts: &Facts) -> Vec<ShownCertificate> {
+pub(super) fn statuses(facts: &ClusterFacts) -> Vec<CertificateStatus> {
     let mut all: Vec<_> = all(facts).collect();
     all.sort_by_key(|(_, certificate)| certificate.until_s);
-    let show = |(node, certificate): (&str, &Validity)| ShownCertificate {
+    let show = |(node, certificate): (&str, &CertValidity)| CertificateStatus {
         node: node.to_owned(),
         kind: certificate.kind.clone(),
         subject: certificate.subject.clone(),
@@ -24,17 +25,22 @@ pub(super) fn shown(facts: &Facts) -> Vec<ShownCertificate> {
     all.into_iter().map(show).collect()
 }
 
-pub(super) fn findings(facts: &Facts) -> impl Iterator<Item = Finding> {
+pub(super) fn findings(facts: &ClusterFacts) -> impl Iterator<Item = HealthFinding> {
     all(facts).filter_map(|(node, certificate)| finding(node, certificate, facts.now_s?))
 }
 
-fn all(facts: &Facts) -> impl Iterator<Item = (&str, &Validity)> {
+fn all(facts: &ClusterFacts) -> impl Iterator<Item = (&str, &CertValidity)> {
     facts.members.iter().flat_map(|member| member.certificates.iter().map(|one| (member.name.as_str(), one)))
 }
 
-fn finding(node: &str, Validity { kind, from_s, until_s, problem, .. }: &Validity, now_s: u64) -> Option<Finding> {
+fn finding(
+    node: &str,
+    CertValidity { kind, from_s, until_s, problem, .. }: &CertValidity,
+    now_s: u64,
+) -> Option<HealthFinding> {
     let (left_s, life_s) = (until_s.saturating_sub(now_s), until_s.saturating_sub(*from_s));
-    let notice = NOTICES.into_iter().find(|(_, before_s, parts)| left_s <= (life_s / parts).min(*before_s));
+    let threshold =
+        EXPIRY_THRESHOLDS.into_iter().find(|(_, before_s, parts)| left_s <= (life_s / parts).min(*before_s));
     let (what, step) = match kind.strip_suffix("-ca") {
         Some(kind) => {
             (format!("The CA that {node} trusts for {kind}s"), "Add a new CA to its file, and issue new certificates")
@@ -44,13 +50,17 @@ fn finding(node: &str, Validity { kind, from_s, until_s, problem, .. }: &Validit
             "Renew it (`quorate tls renew`), and replace its files",
         ),
     };
-    let (verdict, reason) = match (notice, problem) {
+    let (verdict, reason) = match (threshold, problem) {
         (Some((verdict, ..)), _) if left_s == 0 => (verdict, format!("{what} expired on {}.", date(*until_s))),
         (Some((verdict, ..)), _) => (verdict, format!("{what} expires in {}, on {}.", age(left_s), date(*until_s))),
         (None, Some(problem)) => {
-            (Verdict::Degraded, format!("{what} has a bad file, with which it would not start: {problem}."))
+            (HealthStatus::Degraded, format!("{what} has a bad file, with which it would not start: {problem}."))
         }
         (None, None) => return None,
     };
-    Some(Finding { verdict, reason, next_step: format!("{step}. No restart is needed. Check with `quorate status`.") })
+    Some(HealthFinding {
+        verdict,
+        reason,
+        next_step: format!("{step}. No restart is needed. Check with `quorate status`."),
+    })
 }

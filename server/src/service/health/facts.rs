@@ -4,22 +4,22 @@ use quorate::{MissingPeer, NodeId, NodeStatus};
 use quorate_core::Membership;
 use quorate_kv::{Alarm, LastBackup};
 
-use crate::service::host::{Space, Validity};
+use crate::service::host::{CertValidity, VolumeSpace};
 
 /// The version of a member that knows no questions.
-pub(super) const OLDER_PROGRAM: &str = "older program";
+pub(super) const OLDER_VERSION: &str = "older program";
 /// A disk with more free space is not nearly full, unless the data is larger.
-const PLENTY_BYTES: u64 = 2 << 30;
+const AMPLE_FREE_BYTES: u64 = 2 << 30;
 
 /// The cluster, as one node has found it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct ClusterFacts {
     /// The name of that node.
     pub(super) node: String,
     /// Why it is no member, if it is none.
-    pub(super) outside: Option<String>,
+    pub(super) not_member: Option<String>,
     /// Whether a quorum has just confirmed a leader.
-    pub(super) is_led: bool,
+    pub(super) has_leader: bool,
     pub(super) membership: Membership,
     /// In the order of their names.
     pub(super) members: Vec<MemberFacts>,
@@ -44,24 +44,24 @@ pub(super) struct MemberFacts {
     pub(super) api_addr: Option<String>,
     pub(super) version: Option<String>,
     pub(super) lag_entries: Option<u64>,
-    pub(super) space: Option<Space>,
-    pub(super) certificates: Vec<Validity>,
+    pub(super) space: Option<VolumeSpace>,
+    pub(super) certificates: Vec<CertValidity>,
     pub(super) is_full: bool,
     pub(super) is_too_slow: bool,
     /// Whether it has not applied in time what was committed when it was asked.
     pub(super) is_behind: bool,
     /// Whether its state is not that of the others.
-    pub(super) differs: bool,
+    pub(super) has_diverged: bool,
     /// Why it does not answer.
     pub(super) unreachable: Option<String>,
     /// The members that do not answer its pings.
-    pub(super) misses: Vec<NodeId>,
+    pub(super) unreachable_peers: Vec<NodeId>,
     /// Why it serves no clients.
     pub(super) unready: Option<String>,
 }
 
 impl MemberFacts {
-    pub(super) fn answers(&self) -> bool {
+    pub(super) fn is_reachable(&self) -> bool {
         self.unreachable.is_none()
     }
 
@@ -71,26 +71,26 @@ impl MemberFacts {
     }
 
     /// Whether it has all that was written, and takes more at once. Only such a member can replace another one.
-    pub(super) fn is_fit(&self) -> bool {
-        self.answers()
+    pub(super) fn is_healthy(&self) -> bool {
+        self.is_reachable()
             && self.unready.is_none()
-            && !(self.is_full || self.is_too_slow || self.is_behind || self.differs)
+            && !(self.is_full || self.is_too_slow || self.is_behind || self.has_diverged)
     }
 
     /// Less than a tenth is free. On a large disk with little data that is still plenty.
     pub(super) fn is_nearly_full(&self) -> bool {
-        let least = |space: Space| (space.total_bytes / 10).min(PLENTY_BYTES.max(space.data_bytes));
+        let least = |space: VolumeSpace| (space.total_bytes / 10).min(AMPLE_FREE_BYTES.max(space.data_bytes));
         self.space.is_some_and(|space| space.free_bytes < least(space))
     }
 }
 
-impl Facts {
+impl ClusterFacts {
     /// Only while a quorum follows it.
     pub(super) fn leader(&self) -> Option<&MemberFacts> {
-        self.members.iter().find(|member| self.is_led && member.role == NodeStatus::Leader)
+        self.members.iter().find(|member| self.has_leader && member.role == NodeStatus::Leader)
     }
 
-    pub(super) fn votes(&self, member: &MemberFacts) -> bool {
+    pub(super) fn is_voter(&self, member: &MemberFacts) -> bool {
         self.membership.is_voter(member.id)
     }
 
@@ -100,7 +100,7 @@ impl Facts {
 
     /// The voters for which `counts` holds.
     pub(super) fn voters(&self, counts: impl Fn(&MemberFacts) -> bool) -> Vec<&MemberFacts> {
-        self.members.iter().filter(|member| self.votes(member) && counts(member)).collect()
+        self.members.iter().filter(|member| self.is_voter(member) && counts(member)).collect()
     }
 
     /// Whether they are a quorum.
@@ -109,45 +109,50 @@ impl Facts {
     }
 
     /// The members that are up, and that this one does not reach.
-    pub(super) fn missed_by(&self, member: &MemberFacts) -> Vec<&MemberFacts> {
-        self.members.iter().filter(|other| other.answers() && member.misses.contains(&other.id)).collect()
+    pub(super) fn unreachable_from(&self, member: &MemberFacts) -> Vec<&MemberFacts> {
+        self.members
+            .iter()
+            .filter(|other| other.is_reachable() && member.unreachable_peers.contains(&other.id))
+            .collect()
     }
 
     /// Whether one of the other voters could lead: it and the fit ones that it has contact with are a quorum.
-    pub(super) fn goes_on_without(&self, gone: &MemberFacts) -> bool {
-        let is_left = |member: &MemberFacts| member.id != gone.id && member.is_fit();
-        let are_linked = |a: &MemberFacts, b: &MemberFacts| !a.misses.contains(&b.id) && !b.misses.contains(&a.id);
+    pub(super) fn survives_without(&self, gone: &MemberFacts) -> bool {
+        let is_left = |member: &MemberFacts| member.id != gone.id && member.is_healthy();
+        let are_linked = |a: &MemberFacts, b: &MemberFacts| {
+            !a.unreachable_peers.contains(&b.id) && !b.unreachable_peers.contains(&a.id)
+        };
         self.voters(is_left).into_iter().any(|next| self.has_quorum(|other| is_left(other) && are_linked(next, other)))
     }
 
     /// How many more voters may fail, whichever they are.
-    pub(super) fn tolerates(&self) -> usize {
-        let fit = self.voters(MemberFacts::is_fit);
+    pub(super) fn fault_tolerance(&self) -> usize {
+        let healthy = self.voters(MemberFacts::is_healthy);
         let spare = self.membership.configs.iter().map(|config| {
-            fit.iter().filter(|member| config.contains(&member.id)).count().saturating_sub(config.len() / 2 + 1)
+            healthy.iter().filter(|member| config.contains(&member.id)).count().saturating_sub(config.len() / 2 + 1)
         });
-        let spare = spare.min().filter(|_| self.is_led).unwrap_or(0);
+        let spare = spare.min().filter(|_| self.has_leader).unwrap_or(0);
         // With broken links, only what was tried out is promised.
-        match self.members.iter().any(|member| !self.missed_by(member).is_empty()) {
-            true => spare.min(fit.iter().all(|member| self.goes_on_without(member)).into()),
+        match self.members.iter().any(|member| !self.unreachable_from(member).is_empty()) {
+            true => spare.min(healthy.iter().all(|member| self.survives_without(member)).into()),
             false => spare,
         }
     }
 
     /// The members whose programs know less than that of another member.
-    pub(super) fn older(&self) -> Vec<&MemberFacts> {
+    pub(super) fn outdated(&self) -> Vec<&MemberFacts> {
         let known = |member: &MemberFacts| {
             let record = self.membership.members.get(&member.id);
             record.map(|record| (record.machine_version, record.feature_level))
         };
         let most = self.members.iter().map(known).max().flatten();
-        let is_older = |member: &&MemberFacts| known(member) < most || member.version.as_deref() == Some(OLDER_PROGRAM);
+        let is_older = |member: &&MemberFacts| known(member) < most || member.version.as_deref() == Some(OLDER_VERSION);
         self.members.iter().filter(is_older).collect()
     }
 }
 
 /// Whether it answers that it belongs to another cluster. Only the text of a refusal gets here.
-pub(super) fn is_elsewhere(peer: &MissingPeer) -> bool {
+pub(super) fn is_in_other_cluster(peer: &MissingPeer) -> bool {
     peer.why.starts_with("it is in cluster ")
 }
 

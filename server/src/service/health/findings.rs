@@ -6,40 +6,40 @@ use quorate::MissingPeer;
 use quorate_kv::Alarm;
 
 use super::certificates;
-use super::facts::{Facts, MemberFacts, is_elsewhere, names};
-use super::shown::Finding;
-use super::shown::Verdict::{self, AtRisk, Degraded, Down, Healthy};
+use super::facts::{ClusterFacts, MemberFacts, is_in_other_cluster, names};
+use super::response::HealthFinding;
+use super::response::HealthStatus::{self, AtRisk, Degraded, Down, Healthy};
 use crate::units::bytes;
 
 /// From so many percent of the quota on.
-const QUOTA_VERDICTS: [(u64, Verdict); 3] = [(100, Down), (95, AtRisk), (80, Degraded)];
+const QUOTA_THRESHOLDS: [(u64, HealthStatus); 3] = [(100, Down), (95, AtRisk), (80, Degraded)];
 const ADD_A_NODE: &str = "on another machine with `quorate --name NAME --peer-url URL --join PEER_ADDR`";
 
 /// The worst first; of equally bad ones, the cause before its effects.
-pub(super) fn of(facts: &Facts) -> Vec<Finding> {
-    if let Some(why) = &facts.outside {
+pub(super) fn of(facts: &ClusterFacts) -> Vec<HealthFinding> {
+    if let Some(why) = &facts.not_member {
         let step =
             "Start the other nodes of its cluster. If they run, add it with `quorate member add NAME PEER_ADDR`.";
         return vec![finding(Down, format!("{} is no member of a cluster: {why}.", facts.node), step)];
     }
     let mut all: Vec<_> = quorum(facts).into_iter().collect();
-    all.extend(facts.members.iter().filter_map(|member| trouble(facts, member)));
+    all.extend(facts.members.iter().filter_map(|member| member_finding(facts, member)));
     all.extend(facts.members.iter().filter_map(|member| broken_links(facts, member)));
-    all.extend(facts.members.iter().filter_map(|member| little_space(facts, member)));
+    all.extend(facts.members.iter().filter_map(|member| low_disk_space(facts, member)));
     all.extend(certificates::findings(facts));
     all.extend(facts.alarms.iter().map(|raised| alarm(*raised)));
     all.extend(quota(facts));
-    all.extend(layout(facts));
+    all.extend(topology(facts));
     all.extend(hints(facts));
     all.sort_by_key(|finding| Reverse(finding.verdict));
     // What repairs this cluster is wrong if the data is in the other one.
     let verdict = all.first().map_or(AtRisk, |worst| worst.verdict.max(AtRisk));
-    let elsewhere = facts.missing.iter().filter(|peer| is_elsewhere(peer));
+    let elsewhere = facts.missing.iter().filter(|peer| is_in_other_cluster(peer));
     elsewhere.map(|peer| other_cluster(facts, peer, verdict)).chain(all).collect()
 }
 
 /// A node cannot tell whether the peer has the data that this cluster lacks, or was removed and has another job now.
-fn other_cluster(facts: &Facts, peer: &MissingPeer, verdict: Verdict) -> Finding {
+fn other_cluster(facts: &ClusterFacts, peer: &MissingPeer, verdict: HealthStatus) -> HealthFinding {
     let (node, name) = (&facts.node, &peer.name);
     let reason =
         format!("The flags of {node} name {name}, which is in another cluster: your data may be there, and not here.");
@@ -51,8 +51,8 @@ fn other_cluster(facts: &Facts, peer: &MissingPeer, verdict: Verdict) -> Finding
 }
 
 /// The reason for the verdict "healthy".
-pub(super) fn all_is_well(facts: &Facts) -> String {
-    match (facts.members.len(), facts.tolerates()) {
+pub(super) fn healthy_reason(facts: &ClusterFacts) -> String {
+    match (facts.members.len(), facts.fault_tolerance()) {
         (1, _) => "The only node works.".to_owned(),
         (all, 0) => format!("All {all} members work."),
         (all, 1) => format!("All {all} members work, and any one of them may fail."),
@@ -60,35 +60,36 @@ pub(super) fn all_is_well(facts: &Facts) -> String {
     }
 }
 
-fn finding(verdict: Verdict, reason: impl Into<String>, next_step: impl Into<String>) -> Finding {
-    Finding { verdict, reason: reason.into(), next_step: next_step.into() }
+fn finding(verdict: HealthStatus, reason: impl Into<String>, next_step: impl Into<String>) -> HealthFinding {
+    HealthFinding { verdict, reason: reason.into(), next_step: next_step.into() }
 }
 
 /// Why nothing can be committed.
-fn quorum(facts: &Facts) -> Option<Finding> {
-    let (answering, silent) = (facts.voters(MemberFacts::answers), facts.voters(|member| !member.answers()));
-    let full = facts.voters(|member| member.answers() && member.is_full);
+fn quorum(facts: &ClusterFacts) -> Option<HealthFinding> {
+    let (reachable, unreachable) =
+        (facts.voters(MemberFacts::is_reachable), facts.voters(|member| !member.is_reachable()));
+    let full = facts.voters(|member| member.is_reachable() && member.is_full);
     let lost = facts.voters(MemberFacts::has_lost_data);
-    if !facts.is_led && !lost.is_empty() && !facts.has_quorum(|member| !member.has_lost_data()) {
+    if !facts.has_leader && !lost.is_empty() && !facts.has_quorum(|member| !member.has_lost_data()) {
         let reason =
             format!("There is no quorum: the data of {} is lost, and new nodes run in their place.", names(&lost));
         let step = "If the old disks still exist, start the nodes with them. If not, run `quorate backup --stale FILE` here, and see \
                     \"The majority is lost\" in the manual.";
         Some(finding(Down, reason, step))
-    } else if !facts.is_led && !facts.has_quorum(MemberFacts::answers) {
-        let stopped = names(&facts.voters(|member| !member.answers() && !member.has_lost_data()));
-        let (node, silent, answering, all) =
-            (&facts.node, names(&silent), answering.len(), answering.len() + silent.len());
-        let reason = format!("There is no quorum: {node} reaches {answering} of {all} voters, and not {silent}.");
+    } else if !facts.has_leader && !facts.has_quorum(MemberFacts::is_reachable) {
+        let stopped = names(&facts.voters(|member| !member.is_reachable() && !member.has_lost_data()));
+        let (node, unreachable, reachable, all) =
+            (&facts.node, names(&unreachable), reachable.len(), reachable.len() + unreachable.len());
+        let reason = format!("There is no quorum: {node} reaches {reachable} of {all} voters, and not {unreachable}.");
         let step = format!(
             "Start {stopped} again. If only {node} is cut off, `quorate status --api ADDR` at another node shows that. If their disks \
              are lost permanently, see \"Disaster recovery\" in the manual."
         );
         Some(finding(Down, reason, step))
-    } else if !facts.is_led {
+    } else if !facts.has_leader {
         let step = "Run `quorate status` again: an election takes seconds. If it lasts, check the network between all voters, and their logs.";
         Some(finding(Down, "A quorum of voters answers, but it follows no leader.", step))
-    } else if !full.is_empty() && !facts.has_quorum(|member| member.answers() && !member.is_full) {
+    } else if !full.is_empty() && !facts.has_quorum(|member| member.is_reachable() && !member.is_full) {
         let reason = format!("Writes are refused, and reads go on: there is no space on the disk of {}.", names(&full));
         Some(finding(Down, reason, FREE_SPACE))
     } else {
@@ -98,13 +99,13 @@ fn quorum(facts: &Facts) -> Option<Finding> {
 
 const FREE_SPACE: &str = "Free space there, or make the volume larger, and check with `quorate status`. Delete nothing in the data directory.";
 
-/// Why a member is not [fit](MemberFacts::is_fit).
-fn trouble(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
+/// Why a member is not [fit](MemberFacts::is_healthy).
+fn member_finding(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
     let name = &member.name;
     let wait =
         format!("Run `quorate status` again. If it lasts, read the log of {name}, and check its disk and its network.");
     let (reason, step) = if member.has_lost_data() {
-        let step = match facts.is_led {
+        let step = match facts.has_leader {
             true => format!("Run `quorate member remove {name}`, and see \"Replace a machine\" in the manual."),
             false => "First get a quorum back, and check with `quorate status`.".to_owned(),
         };
@@ -113,14 +114,14 @@ fn trouble(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
         let step =
             format!("Start {name} again. If it is lost, run `quorate member remove {name}`, and add a new node.");
         (format!("{name} does not answer ({why})."), step)
-    } else if member.differs {
+    } else if member.has_diverged {
         let step = format!(
             "Run `quorate backup FILE` at {name} and at another node, and report this bug. Then run `quorate member remove {name}`, and add a new node."
         );
         return Some(finding(AtRisk, format!("The state of {name} differs from that of other members."), step));
     } else if member.is_full {
         (format!("The disk of {name} is full."), FREE_SPACE.to_owned())
-    } else if !facts.is_led {
+    } else if !facts.has_leader {
         // No member is ready then.
         return None;
     } else if member.is_too_slow {
@@ -137,55 +138,55 @@ fn trouble(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
         return None;
     };
     // Without a quorum, `quorate member remove` does not work, and the first finding says what does.
-    if !facts.is_led && !member.answers() && !member.has_lost_data() {
+    if !facts.has_leader && !member.is_reachable() && !member.has_lost_data() {
         return Some(finding(Degraded, reason, format!("Start {name} again, and check with `quorate status`.")));
     }
-    Some(match facts.is_led && facts.votes(member) && facts.tolerates() == 0 {
+    Some(match facts.has_leader && facts.is_voter(member) && facts.fault_tolerance() == 0 {
         true => finding(AtRisk, format!("{reason} One more failure can stop all writes."), step),
         false => finding(Degraded, reason, step),
     })
 }
 
-fn broken_links(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
-    let missed = Some(facts.missed_by(member)).filter(|missed| !missed.is_empty())?;
-    let is_needed = facts.voters(|_| true).len() > 2 && facts.tolerates() == 0;
+fn broken_links(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
+    let missed = Some(facts.unreachable_from(member)).filter(|missed| !missed.is_empty())?;
+    let is_needed = facts.voters(|_| true).len() > 2 && facts.fault_tolerance() == 0;
     let step = "If it lasts, check the network between them. `quorate member list` at that member says why.";
     let reason = format!("{} does not reach {}.", member.name, names(&missed));
     Some(finding(if is_needed { AtRisk } else { Degraded }, reason, step))
 }
 
-fn little_space(facts: &Facts, member: &MemberFacts) -> Option<Finding> {
+fn low_disk_space(facts: &ClusterFacts, member: &MemberFacts) -> Option<HealthFinding> {
     let space = member.space.filter(|_| member.is_nearly_full() && !member.is_full)?;
-    let is_needed = facts.votes(member) && !facts.has_quorum(|voter| voter.is_fit() && !voter.is_nearly_full());
+    let is_needed = facts.is_voter(member) && !facts.has_quorum(|voter| voter.is_healthy() && !voter.is_nearly_full());
     let (free, total) = (bytes(space.free_bytes), bytes(space.total_bytes));
     let reason = format!("The disk of {} is nearly full: {free} of {total} are free.", member.name);
     let step = "Free space there, or make the volume larger. `quorate usage` shows what grows in the store.";
     Some(finding(if is_needed { AtRisk } else { Degraded }, reason, step))
 }
 
-fn alarm(alarm: Alarm) -> Finding {
+fn alarm(alarm: Alarm) -> HealthFinding {
     let refused = if alarm.kind == Alarm::CORRUPT { "reads and writes" } else { "puts" };
     let reason =
         format!("Somebody has raised the alarm {} for member {:x}: {refused} are refused.", alarm.name(), alarm.member);
     finding(Down, reason, "When its cause is gone, run `etcdctl alarm disarm`.")
 }
 
-fn quota(facts: &Facts) -> Option<Finding> {
+fn quota(facts: &ClusterFacts) -> Option<HealthFinding> {
     let (used, quota) = (facts.used_bytes?, facts.quota_bytes);
     let percent = (u128::from(used) * 100).checked_div(quota.into())?;
-    let (_, verdict) = QUOTA_VERDICTS.into_iter().find(|(from, _)| percent >= u128::from(*from))?;
+    let (_, verdict) = QUOTA_THRESHOLDS.into_iter().find(|(from, _)| percent >= u128::from(*from))?;
     let effect = if verdict == Down { "puts are refused" } else { "at 100 %, puts are refused" };
     let step = "See what is large with `quorate usage`. Delete keys and shorten the history (PUT /cluster/history), or raise the quota (PUT /cluster/limits).";
     Some(finding(verdict, format!("The store uses {percent} % of its quota of {}: {effect}.", bytes(quota)), step))
 }
 
 /// What the members cannot survive even if all of them work.
-fn layout(facts: &Facts) -> Option<Finding> {
+fn topology(facts: &ClusterFacts) -> Option<HealthFinding> {
     if facts.membership.is_joint() {
         let step = "Run `quorate status` again: the change ends by itself when a quorum of the old voters and one of the new voters answer.";
         return Some(finding(Degraded, "A change of the voters is under way.", step));
     }
-    let learner = facts.members.iter().find(|member| !facts.votes(member));
+    let learner = facts.members.iter().find(|member| !facts.is_voter(member));
     let promote = learner.map(|learner| format!("Run `quorate member promote {}`, or start", learner.name));
     let start = promote.as_deref().unwrap_or("Start");
     match facts.voters(|_| true).as_slice() {
@@ -205,7 +206,7 @@ fn layout(facts: &Facts) -> Option<Finding> {
 }
 
 /// What may be as the operator wants it.
-fn hints(facts: &Facts) -> Vec<Finding> {
+fn hints(facts: &ClusterFacts) -> Vec<HealthFinding> {
     let mut hints = Vec::new();
     if facts.has_quorum(|member| facts.is_in_memory(member)) {
         let in_memory = names(&facts.voters(|member| facts.is_in_memory(member)));
@@ -216,13 +217,13 @@ fn hints(facts: &Facts) -> Vec<Finding> {
             "To keep them, run `quorate backup FILE`, and restore it on nodes without --store memory.",
         ));
     }
-    let older = facts.older();
+    let older = facts.outdated();
     if !older.is_empty() {
         let reason =
             format!("An older program runs on {}: some requests need the newer one on all members.", names(&older));
         hints.push(finding(Healthy, reason, "Upgrade one node at a time, and run `quorate status` before each."));
     }
-    for peer in facts.missing.iter().filter(|peer| !is_elsewhere(peer)) {
+    for peer in facts.missing.iter().filter(|peer| !is_in_other_cluster(peer)) {
         let reason = format!("The flags of {} name {}, which is no member ({}).", facts.node, peer.name, peer.why);
         hints.push(finding(
             Healthy,
@@ -230,7 +231,7 @@ fn hints(facts: &Facts) -> Vec<Finding> {
             "Start it, or correct --initial-cluster or --join. `quorate member list` shows the members.",
         ));
     }
-    if facts.last_backup.is_none() && facts.is_led {
+    if facts.last_backup.is_none() && facts.has_leader {
         hints.push(finding(Healthy, "No backup is known.", "Run `quorate backup FILE` regularly."));
     }
     hints

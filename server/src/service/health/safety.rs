@@ -2,8 +2,8 @@
 
 use quorate::NodeStatus;
 
-use super::facts::{Facts, MemberFacts, names};
-use super::shown::Safety;
+use super::facts::{ClusterFacts, MemberFacts, names};
+use super::response::Safety;
 
 fn safe(text: impl Into<String>) -> Safety {
     Safety { safe: true, text: text.into() }
@@ -14,36 +14,36 @@ fn not_safe(text: impl Into<String>) -> Safety {
 }
 
 /// Whether the cluster goes on without this member.
-pub(super) fn if_stopped(facts: &Facts, member: &MemberFacts) -> Safety {
-    let goes_on = |other: &MemberFacts| other.id != member.id && other.is_fit();
+pub(super) fn if_stopped(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
+    let remains = |other: &MemberFacts| other.id != member.id && other.is_healthy();
     let others = facts.voters(|other| other.id != member.id);
-    if !facts.votes(member) {
+    if !facts.is_voter(member) {
         safe("It does not vote, so writes do not need it.")
     } else if others.is_empty() && facts.is_in_memory(member) {
         not_safe("It is the only voter, and has the data in memory: the data is lost.")
     } else if others.is_empty() {
         not_safe("It is the only voter: nothing is written until it is back. The data stays.")
-    } else if !facts.is_led {
+    } else if !facts.has_leader {
         not_safe("There is no leader, and an election may need it.")
-    } else if !facts.goes_on_without(member) {
+    } else if !facts.survives_without(member) {
         not_safe("The other voters that work and reach each other are no quorum: writes stop until it is back.")
-    } else if !member.answers() {
-        safe(format!("It is away already. {} are a quorum.", names(&facts.voters(goes_on))))
+    } else if !member.is_reachable() {
+        safe(format!("It is away already. {} are a quorum.", names(&facts.voters(remains))))
     } else {
         let first = if member.role == NodeStatus::Leader { "Another node takes the lead. " } else { "" };
-        safe(format!("{first}The cluster goes on with {}.", names(&facts.voters(goes_on))))
+        safe(format!("{first}The cluster goes on with {}.", names(&facts.voters(remains))))
     }
 }
 
 /// Whether every acknowledged write survives the loss of this member's disk.
-pub(super) fn if_lost(facts: &Facts, member: &MemberFacts) -> Safety {
-    let is_left = |other: &MemberFacts| other.id != member.id && other.answers() && !other.differs;
+pub(super) fn if_lost(facts: &ClusterFacts, member: &MemberFacts) -> Safety {
+    let is_left = |other: &MemberFacts| other.id != member.id && other.is_reachable() && !other.has_diverged;
     // A write is on a majority of the voters: so it is on another one than this, and every quorum has one that has it.
     let is_needed =
-        |other: &MemberFacts| is_left(other) && (facts.has_quorum(is_left) || facts.is_led && other.is_fit());
+        |other: &MemberFacts| is_left(other) && (facts.has_quorum(is_left) || facts.has_leader && other.is_healthy());
     let copies = facts.voters(is_needed);
     let memory = if copies.iter().all(|copy| facts.is_in_memory(copy)) { ", but only in memory" } else { "" };
-    if !facts.votes(member) {
+    if !facts.is_voter(member) {
         safe("It does not vote: the voters have every write.")
     } else if facts.members.len() == 1 && facts.last_backup.is_some() {
         not_safe("There is no second copy: the writes since the last backup are lost.")
@@ -64,14 +64,14 @@ pub(super) fn if_lost(facts: &Facts, member: &MemberFacts) -> Safety {
 }
 
 /// Whether all members can be restarted, one after another, while clients go on.
-pub(super) fn upgrade(facts: &Facts) -> Safety {
-    let unfit: Vec<_> = facts.members.iter().filter(|member| !member.is_fit()).collect();
+pub(super) fn upgrade(facts: &ClusterFacts) -> Safety {
+    let unhealthy: Vec<_> = facts.members.iter().filter(|member| !member.is_healthy()).collect();
     let needed = facts.voters(|member| !if_stopped(facts, member).safe);
-    let older = facts.older();
-    if !facts.is_led || facts.outside.is_some() {
+    let older = facts.outdated();
+    if !facts.has_leader || facts.not_member.is_some() {
         not_safe("There is no leader.")
-    } else if !unfit.is_empty() {
-        not_safe(format!("Wait until all members work, {} too.", names(&unfit)))
+    } else if !unhealthy.is_empty() {
+        not_safe(format!("Wait until all members work, {} too.", names(&unhealthy)))
     } else if facts.membership.is_joint() {
         not_safe("Wait until the change of the voters has ended.")
     } else if needed.iter().any(|member| facts.is_in_memory(member)) {

@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use quorate::{Member, MissingPeer, NodeId, NodeStatus};
 use quorate_kv::{Alarm, LastBackup};
 
-use super::Verdict::{AtRisk, Degraded, Down, Healthy};
-use super::facts::{Facts, MemberFacts, OLDER_PROGRAM};
-use super::{Health, Verdict, judge};
-use crate::service::{Space, Validity};
+use super::HealthStatus::{AtRisk, Degraded, Down, Healthy};
+use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
+use super::{ClusterHealth, HealthStatus, evaluate};
+use crate::service::{CertValidity, VolumeSpace};
 
 const GIB: u64 = 1 << 30;
 
 /// A word for each member, n1 first, which leads: `v` votes, `l` learns, `o` and `n` vote only in the old or the new one of a joint configuration.
 /// Then: `x` does not answer, `u` is not ready, `b` is behind, `s` is too slow, `d` differs, `f` is nearly full, `F` is full, `m` is in memory, `a` and
 /// `A` run older programs. `w` has lost its data. A digit is a member that it does not reach.
-fn cluster(words: &str) -> Facts {
-    let mut facts = Facts { node: "n1".to_owned(), is_led: true, ..Facts::default() };
+fn cluster(words: &str) -> ClusterFacts {
+    let mut facts = ClusterFacts { node: "n1".to_owned(), has_leader: true, ..ClusterFacts::default() };
     let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
     for (word, number) in words.split(' ').zip(1..) {
         let (id, has) = (NodeId(number), |letter| word[1..].contains(letter));
@@ -29,9 +29,9 @@ fn cluster(words: &str) -> Facts {
             name: format!("n{number}"),
             role: if number == 1 { NodeStatus::Leader } else { NodeStatus::Follower },
             api_addr: None,
-            version: Some(if has('A') { OLDER_PROGRAM } else { "1" }.to_owned()),
+            version: Some(if has('A') { OLDER_VERSION } else { "1" }.to_owned()),
             lag_entries: Some(if has('b') { 500 } else { 0 }),
-            space: Some(Space {
+            space: Some(VolumeSpace {
                 free_bytes: if has('f') { GIB } else { 50 * GIB },
                 total_bytes: 100 * GIB,
                 data_bytes: GIB,
@@ -40,26 +40,30 @@ fn cluster(words: &str) -> Facts {
             is_full: has('F'),
             is_too_slow: has('s'),
             is_behind: has('b'),
-            differs: has('d'),
+            has_diverged: has('d'),
             unreachable: (has('x') || has('w'))
                 .then(|| if has('w') { "this is node 43fa" } else { "refused" }.to_owned()),
-            misses: word.chars().filter_map(|other| other.to_digit(10)).map(|id| NodeId(id.into())).collect(),
+            unreachable_peers: word
+                .chars()
+                .filter_map(|other| other.to_digit(10))
+                .map(|id| NodeId(id.into()))
+                .collect(),
             unready: has('u').then(|| "it is stopping".to_owned()),
         });
     }
     facts.membership.configs = if old == new { vec![old] } else { vec![old, new] };
-    facts.is_led = facts.has_quorum(MemberFacts::answers);
+    facts.has_leader = facts.has_quorum(MemberFacts::is_reachable);
     facts
 }
 
 /// `+` for each member of which this is safe.
-fn marks(health: &Health, is_safe: impl Fn(&super::ShownMember) -> bool) -> String {
+fn marks(health: &ClusterHealth, is_safe: impl Fn(&super::MemberHealth) -> bool) -> String {
     health.members.iter().map(|member| if is_safe(member) { '+' } else { '-' }).collect()
 }
 
 #[track_caller]
-fn expect(facts: &Facts, verdict: Verdict, part: &str) -> Health {
-    let health = judge(facts);
+fn expect(facts: &ClusterFacts, verdict: HealthStatus, part: &str) -> ClusterHealth {
+    let health = evaluate(facts);
     let says = match verdict {
         Healthy => {
             health.findings.iter().map(|finding| finding.reason.as_str()).chain([health.reason.as_str()]).collect()
@@ -80,7 +84,7 @@ fn expect(facts: &Facts, verdict: Verdict, part: &str) -> Health {
 }
 
 #[test]
-fn members_decide_the_verdict_and_what_may_be_done() {
+fn member_states_determine_health_status_and_safe_operations() {
     let table = [
         // members, verdict, tolerates, may be stopped, may be lost, upgrade, the reason has
         ("v", Healthy, 0, "-", "-", false, "no second copy"),
@@ -135,16 +139,16 @@ fn members_decide_the_verdict_and_what_may_be_done() {
 }
 
 #[test]
-fn the_store_and_the_leader_decide_too() {
+fn quota_alarms_and_leadership_affect_health_status() {
     let three = || cluster("v v v");
-    let used = |used_bytes, quota_bytes| Facts { used_bytes, quota_bytes, ..three() };
-    let alarm = |kind| Facts { alarms: vec![Alarm { member: 0xa1, kind }], ..three() };
+    let used = |used_bytes, quota_bytes| ClusterFacts { used_bytes, quota_bytes, ..three() };
+    let alarm = |kind| ClusterFacts { alarms: vec![Alarm { member: 0xa1, kind }], ..three() };
     let missing = MissingPeer { name: "n4".to_owned(), peer_addrs: Vec::new(), why: "refused".to_owned() };
     let elsewhere = || vec![MissingPeer { why: "it is in cluster 886e".to_owned(), ..missing.clone() }];
     for (facts, verdict, part) in [
-        (Facts { missing: elsewhere(), ..three() }, AtRisk, "n4, which is in another cluster"),
-        (Facts { missing: elsewhere(), ..cluster("v v") }, AtRisk, "n4, which is in another cluster"),
-        (Facts { missing: elsewhere(), ..cluster("v vx") }, Down, "n4, which is in another cluster"),
+        (ClusterFacts { missing: elsewhere(), ..three() }, AtRisk, "n4, which is in another cluster"),
+        (ClusterFacts { missing: elsewhere(), ..cluster("v v") }, AtRisk, "n4, which is in another cluster"),
+        (ClusterFacts { missing: elsewhere(), ..cluster("v vx") }, Down, "n4, which is in another cluster"),
         (used(None, 100), Healthy, ""),
         (used(Some(u64::MAX), 0), Healthy, ""),
         (used(Some(79), 100), Healthy, ""),
@@ -153,11 +157,15 @@ fn the_store_and_the_leader_decide_too() {
         (used(Some(u64::MAX), u64::MAX), Down, "100 %"),
         (alarm(Alarm::NO_SPACE), Down, "NOSPACE for member a1"),
         (alarm(Alarm::CORRUPT), Down, "reads and writes"),
-        (Facts { is_led: false, ..three() }, Down, "follows no leader"),
+        (ClusterFacts { has_leader: false, ..three() }, Down, "follows no leader"),
         // n1 is cut off from most others, and n2 is not.
-        (Facts { is_led: true, ..cluster("vb v vx vx vx") }, AtRisk, "n1 is behind"),
-        (Facts { outside: Some("it waits".to_owned()), ..Facts::default() }, Down, "no member of a cluster: it waits"),
-        (Facts { missing: vec![missing], ..three() }, Healthy, "name n4, which is no member"),
+        (ClusterFacts { has_leader: true, ..cluster("vb v vx vx vx") }, AtRisk, "n1 is behind"),
+        (
+            ClusterFacts { not_member: Some("it waits".to_owned()), ..ClusterFacts::default() },
+            Down,
+            "no member of a cluster: it waits",
+        ),
+        (ClusterFacts { missing: vec![missing], ..three() }, Healthy, "name n4, which is no member"),
         (three(), Healthy, "No backup"),
     ] {
         expect(&facts, verdict, part);
@@ -165,11 +173,11 @@ fn the_store_and_the_leader_decide_too() {
 }
 
 #[test]
-fn nobody_is_told_to_start_a_node_that_runs_without_its_data() {
+fn next_step_never_suggests_restarting_a_node_that_lost_its_data() {
     for (members, step) in
         [("v vw vw", "The majority is lost"), ("v vx vw", "Start n2 again."), ("v v vw", "remove n3")]
     {
-        let findings = judge(&cluster(members)).findings;
+        let findings = evaluate(&cluster(members)).findings;
         assert!(findings[0].next_step.contains(step), "{findings:#?}");
         assert!(!findings.iter().any(|finding| finding.next_step.contains("n3 again")), "{findings:#?}");
     }
@@ -179,7 +187,7 @@ fn nobody_is_told_to_start_a_node_that_runs_without_its_data() {
 fn a_backup_has_an_age_that_is_never_negative() {
     for (now_s, age) in [(Some(1_800_000_090), Some(90)), (Some(5), Some(0)), (None, None)] {
         let last_backup = Some(LastBackup { time_s: 1_800_000_000, revision: 7, node: "n2".to_owned() });
-        let health = judge(&Facts { last_backup, now_s, ..cluster("v v v") });
+        let health = evaluate(&ClusterFacts { last_backup, now_s, ..cluster("v v v") });
         let shown = health.last_backup.expect("there is one");
         assert_eq!((shown.time.as_str(), shown.age_seconds), ("2027-01-15T08:00:00Z", age));
         assert!(health.findings.is_empty());
@@ -189,13 +197,13 @@ fn a_backup_has_an_age_that_is_never_negative() {
 #[test]
 fn a_large_disk_with_little_data_is_not_nearly_full() {
     for (free, total, data, is) in [(5, 1000, 1, false), (1, 1000, 0, true), (50, 1000, 60, true), (1, 8, 7, false)] {
-        let space = Some(Space { free_bytes: free * GIB, total_bytes: total * GIB, data_bytes: data * GIB });
+        let space = Some(VolumeSpace { free_bytes: free * GIB, total_bytes: total * GIB, data_bytes: data * GIB });
         assert_eq!(MemberFacts { space, ..cluster("v").members.remove(0) }.is_nearly_full(), is, "{space:?}");
     }
 }
 
 #[test]
-fn a_certificate_is_announced_before_it_expires() {
+fn expiring_certificate_is_reported_in_advance() {
     const DAY: u64 = 86_400;
     for (life, left, problem, verdict, part) in [
         (365 * DAY, 15 * DAY, None, Healthy, "All 3"),
@@ -206,9 +214,9 @@ fn a_certificate_is_announced_before_it_expires() {
         (DAY, DAY / 6, None, Degraded, "expires in 4 h"),
         (365 * DAY, 99 * DAY, Some("the key does not match"), Degraded, "the key does not match"),
     ] {
-        let mut facts = Facts { now_s: Some(life - left), ..cluster("v v v") };
+        let mut facts = ClusterFacts { now_s: Some(life - left), ..cluster("v v v") };
         let (kind, subject, problem) = ("peer".to_owned(), "CN=n2".to_owned(), problem.map(str::to_owned));
-        facts.members[1].certificates.push(Validity { kind, subject, from_s: 0, until_s: life, problem });
+        facts.members[1].certificates.push(CertValidity { kind, subject, from_s: 0, until_s: life, problem });
         let shown = expect(&facts, verdict, part).certificates;
         assert_eq!((shown.len(), shown[0].node.as_str(), shown[0].seconds_left), (1, "n2", left));
     }

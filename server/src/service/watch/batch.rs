@@ -2,70 +2,70 @@
 
 use std::collections::BTreeMap;
 
-use quorate::{Bytes, Metered, StateRef, Work};
+use quorate::{Bytes, MeteredState, StateRef, Work};
 use quorate_kv::api::Event;
-use quorate_kv::{Place, Refusal, Reserve, UnreadEvent};
+use quorate_kv::{KvError, Reserve, Revision, UnreadEvent};
 
-use super::mailbox::{Run, until};
-use super::subscription::Watcher;
+use super::mailbox::{ChangeRun, until};
+use super::subscription::WatchSpec;
 
 /// What an event takes in memory beside its keys and values.
 const EVENT_BYTES: usize = 320;
 
 /// See the module.
-pub(super) struct Batch {
+pub(super) struct EventBatch {
     pub(super) events: Vec<Event>,
     /// It has all events before this place.
-    pub(super) next: Place,
+    pub(super) next: Revision,
     /// Whether the runs go on there.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
     /// The revision of a pending delete with which the runs begin. Then it has no events.
     pub(super) waits_for: Option<u64>,
 }
 
-impl Batch {
+impl EventBatch {
     /// Without events, as if all of `runs` were read.
-    pub(super) fn after(runs: &[Run]) -> Self {
-        let next = runs.last().map_or(Place::default(), |run| run.last.next());
-        Self { events: Vec::new(), next, is_cut: false, waits_for: None }
+    pub(super) fn after(runs: &[ChangeRun]) -> Self {
+        let next = runs.last().map_or(Revision::default(), |run| run.last.next());
+        Self { events: Vec::new(), next, is_truncated: false, waits_for: None }
     }
 
-    pub(super) fn cut(&mut self, at: Place) {
-        (self.next, self.is_cut) = (at, true);
+    pub(super) fn truncate_at(&mut self, at: Revision) {
+        (self.next, self.is_truncated) = (at, true);
     }
 
     /// Reads the history.
     pub(super) fn read(
         state: &dyn StateRef,
-        watcher: &Watcher,
-        runs: &[Run],
+        watcher: &WatchSpec,
+        runs: &[ChangeRun],
         limit: Work,
         reserve: Reserve<'_>,
-    ) -> Result<Self, Refusal> {
-        let pending = runs.first().and_then(|run| watcher.first_pending_delete(state, run.first.revision));
+    ) -> Result<Self, KvError> {
+        let pending = runs.first().and_then(|run| watcher.first_pending_delete(state, run.first.main));
         let complete = pending.map(|pending| until(runs.to_vec(), pending - 1));
         let runs = complete.as_deref().unwrap_or(runs);
         if runs.is_empty() {
             return Ok(Self { waits_for: pending, ..Self::after(runs) });
         }
         let (mut batch, mut changes, mut held) = (Self::after(runs), Vec::new(), 0);
-        let metered = Metered::new(state, Work::UNLIMITED);
+        let metered = MeteredState::new(state, Work::UNLIMITED);
         for run in runs {
             quorate_kv::each_change(&metered, run.first, &mut |at, key, kind| {
                 if at > run.last {
                     return false;
                 }
                 if at > runs[0].first && (metered.used().exceeds(limit) || !reserve(held)) {
-                    batch.cut(at);
+                    batch.truncate_at(at);
                     return false;
                 }
-                if watcher.filter.wants(kind) && watcher.span.contains(key) {
+                if watcher.filter.wants(kind) && watcher.range.contains(key) {
                     changes.push((at, Bytes::copy_from_slice(key), None));
                     held += key.len() + EVENT_BYTES / 4;
                 }
                 at < run.last
             })?;
-            if batch.is_cut {
+            if batch.is_truncated {
                 break;
             }
         }
@@ -76,7 +76,7 @@ impl Batch {
         let (mut events, mut bytes) = (Vec::new(), 0);
         for (at, _, later) in changes {
             if bytes as u64 > limit.bytes || !reserve(held.max(bytes)) {
-                batch.cut(at);
+                batch.truncate_at(at);
                 break;
             }
             let event = UnreadEvent::at(state, at, later, watcher.filter.prev_kv);
@@ -90,9 +90,9 @@ impl Batch {
     }
 
     /// Drops the events of a revision that is not complete, unless it has no others. Returns whether it has only a part of one revision.
-    pub(super) fn end_with_revision(&mut self) -> bool {
-        let whole = self.events.partition_point(|event| revision_of(event) < self.next.revision);
-        if !self.is_cut || whole == self.events.len() {
+    pub(super) fn trim_to_revision(&mut self) -> bool {
+        let whole = self.events.partition_point(|event| revision_of(event) < self.next.main);
+        if !self.is_truncated || whole == self.events.len() {
             return false;
         }
         if whole > 0 {

@@ -4,70 +4,70 @@ use std::collections::VecDeque;
 use std::sync::{PoisonError, RwLock};
 
 use quorate::Work;
-use quorate_kv::Place;
+use quorate_kv::Revision;
 use quorate_kv::api::Event;
 
-use super::batch::{Batch, size};
-use super::mailbox::Run;
-use super::subscription::Watcher;
+use super::batch::{EventBatch, size};
+use super::mailbox::ChangeRun;
+use super::subscription::WatchSpec;
 
 /// See the module.
-pub(super) struct Cache {
+pub(super) struct EventCache {
     bytes_max: usize,
-    state: RwLock<State>,
+    state: RwLock<EventCacheState>,
 }
 
 #[derive(Default)]
-struct State {
-    events: VecDeque<(Place, Event)>,
+struct EventCacheState {
+    events: VecDeque<(Revision, Event)>,
     bytes: usize,
     /// Earlier events are forgotten.
-    begins: Place,
+    start: Revision,
 }
 
-impl Cache {
+impl EventCache {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { bytes_max, state: RwLock::default() }
     }
 
-    pub(super) fn begins(&self) -> Place {
-        self.state.read().unwrap_or_else(PoisonError::into_inner).begins
+    pub(super) fn start(&self) -> Revision {
+        self.state.read().unwrap_or_else(PoisonError::into_inner).start
     }
 
-    pub(super) fn add(&self, events: Vec<(Place, Event)>) {
+    pub(super) fn add(&self, events: Vec<(Revision, Event)>) {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         state.bytes += events.iter().map(|(_, event)| size(event)).sum::<usize>();
         state.events.extend(events);
         while state.bytes > self.bytes_max
             && let Some((at, oldest)) = state.events.pop_front()
         {
-            (state.bytes, state.begins) = (state.bytes - size(&oldest), at.next());
+            (state.bytes, state.start) = (state.bytes - size(&oldest), at.next());
         }
     }
 
     pub(super) fn clear(&self) {
-        *self.state.write().unwrap_or_else(PoisonError::into_inner) = State::default();
+        *self.state.write().unwrap_or_else(PoisonError::into_inner) = EventCacheState::default();
     }
 
     /// `None` unless it has all of the runs.
-    pub(super) fn read(&self, watcher: &Watcher, runs: &[Run], limit: Work) -> Option<Batch> {
+    pub(super) fn read(&self, watcher: &WatchSpec, runs: &[ChangeRun], limit: Work) -> Option<EventBatch> {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
-        if runs.iter().any(|run| !run.is_cached || run.first < state.begins) {
+        if runs.iter().any(|run| !run.is_cached || run.first < state.start) {
             return None;
         }
-        let (mut batch, mut used) = (Batch::after(runs), Work::default());
+        let (mut batch, mut used) = (EventBatch::after(runs), Work::default());
         let events = runs.iter().flat_map(|run| {
             let first = state.events.partition_point(|(at, _)| *at < run.first);
             state.events.range(first..).take_while(|(at, _)| *at <= run.last)
         });
         for (at, event) in events {
             if used.exceeds(limit) {
-                batch.cut(*at);
+                batch.truncate_at(*at);
                 break;
             }
             used += Work::rows(1);
             if watcher.filter.wants(event.r#type())
-                && event.kv.as_ref().is_some_and(|kv| watcher.span.contains(&kv.key))
+                && event.kv.as_ref().is_some_and(|kv| watcher.range.contains(&kv.key))
             {
                 let prev_kv = event.prev_kv.as_ref().filter(|_| watcher.filter.prev_kv).cloned();
                 let event = Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv };

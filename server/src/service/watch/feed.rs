@@ -7,18 +7,18 @@ use openraft_rt::{AsyncRuntime, Instant, Select2};
 use quorate::inside::{Moment, Platform};
 use quorate::{Consistency, Reason};
 use quorate_kv::api::Event;
-use quorate_kv::{Refusal, Span};
+use quorate_kv::{KeyRange, KvError};
 
 use super::batch::revision_of;
-use super::{Call, Filter, Progress, Watch, Watched, Watcher};
+use super::{EventFilter, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup};
 use crate::service::{Error, Store};
 
 /// A client hears something at least this often, so that it can tell a quiet store from a dead connection.
-const PROGRESS_EVERY: Duration = Duration::from_secs(3);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// What a client has seen of its keys. The events of a revision have the same order on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct FeedCursor {
     /// It has all events up to this revision.
     pub(crate) revision: u64,
     /// It has so many events of the next one.
@@ -26,44 +26,52 @@ pub(crate) struct Position {
 }
 
 /// See the module.
-pub(crate) struct Feed<P: Platform> {
-    watch: Watch<P>,
+pub(crate) struct EventFeed<P: Platform> {
+    watch: WatchStream<P>,
     events: VecDeque<Event>,
     /// Whether the revision of the last of them goes on.
     is_fragment: bool,
-    position: Position,
+    position: FeedCursor,
     /// The events that the client had when it began, and that have not come yet.
-    seen: Position,
+    seen: FeedCursor,
 }
 
-impl<P: Platform> Feed<P> {
+impl<P: Platform> EventFeed<P> {
     /// Begins after a position, or after the current revision. Also returns that revision.
     pub(crate) async fn open(
         store: &Store<P>,
-        span: Span,
-        after: Option<Position>,
+        range: KeyRange,
+        after: Option<FeedCursor>,
         prev_kv: bool,
     ) -> Result<(Self, u64), Error> {
         // A node that is behind would take a position from another node for one of the future.
         let view = store.view(Consistency::Linearizable).await?;
-        store.rights(&view)?.read(&span)?;
+        store.permissions(&view)?.read(&range)?;
         let current = view.query(|state| quorate_kv::revision(state))?;
-        let position = after.unwrap_or(Position { revision: current, events: 0 });
+        let position = after.unwrap_or(FeedCursor { revision: current, events: 0 });
         if position.revision.saturating_add(u64::from(position.events > 0)) > current {
-            return Err(Refusal::FutureRevision.into());
+            return Err(KvError::FutureRevision.into());
         }
         let next = position.revision + 1;
         store.check_history(&view, next).await?;
         drop(view);
-        let mut watch = Watch::new(store.clone());
+        let mut watch = WatchStream::new(store.clone());
         watch
-            .add(None, Watcher { span, next, filter: Filter { prev_kv, ..Filter::ALL_EVENTS }, takes_fragments: true })
+            .add(
+                None,
+                WatchSpec {
+                    range,
+                    next,
+                    filter: EventFilter { prev_kv, ..EventFilter::ALL_EVENTS },
+                    takes_fragments: true,
+                },
+            )
             .await?;
         Ok((Self { watch, events: VecDeque::new(), is_fragment: false, position, seen: position }, current))
     }
 
     /// After all that was taken.
-    pub(crate) fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> FeedCursor {
         self.position
     }
 
@@ -73,23 +81,23 @@ impl<P: Platform> Feed<P> {
         let revision = revision_of(&event);
         let before = if revision == self.position.revision + 1 { self.position.events } else { 0 };
         self.position = match self.events.front().map(revision_of) == Some(revision) {
-            true => Position { revision: revision - 1, events: before + 1 },
-            false => Position { revision, events: 0 },
+            true => FeedCursor { revision: revision - 1, events: before + 1 },
+            false => FeedCursor { revision, events: 0 },
         };
         Some(event)
     }
 
     /// Waits until there is an event to take, or until it is time to tell the position.
     pub(crate) async fn wait(&mut self) -> Result<(), Error> {
-        let until = Moment::<P>::now() + PROGRESS_EVERY;
+        let until = Moment::<P>::now() + PROGRESS_INTERVAL;
         while !self.has_event() {
             // A large batch must not leave its memory with an idle watcher.
             self.events.shrink_to(4);
-            match P::Runtime::select2(P::Runtime::sleep_until(until), self.watch.called(true)).await {
-                Select2::First(()) => return self.note_progress().await,
-                Select2::Second(Call::Events) => self.read().await?,
-                Select2::Second(Call::NoLeader) => return Err(Error::NotApplied(Reason::NoLeader)),
-                Select2::Second(Call::Ended) => return Err(Error::NotApplied(Reason::Stopping)),
+            match P::Runtime::select2(P::Runtime::sleep_until(until), self.watch.wait(true)).await {
+                Select2::First(()) => return self.update_progress().await,
+                Select2::Second(WatchWakeup::Events) => self.read().await?,
+                Select2::Second(WatchWakeup::NoLeader) => return Err(Error::NotApplied(Reason::NoLeader)),
+                Select2::Second(WatchWakeup::Stopped) => return Err(Error::NotApplied(Reason::Stopping)),
             }
         }
         Ok(())
@@ -102,27 +110,27 @@ impl<P: Platform> Feed<P> {
 
     async fn read(&mut self) -> Result<(), Error> {
         match self.watch.next().await? {
-            Some(Watched::Events { events, is_fragment, .. }) => {
+            Some(WatchUpdate::Events { events, is_fragment, .. }) => {
                 self.is_fragment = is_fragment;
                 self.events.extend(events.value);
             }
-            Some(Watched::Compacted { begins, .. }) => return Err(Error::Compacted { begins }),
-            Some(Watched::Ended { why, .. }) => return Err(why),
+            Some(WatchUpdate::Compacted { oldest, .. }) => return Err(Error::Compacted { oldest }),
+            Some(WatchUpdate::Canceled { why, .. }) => return Err(why),
             None => return Ok(()),
         }
-        let Position { revision, events: seen } = self.seen;
+        let FeedCursor { revision, events: seen } = self.seen;
         let seen = self.events.iter().take(seen).take_while(|event| revision_of(event) == revision + 1).count();
         self.events.drain(..seen);
         self.seen.events -= seen;
         Ok(())
     }
 
-    async fn note_progress(&mut self) -> Result<(), Error> {
-        self.watch.forget_progress();
-        if let Progress::All(header) = self.watch.progress().await?
+    async fn update_progress(&mut self) -> Result<(), Error> {
+        self.watch.reset_progress();
+        if let WatchSync::All(header) = self.watch.progress().await?
             && header.revision.unsigned_abs() > self.position.revision
         {
-            self.position = Position { revision: header.revision.unsigned_abs(), events: 0 };
+            self.position = FeedCursor { revision: header.revision.unsigned_abs(), events: 0 };
         }
         Ok(())
     }

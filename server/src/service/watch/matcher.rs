@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use quorate::{Metered, StateRef, Work};
+use quorate::{MeteredState, StateRef, Work};
 use quorate_kv::api::{Event, EventType};
-use quorate_kv::{PendingDelete, Place, Span, UnreadEvent};
+use quorate_kv::{KeyRange, PendingDelete, Revision, UnreadEvent};
 
-use super::index::Index;
-use super::mailbox::Run;
-use super::subscription::{Filter, Key, Subscription};
+use super::index::WatcherIndex;
+use super::mailbox::ChangeRun;
+use super::subscription::{EventFilter, Subscription, WatcherKey};
 
 /// A run goes on over so many changes that are not for its group.
 const GAP_MAX: u64 = 8;
@@ -28,38 +28,38 @@ const MATCHES_PER_ROW: u64 = 4;
 #[derive(Default)]
 pub(super) struct Matcher {
     /// The next change to look at.
-    position: Place,
+    position: Revision,
     /// A group is named after its first member.
-    index: Index<Key>,
-    groups: BTreeMap<Key, Group>,
+    index: WatcherIndex<WatcherKey>,
+    groups: BTreeMap<WatcherKey, WatcherGroup>,
     /// By their group, and their own key.
-    members: BTreeMap<(Key, Key), Member>,
-    group_of: BTreeMap<Key, Key>,
+    members: BTreeMap<(WatcherKey, WatcherKey), GroupMember>,
+    group_of: BTreeMap<WatcherKey, WatcherKey>,
     /// The groups that have something to deliver.
-    touched: Vec<Key>,
+    touched: Vec<WatcherKey>,
     /// How many changes it has looked at.
     changes: u64,
 }
 
-struct Group {
-    filter: Filter,
-    runs: Vec<Run>,
+struct WatcherGroup {
+    filter: EventFilter,
+    runs: Vec<ChangeRun>,
     /// The number of the last change that was for it.
     last_change: u64,
     is_touched: bool,
 }
 
-struct Member {
+struct GroupMember {
     subscription: Arc<Subscription>,
     /// The part of the history in which it gets the runs of its group.
-    first: Place,
+    first: Revision,
     last_revision: u64,
     /// What the matcher had passed before the watcher came, until that is delivered.
-    missed: Option<Run>,
+    missed: Option<ChangeRun>,
 }
 
 impl Matcher {
-    pub(super) fn position(&self) -> Place {
+    pub(super) fn position(&self) -> Revision {
         self.position
     }
 
@@ -70,40 +70,40 @@ impl Matcher {
     /// Goes on at this revision, unless it is further or has members.
     pub(super) fn skip_to(&mut self, revision: u64) {
         if self.is_empty() {
-            self.position = self.position.max(Place { revision, sub: 0 });
+            self.position = self.position.max(Revision { main: revision, sub: 0 });
         }
     }
 
     /// Adds a watcher for some revisions. Those that are passed already become one run.
     pub(super) fn add(&mut self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
-        let (key, start) = (subscription.key, Place { revision: *revisions.start(), sub: 0 });
-        let (span, filter) = (&subscription.watcher.span, subscription.watcher.filter);
-        let same = self.index.exactly(span).find(|name| self.groups[*name].filter == filter).copied();
+        let (key, start) = (subscription.key, Revision { main: *revisions.start(), sub: 0 });
+        let (range, filter) = (&subscription.watcher.range, subscription.watcher.filter);
+        let same = self.index.exactly(range).find(|name| self.groups[*name].filter == filter).copied();
         let name = same.unwrap_or(key);
-        self.index.add(span, name);
-        let new = Group { filter, runs: Vec::new(), last_change: 0, is_touched: false };
+        self.index.add(range, name);
+        let new = WatcherGroup { filter, runs: Vec::new(), last_change: 0, is_touched: false };
         let group = self.groups.entry(name).or_insert(new);
-        let missed = (start < self.position).then(|| Run::between(start.revision, self.position));
+        let missed = (start < self.position).then(|| ChangeRun::between(start.main, self.position));
         if missed.is_some() {
             group.touch(name, &mut self.touched);
         }
         let (first, last_revision) = (start.max(self.position), *revisions.end());
-        self.members.insert((name, key), Member { subscription, first, last_revision, missed });
+        self.members.insert((name, key), GroupMember { subscription, first, last_revision, missed });
         self.group_of.insert(key, name);
     }
 
-    pub(super) fn remove(&mut self, key: Key) -> Option<Arc<Subscription>> {
+    pub(super) fn remove(&mut self, key: WatcherKey) -> Option<Arc<Subscription>> {
         let name = self.group_of.remove(&key)?;
-        let Member { subscription, .. } = self.members.remove(&(name, key))?;
+        let GroupMember { subscription, .. } = self.members.remove(&(name, key))?;
         if self.members.range(members_of(name)).next().is_none() {
             self.groups.remove(&name);
-            self.index.remove(&subscription.watcher.span, &name);
+            self.index.remove(&subscription.watcher.range, &name);
         }
         Some(subscription)
     }
 
     /// Removes a watcher unless its client still wants it. Returns whether it stays.
-    pub(super) fn keep_if_open(&mut self, key: Key) -> bool {
+    pub(super) fn keep_if_open(&mut self, key: WatcherKey) -> bool {
         let member = self.group_of.get(&key).and_then(|name| self.members.get(&(*name, key)));
         let is_open = member.is_some_and(|member| member.subscription.is_open());
         if !is_open {
@@ -113,8 +113,12 @@ impl Matcher {
     }
 
     /// A watcher of this client.
-    pub(super) fn any_of(&self, client: u64) -> Option<Key> {
-        self.group_of.range(Key { client, serial: 0 }..).next().map(|(key, _)| *key).filter(|key| key.client == client)
+    pub(super) fn any_of(&self, client: u64) -> Option<WatcherKey> {
+        self.group_of
+            .range(WatcherKey { client, serial: 0 }..)
+            .next()
+            .map(|(key, _)| *key)
+            .filter(|key| key.client == client)
     }
 
     /// Looks at the next changes until it has done about so much work. If there is a `cache`, the events that somebody wants are added to it.
@@ -123,28 +127,28 @@ impl Matcher {
         &mut self,
         state: &dyn StateRef,
         limit: Work,
-        cache: Option<&mut Vec<(Place, Event)>>,
+        cache: Option<&mut Vec<(Revision, Event)>>,
     ) -> bool {
-        let (start, end) = (self.position, Place { revision: quorate_kv::revision(state) + 1, sub: 0 });
-        self.skip_to(end.revision);
+        let (start, end) = (self.position, Revision { main: quorate_kv::revision(state) + 1, sub: 0 });
+        self.skip_to(end.main);
         if self.position >= end {
             return true;
         }
-        let (metered, mut next) = (Metered::new(state, Work::UNLIMITED), end);
-        let mut pending = quorate_kv::pending_deletes(state, start.revision).into_iter().peekable();
-        let (mut revision, mut wanted) = (start.revision, (Vec::new(), Vec::new()));
+        let (metered, mut next) = (MeteredState::new(state, Work::UNLIMITED), end);
+        let mut pending = quorate_kv::pending_deletes(state, start.main).into_iter().peekable();
+        let (mut revision, mut wanted) = (start.main, (Vec::new(), Vec::new()));
         let scanned = quorate_kv::each_change(&metered, start, &mut |at, key, kind| {
             // After a piece that has ended within a revision, the next one ends with that revision: only then are runs delivered.
-            let begins_revision = std::mem::replace(&mut revision, at.revision) < at.revision;
-            if at > start && (metered.used().exceeds(limit) || (start.sub > 0 && begins_revision)) {
-                next = if begins_revision { Place { sub: 0, ..at } } else { at };
+            let starts_revision = std::mem::replace(&mut revision, at.main) < at.main;
+            if at > start && (metered.used().exceeds(limit) || (start.sub > 0 && starts_revision)) {
+                next = if starts_revision { Revision { sub: 0, ..at } } else { at };
                 return false;
             }
-            while let Some(delete) = pending.next_if(|delete| delete.revision <= at.revision) {
-                self.note_pending(&metered, &delete);
+            while let Some(delete) = pending.next_if(|delete| delete.revision <= at.main) {
+                self.record_pending(&metered, &delete);
             }
-            let run = Run { is_cached: cache.is_some(), ..Run::at(at) };
-            let prev_kv = self.note(&metered, &Span::Key(key.clone()), kind, run);
+            let run = ChangeRun { is_cached: cache.is_some(), ..ChangeRun::at(at) };
+            let prev_kv = self.record(&metered, &KeyRange::Key(key.clone()), kind, run);
             let event =
                 prev_kv.filter(|_| run.is_cached).and_then(|prev_kv| UnreadEvent::at(&metered, at, None, prev_kv));
             wanted.extend(event.map(|event| (at, event)));
@@ -155,17 +159,23 @@ impl Matcher {
         }
         match scanned {
             Ok(()) => {
-                let passed = pending.take_while(|delete| Place { revision: delete.revision, sub: 0 } < next);
-                passed.for_each(|delete| self.note_pending(&metered, &delete));
+                let passed = pending.take_while(|delete| Revision { main: delete.revision, sub: 0 } < next);
+                passed.for_each(|delete| self.record_pending(&metered, &delete));
                 self.position = next;
             }
-            Err(_) => self.pass_compacted(quorate_kv::compacted(state)),
+            Err(_) => self.skip_compacted(quorate_kv::compacted(state)),
         }
         self.position >= end
     }
 
     /// Adds a run to the groups that want such changes of these keys. Returns whether one of them wants previous values; `None` if there is none.
-    fn note(&mut self, meter: &Metered<'_, dyn StateRef + '_>, keys: &Span, kind: EventType, run: Run) -> Option<bool> {
+    fn record(
+        &mut self,
+        meter: &MeteredState<'_, dyn StateRef + '_>,
+        keys: &KeyRange,
+        kind: EventType,
+        run: ChangeRun,
+    ) -> Option<bool> {
         self.changes += 1;
         let (mut matches, mut prev_kv) = (0, None);
         self.index.each(keys, |name| {
@@ -173,43 +183,43 @@ impl Matcher {
             if let Some(group) = self.groups.get_mut(name).filter(|group| group.filter.wants(kind)) {
                 *prev_kv.get_or_insert(false) |= group.filter.prev_kv;
                 group.touch(*name, &mut self.touched);
-                group.note(run, self.changes);
+                group.record(run, self.changes);
             }
         });
         meter.charge(Work::rows(matches / MATCHES_PER_ROW));
         prev_kv
     }
 
-    fn note_pending(&mut self, meter: &Metered<'_, dyn StateRef + '_>, delete: &PendingDelete) {
-        let [first, last] = [0, u32::MAX].map(|sub| Place { revision: delete.revision, sub });
-        let rest = Run { first: first.max(self.position), last, is_cached: false };
-        self.note(meter, &delete.span, EventType::Delete, rest);
+    fn record_pending(&mut self, meter: &MeteredState<'_, dyn StateRef + '_>, delete: &PendingDelete) {
+        let [first, last] = [0, u32::MAX].map(|sub| Revision { main: delete.revision, sub });
+        let rest = ChangeRun { first: first.max(self.position), last, is_cached: false };
+        self.record(meter, &delete.range, EventType::Delete, rest);
     }
 
     /// Gives the runs to their watchers, if a revision has just ended. Returns that revision then.
-    pub(super) fn deliver(&mut self, is_past: bool) -> Option<u64> {
-        let upto = (self.position.sub == 0).then(|| self.position.revision.saturating_sub(1))?;
+    pub(super) fn deliver(&mut self, is_catch_up: bool) -> Option<u64> {
+        let up_to = (self.position.sub == 0).then(|| self.position.main.saturating_sub(1))?;
         for name in self.touched.drain(..) {
             let Some(group) = self.groups.get_mut(&name) else { continue };
             for ((_, key), member) in self.members.range_mut(members_of(name)) {
-                let last = Place { revision: member.last_revision, sub: u32::MAX };
+                let last = Revision { main: member.last_revision, sub: u32::MAX };
                 let own = group.runs.iter().filter_map(|run| run.within(member.first, last));
                 let mut runs = member.missed.take().into_iter().chain(own).peekable();
                 if runs.peek().is_some() {
-                    member.subscription.mailbox.deliver(key.serial, runs, upto.min(last.revision), is_past);
+                    member.subscription.mailbox.deliver(key.serial, runs, up_to.min(last.main), is_catch_up);
                 }
             }
             group.runs.clear();
             group.runs.shrink_to(4);
             group.is_touched = false;
         }
-        Some(upto)
+        Some(up_to)
     }
 
     /// The history begins after the position. Who needs what is gone gets a run there, and learns it when it reads that.
-    fn pass_compacted(&mut self, begins: u64) {
-        let next = Place { revision: begins, sub: 0 };
-        let gone = Run { first: self.position, ..Run::between(0, next) };
+    fn skip_compacted(&mut self, oldest: u64) {
+        let next = Revision { main: oldest, sub: 0 };
+        let gone = ChangeRun { first: self.position, ..ChangeRun::between(0, next) };
         for (name, group) in &mut self.groups {
             group.touch(*name, &mut self.touched);
             group.runs.push(gone);
@@ -218,21 +228,21 @@ impl Matcher {
     }
 }
 
-fn members_of(group: Key) -> RangeInclusive<(Key, Key)> {
-    (group, Key { client: 0, serial: 0 })..=(group, Key { client: u64::MAX, serial: u64::MAX })
+fn members_of(group: WatcherKey) -> RangeInclusive<(WatcherKey, WatcherKey)> {
+    (group, WatcherKey { client: 0, serial: 0 })..=(group, WatcherKey { client: u64::MAX, serial: u64::MAX })
 }
 
-impl Group {
-    fn touch(&mut self, name: Key, touched: &mut Vec<Key>) {
+impl WatcherGroup {
+    fn touch(&mut self, name: WatcherKey, touched: &mut Vec<WatcherKey>) {
         if !std::mem::replace(&mut self.is_touched, true) {
             touched.push(name);
         }
     }
 
-    fn note(&mut self, run: Run, change: u64) {
-        let goes_on =
+    fn record(&mut self, run: ChangeRun, change: u64) {
+        let extends =
             change - std::mem::replace(&mut self.last_change, change) <= GAP_MAX || self.runs.len() >= RUNS_MAX;
-        match self.runs.last_mut().filter(|last| goes_on || run.first <= last.last) {
+        match self.runs.last_mut().filter(|last| extends || run.first <= last.last) {
             Some(last) => last.extend(run),
             None => self.runs.push(run),
         }

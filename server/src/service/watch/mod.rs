@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! new changes ─► hub ────┐                                          ┌─► cache of new events
-//!                        ├─► matcher ─► runs in a mailbox ─► Watch ─┤
+//!                        ├─► matcher ─► runs in a mailbox ─► WatchStream ─┤
 //! the history ─► resume ─┘   (index)    (one for each client)       └─► the history
 //! ```
 //!
@@ -15,12 +15,12 @@
 
 mod batch;
 mod cache;
+mod catch_up;
 mod feed;
 mod hub;
 mod index;
 mod mailbox;
 mod matcher;
-mod resume;
 mod subscription;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -34,15 +34,15 @@ use quorate::{Consistency, Reason, StateRef, View, Work};
 use quorate_kv::Reserve;
 use quorate_kv::api::{Event, ResponseHeader};
 
-pub(crate) use self::feed::{Feed, Position};
-pub(crate) use self::hub::{Hub, Watching};
-pub(crate) use self::subscription::{Filter, Watcher};
+pub(crate) use self::feed::{EventFeed, FeedCursor};
+pub(crate) use self::hub::{WatchHub, WatchStats};
+pub(crate) use self::subscription::{EventFilter, WatchSpec};
 
-use self::batch::{Batch, revision_of};
-use self::mailbox::{Mailbox, Run, until};
-use self::subscription::{Key, Subscription};
-use super::scans::Reader;
-use super::{Denial, Error, Store};
+use self::batch::{EventBatch, revision_of};
+use self::mailbox::{ChangeRun, Mailbox, until};
+use self::subscription::{Subscription, WatcherKey};
+use super::scans::ScanConsumer;
+use super::{Error, ServiceError, Store};
 use crate::memory::{Reservation, Reserved};
 
 /// So many watchers a client gets even if the memory for watchers is used up: the price of its stream includes them.
@@ -50,71 +50,71 @@ const WATCHERS_FREE: usize = 2;
 
 /// What is sent to a client.
 #[derive(Debug)]
-pub(crate) enum Watched {
+pub(crate) enum WatchUpdate {
     /// All matching events up to the revision in the header that were not sent before; or, if it `is_fragment`, some of that revision. The
     /// rest follows before anything else then.
     Events { id: i64, header: ResponseHeader, events: Reserved<Vec<Event>>, is_fragment: bool },
     /// The history begins at this revision, and the watcher was not that far: it has ended.
-    Compacted { id: i64, begins: u64 },
+    Compacted { id: i64, oldest: u64 },
     /// The caller has lost its permission, or a revision is too large for one response: the watcher has ended.
-    Ended { id: i64, why: Error },
+    Canceled { id: i64, why: Error },
 }
 
 /// Why a client is woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Call {
-    /// There may be something [next](Watch::next), or progress.
+pub(crate) enum WatchWakeup {
+    /// There may be something [next](WatchStream::next), or progress.
     Events,
     /// There has been no leader for some time.
     NoLeader,
     /// The node has stopped.
-    Ended,
+    Stopped,
 }
 
 /// What can be said of the progress of all watchers of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum WatchSync {
     /// They have seen everything up to the revision in the header.
     All(ResponseHeader),
     /// There are events that were not sent yet. The client is called again.
     Behind,
-    /// So have those that [have begun](Watch::has_begun). Others begin later.
-    Begun(ResponseHeader),
+    /// So have those that [have begun](WatchStream::has_started). Others begin later.
+    Started(ResponseHeader),
     /// Nothing, since there is no watcher.
     None,
 }
 
 /// The watchers of one client.
-pub(crate) struct Watch<P: Platform> {
+pub(crate) struct WatchStream<P: Platform> {
     store: Store<P>,
     /// The client's number in the hub, and that of its last watcher.
-    last: Key,
+    last: WatcherKey,
     mailbox: Arc<Mailbox>,
     watchers: BTreeMap<i64, Arc<Subscription>>,
     /// Watchers that the store has ended. As with etcd, their ids are in use until the client cancels them.
-    ended: BTreeMap<i64, Arc<Subscription>>,
+    canceled: BTreeMap<i64, Arc<Subscription>>,
     /// The memory of both.
     bytes: usize,
     /// The ends that the client was not told of yet.
-    notices: VecDeque<Watched>,
+    cancellations: VecDeque<WatchUpdate>,
     /// Where those begin that were made for a revision that had not come.
     starts: BTreeMap<i64, u64>,
     /// The watcher that has got a fragment, and the revision of that.
     unfinished: Option<(u64, u64)>,
     /// The latest revision in a response.
-    told: u64,
+    sent_revision: u64,
     /// Whether the hub has caught up for the progress that is still to be told.
     is_synced: bool,
     /// The revision of the users by which the watchers are permitted.
-    users_revision: u64,
+    auth_revision: u64,
     /// No id that the store gave to a watcher is as great.
     next_id: i64,
 }
 
 impl<P: Platform> Store<P> {
     /// How many watch at this node.
-    pub(crate) fn watching(&self) -> Watching {
-        self.hub().watching()
+    pub(crate) fn watch_stats(&self) -> WatchStats {
+        self.hub().stats()
     }
 
     /// Fails if events from this revision on are missing in the history.
@@ -126,58 +126,62 @@ impl<P: Platform> Store<P> {
         let store = self.clone();
         // Another watcher may find it out while this one waits for its turn.
         let known = move || store.hub().first_event_revision.get().copied().filter(|_| compacted == 1);
-        let begins = match known() {
-            Some(begins) => begins,
+        let oldest = match known() {
+            Some(oldest) => oldest,
             None => {
                 self.query(view, move |state| known().unwrap_or_else(|| quorate_kv::first_event_revision(state)))
                     .await?
             }
         };
         if compacted == 1 {
-            self.hub().first_event_revision.get_or_init(|| begins);
+            self.hub().first_event_revision.get_or_init(|| oldest);
         }
-        if from < begins { Err(Error::Compacted { begins }) } else { Ok(()) }
+        if from < oldest { Err(Error::Compacted { oldest }) } else { Ok(()) }
     }
 }
 
-impl<P: Platform> Watch<P> {
+impl<P: Platform> WatchStream<P> {
     pub(crate) fn new(store: Store<P>) -> Self {
-        let (client, mailbox) = store.hub().enter();
+        let (client, mailbox) = store.hub().register();
         Self {
-            last: Key { client, serial: 0 },
+            last: WatcherKey { client, serial: 0 },
             mailbox,
             watchers: BTreeMap::new(),
-            ended: BTreeMap::new(),
+            canceled: BTreeMap::new(),
             bytes: 0,
-            notices: VecDeque::new(),
+            cancellations: VecDeque::new(),
             starts: BTreeMap::new(),
             unfinished: None,
-            told: 0,
+            sent_revision: 0,
             is_synced: false,
-            users_revision: store.hub().users_revision(),
+            auth_revision: store.hub().auth_revision(),
             next_id: 0,
             store,
         }
     }
 
     /// Who answers, at the revision of this node's state.
-    pub(crate) async fn now(&self) -> Result<ResponseHeader, Error> {
-        self.store.now().await
+    pub(crate) async fn current_header(&self) -> Result<ResponseHeader, Error> {
+        self.store.current_header().await
     }
 
     /// Adds a watcher, by default with a new id. Returns its id, and a revision after which it will see everything.
-    pub(crate) async fn add(&mut self, id: Option<i64>, mut watcher: Watcher) -> Result<(i64, ResponseHeader), Error> {
+    pub(crate) async fn add(
+        &mut self,
+        id: Option<i64>,
+        mut watcher: WatchSpec,
+    ) -> Result<(i64, ResponseHeader), Error> {
         let bytes = watcher.detach()?;
-        self.store.hub().wait_for_room(self.store.options().budgets.step).await;
+        self.store.hub().wait_for_capacity(self.store.options().budgets.step).await;
         let view = self.store.view(Consistency::Stale).await?;
-        self.store.judge(&view, |rights| rights.read(&watcher.span)).await?;
+        self.store.check_permission(&view, |permissions| permissions.read(&watcher.range)).await?;
         let (memory, now) = (self.reserve(bytes)?, self.store.header_of(&view)?);
         let (revision, from) = (now.revision.unsigned_abs(), watcher.next);
         let resumes = (1..=revision).contains(&from);
-        let past = match resumes {
+        let history = match resumes {
             true => match self.store.check_history(&view, from).await {
-                Ok(()) => Ok(self.store.find_past(&view, watcher.clone()).await?),
-                Err(Error::Compacted { begins }) => Err(begins),
+                Ok(()) => Ok(self.store.find_history(&view, watcher.clone()).await?),
+                Err(Error::Compacted { oldest }) => Err(oldest),
                 Err(error) => return Err(error),
             },
             false => Ok(Some(Vec::new())),
@@ -188,43 +192,43 @@ impl<P: Platform> Watch<P> {
         self.bytes += memory.bytes();
         let (key, hub) = (self.last, self.store.hub());
         let subscription = Arc::new(Subscription { key, watcher, mailbox: self.mailbox.clone(), memory });
-        self.mailbox.open(key.serial, id, matches!(past, Ok(None)));
-        match &past {
+        self.mailbox.open(key.serial, id, matches!(history, Ok(None)));
+        match &history {
             Ok(Some(runs)) => self.mailbox.deliver(key.serial, runs.iter().copied(), revision, true),
-            Ok(None) => self.store.search_past(subscription.clone(), from..=revision),
+            Ok(None) => self.store.start_catch_up(subscription.clone(), from..=revision),
             Err(_) => {}
         }
         hub.add(&self.store, subscription.clone(), from.max(revision + 1));
         hub.watchers.fetch_add(1, SeqCst);
         self.watchers.insert(id, subscription);
         self.starts.extend((from > revision).then_some((id, from)));
-        (self.told, self.is_synced) = (self.told.max(revision), false);
-        if let Err(begins) = past {
-            self.end(id, Watched::Compacted { id, begins });
+        (self.sent_revision, self.is_synced) = (self.sent_revision.max(revision), false);
+        if let Err(oldest) = history {
+            self.cancel(id, WatchUpdate::Compacted { id, oldest });
         }
         Ok((id, now))
     }
 
     /// A client gets half of what the others leave.
-    fn reserve(&self, bytes: usize) -> Result<Reservation, Denial> {
+    fn reserve(&self, bytes: usize) -> Result<Reservation, ServiceError> {
         let pool = &self.store.hub().watchers_memory;
         let mut memory = pool.empty();
-        let is_free = self.watchers.len() + self.ended.len() < WATCHERS_FREE;
-        let fits = is_free || (self.bytes < pool.free_bytes() && memory.try_raise(bytes));
-        fits.then_some(memory).ok_or(Denial::TooManyWatchers)
+        let is_free = self.watchers.len() + self.canceled.len() < WATCHERS_FREE;
+        let fits = is_free || (self.bytes < pool.free_bytes() && memory.try_grow(bytes));
+        fits.then_some(memory).ok_or(ServiceError::TooManyWatchers)
     }
 
     /// Ends a watcher. Returns whether there was one.
     pub(crate) fn remove(&mut self, id: i64) -> bool {
-        let Some(subscription) = self.unsubscribe(id).or_else(|| self.ended.remove(&id)) else { return false };
+        let Some(subscription) = self.unsubscribe(id).or_else(|| self.canceled.remove(&id)) else { return false };
         self.bytes -= subscription.memory.bytes();
         true
     }
 
-    fn end(&mut self, id: i64, notice: Watched) {
+    fn cancel(&mut self, id: i64, update: WatchUpdate) {
         if let Some(subscription) = self.unsubscribe(id) {
-            self.ended.insert(id, subscription);
-            self.notices.push_back(notice);
+            self.canceled.insert(id, subscription);
+            self.cancellations.push_back(update);
         }
     }
 
@@ -240,7 +244,7 @@ impl<P: Platform> Watch<P> {
 
     /// Whether there is a watcher of this id.
     pub(crate) fn has(&self, id: i64) -> bool {
-        self.watchers.contains_key(&id) || self.ended.contains_key(&id)
+        self.watchers.contains_key(&id) || self.canceled.contains_key(&id)
     }
 
     /// An id that no watcher has. It is never given again: a client may still be about to cancel a watcher that has ended.
@@ -254,23 +258,23 @@ impl<P: Platform> Watch<P> {
 
     /// Who answers, at the revision up to which this node has told its clients of changes.
     pub(crate) fn header(&self) -> ResponseHeader {
-        self.store.header(self.store.hub().upto().max(self.told))
+        self.store.header(self.store.hub().up_to().max(self.sent_revision))
     }
 
     /// Whether what is [next](Self::next) must come before anything else: the rest of a revision, or the end of a watcher.
     pub(crate) fn is_urgent(&self) -> bool {
-        self.unfinished.is_some() || !self.notices.is_empty()
+        self.unfinished.is_some() || !self.cancellations.is_empty()
     }
 
     /// Waits until there is something for this client.
-    pub(crate) async fn called(&self, needs_leader: bool) -> Call {
+    pub(crate) async fn wait(&self, needs_leader: bool) -> WatchWakeup {
         let hub = self.store.hub();
         poll_fn(|cx| {
-            let has_news = self.mailbox.poll(cx.waker()) || self.is_urgent();
+            let is_ready = self.mailbox.poll(cx.waker()) || self.is_urgent();
             match () {
-                () if hub.has_ended() => Poll::Ready(Call::Ended),
-                () if needs_leader && hub.is_leaderless() => Poll::Ready(Call::NoLeader),
-                () if has_news => Poll::Ready(Call::Events),
+                () if hub.is_stopped() => Poll::Ready(WatchWakeup::Stopped),
+                () if needs_leader && hub.is_leaderless() => Poll::Ready(WatchWakeup::NoLeader),
+                () if is_ready => Poll::Ready(WatchWakeup::Events),
                 () => Poll::Pending,
             }
         })
@@ -278,46 +282,49 @@ impl<P: Platform> Watch<P> {
     }
 
     /// The next response, if there is one. The watchers take turns.
-    pub(crate) async fn next(&mut self) -> Result<Option<Watched>, Error> {
-        if self.unfinished.is_none() && !self.notices.is_empty() {
-            return Ok(self.notices.pop_front());
+    pub(crate) async fn next(&mut self) -> Result<Option<WatchUpdate>, Error> {
+        if self.unfinished.is_none() && !self.cancellations.is_empty() {
+            return Ok(self.cancellations.pop_front());
         }
         let mut events = match self.mailbox.peek(self.unfinished.map(|(serial, _)| serial)) {
             Some((id, runs)) => self.read(id, runs).await?,
             None => None,
         };
         // After the events are taken: they may be later than the change of the permissions.
-        if self.store.hub().users_revision() > self.users_revision {
+        if self.store.hub().auth_revision() > self.auth_revision {
             self.check_permissions().await?;
-            events.take_if(|events| matches!(events, Watched::Events { id, .. } if !self.watchers.contains_key(id)));
+            events
+                .take_if(|events| matches!(events, WatchUpdate::Events { id, .. } if !self.watchers.contains_key(id)));
         }
         Ok(events)
     }
 
-    async fn read(&mut self, id: i64, runs: Vec<Run>) -> Result<Option<Watched>, Error> {
+    async fn read(&mut self, id: i64, runs: Vec<ChangeRun>) -> Result<Option<WatchUpdate>, Error> {
         let Some(subscription) = self.watchers.get(&id).cloned() else { return Ok(None) };
         let (batch, fragment_of) = match self.read_revisions(&subscription, runs).await {
             Ok(read) => read,
             // It tries again.
             Err(Error::NotApplied(Reason::Overloaded)) => return Ok(None),
-            Err(Error::Compacted { begins }) => return Ok(self.end_now(id, Watched::Compacted { id, begins })),
-            Err(why @ Error::ResponseTooLarge { .. }) => return Ok(self.end_now(id, Watched::Ended { id, why })),
+            Err(Error::Compacted { oldest }) => return Ok(self.cancel_now(id, WatchUpdate::Compacted { id, oldest })),
+            Err(why @ Error::ResponseTooLarge { .. }) => {
+                return Ok(self.cancel_now(id, WatchUpdate::Canceled { id, why }));
+            }
             Err(error) => return Err(error),
         };
         if let Some(revision) = batch.value.waits_for {
             self.store.hub().park(&subscription, revision);
             return Ok(None);
         }
-        let (serial, is_fragment) = (subscription.key.serial, fragment_of.is_some() && batch.value.is_cut);
-        let upto = self.mailbox.consume(serial, batch.value.next);
+        let (serial, is_fragment) = (subscription.key.serial, fragment_of.is_some() && batch.value.is_truncated);
+        let up_to = self.mailbox.consume(serial, batch.value.next);
         self.unfinished = fragment_of.filter(|_| is_fragment).map(|revision| (serial, revision));
         // The last part of a revision is sent even if it is empty.
         if batch.value.events.is_empty() && (is_fragment || fragment_of.is_none()) {
             return Ok(None);
         }
-        let revision = fragment_of.unwrap_or_else(|| batch.value.events.last().map_or(0, revision_of).max(upto));
-        self.told = self.told.max(revision);
-        Ok(Some(Watched::Events {
+        let revision = fragment_of.unwrap_or_else(|| batch.value.events.last().map_or(0, revision_of).max(up_to));
+        self.sent_revision = self.sent_revision.max(revision);
+        Ok(Some(WatchUpdate::Events {
             id,
             header: self.store.header(revision),
             events: batch.map(|batch| batch.events),
@@ -326,23 +333,23 @@ impl<P: Platform> Watch<P> {
     }
 
     /// Before the notices of other watchers, since this one may have got a fragment.
-    fn end_now(&mut self, id: i64, notice: Watched) -> Option<Watched> {
-        self.end(id, notice);
-        self.notices.pop_back()
+    fn cancel_now(&mut self, id: i64, update: WatchUpdate) -> Option<WatchUpdate> {
+        self.cancel(id, update);
+        self.cancellations.pop_back()
     }
 
     /// Whole revisions; or a part of one, and which that is.
     async fn read_revisions(
         &self,
         subscription: &Arc<Subscription>,
-        runs: Vec<Run>,
-    ) -> Result<(Reserved<Batch>, Option<u64>), Error> {
-        let piece = self.store.options().budgets.piece();
+        runs: Vec<ChangeRun>,
+    ) -> Result<(Reserved<EventBatch>, Option<u64>), Error> {
+        let limit = self.store.options().budgets.batch();
         if let Some((_, revision)) = self.unfinished {
-            return Ok((self.read_runs(subscription, until(runs, revision), Some(piece)).await?, Some(revision)));
+            return Ok((self.read_runs(subscription, until(runs, revision), Some(limit)).await?, Some(revision)));
         }
-        let mut batch = self.read_runs(subscription, runs.clone(), Some(piece)).await?;
-        let revision = batch.value.end_with_revision().then_some(batch.value.next.revision);
+        let mut batch = self.read_runs(subscription, runs.clone(), Some(limit)).await?;
+        let revision = batch.value.trim_to_revision().then_some(batch.value.next.main);
         match revision {
             Some(revision) if !subscription.watcher.takes_fragments => {
                 drop(batch);
@@ -355,12 +362,12 @@ impl<P: Platform> Watch<P> {
     async fn read_runs(
         &self,
         subscription: &Arc<Subscription>,
-        runs: Vec<Run>,
+        runs: Vec<ChangeRun>,
         limit: Option<Work>,
-    ) -> Result<Reserved<Batch>, Error> {
+    ) -> Result<Reserved<EventBatch>, Error> {
         let cached = limit.and_then(|limit| self.store.hub().cache.read(&subscription.watcher, &runs, limit));
         if let Some(batch) = cached {
-            if batch.is_cut {
+            if batch.is_truncated {
                 P::yield_now().await;
             }
             return Ok(batch.into());
@@ -369,66 +376,71 @@ impl<P: Platform> Watch<P> {
         P::yield_now().await;
         let (view, subscription) = (self.store.node().read(Consistency::Stale).await?, subscription.clone());
         let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
-            let batch = Batch::read(state, &subscription.watcher, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
-            batch.map_err(|_| Error::Compacted { begins: quorate_kv::compacted(state) })
+            let batch =
+                EventBatch::read(state, &subscription.watcher, &runs, limit.unwrap_or(Work::UNLIMITED), reserve);
+            batch.map_err(|_| Error::Compacted { oldest: quorate_kv::compacted(state) })
         };
-        Box::pin(self.store.query_reserving(Reader::Stream, Work::default(), &view, read)).await
+        Box::pin(self.store.query_reserving(ScanConsumer::Stream, Work::default(), &view, read)).await
     }
 
     /// Ends the watchers whose keys the caller may not read any more.
     async fn check_permissions(&mut self) -> Result<(), Error> {
-        self.users_revision = self.store.hub().users_revision();
-        let rights = match self.store.rights(&self.store.node().read(Consistency::Stale).await?) {
-            Err(Error::Barred(why)) => Err(why),
-            rights => Ok(rights?),
+        self.auth_revision = self.store.hub().auth_revision();
+        let permissions = match self.store.permissions(&self.store.node().read(Consistency::Stale).await?) {
+            Err(Error::Permission(why)) => Err(why),
+            permissions => Ok(permissions?),
         };
-        let refusal = |subscription: &Subscription| {
-            rights.as_ref().map_err(|why| *why).and_then(|rights| rights.read(&subscription.watcher.span)).err()
+        let error = |subscription: &Subscription| {
+            permissions
+                .as_ref()
+                .map_err(|why| *why)
+                .and_then(|permissions| permissions.read(&subscription.watcher.range))
+                .err()
         };
-        let barred: Vec<_> =
-            self.watchers.iter().filter_map(|(id, subscription)| Some((*id, refusal(subscription)?))).collect();
-        barred.into_iter().for_each(|(id, why)| self.end(id, Watched::Ended { id, why: why.into() }));
+        let denied: Vec<_> =
+            self.watchers.iter().filter_map(|(id, subscription)| Some((*id, error(subscription)?))).collect();
+        denied.into_iter().for_each(|(id, why)| self.cancel(id, WatchUpdate::Canceled { id, why: why.into() }));
         Ok(())
     }
 
-    /// See [`Progress`]. Everything counts that this node had applied when it was first asked.
-    pub(crate) async fn progress(&mut self) -> Result<Progress, Error> {
+    /// See [`WatchSync`]. Everything counts that this node had applied when it was first asked.
+    pub(crate) async fn progress(&mut self) -> Result<WatchSync, Error> {
         if self.watchers.is_empty() {
-            return Ok(Progress::None);
+            return Ok(WatchSync::None);
         }
         let hub = self.store.hub();
-        if !self.is_synced || hub.upto() < self.told {
+        if !self.is_synced || hub.up_to() < self.sent_revision {
             let applied =
                 self.store.node().read(Consistency::Stale).await?.query(|state| quorate_kv::revision(state))?;
             self.is_synced = hub.sync(applied).await;
             self.is_synced.then_some(()).ok_or(Error::NotApplied(Reason::Stopping))?;
         }
         // In this order: the mailbox has the runs up to that revision by then.
-        let upto = hub.upto();
+        let up_to = hub.up_to();
         if !self.mailbox.is_idle() || self.is_urgent() {
-            return Ok(Progress::Behind);
+            return Ok(WatchSync::Behind);
         }
         self.is_synced = false;
-        self.starts.retain(|_, start| *start > upto);
-        let header = self.store.header(upto);
-        Ok(if self.starts.is_empty() { Progress::All(header) } else { Progress::Begun(header) })
+        self.starts.retain(|_, start| *start > up_to);
+        let header = self.store.header(up_to);
+        Ok(if self.starts.is_empty() { WatchSync::All(header) } else { WatchSync::Started(header) })
     }
 
     /// The next [progress](Self::progress) is for a new request.
-    pub(crate) fn forget_progress(&mut self) {
+    pub(crate) fn reset_progress(&mut self) {
         self.is_synced = false;
     }
 
     /// Whether this watcher may be told of the last progress: not if it begins later.
-    pub(crate) fn has_begun(&self, id: i64) -> bool {
+    pub(crate) fn has_started(&self, id: i64) -> bool {
         self.watchers.contains_key(&id) && !self.starts.contains_key(&id)
     }
 }
 
-impl<P: Platform> Drop for Watch<P> {
+impl<P: Platform> Drop for WatchStream<P> {
     fn drop(&mut self) {
         self.store.hub().watchers.fetch_sub(self.watchers.len(), SeqCst);
         self.mailbox.close_all();
-        self.store.hub().leave(self.last.client);
+        self.store.hub().unregister(self.last.client);
     }
 }

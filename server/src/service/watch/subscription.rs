@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate::{Bytes, StateRef};
 use quorate_kv::api::EventType;
-use quorate_kv::{KEY_BYTES_MAX, Refusal, Span};
+use quorate_kv::{KEY_BYTES_MAX, KeyRange, KvError};
 
 use super::mailbox::Mailbox;
 use crate::memory::Reservation;
@@ -14,24 +14,24 @@ const WATCHER_BYTES: usize = 1 << 10;
 
 /// What a client wants to see.
 #[derive(Clone, Debug)]
-pub(crate) struct Watcher {
-    pub(crate) span: Span,
+pub(crate) struct WatchSpec {
+    pub(crate) range: KeyRange,
     /// No earlier revision is new to it. 0: it begins with the next change.
     pub(crate) next: u64,
-    pub(crate) filter: Filter,
+    pub(crate) filter: EventFilter,
     /// Whether a large revision may come in several parts.
     pub(crate) takes_fragments: bool,
 }
 
 /// Which events of its keys a watcher gets, and whether with the previous values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Filter {
+pub(crate) struct EventFilter {
     pub(crate) puts: bool,
     pub(crate) deletes: bool,
     pub(crate) prev_kv: bool,
 }
 
-impl Filter {
+impl EventFilter {
     /// All events, without previous values.
     pub(crate) const ALL_EVENTS: Self = Self { puts: true, deletes: true, prev_kv: false };
 
@@ -40,22 +40,22 @@ impl Filter {
     }
 }
 
-impl Watcher {
+impl WatchSpec {
     /// The first revision from this one on of which the history may still lack events for it.
     pub(super) fn first_pending_delete(&self, state: &dyn StateRef, from: u64) -> Option<u64> {
         let mut pending = quorate_kv::pending_deletes(state, from).into_iter();
-        pending.find(|delete| self.filter.deletes && delete.span.overlaps(&self.span)).map(|delete| delete.revision)
+        pending.find(|delete| self.filter.deletes && delete.range.overlaps(&self.range)).map(|delete| delete.revision)
     }
 
     /// Copies its keys, which may be slices of a much longer request. Returns the memory that it takes then.
-    pub(super) fn detach(&mut self) -> Result<usize, Refusal> {
-        let (first, end) = match &mut self.span {
-            Span::Key(key) | Span::From(key) => (key, None),
-            Span::Between(first, end) => (first, Some(end)),
+    pub(super) fn detach(&mut self) -> Result<usize, KvError> {
+        let (first, end) = match &mut self.range {
+            KeyRange::Key(key) | KeyRange::From(key) => (key, None),
+            KeyRange::Between(first, end) => (first, Some(end)),
         };
         // The least key after the longest one has a byte more.
         if first.len() > KEY_BYTES_MAX || end.as_ref().is_some_and(|end| end.len() > KEY_BYTES_MAX + 1) {
-            return Err(Refusal::KeyTooLong);
+            return Err(KvError::KeyTooLong);
         }
         let copy = |key: &mut Bytes| {
             *key = Bytes::copy_from_slice(key);
@@ -67,15 +67,15 @@ impl Watcher {
 
 /// Names a watcher at a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
+pub(super) struct WatcherKey {
     pub(super) client: u64,
     pub(super) serial: u64,
 }
 
 /// A watcher, shared by its client and the passes that serve it. Its memory is free once all have dropped it.
 pub(super) struct Subscription {
-    pub(super) key: Key,
-    pub(super) watcher: Watcher,
+    pub(super) key: WatcherKey,
+    pub(super) watcher: WatchSpec,
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) memory: Reservation,
 }

@@ -6,7 +6,7 @@ async fn a_lease_is_made_renewed_and_revoked_with_its_keys() {
     let id = server.new_lease(600).await;
     let path = format!("/leases/{id}");
     assert_eq!(id.len(), 16);
-    server.posted("/txn", json!({ "then": [{ "put": { "key": "a%20b", "value": 1, "lease": id } }] })).await;
+    server.post_ok("/txn", json!({ "then": [{ "put": { "key": "a%20b", "value": 1, "lease": id } }] })).await;
     let shown = server.get(&path).await.ok().json();
     assert_eq!((&shown["id"], &shown["ttl"], &shown["keys"]), (&json!(id), &json!(600), &json!(["a%20b"])));
     assert!((1..=600).contains(&shown["remaining"].as_u64().expect("seconds")), "{shown}");
@@ -15,7 +15,7 @@ async fn a_lease_is_made_renewed_and_revoked_with_its_keys() {
     assert_eq!(server.delete(&path).await.ok().json(), json!({ "revision": 3 }));
     server.get("/kv/a%20b").await.problem(404, "key-not-found");
     assert_eq!(server.get(&path).await.problem(404, "lease-not-found").get("outcome"), None);
-    assert_says(&server.delete(&path).await.not_applied(404, "lease-not-found"), &id);
+    assert_detail(&server.delete(&path).await.not_applied(404, "lease-not-found"), &id);
     server.post(&format!("{path}/renew"), "").await.not_applied(404, "lease-not-found");
 }
 
@@ -38,29 +38,32 @@ async fn leases_are_listed_in_pages_with_those_of_etcd() {
 }
 
 #[tokio::test]
-async fn a_repeat_gets_the_same_lease_and_the_same_revocation() {
+async fn lease_grant_renewal_and_revocation_are_idempotent() {
     let server = Server::start().await;
-    let grant = async || server.repeatable("grant", "POST", "/leases", r#"{"ttl": 600}"#).await.ok().json();
+    let grant = async || server.idempotent("grant", "POST", "/leases", r#"{"ttl": 600}"#).await.ok().json();
     let lease = grant().await;
     assert_eq!(grant().await, lease);
     let path = format!("/leases/{}", lease["id"].as_str().expect("an id"));
     for (key, method, path) in [("renew", "POST", &format!("{path}/renew")), ("revoke", "DELETE", &path)] {
-        let first = server.repeatable(key, method, path, "").await.ok();
-        let again = server.repeatable(key, method, path, "").await.ok();
+        let first = server.idempotent(key, method, path, "").await.ok();
+        let again = server.idempotent(key, method, path, "").await.ok();
         assert_eq!((again.text(), again.header("idempotency-replayed")), (first.text(), Some("true")));
     }
     assert_eq!(server.get("/leases").await.ok().json(), json!({ "leases": [], "next": null }));
 }
 
 #[tokio::test]
-async fn bad_requests_about_leases() {
+async fn invalid_lease_requests_are_rejected() {
     let server = Server::start().await;
     for body in ["{}", r#"{"ttl": 0}"#, r#"{"ttl": 9000000001}"#, r#"{"ttl": "5"}"#, r#"{"ttl": 5, "id": "1"}"#] {
-        assert_says(&server.post("/leases", body).await.not_applied(400, "invalid-request"), "ttl");
+        assert_detail(&server.post("/leases", body).await.not_applied(400, "invalid-request"), "ttl");
     }
-    assert_says(&server.post("/leases/1/renew", r#"{"ttl": 5}"#).await.not_applied(400, "invalid-request"), "no body");
+    assert_detail(
+        &server.post("/leases/1/renew", r#"{"ttl": 5}"#).await.not_applied(400, "invalid-request"),
+        "no body",
+    );
     for id in ["xyz", "12345678901234567"] {
-        assert_says(&server.get(&format!("/leases/{id}")).await.problem(400, "invalid-request"), "lease");
+        assert_detail(&server.get(&format!("/leases/{id}")).await.problem(400, "invalid-request"), "lease");
     }
     for uri in ["/leases?limit=0", "/leases?after=z", "/leases?x=1", "/leases/1?x=1"] {
         server.get(uri).await.problem(400, "invalid-query");

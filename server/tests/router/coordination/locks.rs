@@ -4,19 +4,19 @@ use super::*;
 
 impl Server {
     /// Sends a request in the background.
-    fn begin(&self, key: &'static str, uri: &'static str, body: Value) -> JoinHandle<Answer> {
+    fn spawn_post(&self, key: &'static str, uri: &'static str, body: Value) -> JoinHandle<TestResponse> {
         let server = Self { node: self.node.clone(), app: self.app.clone() };
         tokio::spawn(async move {
             match key {
                 "" => server.post(uri, body.to_string()).await,
-                key => server.repeatable(key, "POST", uri, &body.to_string()).await,
+                key => server.idempotent(key, "POST", uri, &body.to_string()).await,
             }
         })
     }
 
     /// Asks for the lock `a`, and waits until so many wait.
-    async fn queue(&self, key: &'static str, body: Value, waiting: u8) -> JoinHandle<Answer> {
-        let waiter = self.begin(key, "/locks/a", body);
+    async fn queue(&self, key: &'static str, body: Value, waiting: u8) -> JoinHandle<TestResponse> {
+        let waiter = self.spawn_post(key, "/locks/a", body);
         self.until("/locks/a", "waiting", json!(waiting)).await;
         waiter
     }
@@ -36,14 +36,14 @@ impl Server {
     }
 }
 
-async fn answered(waiter: JoinHandle<Answer>) -> Answer {
+async fn response_of(waiter: JoinHandle<TestResponse>) -> TestResponse {
     tokio::time::timeout(DEADLINE, waiter).await.expect("it is answered").expect("it does not panic")
 }
 
 #[tokio::test]
-async fn a_lock_goes_to_those_who_wait_in_their_order_and_fences_the_old_holder() {
+async fn lock_is_granted_in_fifo_order_and_fences_the_old_holder() {
     let server = Server::start().await;
-    let first = server.posted("/locks/a", json!({ "ttl": 600, "holder": "one" })).await;
+    let first = server.post_ok("/locks/a", json!({ "ttl": 600, "holder": "one" })).await;
     let lease = server.new_lease(500).await;
     let second = server.queue("", json!({ "lease": lease }), 1).await;
     let third = server.queue("", json!({ "wait": 600 }), 2).await;
@@ -52,26 +52,26 @@ async fn a_lock_goes_to_those_who_wait_in_their_order_and_fences_the_old_holder(
     assert_eq!(server.release(&json!({ "name": "a", "token": 3 })).await, false, "that is a waiter");
 
     assert_eq!(server.release(&first).await, true);
-    let second = answered(second).await.ok().json();
+    let second = response_of(second).await.ok().json();
     assert_eq!((&second["lease"], &second["ttl"], &second["token"]), (&json!(lease), &json!(500), &json!(3)));
     assert_eq!((server.release(&first).await, third.is_finished()), (json!(false), false));
     for (held, may_write) in [(&first, false), (&second, true)] {
         let fenced = json!({ "if": [{ "key": held["key"], "create_revision": held["token"] }] });
-        assert_eq!(server.posted("/txn", fenced).await["succeeded"], may_write);
+        assert_eq!(server.post_ok("/txn", fenced).await["succeeded"], may_write);
     }
     server.delete(&format!("/leases/{lease}")).await.ok();
-    let third = answered(third).await.ok().json();
+    let third = response_of(third).await.ok().json();
     assert_eq!((&third["ttl"], &third["token"], server.release(&third).await), (&json!(60), &json!(4), json!(true)));
     assert_eq!(server.get("/locks/a").await.ok().json()["holder"], Value::Null);
 }
 
 #[tokio::test]
-async fn a_wait_that_ends_leaves_neither_a_place_nor_a_lease_of_its_own() {
+async fn abandoned_wait_leaves_no_lock_key_or_lease_behind() {
     let server = Server::start().await;
-    server.posted("/locks/a", json!({ "ttl": 600, "holder": "the backup", "wait": 0 })).await;
+    server.post_ok("/locks/a", json!({ "ttl": 600, "holder": "the backup", "wait": 0 })).await;
     let lease = server.new_lease(600).await;
     for body in [json!({ "wait": 0 }), json!({ "wait": 0.05 }), json!({ "wait": 0.05, "lease": lease })] {
-        assert_says(&server.post("/locks/a", body.to_string()).await.not_applied(409, "locked"), "the backup");
+        assert_detail(&server.post("/locks/a", body.to_string()).await.not_applied(409, "locked"), "the backup");
         assert_eq!(server.get("/locks/a").await.json()["waiting"], 0);
     }
     for (key, body) in [("", json!({ "ttl": 600 })), ("", json!({ "lease": lease })), ("k", json!({ "ttl": 600 }))] {
@@ -81,25 +81,25 @@ async fn a_wait_that_ends_leaves_neither_a_place_nor_a_lease_of_its_own() {
     server.until_leases_are(2).await;
     let waiter = server.queue("", json!({ "lease": lease }), 1).await;
     server.delete(&format!("/leases/{lease}")).await.ok();
-    assert_says(&answered(waiter).await.not_applied(404, "lease-not-found"), "lost its place");
+    assert_detail(&response_of(waiter).await.not_applied(404, "lease-not-found"), "lost its place");
 }
 
 #[tokio::test]
-async fn a_wait_may_be_longer_than_the_ttl_and_a_lock_may_not() {
+async fn waiter_outlives_its_ttl_but_a_held_lock_expires() {
     let server = Server::start().await;
-    server.posted("/locks/a", json!({ "ttl": 5 })).await;
-    assert_eq!(server.posted("/locks/a", json!({ "ttl": 3 })).await["token"], 3);
+    server.post_ok("/locks/a", json!({ "ttl": 5 })).await;
+    assert_eq!(server.post_ok("/locks/a", json!({ "ttl": 3 })).await["token"], 3);
 }
 
 #[tokio::test]
-async fn a_repeat_keeps_its_place_also_when_the_first_request_is_given_up() {
+async fn retry_keeps_its_queue_position_when_the_first_request_is_cancelled() {
     let server = Server::start().await;
-    let first = server.posted("/locks/a", json!({ "ttl": 600 })).await;
+    let first = server.post_ok("/locks/a", json!({ "ttl": 600 })).await;
     let given_up = server.queue("k", json!({ "ttl": 600 }), 1).await;
     let later = server.queue("", json!({ "ttl": 600 }), 2).await;
     // What the two requests share is in the store.
     let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
-    let repeat = other.begin("k", "/locks/a", json!({ "ttl": 600 }));
+    let retry = other.spawn_post("k", "/locks/a", json!({ "ttl": 600 }));
     server.until("/locks/a", "revision", json!(5)).await;
     given_up.abort();
     // This one is given up later, so the first has tried to leave when it is gone.
@@ -108,26 +108,28 @@ async fn a_repeat_keeps_its_place_also_when_the_first_request_is_given_up() {
     server.until_leases_are(3).await;
 
     server.release(&first).await;
-    let held = answered(repeat).await.ok();
+    let held = response_of(retry).await.ok();
     assert_eq!((&held.json()["token"], held.header("idempotency-replayed")), (&json!(3), Some("true")));
-    let again = answered(server.begin("k", "/locks/a", json!({ "ttl": 600 }))).await.ok();
+    let again = response_of(server.spawn_post("k", "/locks/a", json!({ "ttl": 600 }))).await.ok();
     assert_eq!((again.text(), later.is_finished()), (held.text(), false));
-    answered(server.begin("k", "/locks/a", json!({ "ttl": 5 }))).await.not_applied(422, "idempotency-key-reused");
+    response_of(server.spawn_post("k", "/locks/a", json!({ "ttl": 5 })))
+        .await
+        .not_applied(422, "idempotency-key-reused");
     for _ in 0..2 {
-        assert_eq!(server.repeatable("r", "DELETE", "/locks/a?token=3", "").await.ok().json()["released"], true);
+        assert_eq!(server.idempotent("r", "DELETE", "/locks/a?token=3", "").await.ok().json()["released"], true);
     }
-    server.release(&answered(later).await.ok().json()).await;
-    let anew = answered(server.begin("k", "/locks/a", json!({ "ttl": 600 }))).await.ok();
+    server.release(&response_of(later).await.ok().json()).await;
+    let anew = response_of(server.spawn_post("k", "/locks/a", json!({ "ttl": 600 }))).await.ok();
     assert!(anew.json()["token"].as_u64() > Some(4) && anew.header("idempotency-replayed").is_none());
 }
 
 #[tokio::test]
-async fn a_repeat_renews_the_lease_that_it_takes_over_at_once() {
+async fn retry_immediately_renews_the_inherited_lease() {
     let server = Server::start().await;
-    server.posted("/locks/a", json!({ "ttl": 3000 })).await;
+    server.post_ok("/locks/a", json!({ "ttl": 3000 })).await;
     let _first = server.queue("k", json!({ "ttl": 3000 }), 1).await;
     tokio::time::sleep(Duration::from_secs(4)).await;
-    let _repeat = server.begin("k", "/locks/a", json!({ "ttl": 3000 }));
+    let _retry = server.spawn_post("k", "/locks/a", json!({ "ttl": 3000 }));
     // The holder's lease is as old as the first one, and the repeat makes one that it revokes.
     let is_renewed = async || match server.get("/leases?limit=5").await.json()["leases"].as_array().map(Vec::as_slice) {
         Some([a, b]) => a["remaining"].as_i64().zip(b["remaining"].as_i64()).is_some_and(|(a, b)| a.abs_diff(b) >= 3),
@@ -145,11 +147,11 @@ async fn a_repeat_renews_the_lease_that_it_takes_over_at_once() {
 async fn a_lock_does_not_wait_for_longer_names_or_for_documents() {
     let server = Server::start().await;
     let puts = (0..100).map(|n| json!({ "put": { "key": format!("a/0/{n}"), "value": n } }));
-    server.posted("/txn", json!({ "then": Vec::from_iter(puts) })).await;
+    server.post_ok("/txn", json!({ "then": Vec::from_iter(puts) })).await;
     server.put("/kv/a/1", "1").await.ok();
     for name in ["a/b/c", "a/b", "a/", "a", "a%20%FF"] {
         let path = format!("/locks/{name}");
-        let held = server.posted(&path, json!({ "wait": 0 })).await;
+        let held = server.post_ok(&path, json!({ "wait": 0 })).await;
         let shown = server.get(&path).await.ok().json();
         assert_eq!(
             (&shown["name"], &shown["holder"]["key"], &shown["waiting"]),
@@ -161,7 +163,7 @@ async fn a_lock_does_not_wait_for_longer_names_or_for_documents() {
 }
 
 #[tokio::test]
-async fn it_is_the_same_lock_as_that_of_etcd() {
+async fn rest_and_etcd_locks_exclude_each_other() {
     let server = Server::start().await;
     let held = server.post("/locks/a", "").await.ok().json();
     let etcd = Request::post("/v3/lock/lock").body(Body::from(r#"{"name": "YQ=="}"#)).expect("a request");
@@ -174,7 +176,7 @@ async fn it_is_the_same_lock_as_that_of_etcd() {
 }
 
 #[tokio::test]
-async fn bad_requests_for_a_lock() {
+async fn invalid_lock_requests_are_rejected() {
     let server = Server::start().await;
     for (body, words) in [
         (json!({ "ttl": 5, "lease": "1" }), "not both"),
@@ -184,7 +186,7 @@ async fn bad_requests_for_a_lock() {
         (json!({ "lease": "z" }), "lease"),
         (json!({ "timeout": 1 }), "timeout"),
     ] {
-        assert_says(&server.post("/locks/a", body.to_string()).await.not_applied(400, "invalid-request"), words);
+        assert_detail(&server.post("/locks/a", body.to_string()).await.not_applied(400, "invalid-request"), words);
     }
     server.post("/locks/a", r#"{"lease": "7"}"#).await.not_applied(404, "lease-not-found");
     server.post("/locks/a", json!({ "holder": "x".repeat(1025) }).to_string()).await.not_applied(413, "too-large");

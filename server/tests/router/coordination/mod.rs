@@ -13,18 +13,18 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 impl Server {
     /// The answer to a `POST` that succeeds.
-    async fn posted(&self, uri: &str, body: Value) -> Value {
+    async fn post_ok(&self, uri: &str, body: Value) -> Value {
         self.post(uri, body.to_string()).await.ok().json()
     }
 
     /// A request with an `Idempotency-Key`.
-    async fn repeatable(&self, key: &str, method: &str, uri: &str, body: &str) -> Answer {
+    async fn idempotent(&self, key: &str, method: &str, uri: &str, body: &str) -> TestResponse {
         let request = Request::builder().method(method).uri(uri).header("idempotency-key", key);
         self.call(request.body(body.to_owned().into()).expect("a request")).await
     }
 
     async fn new_lease(&self, ttl: u32) -> String {
-        self.posted("/leases", json!({ "ttl": ttl })).await["id"].as_str().expect("an id").to_owned()
+        self.post_ok("/leases", json!({ "ttl": ttl })).await["id"].as_str().expect("an id").to_owned()
     }
 
     /// Reads until a field of the answer has this value.
@@ -39,6 +39,6 @@ impl Server {
 }
 
 #[track_caller]
-fn assert_says(problem: &Value, words: &str) {
+fn assert_detail(problem: &Value, words: &str) {
     assert!(problem["detail"].as_str().expect("a detail").contains(words), "no {words:?} in {problem}");
 }

@@ -13,7 +13,7 @@ async fn a_transaction_takes_one_branch_in_one_revision() {
         json!({ "revision": 2, "succeeded": true, "results": results })
     );
     assert_eq!(server.get("/kv/a%20b").await.ok().text(), r#"{"n": 1.50}"#);
-    let bytes = server.posted("/txn", json!({ "then": [{ "get": { "key": "a/2" } }] })).await;
+    let bytes = server.post_ok("/txn", json!({ "then": [{ "get": { "key": "a/2" } }] })).await;
     assert_eq!(bytes["results"][0]["get"]["items"][0]["value_base64"], "/wA=");
 
     let second = server.post("/txn", swap).await.ok();
@@ -30,11 +30,11 @@ async fn a_transaction_takes_one_branch_in_one_revision() {
 }
 
 #[tokio::test]
-async fn every_kind_of_condition() {
+async fn every_kind_of_comparison_is_evaluated() {
     let server = Server::start().await;
     let lease = server.new_lease(600).await;
     server.put("/kv/a", "1").await.ok();
-    server.posted("/txn", json!({ "then": [{ "put": { "key": "a", "value": 5, "lease": lease } }] })).await;
+    server.post_ok("/txn", json!({ "then": [{ "put": { "key": "a", "value": 5, "lease": lease } }] })).await;
     server.put("/kv/ab", "null").await.ok();
     for (condition, holds) in [
         (json!({ "key": "a", "mod_revision": 3 }), true),
@@ -56,12 +56,12 @@ async fn every_kind_of_condition() {
         (json!({ "key": "", "prefix": true, "op": "<", "mod_revision": u64::MAX }), true),
         (json!({ "key": "x", "prefix": true, "exists": false }), true),
     ] {
-        assert_eq!(server.posted("/txn", json!({ "if": [condition] })).await["succeeded"], holds, "{condition}");
+        assert_eq!(server.post_ok("/txn", json!({ "if": [condition] })).await["succeeded"], holds, "{condition}");
     }
 }
 
 #[tokio::test]
-async fn a_bad_transaction_says_what_is_wrong_and_changes_nothing() {
+async fn invalid_txn_is_rejected_with_a_reason_and_changes_nothing() {
     let server = Server::start().await;
     let put = json!({ "put": { "key": "a", "value": 1 } });
     let then = |op: Value| json!({ "then": [put, op] });
@@ -81,7 +81,7 @@ async fn a_bad_transaction_says_what_is_wrong_and_changes_nothing() {
         (then(json!({ "delete": { "key": "a" } })), "each key once"),
         (json!({ "then": vec![json!({ "delete": { "key": "a" } }); 129] }), "txn_ops_max"),
     ] {
-        assert_says(&server.post("/txn", body.to_string()).await.not_applied(400, "invalid-request"), words);
+        assert_detail(&server.post("/txn", body.to_string()).await.not_applied(400, "invalid-request"), words);
     }
     for (op, status, name) in [
         (json!({ "get": { "key": "" } }), 400, "invalid-key"),
@@ -97,24 +97,24 @@ async fn a_bad_transaction_says_what_is_wrong_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_only_reads_has_a_limit_too() {
+async fn read_only_txn_has_a_response_size_limit() {
     let server = Server::start().await;
     let server = Server { app: quorate_server::app(server.node.clone(), Limits::default()), ..server };
     server.put("/kv/a", format!("\"{}\"", "x".repeat(500_000))).await.ok();
     for op in [json!({ "get": { "key": "a" } }), json!({ "get": { "prefix": "a" } })] {
         let problem =
             server.post("/txn", json!({ "then": vec![op; 40] }).to_string()).await.not_applied(413, "too-large");
-        assert_says(&problem, "limit");
+        assert_detail(&problem, "limit");
     }
 }
 
 #[tokio::test]
-async fn a_repeated_transaction_gets_the_first_answer() {
+async fn retried_txn_returns_the_cached_response() {
     let server = Server::start().await;
     let create = r#"{"if": [{"key": "a", "exists": false}], "then": [{"put": {"key": "a", "value": 1}}]}"#;
-    let first = server.repeatable("k", "POST", "/txn", create).await.ok();
-    let again = server.repeatable("k", "POST", "/txn", create).await.ok();
+    let first = server.idempotent("k", "POST", "/txn", create).await.ok();
+    let again = server.idempotent("k", "POST", "/txn", create).await.ok();
     assert_eq!((first.header("idempotency-replayed"), again.header("idempotency-replayed")), (None, Some("true")));
     assert_eq!((again.text(), &again.json()["succeeded"]), (first.text(), &json!(true)));
-    server.repeatable("k", "POST", "/txn", &create.replace('1', "2")).await.not_applied(422, "idempotency-key-reused");
+    server.idempotent("k", "POST", "/txn", &create.replace('1', "2")).await.not_applied(422, "idempotency-key-reused");
 }

@@ -2,7 +2,7 @@ use super::*;
 
 const EVENTS: (&str, &str) = ("accept", "text/html, Text/Event-Stream;q=0.9");
 
-struct Watch {
+struct WatchClient {
     body: Body,
     unread: String,
 }
@@ -12,7 +12,7 @@ fn request(query: &str, headers: &[(&str, &str)]) -> Request<Body> {
     request.body(Body::empty()).expect("a request")
 }
 
-impl Watch {
+impl WatchClient {
     async fn open(server: &Server, query: &str, headers: &[(&str, &str)]) -> Self {
         let response = server.app.clone().oneshot(request(query, headers)).await.expect("an answer");
         let kind = if headers.contains(&EVENTS) { "text/event-stream" } else { "application/x-ndjson" };
@@ -61,14 +61,14 @@ impl Watch {
 
 async fn put_all(server: &Server, keys: &[&str]) {
     let puts = Vec::from_iter(keys.iter().map(|key| json!({ "put": { "key": key, "value": 0 } })));
-    server.posted("/txn", json!({ "then": puts })).await;
+    server.post_ok("/txn", json!({ "then": puts })).await;
 }
 
 #[tokio::test]
 async fn a_watch_sees_its_keys_and_each_message_is_one_line() {
     let server = Server::start().await;
-    let mut lines = Watch::open(&server, "prefix=a/&prev=true", &[]).await;
-    let mut events = Watch::open(&server, "key=a/1", &[EVENTS]).await;
+    let mut lines = WatchClient::open(&server, "prefix=a/&prev=true", &[]).await;
+    let mut events = WatchClient::open(&server, "key=a/1", &[EVENTS]).await;
     let watching = json!({ "type": "watching", "revision": 1, "current": 1 });
     assert_eq!((lines.any().await, events.event().await), (watching.clone(), ("1".to_owned(), watching)));
     server.put("/kv/a/1", "{\r\n\n\"text\":\r\"two\\nlines\"\n}").await.ok();
@@ -89,10 +89,10 @@ async fn a_watch_sees_its_keys_and_each_message_is_one_line() {
 #[tokio::test]
 async fn a_watch_resumes_exactly_after_any_event() {
     let server = Server::start().await;
-    let mut live = Watch::open(&server, "prefix=a", &[EVENTS]).await;
+    let mut live = WatchClient::open(&server, "prefix=a", &[EVENTS]).await;
     put_all(&server, &["a3", "b", "a1", "a2", "c"]).await;
     put_all(&server, &["a9", "a0"]).await;
-    server.posted("/txn", json!({ "then": [{ "delete": { "prefix": "", "all": true } }] })).await;
+    server.post_ok("/txn", json!({ "then": [{ "delete": { "prefix": "", "all": true } }] })).await;
     put_all(&server, &["a"]).await;
     let mut all = Vec::new();
     for _ in 0..12 {
@@ -105,7 +105,8 @@ async fn a_watch_resumes_exactly_after_any_event() {
     let other = Server { node: server.node.clone(), app: quorate_server::app(server.node.clone(), LIMITS) };
     for server in [&server, &other] {
         for (at, id) in ids.into_iter().enumerate() {
-            let mut resumed = Watch::open(server, "prefix=a&from_revision=1", &[EVENTS, ("last-event-id", id)]).await;
+            let mut resumed =
+                WatchClient::open(server, "prefix=a&from_revision=1", &[EVENTS, ("last-event-id", id)]).await;
             assert_eq!(resumed.event().await.0, id, "a second break loses nothing either");
             for expected in &all[at + 1..] {
                 assert_eq!(&resumed.event().await, expected, "after {id}");
@@ -115,23 +116,23 @@ async fn a_watch_resumes_exactly_after_any_event() {
 }
 
 #[tokio::test]
-async fn a_revision_of_several_pieces_has_one_last_event() {
+async fn revision_sent_in_chunks_has_one_last_event() {
     let server = Server::start().await;
     let server = Server { app: quorate_server::app(server.node.clone(), Limits::default()), ..server };
     for key in 0..5 {
         server.put(&format!("/kv/{key}"), format!("\"{}\"", "x".repeat(900_000))).await.ok();
     }
-    let mut watch = Watch::open(&server, "prev=true", &[EVENTS]).await;
-    server.posted("/txn", json!({ "then": [{ "delete": { "prefix": "", "all": true } }] })).await;
+    let mut watch = WatchClient::open(&server, "prev=true", &[EVENTS]).await;
+    server.post_ok("/txn", json!({ "then": [{ "delete": { "prefix": "", "all": true } }] })).await;
     for id in ["5", "6.1", "6.2", "6.3", "6.4", "6"] {
         assert_eq!(watch.event().await.0, id);
     }
 }
 
 #[tokio::test]
-async fn a_quiet_watch_tells_its_progress_and_ends_with_its_node() {
+async fn idle_watch_reports_progress_and_ends_when_the_node_stops() {
     let server = Server::start().await;
-    let mut watch = Watch::open(&server, "key=a&from_revision=2", &[]).await;
+    let mut watch = WatchClient::open(&server, "key=a&from_revision=2", &[]).await;
     assert_eq!(watch.any().await["revision"], 1);
     server.put("/kv/b", "1").await.ok();
     assert_eq!(watch.any().await, json!({ "type": "progress", "revision": 2 }));
@@ -142,7 +143,7 @@ async fn a_quiet_watch_tells_its_progress_and_ends_with_its_node() {
 }
 
 #[tokio::test]
-async fn a_watch_that_would_miss_events_is_refused() {
+async fn watch_from_a_compacted_or_future_revision_is_rejected() {
     for writes in [1, 2] {
         let server = Server::start().await;
         for _ in 0..writes {
@@ -157,27 +158,30 @@ async fn a_watch_that_would_miss_events_is_refused() {
     for key in ["a", "b", "c"] {
         put_all(&server, &[key]).await;
     }
-    let mut overtaken = Watch::open(&server, "from_revision=1", &[]).await;
+    let mut overtaken = WatchClient::open(&server, "from_revision=1", &[]).await;
     let compact = Request::post("/v3/kv/compaction").body(Body::from(r#"{"revision": 3}"#)).expect("a request");
     assert_eq!(server.app.clone().oneshot(compact).await.expect("an answer").status(), 200);
     assert_eq!(overtaken.next().await["type"], "watching");
     let problem = &overtaken.next().await["problem"];
     assert_eq!((&problem["status"], &problem["begins"], overtaken.line().await), (&json!(410), &json!(3), None));
     assert_eq!(server.get("/watch?from_revision=2").await.problem(410, "compacted")["begins"], 3);
-    let mut kept = Watch::open(&server, "from_revision=3", &[]).await;
+    let mut kept = WatchClient::open(&server, "from_revision=3", &[]).await;
     assert_eq!(kept.next().await, json!({ "type": "watching", "revision": 2, "current": 4 }));
     assert_eq!(kept.next().await["key"], "b");
 }
 
 #[tokio::test]
-async fn bad_requests_for_a_watch() {
+async fn invalid_watch_requests_are_rejected() {
     let server = Server::start().await;
     for query in ["key=a&prefix=a", "from_revision=x", "from_revision=-1", "prev=yes", "revision=1"] {
         server.call(request(query, &[])).await.problem(400, "invalid-query");
     }
     server.get("/watch?key=").await.problem(400, "invalid-key");
     for id in ["x", "0.1", "1.", "1.2.3", "-1", "18446744073709551616"] {
-        assert_says(&server.call(request("", &[("last-event-id", id)])).await.problem(400, "invalid-request"), "42.3");
+        assert_detail(
+            &server.call(request("", &[("last-event-id", id)])).await.problem(400, "invalid-request"),
+            "42.3",
+        );
     }
     for id in ["2.1", "18446744073709551615", "18446744073709551615.1"] {
         server.call(request("", &[("last-event-id", id)])).await.problem(400, "future-revision");
@@ -185,9 +189,9 @@ async fn bad_requests_for_a_watch() {
 }
 
 #[tokio::test]
-async fn a_revision_that_is_read_in_pieces_can_be_resumed_in_each() {
+async fn watch_resumes_inside_a_fragmented_revision() {
     let server = Server::start().await.with_small_budgets();
-    let mut live = Watch::open(&server, "prefix=a", &[EVENTS]).await;
+    let mut live = WatchClient::open(&server, "prefix=a", &[EVENTS]).await;
     // The watch has two of every three keys, and not the last one.
     let keys = Vec::from_iter((0..120).map(|number| format!("{}{number}", ["a", "a", "b"][number % 3])));
     put_all(&server, &Vec::from_iter(keys.iter().map(String::as_str))).await;
@@ -203,7 +207,7 @@ async fn a_revision_that_is_read_in_pieces_can_be_resumed_in_each() {
     let watched = keys.iter().filter(|key| key.starts_with('a'));
     assert!(all[1..].iter().zip(watched).all(|((_, event), key)| event["key"] == **key));
     for (at, (id, _)) in all.iter().enumerate().take(81) {
-        let mut resumed = Watch::open(&server, "prefix=a", &[EVENTS, ("last-event-id", id)]).await;
+        let mut resumed = WatchClient::open(&server, "prefix=a", &[EVENTS, ("last-event-id", id)]).await;
         assert_eq!(&resumed.event().await.0, id);
         for expected in &all[at + 1..] {
             assert_eq!(&resumed.event().await, expected, "after {id}");

@@ -3,17 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use super::request::{Answer, Done, Write};
+use super::request::{Write, WriteOutput, WriteResponse};
 use super::{Logged, Op, Operation, Outcome};
 use crate::history::Violation;
 use crate::log_order::{DURABILITY, EXACTLY_ONCE, NO_PHANTOM, NOT_APPLIED_INVISIBLE};
 
 /// All commands of the log that say the same, and all operations that asked for it.
 #[derive(Default)]
-struct Same<'a> {
+struct WriteGroup<'a> {
     /// Each with its index in the log.
-    commands: Vec<(u64, Answer)>,
-    answered: Vec<(usize, &'a Outcome)>,
+    commands: Vec<(u64, WriteResponse)>,
+    completed: Vec<(usize, &'a Outcome)>,
     unknown: u64,
     not_applied: Vec<usize>,
 }
@@ -24,66 +24,69 @@ struct Same<'a> {
 /// # Errors
 /// An answer without its command, or a command that no client can have asked for.
 pub fn check(log: &[Logged], history: &[Operation]) -> Result<Vec<(usize, u64)>, Violation> {
-    let mut all: BTreeMap<Write, Same<'_>> = BTreeMap::new();
+    let mut all: BTreeMap<Write, WriteGroup<'_>> = BTreeMap::new();
     for entry in log.iter().filter(|entry| !matches!(entry.command, Write::Begin(_))) {
-        for (command, answer) in one_by_one(&entry.command, &entry.response) {
-            all.entry(command).or_default().commands.push((entry.at.index, answer));
+        for (command, response) in split_renewals(&entry.command, &entry.response) {
+            all.entry(command).or_default().commands.push((entry.at.index, response));
         }
     }
     for (index, operation) in history.iter().enumerate() {
         let Op::Write(write) = &operation.op else { continue };
-        let same = all.entry(write.clone()).or_default();
+        let group = all.entry(write.clone()).or_default();
         match &operation.outcome {
-            Outcome::Unknown => same.unknown += 1,
-            Outcome::NotApplied => same.not_applied.push(index),
-            answered => same.answered.push((index, answered)),
+            Outcome::Unknown => group.unknown += 1,
+            Outcome::NotApplied => group.not_applied.push(index),
+            responded => group.completed.push((index, responded)),
         }
     }
     let mut written = Vec::new();
-    for (write, same) in all {
-        same.attribute(&write, &mut written)?;
+    for (write, group) in all {
+        group.attribute(&write, &mut written)?;
     }
     written.sort_unstable();
     Ok(written)
 }
 
 /// A command can renew leases of many clients.
-fn one_by_one(command: &Write, answer: &Answer) -> Vec<(Write, Answer)> {
-    match (command, &answer.outcome) {
-        (Write::Renew(ids), Ok(Done::Ttls(ttls))) => {
+fn split_renewals(command: &Write, response: &WriteResponse) -> Vec<(Write, WriteResponse)> {
+    match (command, &response.outcome) {
+        (Write::Renew(ids), Ok(WriteOutput::Ttls(ttls))) => {
             let one = |(id, ttl): (&i64, &i64)| {
-                (Write::Renew(vec![*id]), Answer { outcome: Ok(Done::Ttls(vec![*ttl])), ..answer.clone() })
+                (
+                    Write::Renew(vec![*id]),
+                    WriteResponse { outcome: Ok(WriteOutput::Ttls(vec![*ttl])), ..response.clone() },
+                )
             };
             ids.iter().zip(ttls).map(one).collect()
         }
-        _ => vec![(command.clone(), answer.clone())],
+        _ => vec![(command.clone(), response.clone())],
     }
 }
 
 /// A refusal has no revision.
-fn says(outcome: &Outcome, answer: &Answer) -> bool {
+fn is_response(outcome: &Outcome, response: &WriteResponse) -> bool {
     match outcome {
-        Outcome::Written(written) => written == answer,
-        Outcome::Refused(why) => answer.outcome.as_ref() == Err(why),
+        Outcome::Written(written) => written == response,
+        Outcome::Refused(why) => response.outcome.as_ref() == Err(why),
         _ => false,
     }
 }
 
-impl Same<'_> {
+impl WriteGroup<'_> {
     fn attribute(mut self, write: &Write, written: &mut Vec<(usize, u64)>) -> Result<(), Violation> {
-        for (operation, outcome) in &self.answered {
-            let mut fits = (0..self.commands.len()).filter(|at| says(outcome, &self.commands[*at].1));
+        for (operation, outcome) in &self.completed {
+            let mut fits = (0..self.commands.len()).filter(|at| is_response(outcome, &self.commands[*at].1));
             let Some(first) = fits.next() else {
                 let explanation = format!("{write} was answered {outcome}, and the log has no such command");
                 return Err(Violation::new(DURABILITY, explanation, [*operation]));
             };
-            let is_certain = fits.next().is_none() && self.answered.len() == 1;
+            let is_certain = fits.next().is_none() && self.completed.len() == 1;
             let (index, _) = self.commands.swap_remove(first);
             written.extend(is_certain.then_some((*operation, index)));
         }
         let Some((index, _)) = self.commands.get(self.unknown as usize) else { return Ok(()) };
-        let operations = self.answered.iter().map(|(operation, _)| *operation).chain(self.not_applied.iter().copied());
-        let (property, what) = match (self.answered.len() as u64 + self.unknown, self.not_applied.len()) {
+        let operations = self.completed.iter().map(|(operation, _)| *operation).chain(self.not_applied.iter().copied());
+        let (property, what) = match (self.completed.len() as u64 + self.unknown, self.not_applied.len()) {
             (0, 0) => (NO_PHANTOM, "no client asked for it"),
             (_, 0) => (EXACTLY_ONCE, "it took effect more often than clients asked for it"),
             _ => (NOT_APPLIED_INVISIBLE, "a client that asked for it was told that it was not applied"),

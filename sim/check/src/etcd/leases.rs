@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::request::{Done, Step, Write};
+use super::request::{Step, Write, WriteOutput};
 use super::store::NO_LEASE;
 use super::{Logged, Operation};
 use crate::history::Violation;
-use crate::log_order::Place;
+use crate::log_order::LogPosition;
 
 /// A client relies on its lease until then.
 pub const NEVER_EARLY: &str = "a lease lives for its time after each renewal";
@@ -16,15 +16,15 @@ pub const NEVER_EARLY: &str = "a lease lives for its time after each renewal";
 pub const NOT_LATE: &str = "a lease that nobody renews ends soon";
 
 /// A leader that has applied a command after a lease had expired ends that lease within this time.
-const NOTICED_WITHIN: Duration = Duration::from_secs(2);
+const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// What is known of the leases at some place of the log.
 #[derive(Default)]
-struct Book {
+struct LeaseModel {
     /// When each lease expires.
-    until: BTreeMap<i64, Duration>,
+    expiry: BTreeMap<i64, Duration>,
     /// The first command that was answered after a lease had expired that still lives, and when the client had the answer.
-    overdue: Option<(Place, u64)>,
+    overdue: Option<(LogPosition, u64)>,
 }
 
 /// Checks what the log's answers say about leases. `ticks` are the entries at which leases end, and `written` has the places of operations in the log.
@@ -33,65 +33,65 @@ struct Book {
 /// The first lease that ended early, or late.
 pub fn check(
     log: &[Logged],
-    ticks: &[Place],
+    ticks: &[LogPosition],
     history: &[Operation],
     written: &[(usize, u64)],
 ) -> Result<(), Violation> {
-    let (mut book, mut ticks) = (Book::default(), ticks.iter().peekable());
+    let (mut model, mut ticks) = (LeaseModel::default(), ticks.iter().peekable());
     let operations: BTreeMap<u64, &Operation> =
         written.iter().filter_map(|(operation, index)| Some((*index, history.get(*operation)?))).collect();
     for entry in log {
         while let Some(tick) = ticks.next_if(|tick| tick.index < entry.at.index) {
-            book.until.retain(|_, until| *until > tick.time);
-            book.overdue = None;
+            model.expiry.retain(|_, expiry| *expiry > tick.time);
+            model.overdue = None;
         }
         if let Some(operation) = operations.get(&entry.at.index) {
-            book.is_late(entry.at, operation)?;
+            model.check_overdue(entry.at, operation)?;
         }
-        book.take(entry)?;
+        model.apply(entry)?;
     }
     Ok(())
 }
 
-impl Book {
-    fn is_late(&mut self, at: Place, operation: &Operation) -> Result<(), Violation> {
-        let first = self.until.iter().min_by_key(|(_, until)| **until);
-        let Some((id, until)) = first.filter(|(_, until)| **until <= at.time) else {
+impl LeaseModel {
+    fn check_overdue(&mut self, at: LogPosition, operation: &Operation) -> Result<(), Violation> {
+        let first = self.expiry.iter().min_by_key(|(_, expiry)| **expiry);
+        let Some((id, expiry)) = first.filter(|(_, expiry)| **expiry <= at.time) else {
             self.overdue = None;
             return Ok(());
         };
         // Another leader has to find out by itself.
-        let Some((known, answered_ns)) = self.overdue.filter(|(known, _)| known.term == at.term) else {
-            self.overdue = operation.complete_ns.map(|answered_ns| (at, answered_ns));
+        let Some((known, done_ns)) = self.overdue.filter(|(known, _)| known.term == at.term) else {
+            self.overdue = operation.complete_ns.map(|done_ns| (at, done_ns));
             return Ok(());
         };
         // While a slow command is applied, others queue behind it.
-        if operation.invoke_ns <= answered_ns || at.time <= known.time + NOTICED_WITHIN {
+        if operation.invoke_ns <= done_ns || at.time <= known.time + EXPIRY_DELAY_MAX {
             return Ok(());
         }
         let explanation = format!(
-            "lease {id} expired at {until:?}; {known} was applied at {:?}, and the lease was still there at {at}, {:?}",
+            "lease {id} expired at {expiry:?}; {known} was applied at {:?}, and the lease was still there at {at}, {:?}",
             known.time, at.time
         );
         Err(Violation::new(NOT_LATE, explanation, []))
     }
 
-    fn take(&mut self, entry: &Logged) -> Result<(), Violation> {
+    fn apply(&mut self, entry: &Logged) -> Result<(), Violation> {
         let time = entry.at.time;
         match (&entry.command, &entry.response.outcome) {
-            (Write::Grant { id, .. }, Ok(Done::Ttls(ttls))) => self.renewed(*id, ttls[0], entry)?,
-            (Write::Renew(ids), Ok(Done::Ttls(ttls))) => {
+            (Write::Grant { id, .. }, Ok(WriteOutput::Ttls(ttls))) => self.renewed(*id, ttls[0], entry)?,
+            (Write::Renew(ids), Ok(WriteOutput::Ttls(ttls))) => {
                 ids.iter().zip(ttls).try_for_each(|(id, ttl_s)| self.renewed(*id, *ttl_s, entry))?;
             }
-            (Write::Revoke(id), Ok(_)) => _ = self.until.remove(id),
+            (Write::Revoke(id), Ok(_)) => _ = self.expiry.remove(id),
             (Write::Txn(txn), Err(why)) if why == NO_LEASE => {
                 let puts = txn.then.iter().chain(&txn.otherwise).filter_map(|step| match step {
                     Step::Put(put) if put.lease != 0 => Some(put.lease),
                     _ => None,
                 });
-                let mut known = puts.map(|id| self.until.get(&id));
-                if known.all(|until| until.is_some_and(|until| *until > time)) {
-                    return Err(early(entry, "all its leases live"));
+                let mut known = puts.map(|id| self.expiry.get(&id));
+                if known.all(|expiry| expiry.is_some_and(|expiry| *expiry > time)) {
+                    return Err(early_expiry(entry, "all its leases live"));
                 }
             }
             _ => {}
@@ -102,17 +102,19 @@ impl Book {
     /// It was granted or renewed, or is gone.
     fn renewed(&mut self, id: i64, ttl_s: i64, entry: &Logged) -> Result<(), Violation> {
         if ttl_s > 0 {
-            self.until.insert(id, entry.at.time + Duration::from_secs(ttl_s.unsigned_abs()));
+            self.expiry.insert(id, entry.at.time + Duration::from_secs(ttl_s.unsigned_abs()));
             return Ok(());
         }
-        match self.until.remove(&id) {
-            Some(until) if until > entry.at.time => Err(early(entry, &format!("lease {id} lives until {until:?}"))),
+        match self.expiry.remove(&id) {
+            Some(expiry) if expiry > entry.at.time => {
+                Err(early_expiry(entry, &format!("lease {id} lives until {expiry:?}")))
+            }
             _ => Ok(()),
         }
     }
 }
 
-fn early(entry: &Logged, what: &str) -> Violation {
+fn early_expiry(entry: &Logged, what: &str) -> Violation {
     let (command, at, response) = (&entry.command, entry.at, &entry.response);
     let explanation = format!("{command} at {at}, {:?}, was answered {response:?}, and {what}", at.time);
     Violation::new(NEVER_EARLY, explanation, [])

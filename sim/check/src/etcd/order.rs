@@ -5,7 +5,7 @@ use crate::history::Violation;
 use crate::log_order::REAL_TIME;
 
 /// What an operation learnt of the order of all things.
-struct KnownOrder {
+struct SeenPosition {
     operation: usize,
     invoke_ns: u64,
     complete_ns: u64,
@@ -20,25 +20,25 @@ struct KnownOrder {
 pub fn check(history: &[Operation], written: &[(usize, u64)]) -> Result<(), Violation> {
     let revisions =
         history.iter().enumerate().filter_map(|(index, operation)| seen(index, operation, revision(operation)?));
-    ascend(revisions.collect(), "revision")?;
-    let places = written.iter().filter_map(|(index, at)| seen(*index, history.get(*index)?, *at));
-    ascend(places.collect(), "index")
+    check_ascending(revisions.collect(), "revision")?;
+    let indexes = written.iter().filter_map(|(index, at)| seen(*index, history.get(*index)?, *at));
+    check_ascending(indexes.collect(), "index")
 }
 
-fn seen(operation: usize, it: &Operation, at: u64) -> Option<KnownOrder> {
-    Some(KnownOrder { operation, invoke_ns: it.invoke_ns, complete_ns: it.complete_ns?, at })
+fn seen(operation: usize, it: &Operation, at: u64) -> Option<SeenPosition> {
+    Some(SeenPosition { operation, invoke_ns: it.invoke_ns, complete_ns: it.complete_ns?, at })
 }
 
 /// The store's revision when it took effect. An operation that is content with an old state says nothing about that.
 fn revision(operation: &Operation) -> Option<u64> {
     match (&operation.op, &operation.outcome) {
-        (Op::Write(_), Outcome::Written(answer)) => Some(answer.revision),
+        (Op::Write(_), Outcome::Written(response)) => Some(response.revision),
         (Op::Read { stale: false, .. }, Outcome::Read(pages)) => Some(pages.first()?.found.as_ref().ok()?.revision),
         _ => None,
     }
 }
 
-fn ascend(mut seen: Vec<KnownOrder>, what: &str) -> Result<(), Violation> {
+fn check_ascending(mut seen: Vec<SeenPosition>, what: &str) -> Result<(), Violation> {
     let mut ended: Vec<usize> = (0..seen.len()).collect();
     ended.sort_by_key(|index| seen[*index].complete_ns);
     // From now on only the place counts of those that have ended.

@@ -14,17 +14,17 @@ pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
     for (index, operation) in history.iter().enumerate() {
         let (Op::Read { stale, .. }, Outcome::Read(pages)) = (&operation.op, &operation.outcome) else { continue };
         for page in pages {
-            let is_right = match &page.found {
-                Ok(found) => shows(store, &page.range, found),
-                Err(why) => refuses(store, &page.range, *stale, why),
+            let valid = match &page.found {
+                Ok(found) => check_page(store, &page.range, found),
+                Err(why) => check_error(store, &page.range, *stale, why),
             };
-            is_right.map_err(|explanation| Violation::new(READS_FOLLOW, explanation, [index]))?;
+            valid.map_err(|explanation| Violation::new(READS_FOLLOW, explanation, [index]))?;
         }
     }
     Ok(())
 }
 
-fn shows(store: &Store, range: &Range, found: &Found) -> Result<(), String> {
+fn check_page(store: &Store, range: &Range, found: &Found) -> Result<(), String> {
     let at = if range.revision == 0 { found.revision } else { range.revision };
     let Some(keys) = store.keys_at(at).filter(|_| found.revision >= at && found.revision <= store.revision()) else {
         return Err(format!("{range} was answered at revision {}, and there is no such state", found.revision));
@@ -37,11 +37,11 @@ fn shows(store: &Store, range: &Range, found: &Found) -> Result<(), String> {
 }
 
 /// A client asks only for revisions that it has seen.
-fn refuses(store: &Store, range: &Range, stale: bool, why: &str) -> Result<(), String> {
-    let is_right = match why {
+fn check_error(store: &Store, range: &Range, stale: bool, why: &str) -> Result<(), String> {
+    let valid = match why {
         COMPACTED => range.revision > 0 && range.revision < store.compacted(),
         FUTURE => stale && range.revision > 0,
         _ => false,
     };
-    if is_right { Ok(()) } else { Err(format!("{range} was refused: {why}")) }
+    if valid { Ok(()) } else { Err(format!("{range} was refused: {why}")) }
 }

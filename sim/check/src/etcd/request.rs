@@ -174,7 +174,7 @@ pub struct Found {
 
 /// What a step of a transaction did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Did {
+pub enum StepResult {
     /// It read.
     Range(Found),
     /// It set a key.
@@ -197,22 +197,22 @@ pub enum Did {
 
 /// What a write did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Done {
+pub enum WriteOutput {
     /// What was asked for.
     Done,
     /// Whether the conditions held, and what each step did.
-    Txn(bool, Vec<Did>),
+    Txn(bool, Vec<StepResult>),
     /// How long the leases live from now on, in seconds; 0 if there is no such lease.
     Ttls(Vec<i64>),
 }
 
 /// The answer to a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct WriteResponse {
     /// The store's revision afterwards.
     pub revision: u64,
     /// What it did, or why it changed nothing: in etcd's words, which clients compare.
-    pub outcome: Result<Done, String>,
+    pub outcome: Result<WriteOutput, String>,
 }
 
 impl fmt::Display for Span {
@@ -288,13 +288,13 @@ impl fmt::Display for Found {
     }
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for WriteResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.outcome {
-            Ok(Done::Done) => write!(f, "done")?,
-            Ok(Done::Txn(true, _)) => write!(f, "succeeded")?,
-            Ok(Done::Txn(false, did)) => write!(f, "missed {did:?}")?,
-            Ok(Done::Ttls(ttls)) => write!(f, "for {ttls:?} s")?,
+            Ok(WriteOutput::Done) => write!(f, "done")?,
+            Ok(WriteOutput::Txn(true, _)) => write!(f, "succeeded")?,
+            Ok(WriteOutput::Txn(false, did)) => write!(f, "missed {did:?}")?,
+            Ok(WriteOutput::Ttls(ttls)) => write!(f, "for {ttls:?} s")?,
             Err(why) => write!(f, "refused: {why}")?,
         }
         write!(f, " at revision {}", self.revision)

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::limit::Limit;
-use super::request::{Answer, Condition, Did, Done, Found, KeyValue, Put, Range, Step, Txn, Write};
+use super::request::{
+    Condition, Found, KeyValue, Put, Range, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
+};
+use super::retention::RetentionModel;
 
 /// The revision that was asked for is older than the history.
 pub const COMPACTED: &str = "mvcc: required revision has been compacted";
@@ -39,31 +41,31 @@ pub struct Change {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Revision {
+struct RevisionState {
     keys: Keys,
     changes: Vec<Change>,
     /// Where the history began when it was made.
-    begins: u64,
+    compacted: u64,
 }
 
 /// The store, with everything that it ever was.
 #[derive(Clone, Debug)]
 pub struct Store {
     /// What each revision made. Revision 0 is that of a store without a history.
-    revisions: BTreeMap<u64, Revision>,
+    revisions: BTreeMap<u64, RevisionState>,
     /// Whose store it is, once somebody has said it.
     cluster: Option<u64>,
     /// The oldest revision that can be read.
     compacted: u64,
     /// The time to live of each lease, in seconds, and when it expires.
     leases: BTreeMap<i64, (i64, Duration)>,
-    limit: Limit,
+    retention: RetentionModel,
 }
 
 impl Default for Store {
     fn default() -> Self {
-        let revisions = BTreeMap::from([(0, Revision::default())]);
-        Self { revisions, cluster: None, compacted: 0, leases: BTreeMap::new(), limit: Limit::default() }
+        let revisions = BTreeMap::from([(0, RevisionState::default())]);
+        Self { revisions, cluster: None, compacted: 0, leases: BTreeMap::new(), retention: RetentionModel::default() }
     }
 }
 
@@ -79,13 +81,13 @@ impl Store {
     }
 
     /// The oldest revision that was left when the history was last cut for its age; 0 if it never was.
-    pub fn cut(&self) -> u64 {
-        self.limit.cut
+    pub fn compacted_by_age(&self) -> u64 {
+        self.retention.compacted
     }
 
     /// A node that is at this revision has compacted at least so far.
     pub(super) fn compacted_at(&self, revision: u64) -> u64 {
-        self.revisions.get(&revision).map_or(0, |revision| revision.begins)
+        self.revisions.get(&revision).map_or(0, |revision| revision.compacted)
     }
 
     /// The keys after a revision, if it was made.
@@ -98,57 +100,57 @@ impl Store {
         self.revisions.range(revision..).flat_map(|(_, revision)| &revision.changes)
     }
 
-    fn now(&self) -> &Keys {
+    fn current(&self) -> &Keys {
         &self.revisions[&self.revision()].keys
     }
 
     /// Carries out a write at some time of the cluster.
-    pub fn carry_out(&mut self, write: &Write, time: Duration) -> Answer {
+    pub fn apply(&mut self, write: &Write, time: Duration) -> WriteResponse {
         if self.revision() == 0 {
             // 0 means "now" to clients.
-            self.revisions.insert(1, Revision::default());
+            self.revisions.insert(1, RevisionState::default());
             self.compacted = 1;
         } else {
-            self.forget(time);
+            self.auto_compact(time);
         }
-        let outcome = self.attempt(write, time).map_err(str::to_owned);
-        Answer { revision: self.revision(), outcome }
+        let outcome = self.try_apply(write, time).map_err(str::to_owned);
+        WriteResponse { revision: self.revision(), outcome }
     }
 
-    fn attempt(&mut self, write: &Write, time: Duration) -> Result<Done, &'static str> {
+    fn try_apply(&mut self, write: &Write, time: Duration) -> Result<WriteOutput, &'static str> {
         match write {
             Write::Begin(cluster) => {
                 if self.cluster.replace(*cluster).is_some_and(|before| before != *cluster) {
                     // Clients may remember later revisions than this store has.
                     self.compacted = self.revision() + SKIPPED_BY_NEW_CLUSTER;
-                    let keys = self.now().clone();
+                    let keys = self.current().clone();
                     self.revisions
-                        .insert(self.compacted, Revision { keys, changes: Vec::new(), begins: self.compacted });
+                        .insert(self.compacted, RevisionState { keys, changes: Vec::new(), compacted: self.compacted });
                 }
-                Ok(Done::Done)
+                Ok(WriteOutput::Done)
             }
             Write::Txn(txn) => self.transact(txn),
             Write::Compact(revision) if *revision <= self.compacted => Err(COMPACTED),
             Write::Compact(revision) if *revision > self.revision() => Err(FUTURE),
             Write::Compact(revision) => {
                 self.compacted = *revision;
-                Ok(Done::Done)
+                Ok(WriteOutput::Done)
             }
             Write::Grant { id, .. } if *id == 0 || self.leases.contains_key(id) => Err(LEASE_EXISTS),
             Write::Grant { id, ttl_s } => {
                 let ttl_s = (*ttl_s).max(TTL_S_MIN);
                 self.leases.insert(*id, (ttl_s, time + seconds(ttl_s)));
-                Ok(Done::Ttls(vec![ttl_s]))
+                Ok(WriteOutput::Ttls(vec![ttl_s]))
             }
-            Write::Renew(ids) => Ok(Done::Ttls(ids.iter().map(|id| self.renew(*id, time)).collect())),
+            Write::Renew(ids) => Ok(WriteOutput::Ttls(ids.iter().map(|id| self.renew(*id, time)).collect())),
             Write::Revoke(id) if !self.leases.contains_key(id) => Err(NO_LEASE),
             Write::Revoke(id) => {
-                self.end(*id);
-                Ok(Done::Done)
+                self.revoke(*id);
+                Ok(WriteOutput::Done)
             }
             Write::Retain(seconds) => {
-                self.limit.change(*seconds);
-                Ok(Done::Done)
+                self.retention.set_period(*seconds);
+                Ok(WriteOutput::Done)
             }
         }
     }
@@ -160,57 +162,57 @@ impl Store {
     }
 
     /// Cuts the history if it is too old.
-    fn forget(&mut self, time: Duration) {
+    fn auto_compact(&mut self, time: Duration) {
         let revision = self.revision();
-        self.compacted = self.limit.begins(revision, time).max(self.compacted);
+        self.compacted = self.retention.compact_by_age(revision, time).max(self.compacted);
     }
 
     /// Cuts the history if it is too old, and ends the leases that have expired, in the order in which they did.
     pub fn expire(&mut self, time: Duration) {
         if self.revision() > 0 {
-            self.forget(time);
+            self.auto_compact(time);
         }
         let mut due: Vec<_> = self.leases.iter().map(|(id, (_, expires))| (*expires, *id)).collect();
         due.retain(|(expires, _)| *expires <= time);
         due.sort_unstable();
-        due.into_iter().for_each(|(_, id)| self.end(id));
+        due.into_iter().for_each(|(_, id)| self.revoke(id));
     }
 
     /// Ends a lease, and removes its keys in one revision.
-    fn end(&mut self, id: i64) {
+    fn revoke(&mut self, id: i64) {
         self.leases.remove(&id);
-        let attached: Vec<_> = self.now().values().filter(|item| item.lease == id).cloned().collect();
-        let mut changing = Changing::new(self);
-        attached.iter().for_each(|item| changing.remove(&item.key));
-        let made = changing.made;
-        self.commit(made);
+        let attached: Vec<_> = self.current().values().filter(|item| item.lease == id).cloned().collect();
+        let mut batch = WriteBatch::new(self);
+        attached.iter().for_each(|item| batch.remove(&item.key));
+        let pending = batch.pending;
+        self.commit(pending);
     }
 
-    fn commit(&mut self, made: Revision) {
-        if !made.changes.is_empty() {
-            self.revisions.insert(self.revision() + 1, made);
+    fn commit(&mut self, pending: RevisionState) {
+        if !pending.changes.is_empty() {
+            self.revisions.insert(self.revision() + 1, pending);
         }
     }
 
-    fn transact(&mut self, txn: &Txn) -> Result<Done, &'static str> {
-        let before = self.now();
+    fn transact(&mut self, txn: &Txn) -> Result<WriteOutput, &'static str> {
+        let before = self.current();
         let succeeds = txn.conditions.iter().all(|(key, condition)| holds(before.get(key), condition));
         let steps = if succeeds { &txn.then } else { &txn.otherwise };
         // Whatever cannot be done is found before anything is done.
-        steps.iter().try_for_each(|step| self.allows(step))?;
-        let mut changing = Changing::new(self);
-        let did = steps.iter().map(|step| changing.step(step)).collect();
-        let made = changing.made;
-        self.commit(made);
-        Ok(Done::Txn(succeeds, did))
+        steps.iter().try_for_each(|step| self.validate(step))?;
+        let mut batch = WriteBatch::new(self);
+        let results = steps.iter().map(|step| batch.step(step)).collect();
+        let pending = batch.pending;
+        self.commit(pending);
+        Ok(WriteOutput::Txn(succeeds, results))
     }
 
-    fn allows(&self, step: &Step) -> Result<(), &'static str> {
+    fn validate(&self, step: &Step) -> Result<(), &'static str> {
         match step {
             Step::Range(range) if range.revision > self.revision() => Err(FUTURE),
             Step::Range(range) if range.revision > 0 && range.revision < self.compacted => Err(COMPACTED),
             Step::Put(put) if put.lease != 0 && !self.leases.contains_key(&put.lease) => Err(NO_LEASE),
-            Step::Put(put) if put.keeps_lease && !self.now().contains_key(&put.key) => Err(NO_KEY),
+            Step::Put(put) if put.keeps_lease && !self.current().contains_key(&put.key) => Err(NO_KEY),
             Step::Range(_) | Step::Put(_) | Step::Delete(_) => Ok(()),
         }
     }
@@ -253,43 +255,46 @@ pub fn find(keys: &Keys, range: &Range, revision: u64) -> Found {
 }
 
 /// A revision that is being made.
-struct Changing<'a> {
+struct WriteBatch<'a> {
     store: &'a Store,
-    made: Revision,
+    pending: RevisionState,
 }
 
-impl<'a> Changing<'a> {
+impl<'a> WriteBatch<'a> {
     fn new(store: &'a Store) -> Self {
-        Self { store, made: Revision { keys: store.now().clone(), changes: Vec::new(), begins: store.compacted } }
+        Self {
+            store,
+            pending: RevisionState { keys: store.current().clone(), changes: Vec::new(), compacted: store.compacted },
+        }
     }
 
     /// The store's revision with the changes so far.
     fn revision(&self) -> u64 {
-        self.store.revision() + u64::from(!self.made.changes.is_empty())
+        self.store.revision() + u64::from(!self.pending.changes.is_empty())
     }
 
-    fn step(&mut self, step: &Step) -> Did {
+    fn step(&mut self, step: &Step) -> StepResult {
         match step {
             Step::Range(range) => {
                 let then = self.store.keys_at(range.revision).filter(|_| range.revision > 0);
-                Did::Range(find(then.unwrap_or(&self.made.keys), range, self.revision()))
+                StepResult::Range(find(then.unwrap_or(&self.pending.keys), range, self.revision()))
             }
             Step::Put(put) => {
                 let before = self.put(put).filter(|_| put.wants_before);
-                Did::Put { revision: self.revision(), before: before.map(|item| KeyValue::clone(&item)) }
+                StepResult::Put { revision: self.revision(), before: before.map(|item| KeyValue::clone(&item)) }
             }
             Step::Delete(delete) => {
                 let gone: Vec<_> =
-                    self.made.keys.values().filter(|item| delete.span.contains(&item.key)).cloned().collect();
+                    self.pending.keys.values().filter(|item| delete.span.contains(&item.key)).cloned().collect();
                 gone.iter().for_each(|item| self.remove(&item.key));
                 let before = gone.iter().filter(|_| delete.wants_before).map(|item| KeyValue::clone(item)).collect();
-                Did::Delete { revision: self.revision(), deleted: gone.len() as u64, before }
+                StepResult::Delete { revision: self.revision(), deleted: gone.len() as u64, before }
             }
         }
     }
 
     fn put(&mut self, put: &Put) -> Option<Arc<KeyValue>> {
-        let (before, revision) = (self.made.keys.get(&put.key).cloned(), self.store.revision() + 1);
+        let (before, revision) = (self.pending.keys.get(&put.key).cloned(), self.store.revision() + 1);
         let after = Arc::new(KeyValue {
             key: put.key.clone(),
             value: put.value.clone(),
@@ -298,14 +303,19 @@ impl<'a> Changing<'a> {
             version: before.as_ref().map_or(1, |before| before.version + 1),
             lease: before.as_ref().filter(|_| put.keeps_lease).map_or(put.lease, |before| before.lease),
         });
-        self.made.keys.insert(put.key.clone(), after.clone());
-        self.made.changes.push(Change { key: put.key.clone(), revision, before: before.clone(), after: Some(after) });
+        self.pending.keys.insert(put.key.clone(), after.clone());
+        self.pending.changes.push(Change {
+            key: put.key.clone(),
+            revision,
+            before: before.clone(),
+            after: Some(after),
+        });
         before
     }
 
     fn remove(&mut self, key: &str) {
         let revision = self.store.revision() + 1;
-        let before = self.made.keys.remove(key);
-        self.made.changes.push(Change { key: key.to_owned(), revision, before, after: None });
+        let before = self.pending.keys.remove(key);
+        self.pending.changes.push(Change { key: key.to_owned(), revision, before, after: None });
     }
 }

@@ -10,13 +10,13 @@ use super::{Op, Operation};
 use crate::history::Violation;
 
 /// A watch tells the changes that there were.
-pub const TELLS_CHANGES: &str = "a watch tells every change from its start on, once and in order";
+pub const DELIVERS_CHANGES: &str = "a watch tells every change from its start on, once and in order";
 /// A client that goes on after the last event must not miss the rest of its revision.
 pub const WHOLE_REVISIONS: &str = "a watch never tells a part of a revision";
 /// Kubernetes takes its cache for complete up to there.
 pub const PROGRESS_IS_TRUE: &str = "a watch says how far it is only after all events up to there";
 /// A client must know that it has to read everything again.
-pub const GAPS_ARE_TOLD: &str = "a watch ends by itself only where the history is gone";
+pub const GAPS_ARE_REPORTED: &str = "a watch ends by itself only where the history is gone";
 /// Else the answer would depend on who else watches at that node.
 pub const COMPACTED_IS_GONE: &str = "a watch from a revision that its node has compacted tells no changes";
 
@@ -32,7 +32,7 @@ pub struct Watch {
     /// When the client has had enough.
     pub until: Until,
     /// Everything that the client was told, also if the node died then.
-    pub told: Tape,
+    pub told: WatchLog,
 }
 
 /// When a client has had enough of a watch.
@@ -46,7 +46,7 @@ pub enum Until {
 
 /// The messages of a watch. All clones are the same tape.
 #[derive(Clone, Debug, Default)]
-pub struct Tape(Arc<Mutex<Vec<Message>>>);
+pub struct WatchLog(Arc<Mutex<Vec<Message>>>);
 
 /// What a client was told, and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,12 +56,12 @@ pub struct Message {
     /// By a store that is at this revision; 0 if it does not say.
     pub revision: u64,
     /// What it says.
-    pub says: Says,
+    pub says: MessageKind,
 }
 
 /// What a message of a watch says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Says {
+pub enum MessageKind {
     /// The watch has begun.
     Begun,
     /// Changes.
@@ -87,7 +87,7 @@ pub struct Event {
     pub after: Option<KeyValue>,
 }
 
-impl Tape {
+impl WatchLog {
     /// Adds a message.
     pub fn push(&self, message: Message) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(message);
@@ -105,11 +105,11 @@ impl Watch {
         let mut next = Some(self.from).filter(|from| *from > 0);
         for message in self.told.messages() {
             next = match &message.says {
-                Says::Begun => next.or(Some(message.revision + 1)),
-                Says::Changes(events) => events.last().map(|event| event.revision + 1).max(next),
-                Says::Progress => next.max(Some(message.revision + 1)),
-                Says::Compacted(_) => return None,
-                Says::Ended(_) => next,
+                MessageKind::Begun => next.or(Some(message.revision + 1)),
+                MessageKind::Changes(events) => events.last().map(|event| event.revision + 1).max(next),
+                MessageKind::Progress => next.max(Some(message.revision + 1)),
+                MessageKind::Compacted(_) => return None,
+                MessageKind::Ended(_) => next,
             };
         }
         next
@@ -124,9 +124,12 @@ pub fn check(store: &Store, history: &[Operation]) -> Result<(), Violation> {
     let compactions: Vec<(u64, u64)> = history.iter().filter_map(compaction).collect();
     for (index, operation) in history.iter().enumerate() {
         let Op::Watch(watch) = &operation.op else { continue };
-        let mut stream = Stream { store, compactions: &compactions, watch, begins: 0, next: None, left: Vec::new() };
+        let mut checker =
+            WatchChecker { store, compactions: &compactions, watch, compacted: 0, next: None, pending: Vec::new() };
         for message in watch.told.messages() {
-            stream.take(&message).map_err(|(property, explanation)| Violation::new(property, explanation, [index]))?;
+            checker
+                .check(&message)
+                .map_err(|(property, explanation)| Violation::new(property, explanation, [index]))?;
         }
     }
     Ok(())
@@ -141,82 +144,85 @@ fn compaction(operation: &Operation) -> Option<(u64, u64)> {
 }
 
 /// A watch that is followed from message to message.
-struct Stream<'a> {
+struct WatchChecker<'a> {
     store: &'a Store,
     compactions: &'a [(u64, u64)],
     watch: &'a Watch,
     /// Its node had compacted at least so far when it began.
-    begins: u64,
+    compacted: u64,
     /// The first revision of which nothing was told yet; `None` before the watch has begun.
     next: Option<u64>,
     /// The changes that are still to be told, the next one last.
-    left: Vec<&'a Change>,
+    pending: Vec<&'a Change>,
 }
 
-type Wrong = (&'static str, String);
+type RuleError = (&'static str, String);
 
-impl Stream<'_> {
-    fn take(&mut self, message: &Message) -> Result<(), Wrong> {
+impl WatchChecker<'_> {
+    fn check(&mut self, message: &Message) -> Result<(), RuleError> {
         match &message.says {
-            Says::Begun => self.begin(message.revision),
-            Says::Changes(_) if (1..self.begins).contains(&self.watch.from) => {
-                Err((COMPACTED_IS_GONE, format!("the history began at {}, and it told {message:?}", self.begins)))
+            MessageKind::Begun => self.start(message.revision),
+            MessageKind::Changes(_) if (1..self.compacted).contains(&self.watch.from) => {
+                Err((COMPACTED_IS_GONE, format!("the history began at {}, and it told {message:?}", self.compacted)))
             }
-            Says::Changes(events) => {
+            MessageKind::Changes(events) => {
                 events.iter().try_for_each(|event| self.event(message, event))?;
-                self.ends_with_a_revision(message, events)
+                self.check_whole_revision(message, events)
             }
-            Says::Progress => self.progress(message.revision),
-            Says::Compacted(begins) => self.compacted(message, *begins),
+            MessageKind::Progress => self.progress(message.revision),
+            MessageKind::Compacted(compacted) => self.compacted(message, *compacted),
             // A node may stop at any time.
-            Says::Ended(_) => Ok(()),
+            MessageKind::Ended(_) => Ok(()),
         }
     }
 
-    fn begin(&mut self, revision: u64) -> Result<(), Wrong> {
+    fn start(&mut self, revision: u64) -> Result<(), RuleError> {
         let from = if self.watch.from == 0 { revision + 1 } else { self.watch.from };
         let wanted = self.store.changes_from(from).filter(|change| self.watch.span.contains(&change.key));
-        self.left = wanted.collect();
-        self.left.reverse();
-        self.begins = self.store.compacted_at(revision);
+        self.pending = wanted.collect();
+        self.pending.reverse();
+        self.compacted = self.store.compacted_at(revision);
         match self.next.replace(from) {
             None => Ok(()),
-            Some(_) => Err((TELLS_CHANGES, "it began twice".to_owned())),
+            Some(_) => Err((DELIVERS_CHANGES, "it began twice".to_owned())),
         }
     }
 
-    fn event(&mut self, message: &Message, event: &Event) -> Result<(), Wrong> {
-        let expected = self.left.pop();
-        let is_it = expected.is_some_and(|expected| {
+    fn event(&mut self, message: &Message, event: &Event) -> Result<(), RuleError> {
+        let expected = self.pending.pop();
+        let is_expected = expected.is_some_and(|expected| {
             (&expected.key, expected.revision) == (&event.key, event.revision)
                 && expected.after.as_deref() == event.after.as_ref()
-                && self.is_before(message, expected, event)
+                && self.is_prev_kv(message, expected, event)
         });
-        if is_it && self.next.is_some() && message.revision >= event.revision {
+        if is_expected && self.next.is_some() && message.revision >= event.revision {
             return Ok(());
         }
-        Err((TELLS_CHANGES, format!("it told {event:?} at revision {}, and next comes {expected:?}", message.revision)))
+        Err((
+            DELIVERS_CHANGES,
+            format!("it told {event:?} at revision {}, and next comes {expected:?}", message.revision),
+        ))
     }
 
     /// Whether the event says rightly what was there before. What is older than the history may be gone.
-    fn is_before(&self, message: &Message, expected: &Change, event: &Event) -> bool {
+    fn is_prev_kv(&self, message: &Message, expected: &Change, event: &Event) -> bool {
         let may_lack = !self.watch.wants_before || expected.revision <= self.compacted_by(message);
         expected.before.as_deref() == event.before.as_ref() || (may_lack && event.before.is_none())
     }
 
     /// The furthest compaction that somebody had asked for by then. When the history was cut for its age is not known here.
     fn compacted_by(&self, message: &Message) -> u64 {
-        let asked = self.compactions.iter().filter(|(asked_ns, _)| *asked_ns <= message.at_ns);
-        asked
+        let requested = self.compactions.iter().filter(|(invoke_ns, _)| *invoke_ns <= message.at_ns);
+        requested
             .map(|(_, revision)| *revision)
             .filter(|revision| *revision <= self.store.compacted())
-            .fold(self.store.cut(), u64::max)
+            .fold(self.store.compacted_by_age(), u64::max)
     }
 
-    fn ends_with_a_revision(&mut self, message: &Message, events: &[Event]) -> Result<(), Wrong> {
+    fn check_whole_revision(&mut self, message: &Message, events: &[Event]) -> Result<(), RuleError> {
         let Some(last) = events.last().map(|event| event.revision) else { return Ok(()) };
         self.next = Some(last + 1);
-        match self.left.last() {
+        match self.pending.last() {
             Some(next) if next.revision == last => {
                 Err((WHOLE_REVISIONS, format!("{message:?} lacks the change of {} in revision {last}", next.key)))
             }
@@ -224,13 +230,13 @@ impl Stream<'_> {
         }
     }
 
-    fn progress(&mut self, revision: u64) -> Result<(), Wrong> {
+    fn progress(&mut self, revision: u64) -> Result<(), RuleError> {
         let next = self.next.unwrap_or(u64::MAX);
         if revision > self.store.revision() || next > revision + 1 {
             let what = format!("it said that it is at revision {revision}, and goes on with {next}");
             return Err((PROGRESS_IS_TRUE, what));
         }
-        if let Some(missing) = self.left.last().filter(|next| next.revision <= revision) {
+        if let Some(missing) = self.pending.last().filter(|next| next.revision <= revision) {
             return Err((
                 PROGRESS_IS_TRUE,
                 format!("it said that it is at revision {revision}, and lacks {missing:?}"),
@@ -240,12 +246,15 @@ impl Stream<'_> {
         Ok(())
     }
 
-    fn compacted(&self, message: &Message, begins: u64) -> Result<(), Wrong> {
+    fn compacted(&self, message: &Message, compacted: u64) -> Result<(), RuleError> {
         let next = self.next.unwrap_or(u64::MAX);
-        if next < begins && begins <= self.compacted_by(message) {
+        if next < compacted && compacted <= self.compacted_by(message) {
             return Ok(());
         }
-        Err((GAPS_ARE_TOLD, format!("it goes on with revision {next}, and ended since the history begins at {begins}")))
+        Err((
+            GAPS_ARE_REPORTED,
+            format!("it goes on with revision {next}, and ended since the history begins at {compacted}"),
+        ))
     }
 }
 

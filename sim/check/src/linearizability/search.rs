@@ -10,20 +10,20 @@ impl RegisterValue {
     /// The key is not there.
     pub(super) const MISSING: Self = Self(0);
     /// Some value that no read ever shows and no condition names.
-    pub(super) const NEVER_SHOWN: Self = Self(1);
+    pub(super) const UNOBSERVED: Self = Self(1);
     /// The number of the first value that is shown.
-    pub(super) const FIRST_SHOWN: u32 = 2;
+    pub(super) const FIRST_OBSERVED: u32 = 2;
 }
 
 /// What a call says about the register's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Test {
+pub(super) struct Predicate {
     pub state: RegisterValue,
     /// Whether it is that state (`true`), or any other (`false`).
     pub is: bool,
 }
 
-impl Test {
+impl Predicate {
     pub(super) fn passes(self, state: RegisterValue) -> bool {
         (state == self.state) == self.is
     }
@@ -31,20 +31,20 @@ impl Test {
 
 /// What a call does to the register. With `only`, a write takes effect only in a state that passes the test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum RegisterOp {
     Put {
         state: RegisterValue,
-        only: Option<Test>,
+        guard: Option<Predicate>,
     },
     /// `found` says whether there was something to delete, if the client knows.
     Delete {
         found: Option<bool>,
-        only: Option<Test>,
+        guard: Option<Predicate>,
     },
-    Read(Test),
+    Read(Predicate),
 }
 
-impl Action {
+impl RegisterOp {
     /// The state after the action, if it can happen in `state`.
     fn apply(self, state: RegisterValue) -> Option<RegisterValue> {
         if self.test().is_some_and(|test| !test.passes(state)) {
@@ -60,17 +60,17 @@ impl Action {
     }
 
     /// The states in which it can happen, by its condition or by what it read.
-    pub(super) fn test(self) -> Option<Test> {
+    pub(super) fn test(self) -> Option<Predicate> {
         match self {
-            Self::Put { only, .. } | Self::Delete { only, .. } => only,
+            Self::Put { guard, .. } | Self::Delete { guard, .. } => guard,
             Self::Read(test) => Some(test),
         }
     }
 
     /// The state that it read, if it is a read of one definite state.
-    fn shows(self) -> Option<RegisterValue> {
+    fn read_value(self) -> Option<RegisterValue> {
         match self {
-            Self::Read(Test { state, is: true }) => Some(state),
+            Self::Read(Predicate { state, is: true }) => Some(state),
             _ => None,
         }
     }
@@ -84,22 +84,22 @@ pub(super) struct RegisterCall {
     pub invoke_ns: u64,
     /// If `None`, the call may be ordered anywhere after its invocation, or nowhere.
     pub complete_ns: Option<u64>,
-    pub action: Action,
+    pub action: RegisterOp,
 }
 
 /// What a search found.
 pub(super) enum SearchResult {
     /// A linearization.
-    Order,
+    Linearized,
     /// There is no linearization.
-    Nothing(Stuck),
+    NoOrder(DeadEnd),
     /// Neither was found within the budget.
     BudgetSpent,
 }
 
 /// The end of the longest order that was found.
 #[derive(Debug, Default)]
-pub(super) struct Stuck {
+pub(super) struct DeadEnd {
     /// How many calls are ordered.
     pub ordered: usize,
     /// The last one of them that writes.
@@ -113,12 +113,12 @@ pub(super) struct Stuck {
 }
 
 /// One call of an order, while it is searched.
-struct Choice {
+struct SearchFrame {
     call: usize,
     /// The state before the call.
     before: RegisterValue,
     /// Whether no other call has to be tried in its place.
-    only: bool,
+    is_forced: bool,
 }
 
 /// A place in the list of events: 0 is the head, and 1 + n is event n.
@@ -132,7 +132,7 @@ pub(super) struct Search<'a> {
     next: Vec<EventIndex>,
     previous: Vec<EventIndex>,
     /// Call → (its invocation, its completion).
-    places: Vec<(EventIndex, Option<EventIndex>)>,
+    positions: Vec<(EventIndex, Option<EventIndex>)>,
     /// Value → reads of it that are not ordered yet.
     unread: BTreeMap<RegisterValue, usize>,
     /// A bit for each call.
@@ -151,18 +151,18 @@ impl<'a> Search<'a> {
             events.extend(call.complete_ns.map(|complete_ns| (complete_ns, true, index)));
         }
         events.sort_unstable();
-        let mut places = vec![(0, None); calls.len()];
+        let mut positions = vec![(0, None); calls.len()];
         for (event, (_, completes, call)) in events.iter().enumerate() {
             if *completes {
-                places[*call].1 = Some(event + 1);
+                positions[*call].1 = Some(event + 1);
             } else {
-                places[*call].0 = event + 1;
+                positions[*call].0 = event + 1;
             }
         }
         let length = events.len();
         let mut unread = BTreeMap::new();
         for call in calls {
-            if let Some(value) = call.action.shows() {
+            if let Some(value) = call.action.read_value() {
                 *unread.entry(value).or_default() += 1;
             }
         }
@@ -172,8 +172,8 @@ impl<'a> Search<'a> {
             // The list is a ring: after its end comes the head.
             next: (1..=length).chain([0]).collect(),
             previous: [length].into_iter().chain(0..length).collect(),
-            required: places.iter().filter(|(_, completion)| completion.is_some()).count(),
-            places,
+            required: positions.iter().filter(|(_, completion)| completion.is_some()).count(),
+            positions,
             unread,
             ordered: vec![0; calls.len().div_ceil(64)],
         }
@@ -182,62 +182,62 @@ impl<'a> Search<'a> {
     /// Searches, with at most `steps_max` steps.
     pub(super) fn run(mut self, steps_max: u64) -> SearchResult {
         let mut seen: BTreeSet<(Vec<u64>, RegisterValue)> = BTreeSet::new();
-        let mut stack: Vec<Choice> = Vec::new();
+        let mut stack: Vec<SearchFrame> = Vec::new();
         let mut state = RegisterValue::MISSING;
-        let mut place = self.next[0];
-        let mut furthest: Option<Stuck> = None;
+        let mut position = self.next[0];
+        let mut furthest: Option<DeadEnd> = None;
         let mut steps = 0;
         while self.required > 0 {
             if steps == steps_max {
                 return SearchResult::BudgetSpent;
             }
             steps += 1;
-            if place == self.next[0]
-                && let Some(call) = self.unchanging(state)
+            if position == self.next[0]
+                && let Some(call) = self.next_read_only(state)
             {
                 // A call that changes nothing is ordered as soon as possible. No other choice has to be tried in its place.
-                stack.push(Choice { call, before: state, only: true });
+                stack.push(SearchFrame { call, before: state, is_forced: true });
                 self.lift(call);
-                place = self.next[0];
+                position = self.next[0];
                 continue;
             }
-            let (call, completes) = self.events[place - 1];
+            let (call, completes) = self.events[position - 1];
             if !completes {
                 if let Some(after) = self.try_order(call, state) {
                     self.lift(call);
                     if seen.insert((self.ordered.clone(), after)) {
-                        stack.push(Choice { call, before: state, only: false });
+                        stack.push(SearchFrame { call, before: state, is_forced: false });
                         state = after;
-                        place = self.next[0];
+                        position = self.next[0];
                         continue;
                     }
                     self.unlift(call);
                 }
-                place = self.next[place];
+                position = self.next[position];
                 continue;
             }
             // `call` completed, so nothing that comes later in the list can be ordered before it.
             if furthest.as_ref().is_none_or(|furthest| stack.len() > furthest.ordered) {
-                furthest = Some(self.stuck(&stack, state, place));
+                furthest = Some(self.dead_end(&stack, state, position));
             }
             loop {
-                let Some(last) = stack.pop() else { return SearchResult::Nothing(furthest.unwrap_or_default()) };
+                let Some(last) = stack.pop() else { return SearchResult::NoOrder(furthest.unwrap_or_default()) };
                 self.unlift(last.call);
                 state = last.before;
-                place = self.next[self.places[last.call].0];
-                if !last.only {
+                position = self.next[self.positions[last.call].0];
+                if !last.is_forced {
                     break;
                 }
             }
         }
-        SearchResult::Order
+        SearchResult::Linearized
     }
 
     /// A completed call that may come next and does not change the state.
-    fn unchanging(&self, state: RegisterValue) -> Option<usize> {
+    fn next_read_only(&self, state: RegisterValue) -> Option<usize> {
         let unchanging = |call: &usize| {
             let RegisterCall { complete_ns, action, .. } = self.calls[*call];
-            complete_ns.is_some() && !matches!(action, Action::Put { .. }) && action.apply(state) == Some(state)
+            complete_ns.is_some() && !matches!(action, RegisterOp::Put { .. }) && action.apply(state) == Some(state)
         };
         self.pending().find(unchanging)
     }
@@ -252,7 +252,8 @@ impl<'a> Search<'a> {
         let RegisterCall { complete_ns, action, .. } = self.calls[call];
         let after = action.apply(state)?;
         let optional = complete_ns.is_none();
-        let unread = state.0 >= RegisterValue::FIRST_SHOWN && self.unread.get(&state).is_some_and(|unread| *unread > 0);
+        let unread =
+            state.0 >= RegisterValue::FIRST_OBSERVED && self.unread.get(&state).is_some_and(|unread| *unread > 0);
         if after == state && optional || after != state && unread {
             return None;
         }
@@ -264,53 +265,53 @@ impl<'a> Search<'a> {
 
     /// The calls that may come next: those whose invocation stands before the first completion.
     fn pending(&self) -> impl Iterator<Item = usize> {
-        let places = std::iter::successors(Some(self.next[0]), |place| Some(self.next[*place]));
-        places
-            .map_while(|place| self.events.get(place.wrapping_sub(1)))
+        let positions = std::iter::successors(Some(self.next[0]), |position| Some(self.next[*position]));
+        positions
+            .map_while(|position| self.events.get(position.wrapping_sub(1)))
             .map_while(|(call, completes)| (!completes).then_some(*call))
     }
 
     /// The end of the order `stack`, which the completion at `end` blocks.
-    fn stuck(&self, stack: &[Choice], state: RegisterValue, end: EventIndex) -> Stuck {
+    fn dead_end(&self, stack: &[SearchFrame], state: RegisterValue, end: EventIndex) -> DeadEnd {
         let reads = |call: &usize| {
-            self.calls[*call].action.shows() == Some(state) && self.ordered[call / 64] & (1 << (call % 64)) == 0
+            self.calls[*call].action.read_value() == Some(state) && self.ordered[call / 64] & (1 << (call % 64)) == 0
         };
-        let writes = |choice: &&Choice| !matches!(self.calls[choice.call].action, Action::Read(_));
-        Stuck {
+        let writes = |choice: &&SearchFrame| !matches!(self.calls[choice.call].action, RegisterOp::Read(_));
+        DeadEnd {
             ordered: stack.len(),
             last_write: stack.iter().rfind(writes).map(|choice| choice.call),
             blocked: self.events[end - 1].0,
-            reader: (0..self.calls.len()).find(reads).filter(|_| state.0 >= RegisterValue::FIRST_SHOWN),
+            reader: (0..self.calls.len()).find(reads).filter(|_| state.0 >= RegisterValue::FIRST_OBSERVED),
             pending: self.pending().collect(),
         }
     }
 
     /// Removes an ordered call from the list.
     fn lift(&mut self, call: usize) {
-        let (invocation, completion) = self.places[call];
-        for place in [Some(invocation), completion].into_iter().flatten() {
-            let (previous, next) = (self.previous[place], self.next[place]);
+        let (invocation, completion) = self.positions[call];
+        for position in [Some(invocation), completion].into_iter().flatten() {
+            let (previous, next) = (self.previous[position], self.next[position]);
             self.next[previous] = next;
             self.previous[next] = previous;
         }
         self.required -= usize::from(completion.is_some());
         self.ordered[call / 64] |= 1 << (call % 64);
-        if let Some(value) = self.calls[call].action.shows() {
+        if let Some(value) = self.calls[call].action.read_value() {
             *self.unread.entry(value).or_default() -= 1;
         }
     }
 
     /// Puts the call that was lifted last back into its place.
     fn unlift(&mut self, call: usize) {
-        let (invocation, completion) = self.places[call];
-        for place in [completion, Some(invocation)].into_iter().flatten() {
-            let (previous, next) = (self.previous[place], self.next[place]);
-            self.next[previous] = place;
-            self.previous[next] = place;
+        let (invocation, completion) = self.positions[call];
+        for position in [completion, Some(invocation)].into_iter().flatten() {
+            let (previous, next) = (self.previous[position], self.next[position]);
+            self.next[previous] = position;
+            self.previous[next] = position;
         }
         self.required += usize::from(completion.is_some());
         self.ordered[call / 64] &= !(1 << (call % 64));
-        if let Some(value) = self.calls[call].action.shows() {
+        if let Some(value) = self.calls[call].action.read_value() {
             *self.unread.entry(value).or_default() += 1;
         }
     }

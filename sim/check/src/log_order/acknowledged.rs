@@ -1,11 +1,11 @@
 //! Every acknowledged write is in the log, at the place and with the answer that its client got.
 
-use super::{Call, DURABILITY, Learnt, Log, Model, Request};
+use super::{Call, CallResult, DURABILITY, Log, Model, Request};
 use crate::history::Violation;
 
 pub(super) fn check<M: Model>(log: &Log<M>, calls: &[Call<M>]) -> Result<(), Violation> {
     for (call, operation) in calls.iter().enumerate() {
-        let (Request::Write { serial, .. }, Learnt::Written { index, term, response }) =
+        let (Request::Write { serial, .. }, CallResult::Written { index, term, response }) =
             (&operation.op, &operation.outcome)
         else {
             continue;

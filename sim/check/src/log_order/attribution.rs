@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, EXACTLY_ONCE, Learnt, Log, Model, NO_PHANTOM, NOT_APPLIED_INVISIBLE, Request};
+use super::{Call, CallResult, EXACTLY_ONCE, Log, Model, NO_PHANTOM, NOT_APPLIED_INVISIBLE, Request};
 use crate::history::Violation;
 
 /// Finds the call of every command: the index of each call's command in the log, if it is there.
@@ -15,21 +15,21 @@ pub(super) fn attribute<M: Model>(log: &Log<M>, calls: &[Call<M>]) -> Result<Vec
     let writers: BTreeMap<u64, usize> = writes.collect();
     let mut placed = vec![None; calls.len()];
     for entry in log {
-        let place = entry.at;
+        let at = entry.at;
         let Some(&call) = writers.get(&entry.serial) else {
-            let explanation = format!("{:?} was applied at {place}, but no client issued it", entry.command);
+            let explanation = format!("{:?} was applied at {at}, but no client issued it", entry.command);
             return Err(Violation::new(NO_PHANTOM, explanation, []));
         };
         let conflict = |property, text: String| Err(Violation::new(property, text, [call]));
         match &calls[call].op {
             Request::Write { command, .. } if *command == entry.command => {}
-            _ => return conflict(NO_PHANTOM, format!("{:?} was applied at {place} with its serial", entry.command)),
+            _ => return conflict(NO_PHANTOM, format!("{:?} was applied at {at} with its serial", entry.command)),
         }
-        if matches!(calls[call].outcome, Learnt::NotApplied) {
-            return conflict(NOT_APPLIED_INVISIBLE, format!("it was applied at {place}"));
+        if matches!(calls[call].outcome, CallResult::NotApplied) {
+            return conflict(NOT_APPLIED_INVISIBLE, format!("it was applied at {at}"));
         }
-        if let Some(before) = placed[call].replace(place.index) {
-            return conflict(EXACTLY_ONCE, format!("it was applied at index {before}, and again at {place}"));
+        if let Some(before) = placed[call].replace(at.index) {
+            return conflict(EXACTLY_ONCE, format!("it was applied at index {before}, and again at {at}"));
         }
     }
     Ok(placed)

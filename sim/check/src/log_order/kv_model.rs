@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use super::{Model, Place};
+use super::{LogPosition, Model};
 use crate::history::Condition;
 
 /// A command of the store.
@@ -49,11 +49,11 @@ pub enum Response {
 #[derive(Clone, Debug, Default)]
 pub struct State {
     revision: u64,
-    keys: BTreeMap<String, Key>,
+    keys: BTreeMap<String, KeyMeta>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Key {
+struct KeyMeta {
     create_revision: u64,
     mod_revision: u64,
     version: u64,
@@ -74,7 +74,7 @@ impl Model for KvModel {
         State::default()
     }
 
-    fn write(&self, state: &mut State, _: Place, command: &Command) -> Response {
+    fn write(&self, state: &mut State, _: LogPosition, command: &Command) -> Response {
         let (Command::Put(key, condition) | Command::Delete(key, condition)) = command;
         let mod_revision = state.keys.get(key).map(|key| key.mod_revision);
         if condition.is_some_and(|condition| !condition.holds(mod_revision)) {
@@ -85,7 +85,7 @@ impl Model for KvModel {
                 state.revision += 1;
                 let revision = state.revision;
                 let entry = state.keys.entry(key.clone());
-                let new = entry.or_insert(Key { create_revision: revision, ..Key::default() });
+                let new = entry.or_insert(KeyMeta { create_revision: revision, ..KeyMeta::default() });
                 (new.mod_revision, new.version) = (revision, new.version + 1);
                 Response::Put { revision, create_revision: new.create_revision, version: new.version }
             }

@@ -1,6 +1,6 @@
 //! The order of the log contains the order in time (Herlihy & Wing 1990).
 
-use super::{Call, Learnt, Model, REAL_TIME};
+use super::{Call, CallResult, Model, REAL_TIME};
 use crate::history::Violation;
 
 /// A client sees what it wrote: the real-time order of one client's calls (Terry et al. 1994, "Session guarantees").
@@ -13,33 +13,33 @@ pub const READ_YOUR_WRITES: &str = "read your writes";
 pub(super) fn check<M: Model>(calls: &[Call<M>], placed: &[Option<u64>]) -> Result<(), Violation> {
     let mut events = Vec::with_capacity(2 * calls.len());
     for (call, operation) in calls.iter().enumerate() {
-        let place = match &operation.outcome {
-            Learnt::Read { applied, .. } => *applied,
+        let index = match &operation.outcome {
+            CallResult::Read { applied, .. } => *applied,
             _ => match placed[call] {
                 None => continue,
-                place => place,
+                index => index,
             },
         };
         // In the same nanosecond invocations come first, so calls that only touch are concurrent.
-        events.push((operation.invoke_ns, false, call, place));
-        if let Some(complete_ns) = operation.settled_ns() {
-            events.push((complete_ns, true, call, place));
+        events.push((operation.invoke_ns, false, call, index));
+        if let Some(complete_ns) = operation.effect_by_ns() {
+            events.push((complete_ns, true, call, index));
         }
     }
     events.sort_unstable();
     let mut floor: Option<(Option<u64>, usize)> = None;
-    for (_, completes, call, place) in events {
+    for (_, completes, call, index) in events {
         if completes {
-            if floor.is_none_or(|(floor, _)| place > floor) {
-                floor = Some((place, call));
+            if floor.is_none_or(|(floor, _)| index > floor) {
+                floor = Some((index, call));
             }
             continue;
         }
         let Some((floor, before)) = floor.filter(|_| !calls[call].is_stale()) else { continue };
         let writes = placed[call].is_some();
-        if place < floor || (writes && place == floor) {
+        if index < floor || (writes && index == floor) {
             let same = calls[before].client == calls[call].client;
-            let explanation = format!("#{call} is at index {place:?}, but #{before} came before it with {floor:?}");
+            let explanation = format!("#{call} is at index {index:?}, but #{before} came before it with {floor:?}");
             let property = if same { READ_YOUR_WRITES } else { REAL_TIME };
             return Err(Violation::new(property, explanation, [before, call]));
         }

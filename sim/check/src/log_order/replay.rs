@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Learnt, Log, Model, Place, Request};
+use super::{Call, CallResult, Log, LogPosition, Model, Request};
 use crate::history::Violation;
 
 /// The replicas answer a command as the model does.
@@ -15,10 +15,10 @@ pub const READS_FOLLOW: &str = "reads see the state at their place in the log";
 ///
 /// # Errors
 /// The first difference, of [`FOLLOWS`] or [`READS_FOLLOW`].
-pub fn replay<M: Model>(model: &M, log: &Log<M>, ticks: &[Place], calls: &[Call<M>]) -> Result<(), Violation> {
+pub fn replay<M: Model>(model: &M, log: &Log<M>, ticks: &[LogPosition], calls: &[Call<M>]) -> Result<(), Violation> {
     let mut reads: Vec<(Option<u64>, usize)> = (calls.iter().enumerate())
         .filter_map(|(call, operation)| match operation.outcome {
-            Learnt::Read { applied, .. } => Some((applied, call)),
+            CallResult::Read { applied, .. } => Some((applied, call)),
             _ => None,
         })
         .collect();
@@ -68,13 +68,15 @@ fn compare<M: Model>(
     call: usize,
     operation: &Call<M>,
 ) -> Result<(), Violation> {
-    let (Request::Read { query, .. }, Learnt::Read { answer, .. }) = (&operation.op, &operation.outcome) else {
+    let (Request::Read { query, .. }, CallResult::Read { answer: response, .. }) = (&operation.op, &operation.outcome)
+    else {
         return Ok(());
     };
     let expected = model.read(state, query);
-    if expected == *answer {
+    if expected == *response {
         return Ok(());
     }
-    let explanation = format!("{query:?} after index {applied:?} was answered {answer:?}, the model says {expected:?}");
+    let explanation =
+        format!("{query:?} after index {applied:?} was answered {response:?}, the model says {expected:?}");
     Err(Violation::new(READS_FOLLOW, explanation, [call]))
 }

@@ -34,7 +34,7 @@ pub struct CommittedOnQuorum {
 #[derive(Clone, Debug)]
 struct CommittedEntry {
     term: u64,
-    knew: At,
+    reporter: At,
     /// How many configurations had been observed by then.
     configs: usize,
 }
@@ -53,7 +53,7 @@ impl CommittedOnQuorum {
     /// `at.node` reports the entry `index` of `term` as committed.
     pub fn observe_committed(&mut self, at: At, index: u64, term: u64) {
         let configs = self.configs.len();
-        self.committed.entry(index).or_insert(CommittedEntry { term, knew: at, configs });
+        self.committed.entry(index).or_insert(CommittedEntry { term, reporter: at, configs });
     }
 
     /// The disk of `voter` has this log (index → term). The entries up to `purged` were there, and are purged.
@@ -67,7 +67,7 @@ impl CommittedOnQuorum {
         log: &BTreeMap<u64, u64>,
     ) -> Result<(), Violation> {
         let first = purged.map_or(0, |purged| purged.saturating_add(1));
-        for (&index, CommittedEntry { term, knew, configs }) in self.committed.range(first..) {
+        for (&index, CommittedEntry { term, reporter, configs }) in self.committed.range(first..) {
             if log.get(&index) == Some(term) {
                 continue;
             }
@@ -83,7 +83,7 @@ impl CommittedOnQuorum {
             }
             let names: Vec<String> = lacking.iter().map(|node| format!("{node:016x}")).collect();
             let explanation = format!(
-                "entry {term}.{index} was reported as committed by {knew}, but was not on the disks of {}: the others are no \
+                "entry {term}.{index} was reported as committed by {reporter}, but was not on the disks of {}: the others are no \
                  quorum of any configuration that was in force",
                 names.join(", ")
             );

@@ -13,15 +13,15 @@ pub const DURABLE_VOTE: &str = "votes are durable before they are told";
 #[derive(Clone, Debug, Default)]
 pub struct DurableVote {
     /// Node → the highest term that it may have told others of.
-    told: BTreeMap<u64, (u64, At)>,
+    sent: BTreeMap<u64, (u64, At)>,
 }
 
 impl DurableVote {
     /// `at.node` may answer others in `term`: its storage has reported that the vote is durable.
-    pub fn observe_told(&mut self, at: At, term: u64) {
-        let told = self.told.entry(at.node).or_insert((term, at));
-        if told.0 < term {
-            *told = (term, at);
+    pub fn observe_sent(&mut self, at: At, term: u64) {
+        let sent = self.sent.entry(at.node).or_insert((term, at));
+        if sent.0 < term {
+            *sent = (term, at);
         }
     }
 
@@ -42,10 +42,10 @@ impl DurableVote {
     }
 
     fn compare(&self, at: At, term: Option<u64>, does: &str, by: &str) -> Result<(), Violation> {
-        match self.told.get(&at.node) {
-            Some((told, before)) if Some(*told) > term => {
+        match self.sent.get(&at.node) {
+            Some((sent, before)) if Some(*sent) > term => {
                 let at_ns = before.time_ns;
-                let what = format!("{at} {does} term {term:?} {by}, and was in {told} at {at_ns} ns");
+                let what = format!("{at} {does} term {term:?} {by}, and was in {sent} at {at_ns} ns");
                 violation(DURABLE_VOTE, what)
             }
             _ => Ok(()),

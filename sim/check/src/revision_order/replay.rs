@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::timeline::{Slot, Timeline};
+use super::timeline::{WriteOrder, WriteSlot};
 use super::{CONDITION, READ_STATE, REPLAY};
 use crate::history::{Condition, Item, Op, Outcome, Violation};
 
 /// What is known of a key at some revision.
 #[derive(Clone, Copy, Debug)]
-struct Cell<'a> {
+struct KeyState<'a> {
     /// `None` if the key is missing.
     value: Option<&'a str>,
     /// The last revision that changed it. For a missing key: the last revision at which it is known to be missing.
@@ -21,7 +21,7 @@ struct Cell<'a> {
     operation: Option<usize>,
 }
 
-impl Cell<'_> {
+impl KeyState<'_> {
     /// A key that is known to be missing at `revision`, while no delete of it is known.
     const fn missing(revision: u64) -> Self {
         Self { value: None, mod_revision: revision, create_revision: None, version: None, operation: None }
@@ -29,17 +29,17 @@ impl Cell<'_> {
 }
 
 /// Replays all known writes in the order of revisions and compares every answer with the state at its revision.
-pub(super) fn replay(timeline: &mut Timeline<'_>) -> Result<(), Violation> {
+pub(super) fn replay(timeline: &mut WriteOrder<'_>) -> Result<(), Violation> {
     let slots = std::mem::take(&mut timeline.slots);
     let history = timeline.history;
-    let mut answers: Vec<(u64, usize)> = (history.iter().enumerate())
+    let mut responses: Vec<(u64, usize)> = (history.iter().enumerate())
         .filter(|(_, operation)| operation.written_revision().is_none())
         .filter_map(|(index, operation)| Some((operation.outcome.revision()?, index)))
         .collect();
-    answers.sort_unstable();
+    responses.sort_unstable();
     let mut store = ReplayedStore { timeline, cells: BTreeMap::new() };
     let mut writes = slots.into_iter().peekable();
-    for (revision, index) in answers {
+    for (revision, index) in responses {
         while let Some((revision, slot)) = writes.next_if(|(written, _)| *written <= revision) {
             store.write(revision, &slot)?;
         }
@@ -49,13 +49,13 @@ pub(super) fn replay(timeline: &mut Timeline<'_>) -> Result<(), Violation> {
 }
 
 struct ReplayedStore<'t, 'a> {
-    timeline: &'t mut Timeline<'a>,
-    cells: BTreeMap<&'a str, Cell<'a>>,
+    timeline: &'t mut WriteOrder<'a>,
+    cells: BTreeMap<&'a str, KeyState<'a>>,
 }
 
 impl<'a> ReplayedStore<'_, 'a> {
     /// Applies one write and checks its answer, if there is one.
-    fn write(&mut self, revision: u64, slot: &Slot<'a>) -> Result<(), Violation> {
+    fn write(&mut self, revision: u64, slot: &WriteSlot<'a>) -> Result<(), Violation> {
         let old = self.cells.get(slot.key).copied();
         if slot.condition.is_some_and(|condition| !self.can_hold(condition, slot.key, revision - 1)) {
             let explanation = format!("revision {revision} is a write to {} whose condition did not hold", slot.key);
@@ -66,7 +66,7 @@ impl<'a> ReplayedStore<'_, 'a> {
         let since = old.map_or(self.timeline.base_revision(), |cell| cell.mod_revision);
         let hidden_put = self.timeline.can_hide_put(slot.key, since, revision - 1);
         let hidden = hidden_put || self.timeline.can_hide_delete(slot.key, since, revision - 1);
-        let mut cell = Cell {
+        let mut cell = KeyState {
             value: slot.value,
             mod_revision: revision,
             create_revision: None,
@@ -117,19 +117,20 @@ impl<'a> ReplayedStore<'_, 'a> {
     }
 
     /// Checks that the last put to `key` was the one in the answer (`told`), and that the condition did not hold.
-    fn missed(&mut self, revision: u64, key: &'a str, told: Option<u64>, index: usize) -> Result<(), Violation> {
-        if self.timeline.history[index].op.condition().is_none_or(|condition| condition.holds(told)) {
+    fn missed(&mut self, revision: u64, key: &'a str, reported: Option<u64>, index: usize) -> Result<(), Violation> {
+        if self.timeline.history[index].op.condition().is_none_or(|condition| condition.holds(reported)) {
             let explanation = format!("#{index} missed at revision {revision}, although its condition held");
-            return Err(Violation::new(CONDITION, explanation, self.parties(key, index)));
+            return Err(Violation::new(CONDITION, explanation, self.involved(key, index)));
         }
-        if told.is_none() {
+        if reported.is_none() {
             return self.missing(revision, key, index);
         }
-        if self.can_be(told, key, revision) {
+        if self.can_be(reported, key, revision) {
             return Ok(());
         }
-        let explanation = format!("#{index} got {told:?} as the last put to {key} at {revision}, which had another");
-        Err(Violation::new(READ_STATE, explanation, self.parties(key, index)))
+        let explanation =
+            format!("#{index} got {reported:?} as the last put to {key} at {revision}, which had another");
+        Err(Violation::new(READ_STATE, explanation, self.involved(key, index)))
     }
 
     /// Whether the last put to `key` may have been at `mod_revision`, or the key missing (`None`), when the store was at `revision`.
@@ -182,51 +183,51 @@ impl<'a> ReplayedStore<'_, 'a> {
         let cell = self.cells.get_mut(key);
         let Some(cell) = cell.filter(|cell| item.key == key && cell.value == Some(item.value.as_str())) else {
             let cell = self.cells.get(key);
-            let held = match cell {
-                Some(Cell { value: Some(value), mod_revision, .. }) => format!("{key}={value}@{mod_revision}"),
-                Some(Cell { value: None, mod_revision, .. }) => format!("nothing there, as of {mod_revision}"),
+            let actual = match cell {
+                Some(KeyState { value: Some(value), mod_revision, .. }) => format!("{key}={value}@{mod_revision}"),
+                Some(KeyState { value: None, mod_revision, .. }) => format!("nothing there, as of {mod_revision}"),
                 None => "nothing there".to_owned(),
             };
-            let explanation = format!("#{index} saw {item} at revision {revision}, which had {held}");
-            return Err(Violation::new(READ_STATE, explanation, self.parties(key, index)));
+            let explanation = format!("#{index} saw {item} at revision {revision}, which had {actual}");
+            return Err(Violation::new(READ_STATE, explanation, self.involved(key, index)));
         };
         // The key was there at `mod_revision` and has not changed since, so no hidden write explains a difference.
         let created = agree("create revision", &mut cell.create_revision, item.create_revision);
         let agreed = created.and_then(|()| agree("version", &mut cell.version, item.version));
         agreed.map_err(|explanation| {
             let explanation = format!("#{index} saw {item} at revision {revision}: {explanation}");
-            Violation::new(READ_STATE, explanation, self.parties(key, index))
+            Violation::new(READ_STATE, explanation, self.involved(key, index))
         })
     }
 
     /// Checks that `key` was missing.
     fn missing(&mut self, revision: u64, key: &'a str, index: usize) -> Result<(), Violation> {
-        let cell = self.cells.entry(key).or_insert(Cell::missing(revision));
+        let cell = self.cells.entry(key).or_insert(KeyState::missing(revision));
         let Some(value) = cell.value else {
             cell.mod_revision = revision;
             return Ok(());
         };
         if !self.timeline.can_hide_delete(key, cell.mod_revision, revision) {
-            let held = format!("{key}={value}@{}", cell.mod_revision);
-            let explanation = format!("#{index} found no {key} at revision {revision}, which had {held}");
-            return Err(Violation::new(READ_STATE, explanation, self.parties(key, index)));
+            let actual = format!("{key}={value}@{}", cell.mod_revision);
+            let explanation = format!("#{index} found no {key} at revision {revision}, which had {actual}");
+            return Err(Violation::new(READ_STATE, explanation, self.involved(key, index)));
         }
         self.timeline.use_hidden_delete(key);
-        *cell = Cell::missing(revision);
+        *cell = KeyState::missing(revision);
         Ok(())
     }
 
-    fn parties(&self, key: &str, index: usize) -> impl Iterator<Item = usize> + use<> {
+    fn involved(&self, key: &str, index: usize) -> impl Iterator<Item = usize> + use<> {
         self.cells.get(key).and_then(|cell| cell.operation).into_iter().chain([index])
     }
 }
 
 /// Compares a known number with the one in an answer. If it is not known yet, takes it from the answer.
-fn agree(name: &str, known: &mut Option<u64>, said: Option<u64>) -> Result<(), String> {
-    match (*known, said) {
-        (Some(known), Some(said)) if known != said => Err(format!("{name} {said} instead of {known}")),
+fn agree(name: &str, known: &mut Option<u64>, reported: Option<u64>) -> Result<(), String> {
+    match (*known, reported) {
+        (Some(known), Some(reported)) if known != reported => Err(format!("{name} {reported} instead of {known}")),
         (None, Some(_)) => {
-            *known = said;
+            *known = reported;
             Ok(())
         }
         _ => Ok(()),

@@ -10,7 +10,7 @@ use crate::history::{Condition, Op, Operation, Violation};
 
 /// What is known of the write that made a revision.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Slot<'a> {
+pub(super) struct WriteSlot<'a> {
     pub key: &'a str,
     /// `None` for a delete.
     pub value: Option<&'a str>,
@@ -21,16 +21,16 @@ pub(super) struct Slot<'a> {
 
 /// The earliest completion of all operations whose answer has this revision or a later one.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct KnownRevision {
     revision: u64,
     by_ns: u64,
 }
 
-pub(super) struct Timeline<'a> {
+pub(super) struct WriteOrder<'a> {
     pub history: &'a [Operation],
     evidence: Evidence<'a>,
     /// Known revisions.
-    pub slots: BTreeMap<u64, Slot<'a>>,
+    pub slots: BTreeMap<u64, WriteSlot<'a>>,
     /// The known revisions as a sorted list, once all are found.
     revisions: Vec<u64>,
     /// Value → the put of it.
@@ -38,14 +38,14 @@ pub(super) struct Timeline<'a> {
     /// Operation → the revision that it is known to have made.
     placed: Vec<Option<u64>>,
     /// Sorted by revision; `by_ns` does not decrease.
-    known: Vec<Known>,
+    known: Vec<KnownRevision>,
     /// Key → puts of unknown outcome that are not placed, by invocation: (invoked, operation).
-    loose_puts: BTreeMap<&'a str, VecDeque<(u64, usize)>>,
+    unplaced_puts: BTreeMap<&'a str, VecDeque<(u64, usize)>>,
     /// The same for deletes.
-    loose_deletes: BTreeMap<&'a str, VecDeque<(u64, usize)>>,
+    unplaced_deletes: BTreeMap<&'a str, VecDeque<(u64, usize)>>,
 }
 
-impl<'a> Timeline<'a> {
+impl<'a> WriteOrder<'a> {
     /// The timeline with the writes of the log.
     pub(super) fn new(history: &'a [Operation], evidence: Evidence<'a>) -> Result<Self, Violation> {
         let writers = history.iter().enumerate().filter_map(|(index, operation)| match &operation.op {
@@ -60,8 +60,8 @@ impl<'a> Timeline<'a> {
             writers: writers.collect(),
             placed: vec![None; history.len()],
             known: known(history),
-            loose_puts: BTreeMap::new(),
-            loose_deletes: BTreeMap::new(),
+            unplaced_puts: BTreeMap::new(),
+            unplaced_deletes: BTreeMap::new(),
         };
         let mut last = evidence.base_revision;
         for write in evidence.log.unwrap_or_default() {
@@ -79,7 +79,7 @@ impl<'a> Timeline<'a> {
                 let explanation = format!("#{index} is in the log with another condition: {condition:?}");
                 return Err(Violation::new(NO_PHANTOM, explanation, [index]));
             }
-            timeline.slots.insert(write.revision, Slot { key: &write.key, value, condition, operation });
+            timeline.slots.insert(write.revision, WriteSlot { key: &write.key, value, condition, operation });
         }
         Ok(timeline)
     }
@@ -113,7 +113,7 @@ impl<'a> Timeline<'a> {
         let condition = self.history[index].op.condition();
         let Some(slot) = self.slots.get_mut(&revision) else {
             self.placed[index] = Some(revision);
-            self.slots.insert(revision, Slot { key, value, condition, operation: Some(index) });
+            self.slots.insert(revision, WriteSlot { key, value, condition, operation: Some(index) });
             return Ok(());
         };
         let same = slot.key == key && slot.value == value && slot.condition == condition;
@@ -155,7 +155,7 @@ impl<'a> Timeline<'a> {
                     None => {
                         let condition = history[writer].op.condition();
                         let slot =
-                            Slot { key: &item.key, value: Some(&item.value), condition, operation: Some(writer) };
+                            WriteSlot { key: &item.key, value: Some(&item.value), condition, operation: Some(writer) };
                         self.slots.insert(item.mod_revision, slot);
                     }
                 }
@@ -179,7 +179,7 @@ impl<'a> Timeline<'a> {
         if !matches!(&operation.op, Op::Put { key: put, .. } if put == key) {
             return conflict(NO_PHANTOM, "but the value was put under another key".to_owned());
         }
-        if operation.outcome.is_refusal() {
+        if operation.outcome.is_rejected() {
             return conflict(NOT_APPLIED_INVISIBLE, "but the put was reported as not applied".to_owned());
         }
         match operation.written_revision().or(self.placed[writer]) {
@@ -201,14 +201,14 @@ impl<'a> Timeline<'a> {
     /// Deletes of one key with one condition differ only in their invocation. The time by which such a delete must have been
     /// invoked grows with the revision. So if any pairing works, pairing both in order does.
     pub(super) fn attribute_deletes(&mut self) -> Result<(), Violation> {
-        let mut loose: Vec<usize> = (0..self.history.len()).collect();
-        loose.retain(|index| self.history[*index].is_unknown_write() && self.placed[*index].is_none());
-        loose.sort_by_key(|index| (self.history[*index].invoke_ns, *index));
-        for index in loose {
+        let mut unplaced: Vec<usize> = (0..self.history.len()).collect();
+        unplaced.retain(|index| self.history[*index].is_unknown_write() && self.placed[*index].is_none());
+        unplaced.sort_by_key(|index| (self.history[*index].invoke_ns, *index));
+        for index in unplaced {
             let operation = &self.history[index];
             let (by_key, key) = match &operation.op {
-                Op::Put { key, .. } => (&mut self.loose_puts, key),
-                Op::Delete { key, .. } => (&mut self.loose_deletes, key),
+                Op::Put { key, .. } => (&mut self.unplaced_puts, key),
+                Op::Delete { key, .. } => (&mut self.unplaced_deletes, key),
                 Op::Get { .. } | Op::List { .. } => continue,
             };
             by_key.entry(key.as_str()).or_default().push_back((operation.invoke_ns, index));
@@ -218,12 +218,14 @@ impl<'a> Timeline<'a> {
                 continue;
             }
             let like_it = |index: usize| self.history[index].op.condition() == slot.condition;
-            let loose = self.loose_deletes.get_mut(slot.key);
-            let loose = loose.and_then(|loose| loose.remove(loose.iter().position(|(_, index)| like_it(*index))?));
-            let Some((_, index)) = loose else {
+            let unplaced = self.unplaced_deletes.get_mut(slot.key);
+            let unplaced =
+                unplaced.and_then(|unplaced| unplaced.remove(unplaced.iter().position(|(_, index)| like_it(*index))?));
+            let Some((_, index)) = unplaced else {
                 let explanation = format!("revision {revision} deletes {}, but no client asked for it", slot.key);
                 let not_applied = self.history.iter().position(|operation| {
-                    operation.outcome.is_refusal() && matches!(&operation.op, Op::Delete { key, .. } if key == slot.key)
+                    operation.outcome.is_rejected()
+                        && matches!(&operation.op, Op::Delete { key, .. } if key == slot.key)
                 });
                 let property = if not_applied.is_some() { NOT_APPLIED_INVISIBLE } else { NO_PHANTOM };
                 return Err(Violation::new(property, explanation, not_applied));
@@ -275,10 +277,10 @@ impl<'a> Timeline<'a> {
     /// Checks that there are enough writes of unknown outcome to make the hidden revisions. For every revision that an answer has,
     /// there must be at least as many such writes, invoked by then, as revisions are hidden up to it.
     pub(super) fn check_hidden(&self) -> Result<(), Violation> {
-        let loose = self.loose_puts.values().chain(self.loose_deletes.values()).flatten();
-        let mut invoked: Vec<u64> = loose.map(|(invoke_ns, _)| *invoke_ns).collect();
+        let unplaced = self.unplaced_puts.values().chain(self.unplaced_deletes.values()).flatten();
+        let mut invoked: Vec<u64> = unplaced.map(|(invoke_ns, _)| *invoke_ns).collect();
         invoked.sort_unstable();
-        for &Known { revision, by_ns } in &self.known {
+        for &KnownRevision { revision, by_ns } in &self.known {
             let hidden = self.hidden_between(self.evidence.base_revision, revision);
             let candidates = invoked.partition_point(|invoke_ns| *invoke_ns <= by_ns) as u64;
             if hidden > candidates {
@@ -309,23 +311,23 @@ impl<'a> Timeline<'a> {
 
     /// Whether an unknown put of `key` can be among the hidden revisions in `(after, up_to]`.
     pub(super) fn can_hide_put(&self, key: &str, after: u64, up_to: u64) -> bool {
-        self.can_hide(&self.loose_puts, key, after, up_to)
+        self.can_hide(&self.unplaced_puts, key, after, up_to)
     }
 
     /// Whether an unknown delete of `key` can be among the hidden revisions in `(after, up_to]`.
     pub(super) fn can_hide_delete(&self, key: &str, after: u64, up_to: u64) -> bool {
-        self.can_hide(&self.loose_deletes, key, after, up_to)
+        self.can_hide(&self.unplaced_deletes, key, after, up_to)
     }
 
-    fn can_hide(&self, loose: &BTreeMap<&str, VecDeque<(u64, usize)>>, key: &str, after: u64, up_to: u64) -> bool {
-        let earliest = loose.get(key).and_then(VecDeque::front);
+    fn can_hide(&self, unplaced: &BTreeMap<&str, VecDeque<(u64, usize)>>, key: &str, after: u64, up_to: u64) -> bool {
+        let earliest = unplaced.get(key).and_then(VecDeque::front);
         earliest.is_some_and(|(invoke_ns, _)| *invoke_ns <= self.known_by_ns(up_to))
             && self.hidden_between(after, up_to) > 0
     }
 
     /// Removes the unknown delete of `key` that was invoked first: it must have taken effect, at a hidden revision.
     pub(super) fn use_hidden_delete(&mut self, key: &str) {
-        self.loose_deletes.get_mut(key).and_then(VecDeque::pop_front);
+        self.unplaced_deletes.get_mut(key).and_then(VecDeque::pop_front);
     }
 
     /// The store's revision before the history.
@@ -347,11 +349,11 @@ impl<'a> Timeline<'a> {
 }
 
 /// For each revision in an answer, the earliest time at which it was known, in the order of revisions.
-fn known(history: &[Operation]) -> Vec<Known> {
-    let mut known: Vec<Known> = history
+fn known(history: &[Operation]) -> Vec<KnownRevision> {
+    let mut known: Vec<KnownRevision> = history
         .iter()
         .filter_map(|operation| {
-            Some(Known { revision: operation.outcome.revision()?, by_ns: operation.effect_before_ns()? })
+            Some(KnownRevision { revision: operation.outcome.revision()?, by_ns: operation.effect_before_ns()? })
         })
         .collect();
     known.sort_unstable_by_key(|known| known.revision);

@@ -7,7 +7,7 @@ use super::store::Store;
 
 /// What an order must agree with, besides values and the order in time.
 #[derive(Clone, Copy)]
-pub enum Demand<'a> {
+pub enum Strictness<'a> {
     /// Nothing. Stale reads are ignored.
     Values,
     /// The revisions and versions in all answers.
@@ -16,20 +16,20 @@ pub enum Demand<'a> {
     Log(&'a [LogWrite]),
 }
 
-pub fn explains(history: &[Operation], demand: Demand<'_>) -> bool {
+pub fn explains(history: &[Operation], strictness: Strictness<'_>) -> bool {
     let candidates = |operation: &&Operation| {
-        let write_or_answer = operation.op.is_write() || operation.outcome.revision().is_some();
-        operation.outcome != Outcome::NotApplied && write_or_answer && !operation.op.is_stale_read()
+        let is_relevant = operation.op.is_write() || operation.outcome.revision().is_some();
+        operation.outcome != Outcome::NotApplied && is_relevant && !operation.op.is_stale_read()
     };
     let stale_reads = history.iter().filter(|read| read.op.is_stale_read() && read.outcome.revision().is_some());
-    let stale_reads = if matches!(demand, Demand::Values) { Vec::new() } else { stale_reads.collect() };
-    let store = Store { by_value: matches!(demand, Demand::Values), ..Store::default() };
-    let mut attempt = Attempt { demand, stale_reads, order: Vec::new(), states: vec![store] };
+    let stale_reads = if matches!(strictness, Strictness::Values) { Vec::new() } else { stale_reads.collect() };
+    let store = Store { by_value: matches!(strictness, Strictness::Values), ..Store::default() };
+    let mut attempt = Attempt { demand: strictness, stale_reads, order: Vec::new(), states: vec![store] };
     attempt.extend(&history.iter().filter(candidates).collect::<Vec<_>>())
 }
 
 struct Attempt<'a> {
-    demand: Demand<'a>,
+    demand: Strictness<'a>,
     stale_reads: Vec<&'a Operation>,
     /// The operations ordered so far, and the state after each; the state before all is the first.
     order: Vec<&'a Operation>,
@@ -46,8 +46,8 @@ impl<'a> Attempt<'a> {
                 continue;
             }
             let mut state = self.states[self.states.len() - 1].clone();
-            let answer = state.apply(&next.op);
-            if next.outcome != Outcome::Unknown && !self.agrees(&answer, &next.outcome) {
+            let response = state.apply(&next.op);
+            if next.outcome != Outcome::Unknown && !self.agrees(&response, &next.outcome) {
                 continue;
             }
             self.order.push(next);
@@ -63,24 +63,24 @@ impl<'a> Attempt<'a> {
         false
     }
 
-    fn agrees(&self, right: &Outcome, said: &Outcome) -> bool {
-        if !matches!(self.demand, Demand::Values) {
-            return right == said;
+    fn agrees(&self, expected: &Outcome, actual: &Outcome) -> bool {
+        if !matches!(self.demand, Strictness::Values) {
+            return expected == actual;
         }
         let values = |outcome: &Outcome| -> Vec<(String, String)> {
             outcome.items().iter().map(|item| (item.key.clone(), item.value.clone())).collect()
         };
-        match (right, said) {
-            (Outcome::Delete { deleted: right, .. }, Outcome::Delete { deleted: said, .. }) => right == said,
+        match (expected, actual) {
+            (Outcome::Delete { deleted: expected, .. }, Outcome::Delete { deleted: actual, .. }) => expected == actual,
             (Outcome::Missed { .. }, _) | (_, Outcome::Missed { .. }) => {
-                std::mem::discriminant(right) == std::mem::discriminant(said)
+                std::mem::discriminant(expected) == std::mem::discriminant(actual)
             }
-            _ => values(right) == values(said),
+            _ => values(expected) == values(actual),
         }
     }
 
     fn is_complete(&self) -> bool {
-        if let Demand::Log(log) = self.demand
+        if let Strictness::Log(log) = self.demand
             && self.states[self.states.len() - 1].log != log
         {
             return false;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_check::cluster_time::{NEVER_BACK, NEVER_FAST, Write, check};
 
 /// Asked for and answered, then the cluster's time; all in milliseconds.
-fn judge(writes: &[(u64, u64, u64)], slack_ms: u64) -> Result<(), &'static str> {
+fn check_ms(writes: &[(u64, u64, u64)], slack_ms: u64) -> Result<(), &'static str> {
     let write = |(operation, &(invoke, complete, time)): (usize, &(u64, u64, u64))| Write {
         operation,
         invoke_ns: invoke * 1_000_000,
@@ -17,19 +17,19 @@ fn judge(writes: &[(u64, u64, u64)], slack_ms: u64) -> Result<(), &'static str> 
 }
 
 #[test]
-fn time_may_be_slow_and_stand_still() {
+fn cluster_time_may_run_slow_or_stop() {
     assert_eq!(
-        judge(&[(1_000, 1_010, 500), (2_000, 2_010, 1_510), (9_000, 9_010, 1_510), (9_500, 9_510, 2_000)], 0),
+        check_ms(&[(1_000, 1_010, 500), (2_000, 2_010, 1_510), (9_000, 9_010, 1_510), (9_500, 9_510, 2_000)], 0),
         Ok(())
     );
-    assert_eq!(judge(&[(1_000, 1_010, 0), (2_000, 2_010, 1_055)], 0), Ok(()), "a clock that is fast by a twentieth");
+    assert_eq!(check_ms(&[(1_000, 1_010, 0), (2_000, 2_010, 1_055)], 0), Ok(()), "a clock that is fast by a twentieth");
 }
 
 #[test]
-fn time_that_is_fast_or_goes_back_is_found() {
-    assert_eq!(judge(&[(1_000, 1_010, 0), (2_000, 2_010, 1_100)], 0), Err(NEVER_FAST));
-    assert_eq!(judge(&[(1_000, 1_010, 0), (2_000, 2_010, 1_100)], 50), Ok(()), "within the slack");
+fn fast_or_decreasing_cluster_time_is_detected() {
+    assert_eq!(check_ms(&[(1_000, 1_010, 0), (2_000, 2_010, 1_100)], 0), Err(NEVER_FAST));
+    assert_eq!(check_ms(&[(1_000, 1_010, 0), (2_000, 2_010, 1_100)], 50), Ok(()), "within the slack");
     // Compared with the write before it, the last one is right.
-    assert_eq!(judge(&[(1_000, 1_010, 0), (1_100, 3_000, 900), (1_900, 1_990, 1_100)], 0), Err(NEVER_FAST));
-    assert_eq!(judge(&[(1_000, 1_010, 700), (5_000, 5_010, 699)], 0), Err(NEVER_BACK));
+    assert_eq!(check_ms(&[(1_000, 1_010, 0), (1_100, 3_000, 900), (1_900, 1_990, 1_100)], 0), Err(NEVER_FAST));
+    assert_eq!(check_ms(&[(1_000, 1_010, 700), (5_000, 5_010, 699)], 0), Err(NEVER_BACK));
 }

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use quorate_check::etcd::leases::{NEVER_EARLY, NOT_LATE};
-use quorate_check::etcd::request::{Answer, Condition, Done, Put, Range, Span, Step, Txn, Write};
+use quorate_check::etcd::request::{Condition, Put, Range, Span, Step, Txn, Write, WriteOutput, WriteResponse};
 use quorate_check::etcd::store::{Store, find};
 use quorate_check::etcd::watches::{
-    COMPACTED_IS_GONE, Event, GAPS_ARE_TOLD, Message, PROGRESS_IS_TRUE, Says, TELLS_CHANGES, Tape, Until,
-    WHOLE_REVISIONS, Watch,
+    COMPACTED_IS_GONE, DELIVERS_CHANGES, Event, GAPS_ARE_REPORTED, Message, MessageKind, PROGRESS_IS_TRUE, Until,
+    WHOLE_REVISIONS, Watch, WatchLog,
 };
-use quorate_check::etcd::{Logged, Op, Operation, Outcome, Page, answers, attribution, leases, order, reads, watches};
+use quorate_check::etcd::{
+    Logged, Op, Operation, Outcome, Page, attribution, leases, order, reads, responses, watches,
+};
 use quorate_check::log_order::{
-    DURABILITY, EXACTLY_ONCE, Entry, FOLLOWS, NO_PHANTOM, NOT_APPLIED_INVISIBLE, Place, READS_FOLLOW, REAL_TIME,
+    DURABILITY, EXACTLY_ONCE, Entry, FOLLOWS, LogPosition, NO_PHANTOM, NOT_APPLIED_INVISIBLE, READS_FOLLOW, REAL_TIME,
 };
 
 /// A run: each operation takes a second, and is applied at its end.
@@ -19,7 +21,7 @@ use quorate_check::log_order::{
 struct Run {
     store: Store,
     log: Vec<Logged>,
-    ticks: Vec<Place>,
+    ticks: Vec<LogPosition>,
     history: Vec<Operation>,
     seconds: u64,
 }
@@ -48,56 +50,56 @@ impl Run {
         Duration::from_secs(self.seconds)
     }
 
-    fn place(&self) -> Place {
-        Place { index: (self.log.len() + self.ticks.len()) as u64 + 1, term: 1, time: self.time() }
+    fn position(&self) -> LogPosition {
+        LogPosition { index: (self.log.len() + self.ticks.len()) as u64 + 1, term: 1, time: self.time() }
     }
 
-    fn ask(&mut self, op: Op, outcome: Outcome) -> &mut Self {
+    fn record(&mut self, op: Op, outcome: Outcome) -> &mut Self {
         let (invoke_ns, complete_ns) = (self.seconds * 1_000_000_000, (self.seconds + 1) * 1_000_000_000 - 1);
         self.seconds += 1;
         self.history.push(Operation { client: 1, invoke_ns, complete_ns: Some(complete_ns), op, outcome });
         self
     }
 
-    fn write(&mut self, write: Write) -> Answer {
-        let (at, response) = (self.place(), self.store.carry_out(&write, self.time()));
+    fn write(&mut self, write: Write) -> WriteResponse {
+        let (at, response) = (self.position(), self.store.apply(&write, self.time()));
         self.log.push(Entry { at, serial: at.index, command: write.clone(), response: response.clone() });
-        self.ask(Op::Write(write), Outcome::Written(response.clone()));
+        self.record(Op::Write(write), Outcome::Written(response.clone()));
         response
     }
 
     fn read(&mut self, range: Range, shown: u64) -> &mut Self {
         let found = find(self.store.keys_at(shown).expect("it was made"), &range, self.store.revision());
         let pages = vec![Page { range: range.clone(), found: Ok(found) }];
-        self.ask(Op::Read { range, stale: false }, Outcome::Read(pages))
+        self.record(Op::Read { range, stale: false }, Outcome::Read(pages))
     }
 
     /// A watch of everything from revision 3 on.
-    fn watch(&mut self, says: impl IntoIterator<Item = (u64, Says)>) -> &mut Self {
-        let told = Tape::default();
+    fn watch(&mut self, says: impl IntoIterator<Item = (u64, MessageKind)>) -> &mut Self {
+        let told = WatchLog::default();
         let at_ns = self.seconds * 1_000_000_000;
-        [(self.store.revision(), Says::Begun)]
+        [(self.store.revision(), MessageKind::Begun)]
             .into_iter()
             .chain(says)
             .for_each(|(revision, says)| told.push(Message { at_ns, revision, says }));
         let (span, until) = (Span::all(), Until::UpToDate);
-        self.ask(Op::Watch(Watch { span, from: 3, wants_before: true, until, told }), Outcome::Watched(1))
+        self.record(Op::Watch(Watch { span, from: 3, wants_before: true, until, told }), Outcome::Watched(1))
     }
 
     /// The events of some changes from revision 3 on: a, b, a, c.
-    fn changes(&self, which: std::ops::Range<usize>) -> Says {
+    fn changes(&self, which: std::ops::Range<usize>) -> MessageKind {
         let event = |change: &quorate_check::etcd::store::Change| Event {
             key: change.key.clone(),
             revision: change.revision,
             before: change.before.as_deref().cloned(),
             after: change.after.as_deref().cloned(),
         };
-        Says::Changes(self.store.changes_from(3).map(event).skip(which.start).take(which.len()).collect())
+        MessageKind::Changes(self.store.changes_from(3).map(event).skip(which.start).take(which.len()).collect())
     }
 
-    fn judge(&self) -> Result<(), &'static str> {
+    fn check(&self) -> Result<(), &'static str> {
         let check = || {
-            let store = answers::check(&self.log, &self.ticks)?;
+            let store = responses::check(&self.log, &self.ticks)?;
             let written = attribution::check(&self.log, &self.history)?;
             leases::check(&self.log, &self.ticks, &self.history, &written)?;
             order::check(&self.history, &written)?;
@@ -109,22 +111,22 @@ impl Run {
 }
 
 #[test]
-fn what_is_right_is_right() {
+fn valid_history_passes() {
     let mut run = Run::new();
-    let told = [(3, run.changes(0..2)), (5, run.changes(2..4)), (5, Says::Progress)];
+    let told = [(3, run.changes(0..2)), (5, run.changes(2..4)), (5, MessageKind::Progress)];
     run.watch(told).read(Range { span: Span::all(), revision: 3, ..Range::default() }, 3);
     run.write(Write::Compact(5));
-    run.watch([(0, Says::Compacted(5))]).read(Range { span: Span::prefix("a"), ..Range::default() }, 5);
-    assert_eq!(run.judge(), Ok(()));
+    run.watch([(0, MessageKind::Compacted(5))]).read(Range { span: Span::prefix("a"), ..Range::default() }, 5);
+    assert_eq!(run.check(), Ok(()));
 }
 
 #[test]
-fn an_answer_needs_its_command_and_a_command_its_client() {
-    let right = Run::new();
+fn every_response_has_a_command_and_every_command_a_client() {
+    let valid = Run::new();
     let broken = |change: &dyn Fn(&mut Run)| {
-        let mut run = right.clone();
+        let mut run = valid.clone();
         change(&mut run);
-        run.judge()
+        run.check()
     };
     assert_eq!(broken(&|run| run.log[1].response.revision = 9), Err(FOLLOWS));
     assert_eq!(broken(&|run| _ = run.log.pop()), Err(DURABILITY));
@@ -141,59 +143,59 @@ fn an_answer_needs_its_command_and_a_command_its_client() {
 #[test]
 fn a_read_shows_its_revision_and_no_older_one() {
     let of = |revision| Range { span: Span::key("a"), revision, ..Range::default() };
-    assert_eq!(Run::new().read(of(2), 2).judge(), Ok(()));
-    assert_eq!(Run::new().read(of(2), 5).judge(), Err(READS_FOLLOW), "the newest value");
+    assert_eq!(Run::new().read(of(2), 2).check(), Ok(()));
+    assert_eq!(Run::new().read(of(2), 5).check(), Err(READS_FOLLOW), "the newest value");
     let mut run = Run::new();
     run.read(of(0), 5);
     let Outcome::Read(pages) = &mut run.history[4].outcome else { panic!("it is a read") };
     pages[0].found = Ok(find(run.store.keys_at(3).expect("it was made"), &of(0), 3));
-    assert_eq!(run.judge(), Err(REAL_TIME), "from before the last write");
+    assert_eq!(run.check(), Err(REAL_TIME), "from before the last write");
 }
 
 #[test]
-fn what_a_watch_must_not_do() {
+fn watch_gaps_duplicates_and_false_progress_are_detected() {
     let run = Run::new();
-    let watch = |says: Vec<(u64, Says)>| run.clone().watch(says).judge();
+    let watch = |says: Vec<(u64, MessageKind)>| run.clone().watch(says).check();
     assert_eq!(watch(vec![(5, run.changes(0..4))]), Ok(()));
-    assert_eq!(watch(vec![(5, run.changes(2..4))]), Err(TELLS_CHANGES), "a gap");
-    assert_eq!(watch(vec![(5, run.changes(0..4)), (5, run.changes(3..4))]), Err(TELLS_CHANGES), "twice");
+    assert_eq!(watch(vec![(5, run.changes(2..4))]), Err(DELIVERS_CHANGES), "a gap");
+    assert_eq!(watch(vec![(5, run.changes(0..4)), (5, run.changes(3..4))]), Err(DELIVERS_CHANGES), "twice");
     assert_eq!(watch(vec![(3, run.changes(0..1)), (5, run.changes(1..4))]), Err(WHOLE_REVISIONS));
-    assert_eq!(watch(vec![(5, Says::Progress), (5, run.changes(0..4))]), Err(PROGRESS_IS_TRUE), "too early");
-    assert_eq!(watch(vec![(0, Says::Compacted(5))]), Err(GAPS_ARE_TOLD), "nobody has compacted");
-    let Says::Changes(mut events) = run.changes(0..2) else { panic!("they are changes") };
+    assert_eq!(watch(vec![(5, MessageKind::Progress), (5, run.changes(0..4))]), Err(PROGRESS_IS_TRUE), "too early");
+    assert_eq!(watch(vec![(0, MessageKind::Compacted(5))]), Err(GAPS_ARE_REPORTED), "nobody has compacted");
+    let MessageKind::Changes(mut events) = run.changes(0..2) else { panic!("they are changes") };
     events[0].before = None;
-    assert_eq!(watch(vec![(3, Says::Changes(events))]), Err(TELLS_CHANGES), "nothing before it");
+    assert_eq!(watch(vec![(3, MessageKind::Changes(events))]), Err(DELIVERS_CHANGES), "nothing before it");
 }
 
 #[test]
-fn a_watch_tells_nothing_that_its_node_has_compacted() {
+fn watch_delivers_no_compacted_events() {
     let mut run = Run::new();
     let told = [(5, run.changes(0..4))];
     run.write(Write::Compact(4));
-    assert_eq!(run.clone().watch(told.clone()).judge(), Ok(()), "its node may not have applied the compaction");
+    assert_eq!(run.clone().watch(told.clone()).check(), Ok(()), "its node may not have applied the compaction");
     run.write(all(vec![put("d", "5")]));
-    assert_eq!(run.clone().watch(told).judge(), Err(COMPACTED_IS_GONE));
-    assert_eq!(run.watch([(0, Says::Compacted(4))]).judge(), Ok(()));
+    assert_eq!(run.clone().watch(told).check(), Err(COMPACTED_IS_GONE));
+    assert_eq!(run.watch([(0, MessageKind::Compacted(4))]).check(), Ok(()));
 }
 
 #[test]
-fn a_lease_ends_neither_early_nor_late() {
+fn lease_expires_neither_early_nor_late() {
     let mut run = Run::new();
     run.write(Write::Grant { id: 7, ttl_s: 3 });
     let granted = run.clone();
     // Nobody ends it.
     (0..6).for_each(|n| _ = run.write(all(vec![put("d", &n.to_string())])));
-    assert_eq!(run.judge(), Err(NOT_LATE));
+    assert_eq!(run.check(), Err(NOT_LATE));
     let mut run = granted.clone();
     run.seconds += 3;
-    run.ticks.push(run.place());
+    run.ticks.push(run.position());
     run.store.expire(run.time());
-    assert_eq!(run.write(Write::Renew(vec![7])).outcome, Ok(Done::Ttls(vec![0])));
-    assert_eq!(run.judge(), Ok(()));
+    assert_eq!(run.write(Write::Renew(vec![7])).outcome, Ok(WriteOutput::Ttls(vec![0])));
+    assert_eq!(run.check(), Ok(()));
     let mut run = granted;
     run.write(Write::Renew(vec![7]));
     let last = run.log.last_mut().expect("the renewal");
-    last.response.outcome = Ok(Done::Ttls(vec![0]));
+    last.response.outcome = Ok(WriteOutput::Ttls(vec![0]));
     let written = attribution::check(&run.log[..0], &[]).expect("nothing is wrong with nothing");
     let early = leases::check(&run.log, &[], &run.history, &written).map_err(|violation| violation.property);
     assert_eq!(early, Err(NEVER_EARLY));

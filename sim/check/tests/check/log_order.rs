@@ -3,8 +3,8 @@
 use quorate_check::history::{Condition, Consistency, Operation, Violation};
 use quorate_check::log_order::kv_model::{Command, KvModel, Response};
 use quorate_check::log_order::{
-    self, Call, DURABILITY, EXACTLY_ONCE, Entry, FOLLOWS, LOG_ASCENDS, Learnt, Model, NO_PHANTOM,
-    NOT_APPLIED_INVISIBLE, Place, READ_YOUR_WRITES, READS_FOLLOW, REAL_TIME, Request, replay,
+    self, Call, CallResult, DURABILITY, EXACTLY_ONCE, Entry, FOLLOWS, LOG_ASCENDS, LogPosition, Model, NO_PHANTOM,
+    NOT_APPLIED_INVISIBLE, READ_YOUR_WRITES, READS_FOLLOW, REAL_TIME, Request, replay,
 };
 
 /// Adds, and answers the sum; a query asks for the sum times something. With a tick it begins at 0 again.
@@ -21,12 +21,12 @@ impl Model for Sum {
         0
     }
 
-    fn write(&self, state: &mut u64, _: Place, command: &u64) -> u64 {
+    fn write(&self, state: &mut u64, _: LogPosition, command: &u64) -> u64 {
         *state += command;
         *state
     }
 
-    fn tick(&self, state: &mut u64, _: Place) {
+    fn tick(&self, state: &mut u64, _: LogPosition) {
         *state = 0;
     }
 
@@ -35,8 +35,8 @@ impl Model for Sum {
     }
 }
 
-fn place(term: u64, index: u64) -> Place {
-    Place { index, term, ..Place::default() }
+fn position(term: u64, index: u64) -> LogPosition {
+    LogPosition { index, term, ..LogPosition::default() }
 }
 
 type Times = (u64, u64);
@@ -46,22 +46,22 @@ fn check(model: &Sum, log: &[Logged], calls: &[Call<Sum>]) -> Result<(), Violati
     log_order::check(model, log, &[], calls)
 }
 
-fn call(client: u64, times: Times, op: Request<u64, u64>, outcome: Learnt<u64, u64>) -> Call<Sum> {
+fn call(client: u64, times: Times, op: Request<u64, u64>, outcome: CallResult<u64, u64>) -> Call<Sum> {
     Operation { client, invoke_ns: times.0, complete_ns: Some(times.1), op, outcome }
 }
 
 /// (serial, what is added); (term, index), the answer.
-fn add(client: u64, times: Times, (serial, command): (u64, u64), outcome: Learnt<u64, u64>) -> Call<Sum> {
+fn add(client: u64, times: Times, (serial, command): (u64, u64), outcome: CallResult<u64, u64>) -> Call<Sum> {
     call(client, times, Request::Write { serial, command }, outcome)
 }
 
-fn at(term: u64, index: u64, response: u64) -> Learnt<u64, u64> {
-    Learnt::Written { index, term, response }
+fn at(term: u64, index: u64, response: u64) -> CallResult<u64, u64> {
+    CallResult::Written { index, term, response }
 }
 
-fn read(client: u64, times: Times, query: u64, applied: Option<u64>, answer: u64) -> Call<Sum> {
+fn read(client: u64, times: Times, query: u64, applied: Option<u64>, response: u64) -> Call<Sum> {
     let op = Request::Read { query, consistency: Consistency::Linearizable };
-    call(client, times, op, Learnt::Read { applied, answer })
+    call(client, times, op, CallResult::Read { applied, answer: response })
 }
 
 fn stale(mut read: Call<Sum>) -> Call<Sum> {
@@ -73,7 +73,8 @@ fn stale(mut read: Call<Sum>) -> Call<Sum> {
 
 /// (term, index, serial, command, response).
 fn log(entries: &[(u64, u64, u64, u64, u64)]) -> Vec<Logged> {
-    let entry = |&(term, index, serial, command, response)| Entry { at: place(term, index), serial, command, response };
+    let entry =
+        |&(term, index, serial, command, response)| Entry { at: position(term, index), serial, command, response };
     entries.iter().map(entry).collect()
 }
 
@@ -88,11 +89,11 @@ fn usual_calls() -> Vec<Call<Sum>> {
         add(1, (10, 20), (11, 5), at(1, 2, 5)),
         add(2, (15, 40), (21, 7), at(1, 3, 12)),
         read(3, (25, 35), 2, Some(3), 24),
-        add(1, (50, 60), (12, 1), Learnt::Unknown),
+        add(1, (50, 60), (12, 1), CallResult::Unknown),
         read(1, (70, 80), 1, Some(7), 13),
         read(2, (70, 80), 1, Some(6), 13),
-        add(2, (90, 95), (22, 100), Learnt::NotApplied),
-        add(3, (90, 95), (31, 100), Learnt::Unknown),
+        add(2, (90, 95), (22, 100), CallResult::NotApplied),
+        add(3, (90, 95), (31, 100), CallResult::Unknown),
         stale(read(3, (96, 97), 3, Some(2), 15)),
         stale(read(3, (98, 99), 3, None, 0)),
     ]
@@ -110,27 +111,27 @@ fn with(at: usize, other: Call<Sum>) -> Vec<Call<Sum>> {
 }
 
 #[test]
-fn what_is_right_is_right() {
+fn valid_history_passes() {
     check(&Sum, &usual(), &usual_calls()).expect("a sequential history with an unknown write that took effect");
     check(&Sum, &[], &[]).expect("nothing happened");
     check(&Sum, &[], &[read(1, (1, 2), 1, None, 0)]).expect("an empty state was read");
 }
 
 #[test]
-fn the_log_ascends() {
+fn log_indexes_and_terms_must_ascend() {
     for other in [log(&[(1, 2, 11, 5, 5), (1, 2, 21, 7, 12)]), log(&[(2, 2, 11, 5, 5), (1, 3, 21, 7, 12)])] {
         assert_eq!(property(check(&Sum, &other, &usual_calls())), LOG_ASCENDS);
     }
 }
 
 #[test]
-fn phantoms() {
+fn phantom_commands_are_found() {
     // No client issued the command.
     let mut entries = usual();
-    entries.push(Entry { at: place(3, 9), serial: 99, command: 1, response: 14 });
+    entries.push(Entry { at: position(3, 9), serial: 99, command: 1, response: 14 });
     assert_eq!(property(check(&Sum, &entries, &usual_calls())), NO_PHANTOM);
     // A client issued another command with this serial number.
-    let calls = with(3, add(1, (50, 60), (12, 2), Learnt::Unknown));
+    let calls = with(3, add(1, (50, 60), (12, 2), CallResult::Unknown));
     assert_eq!(property(check(&Sum, &usual(), &calls)), NO_PHANTOM);
     // A read has no command.
     let calls = with(3, read(1, (50, 60), 1, Some(6), 13));
@@ -138,21 +139,21 @@ fn phantoms() {
 }
 
 #[test]
-fn not_applied_is_a_promise() {
-    let calls = with(3, add(1, (50, 60), (12, 1), Learnt::NotApplied));
+fn write_reported_as_not_applied_must_not_be_in_the_log() {
+    let calls = with(3, add(1, (50, 60), (12, 1), CallResult::NotApplied));
     assert_eq!(property(check(&Sum, &usual(), &calls)), NOT_APPLIED_INVISIBLE);
 }
 
 #[test]
-fn one_serial_has_one_place() {
+fn command_applied_twice_is_found() {
     let mut entries = usual();
-    entries.push(Entry { at: place(3, 9), serial: 12, command: 1, response: 14 });
+    entries.push(Entry { at: position(3, 9), serial: 12, command: 1, response: 14 });
     let found = check(&Sum, &entries, &usual_calls()).expect_err("applied twice");
     assert_eq!((found.property, found.operations), (EXACTLY_ONCE, vec![3]));
 }
 
 #[test]
-fn acknowledged_is_in_the_log() {
+fn acknowledged_write_must_be_in_the_log() {
     for other in [
         // Another place, another term, another answer, and nowhere.
         add(2, (15, 40), (21, 7), at(1, 2, 12)),
@@ -167,12 +168,12 @@ fn acknowledged_is_in_the_log() {
 }
 
 #[test]
-fn the_order_of_the_log_is_that_of_time() {
+fn log_order_must_respect_real_time_order() {
     // Invoked after a call with a later place had completed.
     let calls = with(0, add(1, (45, 48), (11, 5), at(1, 2, 5)));
     assert_eq!(property(check(&Sum, &usual(), &calls)), REAL_TIME);
     // The same for a write of unknown outcome.
-    let calls = with(3, add(4, (85, 86), (12, 1), Learnt::Unknown));
+    let calls = with(3, add(4, (85, 86), (12, 1), CallResult::Unknown));
     assert_eq!(property(check(&Sum, &usual(), &calls)), REAL_TIME);
     // A read that does not see a write that was acknowledged to another client.
     let calls = with(5, read(2, (85, 88), 1, Some(2), 5));
@@ -192,7 +193,7 @@ fn clients_read_what_they_wrote() {
     calls.push(add(5, (100, 110), (51, 4), at(3, 8, 17)));
     calls.push(read(5, (120, 130), 1, Some(7), 13));
     let mut entries = usual();
-    entries.push(Entry { at: place(3, 8), serial: 51, command: 4, response: 17 });
+    entries.push(Entry { at: position(3, 8), serial: 51, command: 4, response: 17 });
     let found = check(&Sum, &entries, &calls).expect_err("its own write is missing");
     assert_eq!((found.property, found.operations), (READ_YOUR_WRITES, vec![10, 11]));
 }
@@ -219,7 +220,7 @@ fn reads_follow_from_the_log() {
 }
 
 #[test]
-fn the_chain_of_revisions() {
+fn kv_model_checks_revisions_and_versions() {
     let put = |key: &str, revision, create_revision, version| {
         (Command::Put(key.to_owned(), None), Response::Put { revision, create_revision, version })
     };
@@ -251,7 +252,7 @@ fn the_chain_of_revisions() {
     let follows = |chain: &[(Command, Response)]| {
         let entry = |(index, (command, response)): (u64, &(Command, Response))| {
             let (command, response) = (command.clone(), response.clone());
-            Entry { at: place(1, index), serial: index, command, response }
+            Entry { at: position(1, index), serial: index, command, response }
         };
         let log: Vec<_> = (1..).zip(chain).map(entry).collect();
         replay(&KvModel, &log, &[], &[])
@@ -279,11 +280,11 @@ fn the_chain_of_revisions() {
 }
 
 #[test]
-fn the_model_does_what_is_due_between_commands() {
-    let entry = |index, response| Entry { at: place(1, index), serial: index, command: 1, response };
+fn model_applies_ticks_between_commands() {
+    let entry = |index, response| Entry { at: position(1, index), serial: index, command: 1, response };
     let log = [entry(1, 1), entry(3, 1), entry(4, 2)];
     let reads = [(1, 1), (2, 0), (3, 1), (4, 2), (5, 0)].map(|(applied, sum)| read(1, (1, 2), 1, Some(applied), sum));
-    let ticks = [place(1, 2), place(1, 5)];
+    let ticks = [position(1, 2), position(1, 5)];
     replay(&Sum, &log, &ticks, &reads).expect("it begins again at 2 and at 5");
     let found = replay(&Sum, &log, &ticks[1..], &reads).expect_err("it did not begin again at 2");
     assert_eq!(found.property, READS_FOLLOW);

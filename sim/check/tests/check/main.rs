@@ -1,5 +1,6 @@
 //! Tests of the checkers: with hand-written histories, with random ones of a simulated store, and by brute force.
 
+mod auth;
 mod brute;
 mod cluster_time;
 mod etcd;
@@ -8,6 +9,5 @@ mod log_order;
 mod raft;
 mod random;
 mod revision_order;
-mod rights;
 mod store;
 mod support;

@@ -96,11 +96,11 @@ fn votes_are_cast_once() {
 }
 
 #[test]
-fn votes_are_durable_before_they_are_told() {
+fn votes_are_durable_before_they_are_sent() {
     let mut oracle = DurableVote::default();
     oracle.observe_disk(at(1, 10), None).expect("nothing told");
-    oracle.observe_told(at(1, 20), 2);
-    oracle.observe_told(at(1, 30), 1);
+    oracle.observe_sent(at(1, 20), 2);
+    oracle.observe_sent(at(1, 30), 1);
     oracle.observe_disk(at(1, 40), Some(2)).expect("durable");
     oracle.observe_disk(at(1, 40), Some(3)).expect("durable, and not told yet");
     oracle.observe_disk(at(2, 40), None).expect("another node");
@@ -136,7 +136,7 @@ fn state_machine_equality() {
 }
 
 #[test]
-fn commands_have_one_effect() {
+fn command_has_the_same_effect_on_every_replica() {
     let effect = |response_hash, changes_hash| Effect { response_hash, changes_hash };
     let mut oracle = StateMachineEquality::default();
     oracle.observe_effect(at(1, 10), 4, effect(1, 2)).expect("an effect");
@@ -154,7 +154,7 @@ fn commands_have_one_effect() {
 }
 
 #[test]
-fn leaders_have_what_was_committed_before() {
+fn leader_completeness() {
     let mut oracle = LeaderCompleteness::default();
     oracle.observe_committed(at(1, 10), 2, (4, 1));
     oracle.observe_committed(at(2, 20), 3, (6, 2));
@@ -177,7 +177,7 @@ fn leaders_have_what_was_committed_before() {
 }
 
 #[test]
-fn committed_is_on_a_majority_of_media() {
+fn committed_entries_are_on_a_majority_of_disks() {
     let medium = |log: &[(u64, u64)]| log.iter().copied().collect::<std::collections::BTreeMap<u64, u64>>();
     let mut oracle = CommittedOnQuorum::default();
     oracle.observe_voters(0, vec![(1..=3).collect()]);
@@ -201,7 +201,7 @@ fn committed_is_on_a_majority_of_media() {
 }
 
 #[test]
-fn a_majority_is_one_of_each_half_of_a_configuration_that_was_in_force() {
+fn joint_configuration_needs_a_majority_of_each_half() {
     let nothing = std::collections::BTreeMap::new();
     let lacks = |oracle: &CommittedOnQuorum, voters: &[u64]| {
         let mut oracle = oracle.clone();
@@ -228,7 +228,7 @@ fn a_majority_is_one_of_each_half_of_a_configuration_that_was_in_force() {
 }
 
 #[test]
-fn what_was_applied_stays() {
+fn applied_entries_stay_applied() {
     let mut oracle = AppliedStays::default();
     oracle.observe_rest(at(1, 10), None).expect("nothing was applied");
     oracle.observe_applied(at(1, 20), 7);

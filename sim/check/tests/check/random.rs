@@ -6,7 +6,7 @@ use quorate_check::history::{Item, Operation, Outcome, well_formed};
 use quorate_check::linearizability::{self, Verdict};
 use quorate_check::revision_order::{self, Evidence, LogWrite};
 
-use super::brute::{Demand, explains};
+use super::brute::{Strictness, explains};
 use super::store::{Options, run};
 use super::support::Random;
 
@@ -17,7 +17,7 @@ fn with(log: &[LogWrite]) -> Evidence<'_> {
 }
 
 #[test]
-fn a_right_store_passes() {
+fn a_correct_store_passes() {
     let options = Options {
         clients: 5,
         keys: 4,
@@ -73,7 +73,7 @@ fn a_dropped_write_is_caught() {
 /// A linearizable read with an old answer is detected by its revision, and by the search if the value has changed
 /// since.
 #[test]
-fn a_stale_answer_is_caught() {
+fn a_stale_response_is_caught() {
     let options = Options {
         clients: 1,
         keys: 2,
@@ -110,7 +110,7 @@ fn a_stale_answer_is_caught() {
 
 #[test]
 fn agrees_with_brute_force() {
-    let (mut right, mut wrong, mut missed) = (0, 0, 0);
+    let (mut valid, mut invalid, mut missed) = (0, 0, 0);
     for seed in 0..30_000 {
         let mut random = Random::new(seed);
         let options = Options {
@@ -130,12 +130,12 @@ fn agrees_with_brute_force() {
         if well_formed(history).is_err() || !(1..).zip(&run.log).all(|(n, write)| write.revision == n) {
             continue;
         }
-        let expected = explains(history, Demand::Log(&run.log));
+        let expected = explains(history, Strictness::Log(&run.log));
         let found = revision_order::check(history, with(&run.log));
         assert_eq!(found.is_ok(), expected, "seed {seed}: {}", show(history, &run.log, &found));
-        *if expected { &mut right } else { &mut wrong } += 1;
+        *if expected { &mut valid } else { &mut invalid } += 1;
 
-        let expected = explains(history, Demand::Revisions);
+        let expected = explains(history, Strictness::Revisions);
         let found = revision_order::check(history, Evidence::default());
         let exact = !history.iter().any(Operation::is_unknown_write);
         assert!(found.is_ok() || !expected, "seed {seed}: {}", show(history, &[], &found));
@@ -143,14 +143,14 @@ fn agrees_with_brute_force() {
         missed += usize::from(found.is_ok() && !expected);
 
         if !options.lists {
-            let expected = explains(history, Demand::Values);
+            let expected = explains(history, Strictness::Values);
             let found = linearizability::check(history, STEPS_MAX);
             assert_eq!(found == Verdict::Linearizable, expected, "seed {seed}: {}", show(history, &[], &found));
             assert!(!matches!(found, Verdict::Inconclusive { .. }));
         }
     }
-    assert!(right > 8_000 && wrong > 8_000, "{right} right, {wrong} wrong");
-    assert!(missed * 50 < right + wrong, "without a log, {missed} wrong histories pass");
+    assert!(valid > 8_000 && invalid > 8_000, "{valid} right, {invalid} wrong");
+    assert!(missed * 50 < valid + invalid, "without a log, {missed} wrong histories pass");
 }
 
 fn show(history: &[Operation], log: &[LogWrite], found: &impl std::fmt::Debug) -> String {
@@ -206,7 +206,7 @@ fn mutate(random: &mut Random, history: &mut [Operation], log: &mut Vec<LogWrite
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "it measures the checker, outside of every run")]
-fn a_hundred_thousand_operations_take_a_moment() {
+fn checkers_scale_to_100_000_operations() {
     let options = Options {
         clients: 20,
         keys: 500,
@@ -229,7 +229,7 @@ fn a_hundred_thousand_operations_take_a_moment() {
 
 /// With this many operations in flight or of unknown outcome, a search that tries every useless order would not end.
 #[test]
-fn the_search_copes_with_crowded_keys() {
+fn search_terminates_on_contended_keys() {
     for (clients, operations, failed_percent) in [(20, 500, 20), (40, 1_000, 10), (20, 2_000, 5), (5, 5_000, 2)] {
         let options = Options {
             clients,

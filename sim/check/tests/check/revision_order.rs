@@ -8,11 +8,11 @@ use quorate_check::revision_order::{
 
 use super::support::*;
 
-fn right(history: &[Operation]) -> Summary {
+fn valid(history: &[Operation]) -> Summary {
     check(history, Evidence::default()).unwrap_or_else(|violation| panic!("{}", violation.render(history)))
 }
 
-fn right_with(history: &[Operation], log: &[LogWrite]) -> Summary {
+fn valid_with(history: &[Operation], log: &[LogWrite]) -> Summary {
     let evidence = Evidence { log: Some(log), base_revision: 0 };
     check(history, evidence).unwrap_or_else(|violation| panic!("{}", violation.render(history)))
 }
@@ -30,15 +30,15 @@ fn wrong_with(history: &[Operation], log: &[LogWrite]) -> (&'static str, Vec<usi
 }
 
 #[test]
-fn an_empty_history_is_right() {
-    assert_eq!(right(&[]), Summary::default());
-    assert_eq!(right_with(&[], &[]), Summary::default());
+fn an_empty_history_is_valid() {
+    assert_eq!(valid(&[]), Summary::default());
+    assert_eq!(valid_with(&[], &[]), Summary::default());
 }
 
 #[test]
 fn concurrent_operations_may_come_in_any_order() {
     // Both puts overlap; the read overlaps both and saw only the second revision's predecessor.
-    right(&[
+    valid(&[
         put(1, (0, 90), "a", "x", 2),
         put(2, (10, 80), "a", "y", 1),
         get(3, (20, 70), "a", Some(("y", 1)), 1),
@@ -55,8 +55,8 @@ fn an_unknown_write_may_take_effect_late() {
         put(2, (40, 50), "a", "y", 1),
         get(1, (60, 70), "a", Some(("x", 2)), 2),
     ];
-    assert_eq!(right(&history).unknown_applied, [(2, 0)]);
-    let summary = right_with(&history, &log(&[("a", Some("y")), ("a", Some("x"))]));
+    assert_eq!(valid(&history).unknown_applied, [(2, 0)]);
+    let summary = valid_with(&history, &log(&[("a", Some("y")), ("a", Some("x"))]));
     assert_eq!(summary.unknown_applied, [(2, 0)]);
 }
 
@@ -68,8 +68,8 @@ fn an_unknown_write_may_never_take_effect() {
         delete_failed(2, (20, 30), "a", Outcome::Unknown),
         get(1, (40, 50), "a", Some(("x", 1)), 1),
     ];
-    assert_eq!(right(&history).hidden, 0);
-    assert_eq!(right_with(&history, &log(&[("a", Some("x"))])).unknown_applied, []);
+    assert_eq!(valid(&history).hidden, 0);
+    assert_eq!(valid_with(&history, &log(&[("a", Some("x"))])).unknown_applied, []);
 }
 
 #[test]
@@ -80,8 +80,8 @@ fn an_unknown_write_may_hide_in_a_gap() {
         put_unknown(1, (20, 30), "a", "y"),
         put_version(1, (40, 50), "a", "z", (3, 1, 3)),
     ];
-    assert_eq!(right(&history).hidden, 1);
-    let summary = right_with(&history, &log(&[("a", Some("x")), ("a", Some("y")), ("a", Some("z"))]));
+    assert_eq!(valid(&history).hidden, 1);
+    let summary = valid_with(&history, &log(&[("a", Some("x")), ("a", Some("y")), ("a", Some("z"))]));
     assert_eq!((summary.hidden, summary.unknown_applied), (0, vec![(2, 1)]));
 }
 
@@ -101,9 +101,9 @@ fn an_unknown_delete_may_explain_a_missing_key_but_only_once() {
         put(1, (50, 60), "a", "y", 3),
         get(1, (70, 80), "a", Some(("y", 3)), 3),
     ];
-    assert_eq!(right(&history).hidden, 1);
+    assert_eq!(valid(&history).hidden, 1);
     let log = log(&[("a", Some("x")), ("a", None), ("a", Some("y"))]);
-    assert_eq!(right_with(&history, &log).unknown_applied, [(2, 1)]);
+    assert_eq!(valid_with(&history, &log).unknown_applied, [(2, 1)]);
     let mut again = history.to_vec();
     again[5] = get(1, (70, 80), "a", None, 4);
     assert_eq!(wrong(&again), (READ_STATE, vec![4, 5]));
@@ -116,9 +116,9 @@ fn an_unknown_delete_may_explain_a_missing_key_but_only_once() {
 fn a_stale_read_may_be_old_but_not_wrong() {
     let writes = [put(1, (0, 10), "a", "x", 1), delete(1, (20, 30), "a", 2), put(1, (40, 50), "a", "y", 3)];
     let with = |read: Operation| [&writes[..], &[read]].concat();
-    right(&with(stale(get(2, (60, 70), "a", Some(("x", 1)), 1))));
-    right(&with(stale(get(2, (60, 70), "a", None, 2))));
-    right(&with(stale(get(2, (60, 70), "a", None, 0))));
+    valid(&with(stale(get(2, (60, 70), "a", Some(("x", 1)), 1))));
+    valid(&with(stale(get(2, (60, 70), "a", None, 2))));
+    valid(&with(stale(get(2, (60, 70), "a", None, 0))));
     // Not at this revision, never at all, and not yet.
     assert_eq!(wrong(&with(stale(get(2, (60, 70), "a", Some(("x", 1)), 2)))), (READ_STATE, vec![1, 3]));
     assert_eq!(wrong(&with(stale(list(2, (60, 70), "", &[], 3)))), (READ_STATE, vec![2, 3]));
@@ -126,7 +126,7 @@ fn a_stale_read_may_be_old_but_not_wrong() {
 }
 
 #[test]
-fn a_stale_read_binds_what_comes_after_it() {
+fn later_reads_must_not_be_older_than_a_stale_read() {
     let history =
         [put(1, (0, 90), "a", "x", 1), stale(get(2, (10, 20), "a", Some(("x", 1)), 1)), get(3, (30, 40), "a", None, 0)];
     assert_eq!(wrong(&history), (REAL_TIME, vec![1, 2]));
@@ -153,7 +153,7 @@ fn revisions_follow_the_order_in_time() {
 }
 
 #[test]
-fn nothing_comes_from_the_future() {
+fn reads_of_future_writes_and_revisions_are_found() {
     // Read before it was written.
     let history = [get(2, (0, 10), "a", Some(("x", 1)), 1), put(1, (20, 30), "a", "x", 1)];
     assert_eq!(wrong(&history), (REAL_TIME, vec![0, 1]));
@@ -220,13 +220,13 @@ fn phantoms_are_found() {
 }
 
 #[test]
-fn what_was_not_applied_is_never_visible() {
-    let refused = put_not_applied(1, (0, 10), "a", "x");
-    let history = [refused.clone(), get(2, (20, 30), "a", Some(("x", 1)), 1)];
+fn writes_reported_as_not_applied_are_never_visible() {
+    let rejected = put_not_applied(1, (0, 10), "a", "x");
+    let history = [rejected.clone(), get(2, (20, 30), "a", Some(("x", 1)), 1)];
     assert_eq!(wrong(&history), (NOT_APPLIED_INVISIBLE, vec![0, 1]));
-    assert_eq!(wrong_with(&[refused], &log(&[("a", Some("x"))])), (NOT_APPLIED_INVISIBLE, vec![0]));
+    assert_eq!(wrong_with(&[rejected], &log(&[("a", Some("x"))])), (NOT_APPLIED_INVISIBLE, vec![0]));
     let history = [put(1, (0, 10), "a", "x", 1), delete_failed(1, (20, 30), "a", Outcome::NotApplied)];
-    right_with(&history, &log(&[("a", Some("x"))]));
+    valid_with(&history, &log(&[("a", Some("x"))]));
     assert_eq!(wrong_with(&history, &log(&[("a", Some("x")), ("a", None)])), (NOT_APPLIED_INVISIBLE, vec![1]));
 }
 
@@ -251,16 +251,16 @@ fn nothing_takes_effect_twice() {
     let history =
         [put(1, (0, 10), "a", "x", 1), delete_failed(2, (0, 10), "a", Outcome::Unknown), put(1, (20, 30), "a", "y", 3)];
     assert_eq!(wrong_with(&history, &deleted), (NO_PHANTOM, vec![]));
-    right_with(&history, &deleted[..3]);
+    valid_with(&history, &deleted[..3]);
 }
 
 #[test]
-fn lists_show_all_and_nothing_else() {
+fn lists_return_exactly_the_matching_keys() {
     let writes = [put(1, (0, 10), "a1", "x", 1), put(1, (20, 30), "a2", "y", 2), put(1, (40, 50), "b", "z", 3)];
     let with = |read: Operation| [&writes[..], &[read]].concat();
-    right(&with(list(2, (60, 70), "a", &[("a1", "x", 1), ("a2", "y", 2)], 3)));
-    right(&with(list(2, (60, 70), "", &[("a1", "x", 1), ("a2", "y", 2), ("b", "z", 3)], 3)));
-    right(&with(list(2, (60, 70), "c", &[], 3)));
+    valid(&with(list(2, (60, 70), "a", &[("a1", "x", 1), ("a2", "y", 2)], 3)));
+    valid(&with(list(2, (60, 70), "", &[("a1", "x", 1), ("a2", "y", 2), ("b", "z", 3)], 3)));
+    valid(&with(list(2, (60, 70), "c", &[], 3)));
     assert_eq!(wrong(&with(list(2, (60, 70), "a", &[("a2", "y", 2)], 3))), (READ_STATE, vec![0, 3]));
     assert_eq!(wrong(&with(list(2, (60, 70), "a", &[("a1", "x", 1), ("a1", "x", 1)], 3))), (READ_STATE, vec![3]));
     assert_eq!(wrong(&with(list(2, (60, 70), "a", &[("b", "z", 3)], 3))), (READ_STATE, vec![3]));
@@ -278,7 +278,7 @@ fn a_history_may_start_from_a_base() {
 }
 
 #[test]
-fn a_broken_recorder_is_not_the_stores_fault() {
+fn malformed_history_is_reported_as_such() {
     let mut no_time = put(1, (0, 10), "a", "x", 1);
     no_time.complete_ns = None;
     assert_eq!(wrong(&[no_time]), (WELL_FORMED, vec![0]));
@@ -303,7 +303,7 @@ fn reports_name_the_operations() {
 }
 
 #[test]
-fn a_conditional_write_may_be_carried_out_or_miss() {
+fn a_conditional_write_may_succeed_or_fail() {
     let history = [
         only_if(None, put(1, (0, 10), "a", "x", 1)),
         only_if(Some(("x", 1)), put(1, (20, 40), "a", "y", 2)),
@@ -312,16 +312,16 @@ fn a_conditional_write_may_be_carried_out_or_miss() {
         unless(Some(("x", 1)), delete(1, (70, 80), "a", 3)),
         missed(unless(None, delete(1, (90, 99), "a", 0)), None, 3),
     ];
-    right(&history);
+    valid(&history);
     // An unknown put explains a miss that nothing else does.
-    let refused = missed(only_if(Some(("x", 1)), put(2, (30, 40), "a", "z", 0)), Some(2), 2);
-    let history = [put(1, (0, 10), "a", "x", 1), put_unknown(1, (20, 50), "a", "y"), refused];
-    right(&history);
+    let rejected = missed(only_if(Some(("x", 1)), put(2, (30, 40), "a", "z", 0)), Some(2), 2);
+    let history = [put(1, (0, 10), "a", "x", 1), put_unknown(1, (20, 50), "a", "y"), rejected];
+    valid(&history);
     assert_eq!(wrong(&[history[0].clone(), history[2].clone()]).0, NO_PHANTOM);
 }
 
 #[test]
-fn a_condition_that_did_not_decide_is_found() {
+fn an_ignored_condition_is_found() {
     let (x, y) = (Some(("x", 1)), Some(("y", 2)));
     let puts = [put(1, (0, 10), "a", "x", 1), put(1, (20, 30), "a", "y", 2)];
     let then = |operation: Operation| wrong(&[&puts[..], &[operation]].concat());
@@ -346,14 +346,14 @@ fn a_condition_that_did_not_decide_is_found() {
 }
 
 #[test]
-fn a_write_that_missed_is_never_visible() {
-    let refused = missed(only_if(None, put(2, (20, 30), "a", "y", 0)), Some(1), 1);
-    let history = [put(1, (0, 10), "a", "x", 1), refused, get(1, (40, 50), "a", Some(("y", 2)), 2)];
+fn a_write_whose_condition_failed_is_never_visible() {
+    let rejected = missed(only_if(None, put(2, (20, 30), "a", "y", 0)), Some(1), 1);
+    let history = [put(1, (0, 10), "a", "x", 1), rejected, get(1, (40, 50), "a", Some(("y", 2)), 2)];
     assert_eq!(wrong(&history), (NOT_APPLIED_INVISIBLE, vec![1, 2]));
 }
 
 #[test]
-fn the_log_tells_what_an_unknown_write_hung_on() {
+fn condition_of_an_unknown_write_is_checked_against_the_log() {
     let delete = delete_failed(2, (40, 50), "a", Outcome::Unknown);
     let history = |seen| [put(1, (0, 10), "a", "x", 1), put(1, (20, 30), "a", "y", 2), only_if(seen, delete.clone())];
     let log = |condition| {
@@ -362,7 +362,7 @@ fn the_log_tells_what_an_unknown_write_hung_on() {
         log
     };
     let (x, y) = (history(Some(("x", 1))), history(Some(("y", 2))));
-    right_with(&y, &log(y[2].op.condition()));
+    valid_with(&y, &log(y[2].op.condition()));
     assert_eq!(wrong_with(&x, &log(x[2].op.condition())), (CONDITION, vec![1, 2]));
     // The log has the delete, or the put, without its condition.
     assert_eq!(wrong_with(&y, &log(None)).0, NO_PHANTOM);

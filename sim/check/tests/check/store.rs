@@ -80,7 +80,7 @@ impl Store {
 enum Client {
     Idle,
     Waiting(usize),
-    Answered(usize, Outcome),
+    Responded(usize, Outcome),
 }
 
 pub struct Run {
@@ -92,7 +92,7 @@ pub struct Run {
 pub fn run(seed: u64, options: Options) -> Run {
     let mut random = Random::new(seed);
     let mut store = Store::default();
-    let mut past = vec![Store::default()];
+    let mut snapshots = vec![Store::default()];
     let mut recorder = Recorder::new();
     let mut clients: Vec<Client> = (0..options.clients).map(|_| Client::Idle).collect();
     let mut lingering: Vec<Op> = Vec::new();
@@ -119,20 +119,20 @@ pub fn run(seed: u64, options: Options) -> Run {
                     if outcome == Outcome::Unknown && random.percent(70) {
                         lingering.push(op);
                     }
-                    Client::Answered(operation, outcome)
+                    Client::Responded(operation, outcome)
                 } else if op.is_stale_read() {
-                    Client::Answered(operation, past[random.below(past.len())].clone().apply(&op))
+                    Client::Responded(operation, snapshots[random.below(snapshots.len())].clone().apply(&op))
                 } else {
-                    Client::Answered(operation, store.apply(&op))
+                    Client::Responded(operation, store.apply(&op))
                 }
             }
-            Client::Answered(operation, outcome) => {
+            Client::Responded(operation, outcome) => {
                 recorder.complete(operation, now, outcome);
                 Client::Idle
             }
         };
-        if options.stale_percent > 0 && past.last().is_some_and(|last| last.revision < store.revision) {
-            past.push(store.clone());
+        if options.stale_percent > 0 && snapshots.last().is_some_and(|last| last.revision < store.revision) {
+            snapshots.push(store.clone());
         }
     }
     if options.lists {

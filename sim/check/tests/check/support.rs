@@ -19,8 +19,8 @@ pub fn put(client: u64, times: Times, key: &str, value: &str, revision: u64) -> 
     operation(client, times, op_put(key, value), outcome)
 }
 
-pub fn put_version(client: u64, times: Times, key: &str, value: &str, said: (u64, u64, u64)) -> Operation {
-    let (revision, create_revision, version) = said;
+pub fn put_version(client: u64, times: Times, key: &str, value: &str, numbers: (u64, u64, u64)) -> Operation {
+    let (revision, create_revision, version) = numbers;
     let outcome = Outcome::Put { revision, create_revision: Some(create_revision), version: Some(version) };
     operation(client, times, op_put(key, value), outcome)
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, Member};
-use crate::allowed_damage::is_settled;
+use super::{SimCluster, SimMember};
+use crate::fault_model::has_cluster;
 
-impl Cluster {
+impl SimCluster {
     /// Machines that are down get other addresses. Every node that starts from now on has the new ones in its settings.
     pub fn change_addresses(&mut self, indexes: &[usize]) {
         for index in indexes {
@@ -13,16 +13,16 @@ impl Cluster {
             let (number, before) = (member.machine.node(), member.host());
             // A name may stay and stand for the new address, as that of a pod in Kubernetes.
             if (u64::from(number) + member.boots).is_multiple_of(3) {
-                self.witness.reached("machines that kept their name at another address");
+                self.monitor.reached("machines that kept their name at another address");
             } else {
                 member.moves += 1;
             }
-            self.witness.reached("machines that got another address");
+            self.monitor.reached("machines that got another address");
             let (host, network) = (member.host(), self.world.network());
             network.unmap(&before);
             network.map(&host, number);
             if member.has_dead_address {
-                network.add_dead_address(&host, refuses(member.machine.node()));
+                network.add_dead_address(&host, dead_address_refuses(member.machine.node()));
             }
             let addr = format!("{host}:2380");
             member.config.peer_listen = Some(addr.clone());
@@ -30,34 +30,34 @@ impl Cluster {
         }
         let addrs = self.addrs();
         for index in 0..self.members.len() {
-            let (rebuilds, waits) = (self.rebuilds(index), self.waits(index));
-            let is_blank = !is_settled(self.members[index].machine.drive());
+            let (rebuilds, waits) = (self.is_rebuilding(index), self.awaits_admission(index));
+            let is_uninitialized = !has_cluster(self.members[index].machine.drive());
             let config = &mut self.members[index].config;
             config.initial_cluster.members.iter_mut().for_each(|(name, listed)| listed.clone_from(&addrs[name]));
             // A first node without a list has to begin the cluster before it can be told of others.
-            let begins = config.initial_cluster.members.is_empty() && is_blank;
+            let bootstraps = config.initial_cluster.members.is_empty() && is_uninitialized;
             // The list names only initial members; a node that moves also gets the addresses of the others.
-            if rebuilds || !config.join.is_empty() || (indexes.contains(&index) && !begins) {
+            if rebuilds || !config.join.is_empty() || (indexes.contains(&index) && !bootstraps) {
                 config.join = addrs.values().flatten().cloned().collect();
             }
             if rebuilds || waits {
-                self.start_again(index);
+                self.restart(index);
             }
         }
     }
 
     /// A node is started again with the addresses of the others.
-    pub fn name_others(&mut self, index: usize) {
+    pub fn restart_with_peers(&mut self, index: usize) {
         self.members[index].config.join = self.addrs().into_values().flatten().collect();
-        self.start_again(index);
+        self.restart(index);
     }
 
     /// Whether all members have moved since a node's process started. If the node is no longer a member, no node tells it the new
     /// addresses, and it asks at the old ones permanently.
-    pub(super) fn knows_nobody(&self, index: usize) -> bool {
+    pub(super) fn all_peers_moved(&self, index: usize) -> bool {
         let others = self.members.iter().zip(&self.members[index].moves_at_start).enumerate();
         let is_member =
-            |member: &Member| self.allowed_damage.identities().present_member(member.machine.node()).is_some();
+            |member: &SimMember| self.fault_model.identities().current_member(member.machine.node()).is_some();
         let mut members = others.filter(|(other, (member, _))| *other != index && is_member(member));
         members.all(|(_, (member, moves))| member.moves != *moves)
     }
@@ -69,21 +69,21 @@ impl Cluster {
 
     /// Whether a node waits to be admitted. No member knows it, so it would ask at the old addresses permanently. A configuration that
     /// names it and is not committed may be lost with its leader.
-    fn waits(&self, index: usize) -> bool {
-        let (machine, identities) = (&self.members[index].machine, self.allowed_damage.identities());
-        machine.is_running() && (identities.is_nobody(machine.node()) || identities.has_left(machine.node()))
+    fn awaits_admission(&self, index: usize) -> bool {
+        let (machine, identities) = (&self.members[index].machine, self.fault_model.identities());
+        machine.is_running() && (identities.is_non_member(machine.node()) || identities.has_left(machine.node()))
     }
 
     /// Whether a node that was a member does not serve yet. It may be building its store again. It gets no messages then, and
     /// would ask at the old addresses permanently.
-    fn rebuilds(&self, index: usize) -> bool {
+    fn is_rebuilding(&self, index: usize) -> bool {
         let member = &self.members[index];
-        let entered = self.allowed_damage.identities().has_entered(member.machine.node());
+        let entered = self.fault_model.identities().has_joined(member.machine.node());
         !self.memory && entered && member.machine.is_running() && member.live().is_none()
     }
 }
 
-impl Member {
+impl SimMember {
     fn host(&self) -> String {
         match self.moves {
             0 => self.config.name.clone(),
@@ -93,6 +93,6 @@ impl Member {
 }
 
 /// What is at the dead address of a machine: nothing, or another machine that knows no Quorate.
-pub(super) fn refuses(machine: u32) -> bool {
+pub(super) fn dead_address_refuses(machine: u32) -> bool {
     machine.is_multiple_of(2)
 }

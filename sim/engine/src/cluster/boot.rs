@@ -11,92 +11,92 @@ use quorate_check::history::Violation;
 use quorate_check::raft::LogEntry;
 use quorate_core::disk::Wake;
 
-use super::log_length::LogLength;
-use crate::allowed_damage::{AllowedDamage, DATA_DIR, ExitCause, went_alone};
+use super::log_length::LogLengthCheck;
+use crate::fault_model::{DATA_DIR, ExitCause, FaultModel, forced_new_cluster};
+use crate::monitor::{ObservedMachine, RunMonitor, hash};
 use crate::platform::{Machine, SimPlatform, SimWake, global_now, start};
-use crate::process::Live;
-use crate::property::{DAMAGE_IS_FOUND, KEEPS_WHOLE_STORES, NEVER_ALONE, NO_PANIC, NO_SPONTANEOUS_STOP};
+use crate::process::LiveNode;
+use crate::property::{CORRUPTION_IS_DETECTED, KEEPS_WHOLE_STORES, NO_FORCED_SPLIT, NO_PANIC, NO_SPONTANEOUS_STOP};
 use crate::trace::{Event, Trace};
-use crate::witness::{Observed, Witness, hash};
 
 /// One process, from its start to its end.
-pub(super) struct Boot {
+pub(super) struct NodeBoot {
     pub(super) number: u32,
     pub(super) incarnation: u64,
     /// The end of its log is torn, and has to be cut.
     pub(super) torn: bool,
     /// Why the process before it ended by itself, if it did.
-    pub(super) fell: Option<ExitCause>,
+    pub(super) last_exit: Option<ExitCause>,
     pub(super) machine: Machine,
-    pub(super) live: Arc<Mutex<Option<Live>>>,
-    pub(super) fallen: Arc<Mutex<Option<ExitCause>>>,
-    pub(super) allowed_damage: AllowedDamage,
-    pub(super) bell: SimWake,
-    pub(super) witness: Witness,
+    pub(super) live: Arc<Mutex<Option<LiveNode>>>,
+    pub(super) exited: Arc<Mutex<Option<ExitCause>>>,
+    pub(super) fault_model: FaultModel,
+    pub(super) wake: SimWake,
+    pub(super) monitor: RunMonitor,
     pub(super) trace: Trace,
 }
 
-impl Boot {
-    pub(super) async fn run(self, platform: SimPlatform, config: NodeConfig, machine: Observed) {
-        let (number, witness) = (self.number, &self.witness);
+impl NodeBoot {
+    pub(super) async fn run(self, platform: SimPlatform, config: NodeConfig, machine: ObservedMachine) {
+        let (number, monitor) = (self.number, &self.monitor);
         let before = current_store(&self.machine);
         // With the flag, a node takes part while it starts, and may be sent a snapshot.
-        let (asks_first, log_bytes_max) = (config.force_new_cluster, config.compaction.log_bytes_max);
+        let (is_forced, log_bytes_max) = (config.force_new_cluster, config.compaction.log_bytes_max);
         let knows_others = !config.join.is_empty() || !config.initial_cluster.members.is_empty();
         let node = match start(platform, config, Arc::new(machine)).await {
             Ok(node) => node,
             Err(StartError::Consensus(why @ StopError::Machine { .. })) => return self.panicked(&why),
             Err(error) => {
-                let explained = self.allowed_damage.explain_start(number, &error, self.machine.drive());
-                let explained = explained.filter(|cause| *cause != ExitCause::KnowsNobody || !knows_others);
-                return self.exit_cause(explained, || format!("n{number} does not start: {error}"));
+                let explained = self.fault_model.explain_start(number, &error, self.machine.drive());
+                let explained = explained.filter(|cause| *cause != ExitCause::NoKnownPeers || !knows_others);
+                return self.record_exit(explained, || format!("n{number} does not start: {error}"));
             }
         };
-        if !self.allowed_damage.is_doubted(number) {
-            witness.is_called(number, node.node_id().0);
+        if !self.fault_model.is_untrusted(number) {
+            monitor.record_id(number, node.node_id().0);
         }
-        if went_alone(self.machine.drive()) {
+        if forced_new_cluster(self.machine.drive()) {
             let what = format!("n{number} has made a cluster of its own, and a majority of its cluster was there");
-            witness.report(Violation::new(NEVER_ALONE, what, vec![]));
+            monitor.report(Violation::new(NO_FORCED_SPLIT, what, vec![]));
         }
         if current_store(&self.machine) != before {
             // The store was rebuilt: some entries had been applied to a store that could not be read.
-            witness.discard(number);
-            if before.is_some() && !asks_first && !self.allowed_damage.may_rebuild(number) {
+            monitor.discard(number);
+            if before.is_some() && !is_forced && !self.fault_model.may_rebuild(number) {
                 let what = format!("n{number} has built its store again, although no fault had damaged it");
-                witness.report(Violation::new(KEEPS_WHOLE_STORES, what, vec![]));
+                monitor.report(Violation::new(KEEPS_WHOLE_STORES, what, vec![]));
             }
         }
-        if let Err(missed) = self.allowed_damage.started(number, self.machine.drive()) {
-            witness.report(Violation::new(DAMAGE_IS_FOUND, missed, vec![]));
+        if let Err(missed) = self.fault_model.record_start(number, self.machine.drive()) {
+            monitor.report(Violation::new(CORRUPTION_IS_DETECTED, missed, vec![]));
         }
-        if !self.allowed_damage.has_damaged_log(number)
+        if !self.fault_model.has_corrupt_log(number)
             && let Ok(vote) = node.log().clone().get_log_reader().await.read_vote().await
         {
-            witness.started(number, vote.as_ref().map(|vote| vote_from(vote).term));
+            monitor.record_start(number, vote.as_ref().map(|vote| vote_from(vote).term));
         }
         if self.torn {
-            witness.reached("torn tails cut");
+            monitor.reached("torn tails cut");
         }
-        if let Some(what) = self.fell.and_then(came_back) {
-            witness.reached(what);
+        if let Some(what) = self.last_exit.and_then(recovery_label) {
+            monitor.reached(what);
         }
-        let live = Live { node: node.clone(), incarnation: self.incarnation };
+        let live = LiveNode { node: node.clone(), incarnation: self.incarnation };
         *self.live.lock().unwrap_or_else(PoisonError::into_inner) = Some(live);
         self.detail("process up", "");
-        let observers = (self.allowed_damage.clone(), witness.clone());
+        let observers = (self.fault_model.clone(), monitor.clone());
         drop(self.machine.spawn(watch_metrics((number, self.incarnation), node.clone(), log_bytes_max, observers)));
         let Err(error) = node.stopped().await else { return };
         if let StopError::Machine { .. } = &error {
             return self.panicked(&error);
         }
-        let explain = || self.allowed_damage.explain_stop(number, &error, self.machine.drive());
+        let explain = || self.fault_model.explain_stop(number, &error, self.machine.drive());
         let explained = explain().or_else(|| {
             // A leader can commit its own removal and stop before `watch_metrics` has reported that commit.
-            witness.progress(number, self.incarnation, &node.raft().metrics().borrow_watched());
+            monitor.progress(number, self.incarnation, &node.raft().metrics().borrow_watched());
             explain()
         });
-        self.exit_cause(explained, || format!("n{number} stopped by itself: {error}"));
+        self.record_exit(explained, || format!("n{number} stopped by itself: {error}"));
     }
 
     fn detail(&self, kind: &'static str, subject: &str) {
@@ -106,20 +106,20 @@ impl Boot {
 
     /// The state machine has panicked.
     fn panicked(&self, why: &StopError) {
-        self.witness.report(Violation::new(NO_PANIC, format!("n{}: {why}", self.number), vec![]));
+        self.monitor.report(Violation::new(NO_PANIC, format!("n{}: {why}", self.number), vec![]));
     }
 
     /// The process has ended by itself.
-    fn exit_cause(&self, explained: Option<ExitCause>, what: impl Fn() -> String) {
+    fn record_exit(&self, explained: Option<ExitCause>, what: impl Fn() -> String) {
         if self.trace.is_recording() {
             self.detail("process over", &what());
         }
         let Some(exit_cause) = explained else {
-            self.witness.report(Violation::new(NO_SPONTANEOUS_STOP, what(), vec![]));
+            self.monitor.report(Violation::new(NO_SPONTANEOUS_STOP, what(), vec![]));
             return;
         };
-        *self.fallen.lock().unwrap_or_else(PoisonError::into_inner) = Some(exit_cause);
-        self.bell.wake();
+        *self.exited.lock().unwrap_or_else(PoisonError::into_inner) = Some(exit_cause);
+        self.wake.wake();
     }
 }
 
@@ -137,12 +137,12 @@ fn current_store(machine: &Machine) -> Option<Vec<u8>> {
     machine.drive().content(&Path::new(DATA_DIR).join("store/CURRENT"))
 }
 
-fn came_back(exit_cause: ExitCause) -> Option<&'static str> {
+fn recovery_label(exit_cause: ExitCause) -> Option<&'static str> {
     match exit_cause {
         ExitCause::DiskFailed => Some("nodes that came back after their disk had failed"),
-        ExitCause::StoreDamaged => Some("nodes that came back after their store was found damaged"),
-        ExitCause::KnowsNobody => Some("nodes that were told of the others after their store was damaged"),
-        ExitCause::Gone | ExitCause::Removed | ExitCause::Cloned | ExitCause::InitialMemberReset => None,
+        ExitCause::StoreCorrupt => Some("nodes that came back after their store was found damaged"),
+        ExitCause::NoKnownPeers => Some("nodes that were told of the others after their store was damaged"),
+        ExitCause::Retired | ExitCause::Removed | ExitCause::Cloned | ExitCause::InitialMemberReset => None,
     }
 }
 
@@ -151,23 +151,23 @@ async fn watch_metrics(
     (number, incarnation): (u32, u64),
     node: Node<SimPlatform>,
     log_bytes_max: usize,
-    (allowed_damage, witness): (AllowedDamage, Witness),
+    (fault_model, monitor): (FaultModel, RunMonitor),
 ) {
     let mut metrics = node.raft().metrics();
-    let (mut led, mut length) = (0, LogLength::default());
+    let (mut led, mut length) = (0, LogLengthCheck::default());
     loop {
         let leads = {
             let metrics = metrics.borrow_and_update();
-            if !allowed_damage.is_doubted(number) {
-                witness.progress(number, incarnation, &metrics);
+            if !fault_model.is_untrusted(number) {
+                monitor.progress(number, incarnation, &metrics);
             }
             (metrics.state == ServerState::Leader && metrics.current_term > led).then_some(metrics.current_term)
         };
         if let Some(term) = leads {
             led = term;
-            show_log(number, term, &node, &allowed_damage, &witness).await;
+            report_log(number, term, &node, &fault_model, &monitor).await;
         }
-        length.look(number, &node, log_bytes_max, &witness);
+        length.check(number, &node, log_bytes_max, &monitor);
         if metrics.changed().await.is_err() {
             return;
         }
@@ -175,8 +175,8 @@ async fn watch_metrics(
 }
 
 /// Reports the log of a leader. A log that cannot be read, or may be damaged, is skipped.
-async fn show_log(number: u32, term: u64, node: &Node<SimPlatform>, allowed_damage: &AllowedDamage, witness: &Witness) {
-    if allowed_damage.has_damaged_log(number) {
+async fn report_log(number: u32, term: u64, node: &Node<SimPlatform>, fault_model: &FaultModel, monitor: &RunMonitor) {
+    if fault_model.has_corrupt_log(number) {
         return;
     }
     let mut reader = node.log().clone().get_log_reader().await;
@@ -185,5 +185,5 @@ async fn show_log(number: u32, term: u64, node: &Node<SimPlatform>, allowed_dama
     let Ok(state) = node.log().clone().get_log_state().await else { return };
     let purged = state.last_purged_log_id.map(|purged| purged.index);
     let entries: Vec<LogEntry> = entries.iter().map(log_entry).collect();
-    witness.leader(number, term, purged, &entries);
+    monitor.leader(number, term, purged, &entries);
 }

@@ -9,18 +9,18 @@ use quorate::{NodeConfig, Storage};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::{ClusterId, StateMachine};
 
-use super::Cluster;
+use super::SimCluster;
+use crate::monitor::RunMonitor;
 use crate::platform::{Machine, SimPlatform, SimRuntime, Snapshot, start};
-use crate::witness::Witness;
 
 /// How long a machine runs by itself, to get a cluster of its own.
-const ALONE: Duration = Duration::from_millis(500);
+const BOOTSTRAP_TIME: Duration = Duration::from_millis(500);
 
 /// A machine that does not belong to the cluster.
 pub(super) struct ForeignMachine {
     machine: Machine,
     /// Its process has stopped by itself.
-    over: Arc<AtomicBool>,
+    exited: Arc<AtomicBool>,
 }
 
 impl ForeignMachine {
@@ -32,41 +32,41 @@ impl ForeignMachine {
 /// The process on such a machine.
 struct ForeignProcess {
     /// The settings with which it starts first, if it is to get a cluster of its own.
-    alone: Option<NodeConfig>,
+    own_cluster: Option<NodeConfig>,
     config: NodeConfig,
     machines: [Arc<dyn StateMachine>; 2],
     /// Records that the node must not become a member.
-    told: Option<Witness>,
-    over: Arc<AtomicBool>,
+    monitor: Option<RunMonitor>,
+    exited: Arc<AtomicBool>,
 }
 
 impl ForeignProcess {
     async fn run(self, platform: SimPlatform) {
         let [first, then] = self.machines;
-        if let Some(alone) = self.alone
-            && let Ok(node) = start(platform.clone(), alone, first).await
+        if let Some(own_cluster) = self.own_cluster
+            && let Ok(node) = start(platform.clone(), own_cluster, first).await
         {
-            SimRuntime::sleep(ALONE).await;
-            let is_blank = node.cluster().cluster_id == ClusterId::NONE;
+            SimRuntime::sleep(BOOTSTRAP_TIME).await;
+            let is_uninitialized = node.cluster().cluster_id == ClusterId::NONE;
             // It may have failed; then it has no cluster.
             let _ = node.stop().await;
-            if is_blank || matches!(self.config.storage, Storage::Memory) {
+            if is_uninitialized || matches!(self.config.storage, Storage::Memory) {
                 // Its disk was too slow, or it has none: it has no cluster, so it would be allowed to join.
-                return self.over.store(true, Ordering::Relaxed);
+                return self.exited.store(true, Ordering::Relaxed);
             }
         }
         // A node that refuses to start counts as stopped.
         if let Ok(node) = start(platform, self.config, then).await {
-            if let Some(witness) = self.told {
-                witness.is_foreign(node.node_id().0);
+            if let Some(monitor) = self.monitor {
+                monitor.mark_foreign(node.node_id().0);
             }
             let _ = node.stopped().await;
         }
-        self.over.store(true, Ordering::Relaxed);
+        self.exited.store(true, Ordering::Relaxed);
     }
 }
 
-impl Cluster {
+impl SimCluster {
     /// The host name of a foreign machine: of the next one, plus `ahead`.
     fn host(&self, ahead: usize) -> String {
         format!("x{}", self.foreign_machines.len() + 1 + ahead)
@@ -83,17 +83,22 @@ impl Cluster {
         config
     }
 
-    fn start_foreign(&mut self, snapshot: Option<&Snapshot>, alone: Option<NodeConfig>, config: NodeConfig) -> usize {
+    fn start_foreign(
+        &mut self,
+        snapshot: Option<&Snapshot>,
+        own_cluster: Option<NodeConfig>,
+        config: NodeConfig,
+    ) -> usize {
         let machine = self.world.machine(&self.host(0));
         if let Some(snapshot) = snapshot {
             machine.drive().exchange(snapshot);
         }
-        let over = Arc::new(AtomicBool::new(false));
-        let told = snapshot.is_none().then(|| self.witness.clone());
+        let exited = Arc::new(AtomicBool::new(false));
+        let monitor = snapshot.is_none().then(|| self.monitor.clone());
         let machines = [self.newest_machine(), self.newest_machine()];
-        let stray = ForeignProcess { alone, config, machines, told, over: over.clone() };
-        drop(machine.boot(move |platform| stray.run(platform)));
-        self.foreign_machines.push(ForeignMachine { machine, over });
+        let process = ForeignProcess { own_cluster, config, machines, monitor, exited: exited.clone() };
+        drop(machine.boot(move |platform| process.run(platform)));
+        self.foreign_machines.push(ForeignMachine { machine, exited });
         self.foreign_machines.len() - 1
     }
 
@@ -125,9 +130,9 @@ impl Cluster {
         let mut config = self.settings(0, &host, &host);
         config.initial_cluster = self.foreign_list(same_token);
         config.initial_cluster.members.insert(host, config.peer_addrs.clone());
-        let alone = settled.then(|| config.clone().join::<String>([]));
+        let own_cluster = settled.then(|| config.clone().join::<String>([]));
         config.join = self.addrs().into_values().flatten().collect();
-        self.start_foreign(None, alone, config)
+        self.start_foreign(None, own_cluster, config)
     }
 
     fn foreign_list(&self, same_token: bool) -> InitialCluster {
@@ -138,9 +143,9 @@ impl Cluster {
 
     /// Switches a foreign machine off permanently. Returns whether its process was still running.
     pub(crate) fn switch_off(&mut self, foreign: usize) -> bool {
-        let ForeignMachine { machine, over } = &self.foreign_machines[foreign];
-        let was_at_work = machine.is_running() && !over.load(Ordering::Relaxed);
+        let ForeignMachine { machine, exited } = &self.foreign_machines[foreign];
+        let was_running = machine.is_running() && !exited.load(Ordering::Relaxed);
         machine.kill();
-        was_at_work
+        was_running
     }
 }

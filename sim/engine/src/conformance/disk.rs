@@ -30,15 +30,15 @@ pub async fn suite<D: Disk>(disk: D, root: PathBuf) {
 }
 
 /// A value that is set once and awaited.
-struct Slot<T>(Arc<Mutex<(Option<T>, Option<Waker>)>>);
+struct ResultSlot<T>(Arc<Mutex<(Option<T>, Option<Waker>)>>);
 
-impl<T> Clone for Slot<T> {
+impl<T> Clone for ResultSlot<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> Slot<T> {
+impl<T> ResultSlot<T> {
     fn new() -> Self {
         Self(Arc::default())
     }
@@ -70,12 +70,12 @@ impl<T> Slot<T> {
 }
 
 /// Does one thing and stops.
-struct Once<F, T> {
+struct OneShotWorker<F, T> {
     action: Option<F>,
-    result: Slot<T>,
+    result: ResultSlot<T>,
 }
 
-impl<F: FnOnce() -> T + Send + 'static, T: Send + 'static> Worker for Once<F, T> {
+impl<F: FnOnce() -> T + Send + 'static, T: Send + 'static> Worker for OneShotWorker<F, T> {
     type Done = T;
 
     fn work(&mut self) -> Step<T> {
@@ -94,8 +94,8 @@ impl<F: FnOnce() -> T + Send + 'static, T: Send + 'static> Worker for Once<F, T>
 async fn run<D: Disk>(disk: &D, dir: &Path, case: fn(&D, &Path)) {
     let (on, dir) = (disk.clone(), dir.to_owned());
     let caught = move || std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| case(&on, &dir)));
-    let result = Slot::new();
-    disk.start("case", Once { action: Some(caught), result: result.clone() });
+    let result = ResultSlot::new();
+    disk.start("case", OneShotWorker { action: Some(caught), result: result.clone() });
     if let Err(panic) = result.get().await {
         std::panic::resume_unwind(panic);
     }
@@ -242,13 +242,13 @@ async fn handles_share_the_file<D: Disk>(disk: &D, dir: &Path) {
 }
 
 /// Takes numbers from a queue, one in each step, and reports the finished ones.
-struct Taker {
+struct QueueWorker {
     queue: Arc<Mutex<Vec<u32>>>,
     done: Vec<u32>,
-    result: Slot<Vec<u32>>,
+    result: ResultSlot<Vec<u32>>,
 }
 
-impl Worker for Taker {
+impl Worker for QueueWorker {
     type Done = u32;
 
     fn work(&mut self) -> Step<u32> {
@@ -265,15 +265,15 @@ impl Worker for Taker {
     }
 }
 
-impl Drop for Taker {
+impl Drop for QueueWorker {
     fn drop(&mut self) {
         self.result.set(Vec::new());
     }
 }
 
 async fn workers_are_woken<D: Disk>(disk: &D) {
-    let (queue, result) = (Arc::new(Mutex::new(Vec::new())), Slot::new());
-    let wake = disk.start("taker", Taker { queue: queue.clone(), done: Vec::new(), result: result.clone() });
+    let (queue, result) = (Arc::new(Mutex::new(Vec::new())), ResultSlot::new());
+    let wake = disk.start("taker", QueueWorker { queue: queue.clone(), done: Vec::new(), result: result.clone() });
     for number in 1..=5 {
         queue.lock().unwrap_or_else(PoisonError::into_inner).push(number);
         wake.wake();
@@ -286,10 +286,10 @@ async fn workers_are_woken<D: Disk>(disk: &D) {
 }
 
 async fn workers_do_not_wait_for_each_other<D: Disk>(disk: &D) {
-    let (queue, result) = (Arc::default(), Slot::new());
-    let idle = disk.start("idle", Taker { queue, done: Vec::new(), result: result.clone() });
-    let other = Slot::new();
-    disk.start("other", Once { action: Some(|| 7), result: other.clone() });
+    let (queue, result) = (Arc::default(), ResultSlot::new());
+    let idle = disk.start("idle", QueueWorker { queue, done: Vec::new(), result: result.clone() });
+    let other = ResultSlot::new();
+    disk.start("other", OneShotWorker { action: Some(|| 7), result: other.clone() });
     assert_eq!(other.get().await, 7);
     drop(idle);
 }

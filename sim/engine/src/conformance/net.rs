@@ -30,15 +30,15 @@ async fn pair<N: Net>(client: &N, server: &N, addr: &str) -> (Halves<N>, Halves<
     let mut listener = server.listen(addr).await.expect("the address is free");
     let addr = listener.local_addr().expect("it is bound");
     assert!(!addr.ends_with(":0"), "a port was chosen");
-    let near = client.connect(&looked_up(client, &addr).await).await.expect("the server listens");
+    let near = client.connect(&resolve(client, &addr).await).await.expect("the server listens");
     let (read, write, _) = listener.accept().await.expect("the client has connected");
     (near, (read, write))
 }
 
 /// The one address of a name.
-async fn looked_up<N: Net>(client: &N, addr: &str) -> String {
-    let mut found = client.look_up(addr).await.expect("the host is known");
-    assert_eq!(client.look_up(&found[0]).await.expect("it is an address"), found, "an address stands for itself");
+async fn resolve<N: Net>(client: &N, addr: &str) -> String {
+    let mut found = client.resolve(addr).await.expect("the host is known");
+    assert_eq!(client.resolve(&found[0]).await.expect("it is an address"), found, "an address stands for itself");
     assert_eq!(found.len(), 1, "there is one machine");
     found.remove(0)
 }
@@ -97,17 +97,17 @@ async fn back_pressure<N: Net, R: AsyncRuntime>(client: &N, server: &N, addr: &s
     let piece = Bytes::from(vec![7; PIECE]);
     let mut sent = 0;
     // Each write is awaited to its end, in a task: a write is not cancel safe.
-    let (tell, mut told) = <R::Mpsc as openraft_rt::Mpsc>::channel::<()>(1000);
+    let (sender, mut receiver) = <R::Mpsc as openraft_rt::Mpsc>::channel::<()>(1000);
     #[allow(clippy::let_underscore_future)]
     let _ = R::spawn(async move {
         use openraft_rt::MpscSender;
         for _ in 0..100 {
             near_write.write(vec![piece.clone()]).await.expect("sent");
-            tell.send(()).await.expect("the test listens");
+            sender.send(()).await.expect("the test listens");
         }
     });
     use openraft_rt::MpscReceiver;
-    while R::timeout(Duration::from_millis(500), told.recv()).await.is_ok() {
+    while R::timeout(Duration::from_millis(500), receiver.recv()).await.is_ok() {
         sent += 1;
         assert!(sent < 100, "the writer must wait: nothing is read");
     }
@@ -127,11 +127,11 @@ async fn reads_are_cancel_safe<N: Net, R: AsyncRuntime>(client: &N, server: &N, 
     let ((_near_read, mut near_write), (mut far_read, _far_write)) = pair(client, server, addr).await;
     let mut buf = BytesMut::new();
     for number in 0..20_u8 {
-        let patience = Duration::from_micros(50);
-        assert!(R::timeout(patience, far_read.read(&mut buf)).await.is_err(), "there is nothing to read");
+        let timeout = Duration::from_micros(50);
+        assert!(R::timeout(timeout, far_read.read(&mut buf)).await.is_err(), "there is nothing to read");
         near_write.write(vec![Bytes::from(vec![number])]).await.expect("sent");
         while buf.len() <= usize::from(number) {
-            if let Ok(read) = R::timeout(patience, far_read.read(&mut buf)).await {
+            if let Ok(read) = R::timeout(timeout, far_read.read(&mut buf)).await {
                 assert_eq!(read.expect("the stream is whole"), 1);
             }
         }
@@ -158,10 +158,10 @@ async fn addresses<N: Net>(client: &N, server: &N, addr: &str) {
     let bound = listener.local_addr().expect("it is bound");
     assert_eq!(server.listen(&bound).await.err().map(|error| error.kind()), Some(ErrorKind::AddrInUse));
     drop(listener);
-    let refused = client.connect(&looked_up(client, &bound).await).await.err().map(|error| error.kind());
+    let refused = client.connect(&resolve(client, &bound).await).await.err().map(|error| error.kind());
     assert_eq!(refused, Some(ErrorKind::ConnectionRefused));
     server.listen(&bound).await.expect("free again");
     for nowhere in ["no.such.host.invalid:1", "no port"] {
-        assert!(client.look_up(nowhere).await.is_err(), "{nowhere}");
+        assert!(client.resolve(nowhere).await.is_err(), "{nowhere}");
     }
 }

@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate::{Health, Node, Reason, WriteError};
 use quorate_check::history::{Consistency, Operation, Violation};
-use quorate_check::log_order::{self, Entry, Learnt, Model, NO_PHANTOM, Place, Request};
+use quorate_check::log_order::{self, CallResult, Entry, LogPosition, Model, NO_PHANTOM, Request};
 use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef};
 
-use super::{Ask, Trial};
+use super::{Trial, TrialOp};
 use crate::SplitMix;
 use crate::cost::Costs;
 use crate::plan::Workload;
 use crate::platform::SimPlatform;
-use crate::subject::{Answer, Applied, Committed, Fate, Judgement, Serials, Subject};
+use crate::subject::{Applied, CheckResult, Committed, OpResponse, OpStatus, Serials, Subject};
 
 /// The length of the serial in front of every command.
 const SERIAL_BYTES: usize = 8;
@@ -72,50 +72,50 @@ impl<M: StateMachine> StateMachine for WithSerial<M> {
 
 /// A command or a response, and how to print it.
 #[derive(Clone)]
-pub struct Described {
+pub struct DescribedBytes {
     bytes: Bytes,
-    in_words: fn(&Bytes) -> String,
+    describe: fn(&Bytes) -> String,
 }
 
-impl PartialEq for Described {
+impl PartialEq for DescribedBytes {
     fn eq(&self, other: &Self) -> bool {
         self.bytes == other.bytes
     }
 }
 
-impl fmt::Debug for Described {
+impl fmt::Debug for DescribedBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&(self.in_words)(&self.bytes))
+        f.write_str(&(self.describe)(&self.bytes))
     }
 }
 
-fn command<T: Trial>(bytes: Bytes) -> Described {
-    Described { bytes, in_words: T::command_in_words }
+fn command<T: Trial>(bytes: Bytes) -> DescribedBytes {
+    DescribedBytes { bytes, describe: T::command_in_words }
 }
 
-fn response<T: Trial>(bytes: Bytes) -> Described {
-    Described { bytes, in_words: T::response_in_words }
+fn response<T: Trial>(bytes: Bytes) -> DescribedBytes {
+    DescribedBytes { bytes, describe: T::response_in_words }
 }
 
 /// A node, and the trial that answers queries from its state.
-pub struct Service<T> {
+pub struct TrialService<T> {
     node: Node<SimPlatform>,
     trial: Arc<T>,
 }
 
-impl<T> Clone for Service<T> {
+impl<T> Clone for TrialService<T> {
     fn clone(&self) -> Self {
         Self { node: self.node.clone(), trial: self.trial.clone() }
     }
 }
 
 impl<T: Trial> Subject for TrialSubject<T> {
-    type Service = Service<T>;
-    type Op = Request<Described, T::Query>;
-    type Outcome = Learnt<Described, T::Answer>;
+    type Service = TrialService<T>;
+    type Op = Request<DescribedBytes, T::Query>;
+    type Outcome = CallResult<DescribedBytes, T::Answer>;
     type Memory = ();
 
-    const NOT_APPLIED: Self::Outcome = Learnt::NotApplied;
+    const NOT_APPLIED: Self::Outcome = CallResult::NotApplied;
 
     fn machine(&self) -> Arc<dyn StateMachine> {
         Arc::new(WithSerial(self.0.machine()))
@@ -125,14 +125,14 @@ impl<T: Trial> Subject for TrialSubject<T> {
         self.0.costs()
     }
 
-    fn serve(&self, node: &Node<SimPlatform>) -> Service<T> {
-        Service { node: node.clone(), trial: self.0.clone() }
+    fn serve(&self, node: &Node<SimPlatform>) -> TrialService<T> {
+        TrialService { node: node.clone(), trial: self.0.clone() }
     }
 
     fn draw(&self, workload: &Workload, rng: &mut SplitMix, serials: &mut Serials) -> Self::Op {
-        let ask = self.0.draw(rng);
-        let stale = matches!(ask, Ask::Read(_)) && rng.chance(workload.stale_per_mille);
-        request::<T>(ask, if stale { Consistency::Stale } else { Consistency::Linearizable }, serials)
+        let op = self.0.draw(rng);
+        let stale = matches!(op, TrialOp::Read(_)) && rng.chance(workload.stale_per_mille);
+        request::<T>(op, if stale { Consistency::Stale } else { Consistency::Linearizable }, serials)
     }
 
     fn again(&self, op: Self::Op, _workload: &Workload, serials: &mut Serials) -> Self::Op {
@@ -144,13 +144,13 @@ impl<T: Trial> Subject for TrialSubject<T> {
 
     fn probe_write(&self, rng: &mut SplitMix, serials: &mut Serials) -> Self::Op {
         let mut draws = (0..DRAWS).map(|_| self.0.draw(rng));
-        let write = draws.find(|ask| matches!(ask, Ask::Write(_)));
+        let write = draws.find(|op| matches!(op, TrialOp::Write(_)));
         request::<T>(write.expect("the workload draws a write now and then"), Consistency::Linearizable, serials)
     }
 
     fn probe_read(&self, rng: &mut SplitMix, serials: &mut Serials) -> Option<Self::Op> {
         let mut draws = (0..DRAWS).map(|_| self.0.draw(rng));
-        let read = draws.find(|ask| matches!(ask, Ask::Read(_)))?;
+        let read = draws.find(|op| matches!(op, TrialOp::Read(_)))?;
         Some(request::<T>(read, Consistency::Linearizable, serials))
     }
 
@@ -158,26 +158,26 @@ impl<T: Trial> Subject for TrialSubject<T> {
         matches!(op, Request::Write { .. })
     }
 
-    fn fate(outcome: &Self::Outcome) -> Fate {
+    fn fate(outcome: &Self::Outcome) -> OpStatus {
         match outcome {
-            Learnt::NotApplied => Fate::NotApplied,
-            Learnt::Unknown => Fate::Unknown,
-            Learnt::Written { .. } | Learnt::Read { .. } => Fate::Done,
+            CallResult::NotApplied => OpStatus::NotApplied,
+            CallResult::Unknown => OpStatus::Unknown,
+            CallResult::Written { .. } | CallResult::Read { .. } => OpStatus::Done,
         }
     }
 
-    async fn ask(service: Service<T>, op: Self::Op) -> Answer<Self::Outcome> {
-        let Service { node, trial } = service;
+    async fn ask(service: TrialService<T>, op: Self::Op) -> OpResponse<Self::Outcome> {
+        let TrialService { node, trial } = service;
         match op {
             Request::Write { serial, command } => write::<T>(&node, serial, &command.bytes).await,
             Request::Read { query, consistency } => {
                 let outcome = read(&node, &*trial, &query, consistency).await;
-                Answer { outcome: outcome.unwrap_or(Learnt::NotApplied), disk_full: false }
+                OpResponse { outcome: outcome.unwrap_or(CallResult::NotApplied), disk_full: false }
             }
         }
     }
 
-    async fn probe(service: Service<T>) -> Option<Health> {
+    async fn probe(service: TrialService<T>) -> Option<Health> {
         Some(service.node.health())
     }
 
@@ -195,16 +195,16 @@ impl<T: Trial> Subject for TrialSubject<T> {
         T::response_in_words(response)
     }
 
-    fn judge(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &Applied) -> Judgement {
+    fn judge(&self, history: &[Operation<Self::Op, Self::Outcome>], log: &Applied) -> CheckResult {
         let entries: Result<Vec<_>, Violation> = log.commands.iter().map(decode::<T>).collect();
-        let ticks: Vec<Place> = log.ticks.iter().map(|(at, time)| place(*at, *time)).collect();
-        let model = Specified { trial: &*self.0, version: self.0.machine().version() };
+        let ticks: Vec<LogPosition> = log.ticks.iter().map(|(at, time)| place(*at, *time)).collect();
+        let model = TrialModel { trial: &*self.0, version: self.0.machine().version() };
         let checked = entries.and_then(|entries| log_order::check(&model, &entries, &ticks, history));
         let written = history.iter().enumerate().filter_map(|(operation, call)| match call.outcome {
-            Learnt::Written { index, .. } => Some((operation, index)),
+            CallResult::Written { index, .. } => Some((operation, index)),
             _ => None,
         });
-        Judgement { violation: checked.err(), written: written.collect(), ..Judgement::default() }
+        CheckResult { violation: checked.err(), written: written.collect(), ..CheckResult::default() }
     }
 }
 
@@ -214,13 +214,13 @@ fn serial(serials: &mut Serials) -> u64 {
 }
 
 fn request<T: Trial>(
-    ask: Ask<T::Query>,
+    op: TrialOp<T::Query>,
     consistency: Consistency,
     serials: &mut Serials,
-) -> Request<Described, T::Query> {
-    match ask {
-        Ask::Write(bytes) => Request::Write { serial: serial(serials), command: command::<T>(bytes) },
-        Ask::Read(query) => Request::Read { query, consistency },
+) -> Request<DescribedBytes, T::Query> {
+    match op {
+        TrialOp::Write(bytes) => Request::Write { serial: serial(serials), command: command::<T>(bytes) },
+        TrialOp::Read(query) => Request::Read { query, consistency },
     }
 }
 
@@ -228,19 +228,19 @@ async fn write<T: Trial>(
     node: &Node<SimPlatform>,
     serial: u64,
     command: &Bytes,
-) -> Answer<Learnt<Described, T::Answer>> {
+) -> OpResponse<CallResult<DescribedBytes, T::Answer>> {
     let mut enveloped = BytesMut::with_capacity(SERIAL_BYTES + command.len());
     enveloped.put_u64_le(serial);
     enveloped.put_slice(command);
     let (outcome, disk_full) = match node.write(enveloped.freeze()).await {
         Ok(written) => {
             let (index, term) = (written.log_id.index, written.log_id.term);
-            (Learnt::Written { index, term, response: response::<T>(written.response) }, false)
+            (CallResult::Written { index, term, response: response::<T>(written.response) }, false)
         }
-        Err(WriteError::NotApplied(reason)) => (Learnt::NotApplied, matches!(reason, Reason::DiskFull(_))),
-        Err(WriteError::Unknown(_)) => (Learnt::Unknown, false),
+        Err(WriteError::NotApplied(reason)) => (CallResult::NotApplied, matches!(reason, Reason::DiskFull(_))),
+        Err(WriteError::Unknown(_)) => (CallResult::Unknown, false),
     };
-    Answer { outcome, disk_full }
+    OpResponse { outcome, disk_full }
 }
 
 async fn read<T: Trial>(
@@ -248,17 +248,17 @@ async fn read<T: Trial>(
     trial: &T,
     query: &T::Query,
     consistency: Consistency,
-) -> Option<Learnt<Described, T::Answer>> {
+) -> Option<CallResult<DescribedBytes, T::Answer>> {
     let consistency = match consistency {
         Consistency::Linearizable => quorate::Consistency::Linearizable,
         Consistency::Stale => quorate::Consistency::Stale,
     };
     let view = node.read(consistency).await.ok()?;
-    let answer = view.query(|state| trial.query(state, query)).ok()?;
-    Some(Learnt::Read { applied: view.applied().map(|applied| applied.index), answer })
+    let response = view.query(|state| trial.query(state, query)).ok()?;
+    Some(CallResult::Read { applied: view.applied().map(|applied| applied.index), answer: response })
 }
 
-fn decode<T: Trial>(committed: &Committed) -> Result<Entry<Described, Described>, Violation> {
+fn decode<T: Trial>(committed: &Committed) -> Result<Entry<DescribedBytes, DescribedBytes>, Violation> {
     let (index, term) = (committed.at.index, committed.at.term);
     let Some((serial, _)) = committed.command.split_first_chunk::<SERIAL_BYTES>() else {
         let explanation =
@@ -270,26 +270,26 @@ fn decode<T: Trial>(committed: &Committed) -> Result<Entry<Described, Described>
     Ok(Entry { at, serial, command, response: response::<T>(committed.response.clone()) })
 }
 
-fn place(LogId { term, index }: LogId, time: Duration) -> Place {
-    Place { index, term, time }
+fn place(LogId { term, index }: LogId, time: Duration) -> LogPosition {
+    LogPosition { index, term, time }
 }
 
 /// What a trial says is right.
-struct Specified<'a, T> {
+struct TrialModel<'a, T> {
     trial: &'a T,
     version: u32,
 }
 
-impl<T> Specified<'_, T> {
+impl<T> TrialModel<'_, T> {
     /// What the machine was given there.
-    fn context(&self, Place { index, term, time }: Place) -> Context {
+    fn context(&self, LogPosition { index, term, time }: LogPosition) -> Context {
         Context::new(LogId::new(term, index)).as_version(self.version).at(time)
     }
 }
 
-impl<T: Trial> Model for Specified<'_, T> {
-    type Command = Described;
-    type Response = Described;
+impl<T: Trial> Model for TrialModel<'_, T> {
+    type Command = DescribedBytes;
+    type Response = DescribedBytes;
     type Query = T::Query;
     type Answer = T::Answer;
     type State = T::State;
@@ -298,11 +298,11 @@ impl<T: Trial> Model for Specified<'_, T> {
         T::State::default()
     }
 
-    fn write(&self, state: &mut T::State, at: Place, command: &Described) -> Described {
+    fn write(&self, state: &mut T::State, at: LogPosition, command: &DescribedBytes) -> DescribedBytes {
         response::<T>(self.trial.expect_write(&self.context(at), state, &command.bytes))
     }
 
-    fn tick(&self, state: &mut T::State, at: Place) {
+    fn tick(&self, state: &mut T::State, at: LogPosition) {
         self.trial.expect_deadline(&self.context(at), state);
     }
 

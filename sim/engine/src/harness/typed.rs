@@ -6,15 +6,15 @@ use bytes::Bytes;
 use quorate_core::typed::{self, State, StateMachine, decode, encode};
 use quorate_core::{Context, StateRef};
 
-use super::{Ask, Trial};
+use super::{Trial, TrialOp};
 use crate::SplitMix;
 use crate::cost::Costs;
 
 /// This many of 1000 operations are reads.
 const READS_PER_MILLE: u32 = 250;
 
-type Command<T> = <<T as TypedTrial>::Machine as StateMachine>::Command;
-type Response<T> = <<T as TypedTrial>::Machine as StateMachine>::Response;
+type CommandOf<T> = <<T as TypedTrial>::Machine as StateMachine>::Command;
+type ResponseOf<T> = <<T as TypedTrial>::Machine as StateMachine>::Response;
 
 /// A typed machine, the operations that clients ask for, and a simple model that does the same. [`Typed`] makes a [`Trial`] of
 /// it.
@@ -28,10 +28,10 @@ pub trait TypedTrial: Send + Sync + 'static {
     fn machine(&self) -> Self::Machine;
 
     /// Draws what a client asks for next.
-    fn draw(&self, rng: &mut SplitMix) -> Command<Self>;
+    fn draw(&self, rng: &mut SplitMix) -> CommandOf<Self>;
 
     /// Executes a command on the model and returns the right response.
-    fn expect(&self, context: &Context, model: &mut Self::Model, command: Command<Self>) -> Response<Self>;
+    fn expect(&self, context: &Context, model: &mut Self::Model, command: CommandOf<Self>) -> ResponseOf<Self>;
 
     /// Does on the model what [`StateMachine::on_deadline`] does.
     fn expect_deadline(&self, context: &Context, model: &mut Self::Model) {
@@ -61,7 +61,7 @@ pub trait TypedTrial: Send + Sync + 'static {
 pub struct Typed<T>(pub T);
 
 /// A value in words, or why its bytes could not be read: both are compared as text.
-fn in_words<V: Debug>(value: Result<V, String>) -> String {
+fn describe<V: Debug>(value: Result<V, String>) -> String {
     value.map_or_else(|why| format!("bytes of another type: {why}"), |value| format!("{value:?}"))
 }
 
@@ -75,11 +75,11 @@ impl<T: TypedTrial> Trial for Typed<T> {
         typed::Typed(self.0.machine())
     }
 
-    fn draw(&self, rng: &mut SplitMix) -> Ask<()> {
+    fn draw(&self, rng: &mut SplitMix) -> TrialOp<()> {
         if rng.chance(READS_PER_MILLE) {
-            return Ask::Read(());
+            return TrialOp::Read(());
         }
-        Ask::Write(encode(&self.0.draw(rng)).unwrap_or_else(|why| panic!("a command cannot be written: {why}")))
+        TrialOp::Write(encode(&self.0.draw(rng)).unwrap_or_else(|why| panic!("a command cannot be written: {why}")))
     }
 
     fn query(&self, state: &dyn StateRef, (): &()) -> String {
@@ -104,10 +104,10 @@ impl<T: TypedTrial> Trial for Typed<T> {
     }
 
     fn command_in_words(command: &Bytes) -> String {
-        in_words(decode::<Command<T>>(command))
+        describe(decode::<CommandOf<T>>(command))
     }
 
     fn response_in_words(response: &Bytes) -> String {
-        in_words(decode::<Response<T>>(response))
+        describe(decode::<ResponseOf<T>>(response))
     }
 }

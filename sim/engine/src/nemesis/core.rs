@@ -1,9 +1,9 @@
 //! Heals a core, and leaves the other nodes with their faults until everything heals.
 
 use super::disk::fill;
-use super::{Ending, Nemesis};
-use crate::allowed_damage::is_settled;
-use crate::cluster::Cluster;
+use super::{FaultEnd, Nemesis};
+use crate::cluster::SimCluster;
+use crate::fault_model::has_cluster;
 use crate::plan::{Core, PermanentFault};
 use crate::platform::global_now;
 use crate::trace::Event;
@@ -11,26 +11,30 @@ use crate::trace::Event;
 impl Nemesis<'_> {
     /// From now on nothing is wrong with the members of `core`, nor with any link except those that an outsider's fault
     /// closes. The faults of the processes and disks of outsiders do not end. No new faults begin.
-    pub fn settle(&mut self, cluster: &mut Cluster, core: &Core) {
+    pub fn heal_core(&mut self, cluster: &mut SimCluster, core: &Core) {
         cluster.world.network().heal_all();
-        self.end(cluster, Ending::Latency);
+        self.end(cluster, FaultEnd::Latency);
         for index in 0..cluster.members.len() {
-            self.note_cut(cluster, index);
+            self.poll_crash_point(cluster, index);
             cluster.members[index].machine.drive().disarm();
         }
         let inside = |index: usize| core.members.contains(&(index as u32 + 1));
-        let is_due = |ending: &Ending| match ending {
-            Ending::Open(_) | Ending::Flow(_) | Ending::Free(_) | Ending::Latency | Ending::Fast(_) => true,
-            Ending::Connect(..) | Ending::Strand(..) | Ending::Arrive(_) => true,
+        let is_due = |ending: &FaultEnd| match ending {
+            FaultEnd::Unblock(_)
+            | FaultEnd::Unclog(_)
+            | FaultEnd::UnclogNode(_)
+            | FaultEnd::Latency
+            | FaultEnd::LinkSpeed(_) => true,
+            FaultEnd::Connect(..) | FaultEnd::Strand(..) | FaultEnd::Deliver(_) => true,
             // A disk whose journal was cut loses its process or power now.
-            Ending::Cut(_) => true,
-            Ending::Clone(..) | Ending::Judge(_) | Ending::Leave(_) => true,
+            FaultEnd::CrashPoint(_) => true,
+            FaultEnd::Clone(..) | FaultEnd::CheckRejection(_) | FaultEnd::SwitchOff(_) => true,
             // A host that would go on for a while ends now.
-            Ending::Bury { index, .. } => inside(*index),
+            FaultEnd::Crash { index, .. } => inside(*index),
             _ => false,
         };
-        while let Some(at) = self.agenda.iter().find(|(_, ending)| is_due(ending)).map(|(at, _)| *at) {
-            if let Some(ending) = self.agenda.remove(&at) {
+        while let Some(at) = self.schedule.iter().find(|(_, ending)| is_due(ending)).map(|(at, _)| *at) {
+            if let Some(ending) = self.schedule.remove(&at) {
                 self.end(cluster, ending);
             }
         }
@@ -38,62 +42,62 @@ impl Nemesis<'_> {
         members.iter().for_each(|index| self.repair(cluster, *index));
         cluster.restart_ended_of(inside);
         members.into_iter().for_each(|index| cluster.boot(index));
-        core.outsiders.iter().for_each(|(node, ailment)| ail(cluster, *node, *ailment));
+        core.outsiders.iter().for_each(|(node, fault)| inject_permanent(cluster, *node, *fault));
     }
 }
 
-fn ail(cluster: &mut Cluster, node: u32, ailment: PermanentFault) {
-    let (at, subject) = (global_now(), ailment.class());
+fn inject_permanent(cluster: &mut SimCluster, node: u32, fault: PermanentFault) {
+    let (at, subject) = (global_now(), fault.class());
     cluster.world.trace().event(Event { at, node, kind: "fault", subject, numbers: [0, 0], payload: &[] });
     let index = node as usize - 1;
     let machine = cluster.members[index].machine.clone();
-    if ailment == PermanentFault::AsItWas {
+    if fault == PermanentFault::AsItWas {
         return;
     }
     // A paused process must be able to end.
     machine.resume();
-    match ailment {
+    match fault {
         PermanentFault::AsItWas => {}
         PermanentFault::Dead | PermanentFault::Off => {
-            cluster.end(index, ailment == PermanentFault::Off);
+            cluster.crash(index, fault == PermanentFault::Off);
         }
         PermanentFault::Paused => machine.pause(),
         PermanentFault::CutOff => {
-            silence(cluster, node);
-            deafen(cluster, node);
+            block_outbound(cluster, node);
+            block_inbound(cluster, node);
         }
-        PermanentFault::Deaf => deafen(cluster, node),
-        PermanentFault::Mute => silence(cluster, node),
-        PermanentFault::Walled => wall(cluster, node),
+        PermanentFault::Deaf => block_inbound(cluster, node),
+        PermanentFault::Mute => block_outbound(cluster, node),
+        PermanentFault::Walled => firewall(cluster, node),
         PermanentFault::Slow(times) => cluster.slow_down(index, times),
         PermanentFault::Full => {
             // A node that has not made its first files has no reserved space yet.
-            if is_settled(machine.drive()) {
+            if has_cluster(machine.drive()) {
                 fill(cluster, index, 0);
             }
         }
     }
-    if !matches!(ailment, PermanentFault::Dead | PermanentFault::Off | PermanentFault::Paused) {
+    if !matches!(fault, PermanentFault::Dead | PermanentFault::Off | PermanentFault::Paused) {
         cluster.boot(index);
     }
 }
 
-fn others(cluster: &Cluster, node: u32) -> impl Iterator<Item = u32> + use<> {
+fn others(cluster: &SimCluster, node: u32) -> impl Iterator<Item = u32> + use<> {
     (1..=cluster.members.len() as u32).filter(move |other| *other != node)
 }
 
 /// No other node gets messages of this one. It only closes links: a closed one may be the fault of another outsider.
-fn silence(cluster: &Cluster, node: u32) {
+fn block_outbound(cluster: &SimCluster, node: u32) {
     others(cluster, node).for_each(|other| cluster.world.network().block(node, other));
 }
 
 /// A node gets no messages.
-fn deafen(cluster: &Cluster, node: u32) {
+fn block_inbound(cluster: &SimCluster, node: u32) {
     others(cluster, node).for_each(|other| cluster.world.network().block(other, node));
 }
 
 /// No other node can connect to this one, and existing connections break.
-fn wall(cluster: &Cluster, node: u32) {
+fn firewall(cluster: &SimCluster, node: u32) {
     for other in others(cluster, node) {
         cluster.world.network().refuse(other, node);
         cluster.world.network().reset(other, node);

@@ -1,58 +1,58 @@
 //! What operators do by mistake.
 
-use super::{Ending, MS, Nemesis};
-use crate::cluster::Cluster;
+use super::{FaultEnd, MS, Nemesis};
+use crate::cluster::SimCluster;
 use crate::plan::{FOUND_WITHIN_MS, Mistake};
 use crate::platform::global_now;
 
 impl Nemesis<'_> {
-    pub(super) fn begin_mistake(&mut self, cluster: &mut Cluster, mistake: Mistake) -> Option<Ending> {
+    pub(super) fn inject_mistake(&mut self, cluster: &mut SimCluster, mistake: Mistake) -> Option<FaultEnd> {
         let index = |node: u32| node as usize - 1;
         match mistake {
             Mistake::Restore { node, power } => {
-                let taken = cluster.take_snapshot(index(node))?;
-                Some(Ending::Restore(Box::new(taken), power))
+                let saved = cluster.take_snapshot(index(node))?;
+                Some(FaultEnd::Restore(Box::new(saved), power))
             }
-            Mistake::Copy { node, running } => cluster.copy(index(node), running).map(Ending::Judge),
+            Mistake::Copy { node, running } => cluster.copy(index(node), running).map(FaultEnd::CheckRejection),
             Mistake::Clone { from, to } => {
                 cluster.hold_back(index(to));
-                Some(Ending::Clone(index(from), index(to)))
+                Some(FaultEnd::Clone(index(from), index(to)))
             }
             Mistake::ForceFlag => {
-                cluster.leave_force_flag();
+                cluster.set_force_flag();
                 None
             }
             Mistake::Staging { machines, listed, same_token } => {
-                Some(Ending::Leave(cluster.start_staging(machines, index(listed), same_token)))
+                Some(FaultEnd::SwitchOff(cluster.start_staging(machines, index(listed), same_token)))
             }
             Mistake::Join { settled, same_token } => {
-                Some(Ending::Leave(vec![cluster.start_intruder(settled, same_token)]))
+                Some(FaultEnd::SwitchOff(vec![cluster.start_intruder(settled, same_token)]))
             }
             Mistake::Remove { node } => {
-                cluster.ask_to_lose_the_quorum(index(node));
+                cluster.request_unsafe_removal(index(node));
                 None
             }
         }
     }
 
-    pub(super) fn end_mistake(&mut self, cluster: &mut Cluster, ending: Ending) {
-        let due_refusal = match ending {
+    pub(super) fn end_mistake(&mut self, cluster: &mut SimCluster, ending: FaultEnd) {
+        let rejection = match ending {
             // Too late: a restored disk has to be found before everything heals.
-            Ending::Restore(..) if global_now() >= self.plan.heal_ms * MS => None,
-            Ending::Restore(taken, power) => cluster.restore(&taken, power),
-            Ending::Clone(from, to) => cluster.start_clone(from, to),
-            Ending::Judge(due_refusal) => {
-                cluster.judge(&due_refusal);
+            FaultEnd::Restore(..) if global_now() >= self.plan.heal_ms * MS => None,
+            FaultEnd::Restore(saved, power) => cluster.restore(&saved, power),
+            FaultEnd::Clone(from, to) => cluster.start_clone(from, to),
+            FaultEnd::CheckRejection(rejection) => {
+                cluster.check_rejection(&rejection);
                 None
             }
-            Ending::Leave(foreign_machines) => {
+            FaultEnd::SwitchOff(foreign_machines) => {
                 foreign_machines.into_iter().for_each(|foreign| _ = cluster.switch_off(foreign));
                 None
             }
             _ => None,
         };
-        if let Some(due_refusal) = due_refusal {
-            self.later(FOUND_WITHIN_MS, Ending::Judge(due_refusal));
+        if let Some(rejection) = rejection {
+            self.schedule_in(FOUND_WITHIN_MS, FaultEnd::CheckRejection(rejection));
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::platform::{DRIFT_PPM_MAX, OperationKind};
 /// More would take too long.
 const OPERATIONS_MAX: u64 = 20_000;
 
-fn wrong(field: &str, what: impl Display) -> PlanError {
+fn field_error(field: &str, what: impl Display) -> PlanError {
     PlanError::Field { field: field.to_owned(), what: what.to_string() }
 }
 
@@ -19,14 +19,14 @@ fn within(field: &str, value: impl Into<u64>, range: RangeInclusive<u64>) -> Res
     if range.contains(&value) {
         return Ok(());
     }
-    Err(wrong(field, format_args!("{value} is not in {} to {}", range.start(), range.end())))
+    Err(field_error(field, format_args!("{value} is not in {} to {}", range.start(), range.end())))
 }
 
 fn drift(field: &str, ppm: i64) -> Result<(), PlanError> {
     if (-DRIFT_PPM_MAX..=DRIFT_PPM_MAX).contains(&ppm) {
         return Ok(());
     }
-    Err(wrong(field, format_args!("{ppm} is not in -{DRIFT_PPM_MAX} to {DRIFT_PPM_MAX}")))
+    Err(field_error(field, format_args!("{ppm} is not in -{DRIFT_PPM_MAX} to {DRIFT_PPM_MAX}")))
 }
 
 impl Plan {
@@ -40,13 +40,13 @@ impl Plan {
         within("heal_ms", self.heal_ms, 1..=3_600_000)?;
         self.setup.check(self.nodes)?;
         self.workload.check()?;
-        self.core.check(self.nodes).map_err(|what| wrong("core", what))?;
+        self.core.check(self.nodes).map_err(|what| field_error("core", what))?;
         let mut last_ms = 0;
         for (number, fault) in self.faults.iter().enumerate() {
             let field = format!("faults[{number}]");
             fault.check(&field, self)?;
             if fault.at_ms < last_ms {
-                return Err(wrong(&field, "begins before the fault that is listed before it"));
+                return Err(field_error(&field, "begins before the fault that is listed before it"));
             }
             last_ms = fault.at_ms;
         }
@@ -77,13 +77,13 @@ impl Setup {
         within("setup.waits_for_ms", self.waits_for_ms, 0..=60_000)?;
         if self.disks_kib_per_s.len() > nodes as usize {
             let what = format_args!("{} disks for {nodes} nodes", self.disks_kib_per_s.len());
-            return Err(wrong("setup.disks_kib_per_s", what));
+            return Err(field_error("setup.disks_kib_per_s", what));
         }
         for (number, rate) in self.disks_kib_per_s.iter().enumerate().filter(|(_, rate)| **rate > 0) {
             within(&format!("setup.disks_kib_per_s[{number}]"), *rate, 10..=10_000_000)?;
         }
         if self.clocks.len() > nodes as usize {
-            return Err(wrong("setup.clocks", format_args!("{} clocks for {nodes} nodes", self.clocks.len())));
+            return Err(field_error("setup.clocks", format_args!("{} clocks for {nodes} nodes", self.clocks.len())));
         }
         for (number, clock) in self.clocks.iter().enumerate() {
             within(&format!("setup.clocks[{number}].offset_ms"), clock.offset_ms, 0..=1_000_000_000)?;
@@ -113,7 +113,7 @@ impl Workload {
             let what = format_args!(
                 "clients, bursts and burst_ops make {operations} operations, at most {OPERATIONS_MAX} are allowed"
             );
-            return Err(wrong("workload", what));
+            return Err(field_error("workload", what));
         }
         for (number, at_ms) in self.bursts_ms.iter().enumerate() {
             within(&format!("workload.bursts_ms[{number}]"), *at_ms, 0..=3_600_000)?;
@@ -143,22 +143,25 @@ impl Fault {
         for node in &named {
             if !(1..=plan.machines()).contains(node) {
                 let what = format_args!("there is no node {node}, nodes are 1 to {} ({})", plan.machines(), self.kind);
-                return Err(wrong(field, what));
+                return Err(field_error(field, what));
             }
         }
         if named.iter().collect::<BTreeSet<_>>().len() < named.len() {
-            return Err(wrong(field, format_args!("names a node twice ({})", self.kind)));
+            return Err(field_error(field, format_args!("names a node twice ({})", self.kind)));
         }
         match &self.kind {
-            FaultKind::Disk(_) | FaultKind::DiskStall(_) if plan.setup.memory => {
-                Err(wrong(field, format_args!("there are no disks where everything is in memory ({})", self.kind)))
-            }
-            FaultKind::Mistake(mistake) if plan.setup.memory && mistake.needs_disks() => {
-                Err(wrong(field, format_args!("there are no disks where everything is in memory ({})", self.kind)))
-            }
-            FaultKind::Mistake(Mistake::Clone { .. }) if self.at_ms > 0 => {
-                Err(wrong(field, format_args!("a blank node is cloned at the beginning, at_ms: 0 ({})", self.kind)))
-            }
+            FaultKind::Disk(_) | FaultKind::DiskStall(_) if plan.setup.memory => Err(field_error(
+                field,
+                format_args!("there are no disks where everything is in memory ({})", self.kind),
+            )),
+            FaultKind::Mistake(mistake) if plan.setup.memory && mistake.needs_disks() => Err(field_error(
+                field,
+                format_args!("there are no disks where everything is in memory ({})", self.kind),
+            )),
+            FaultKind::Mistake(Mistake::Clone { .. }) if self.at_ms > 0 => Err(field_error(
+                field,
+                format_args!("a blank node is cloned at the beginning, at_ms: 0 ({})", self.kind),
+            )),
             FaultKind::Mistake(Mistake::Staging { machines, .. }) => {
                 within(&format!("{field}.machines"), *machines, 1..=3)
             }
@@ -181,7 +184,7 @@ impl DiskFault {
         match self {
             Self::Fail { act, nth, linger_ms, .. } => {
                 if !matches!(act, OperationKind::Write | OperationKind::Sync) {
-                    return Err(wrong(&part("act"), format_args!("{act:?} does not fail: Write or Sync does")));
+                    return Err(field_error(&part("act"), format_args!("{act:?} does not fail: Write or Sync does")));
                 }
                 within(&part("nth"), *nth, 1..=1_000_000)?;
                 within(&part("linger_ms"), *linger_ms, 0..=10_000)
@@ -201,7 +204,7 @@ mod tests {
     use crate::plan::{Clock, Place, Rot, Victim};
     use crate::platform::{CRASH_POINTS, FileClass};
 
-    type Spoil = fn(&mut Plan);
+    type PlanEdit = fn(&mut Plan);
 
     fn plain() -> Plan {
         let drawn = Plan::draw(1);
@@ -218,8 +221,8 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_cannot_be_is_named() {
-        let faulty: [(&str, Spoil); 22] = [
+    fn error_names_the_invalid_field() {
+        let faulty: [(&str, PlanEdit); 22] = [
             ("nodes", |plan| plan.nodes = 0),
             ("nodes", |plan| plan.nodes = u32::MAX),
             ("spares", |plan| plan.spares = 5),
@@ -243,19 +246,19 @@ mod tests {
             ("workload.retry_per_mille", |plan| plan.workload.retry_per_mille = u32::MAX),
             ("workload.padding_bytes", |plan| plan.workload.padding_bytes = 1 << 40),
         ];
-        for (field, spoil) in faulty {
+        for (field, edit) in faulty {
             let mut plan = plain();
-            spoil(&mut plan);
+            edit(&mut plan);
             let error = plan.check().expect_err(field).to_string();
             assert!(error.starts_with(&format!("{field}: ")), "{field}: {error}");
         }
     }
 
     #[test]
-    fn a_fault_that_cannot_be_is_named() {
+    fn error_names_the_invalid_fault() {
         let (point, victim) = (&CRASH_POINTS[0], Victim::Node(4));
         let disk = FaultKind::Disk;
-        for (kind, says) in [
+        for (kind, expected) in [
             (FaultKind::Partition(vec![1, 9]), "no node 9"),
             (FaultKind::Partition(vec![2, 2]), "twice"),
             (FaultKind::OneWay(0, 1), "no node 0"),
@@ -282,8 +285,8 @@ mod tests {
             ),
         ] {
             let plan = Plan { faults: vec![Fault { at_ms: 1, for_ms: 1, kind }], ..plain() };
-            let error = plan.check().expect_err(says).to_string();
-            assert!(error.starts_with("faults[0].kind") && error.contains(says), "{says}: {error}");
+            let error = plan.check().expect_err(expected).to_string();
+            assert!(error.starts_with("faults[0].kind") && error.contains(expected), "{expected}: {error}");
         }
         let mut plan = Plan {
             faults: vec![Fault { at_ms: 1, for_ms: 1, kind: disk(DiskFault::Wipe { victim: Victim::Leader }) }],
@@ -292,12 +295,12 @@ mod tests {
         plan.setup.memory = true;
         let error = plan.check().expect_err("there is no disk").to_string();
         assert!(error.starts_with("faults[0].kind") && error.contains("no disks"), "{error}");
-        for (at_ms, for_ms, says) in
+        for (at_ms, for_ms, expected) in
             [(9_001, 0, "at_ms"), (u64::MAX, 0, "at_ms"), (9_000, 1, "for_ms"), (1, u64::MAX, "for_ms")]
         {
             let plan = Plan { faults: vec![Fault { at_ms, for_ms, kind: FaultKind::KillAll }], ..plain() };
-            let error = plan.check().expect_err(says).to_string();
-            assert!(error.starts_with(&format!("faults[0].{says}")), "{says}: {error}");
+            let error = plan.check().expect_err(expected).to_string();
+            assert!(error.starts_with(&format!("faults[0].{expected}")), "{expected}: {error}");
         }
     }
 }

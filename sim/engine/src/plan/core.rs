@@ -82,9 +82,9 @@ impl Core {
         match self
             .outsiders
             .iter()
-            .find(|(_, ailment)| matches!(ailment, PermanentFault::Slow(times) if !(1..=1_000).contains(times)))
+            .find(|(_, fault)| matches!(fault, PermanentFault::Slow(times) if !(1..=1_000).contains(times)))
         {
-            Some((node, ailment)) => Err(format!("{ailment:?} of node {node} is not in 1 to 1000")),
+            Some((node, fault)) => Err(format!("{fault:?} of node {node} is not in 1 to 1000")),
             None => Ok(()),
         }
     }
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cores_are_majorities_and_every_ailment_is_drawn() {
+    fn cores_are_majorities_and_every_permanent_fault_is_drawn() {
         let mut classes = BTreeSet::new();
         let mut empty = 0;
         for seed in 0..500 {
@@ -150,24 +150,24 @@ mod tests {
             core.check(nodes).expect("it was drawn");
             empty += u32::from(core.is_empty());
             assert!(core.is_empty() || !core.outsiders.is_empty());
-            classes.extend(core.outsiders.iter().map(|(_, ailment)| ailment.class()));
+            classes.extend(core.outsiders.iter().map(|(_, fault)| fault.class()));
         }
         assert_eq!(classes.len(), 10, "{classes:?}");
         assert!((150..350).contains(&empty), "{empty}");
     }
 
     #[test]
-    fn what_is_no_core_is_refused() {
+    fn invalid_core_is_rejected() {
         let deaf = |nodes: &[u32]| nodes.iter().map(|node| (*node, PermanentFault::Deaf)).collect::<Vec<_>>();
-        for (members, outsiders, says) in [
+        for (members, outsiders, expected) in [
             (vec![1], deaf(&[2, 3]), "no majority"),
             (vec![1, 2], deaf(&[]), "each once"),
             (vec![1, 2], deaf(&[2]), "each once"),
             (vec![1, 2, 3], deaf(&[4]), "each once"),
             (vec![1, 2], vec![(3, PermanentFault::Slow(0))], "not in 1 to 1000"),
         ] {
-            let error = Core { members, outsiders }.check(3).expect_err(says);
-            assert!(error.contains(says), "{error}");
+            let error = Core { members, outsiders }.check(3).expect_err(expected);
+            assert!(error.contains(expected), "{error}");
         }
         Core { members: vec![3, 1], outsiders: deaf(&[2]) }.check(3).expect("a core");
         Core::default().check(3).expect("none");

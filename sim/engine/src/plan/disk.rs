@@ -169,7 +169,7 @@ pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, bursts_ms: &[u6
     let (mut at_ms, mut faults) = (rng.between(0, 2_500), Vec::new());
     while at_ms < heal_ms {
         let mut kind = draw_kind(rng, &weights, nodes);
-        let away = send_away(rng, &mut kind, nodes, heal_ms, bursts_ms);
+        let away = force_snapshot(rng, &mut kind, nodes, heal_ms, bursts_ms);
         let at_start = matches!(kind, DiskFault::CrashPoint { .. } | DiskFault::Fail { .. });
         let begins = match &away {
             _ if at_start && rng.chance(AT_START_PER_MILLE) => 0,
@@ -197,14 +197,20 @@ pub(super) fn draw_short_reads(rng: &mut SplitMix) -> u32 {
     if rng.chance(500) { rng.skewed(1, 300) as u32 } else { 0 }
 }
 
-fn is_of_an_install(kind: &DiskFault) -> bool {
+fn is_install_crash(kind: &DiskFault) -> bool {
     matches!(kind, DiskFault::CrashPoint { point, .. } if point.is_of_an_install())
 }
 
 /// A node installs a snapshot if it was away for so long that the others have purged the entries that it lacks. Without this
 /// function, few nodes would reach the point at which such a fault waits.
-fn send_away(rng: &mut SplitMix, kind: &mut DiskFault, nodes: u32, heal_ms: u64, bursts_ms: &[u64]) -> Option<Fault> {
-    if !is_of_an_install(kind) {
+fn force_snapshot(
+    rng: &mut SplitMix,
+    kind: &mut DiskFault,
+    nodes: u32,
+    heal_ms: u64,
+    bursts_ms: &[u64],
+) -> Option<Fault> {
+    if !is_install_crash(kind) {
         return None;
     }
     let victim = Victim::Node(1 + rng.below(u64::from(nodes)) as u32);
@@ -233,11 +239,11 @@ fn draw_kind(rng: &mut SplitMix, weights: &[u64], nodes: u32) -> DiskFault {
         },
         2 => DiskFault::Full { victim, room_kib: rng.skewed(0, 500), restart: rng.chance(400) },
         3 => DiskFault::Slow { victim, factor: rng.between(3, 40) },
-        4 => draw_rot(rng, victim, Place::Log),
-        5 => draw_rot(rng, victim, Place::RunningLog),
-        6 => draw_rot(rng, victim, Place::Identity),
-        7 => draw_rot(rng, victim, Place::Store),
-        8 => draw_rot(rng, victim, Place::RunningStore),
+        4 => draw_corruption(rng, victim, Place::Log),
+        5 => draw_corruption(rng, victim, Place::RunningLog),
+        6 => draw_corruption(rng, victim, Place::Identity),
+        7 => draw_corruption(rng, victim, Place::Store),
+        8 => draw_corruption(rng, victim, Place::RunningStore),
         9 | 10 => DiskFault::LoseWrite { victim, elsewhere: class == 10, nth: rng.skewed(1, 8) as u32 },
         12 => DiskFault::Wipe { victim },
         _ => DiskFault::CrashPoint {
@@ -249,7 +255,7 @@ fn draw_kind(rng: &mut SplitMix, weights: &[u64], nodes: u32) -> DiskFault {
     }
 }
 
-fn draw_rot(rng: &mut SplitMix, victim: Victim, place: Place) -> DiskFault {
+fn draw_corruption(rng: &mut SplitMix, victim: Victim, place: Place) -> DiskFault {
     let rot = [Rot::Bit, Rot::Bits, Rot::ZeroSector, Rot::NoiseSector, Rot::LostWrite, Rot::Misdirected]
         [rng.below(6) as usize];
     DiskFault::Rot { victim, place, rot, pick: rng.next(), power: rng.chance(500) }

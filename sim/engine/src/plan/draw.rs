@@ -2,8 +2,8 @@
 
 use super::choice::{in_a_burst, some_nodes, two_nodes, weighted};
 use super::{
-    Core, Fault, FaultKind, MemberFault, Plan, Setup, Victim, Workload, bandwidth, clock, connection, disk, first_node,
-    incident, maintenance, member, mistake, names, slow_command, speed,
+    Core, Fault, FaultKind, MemberFault, Plan, Setup, Victim, Workload, bandwidth, clock, connection, disk, disk_speed,
+    dns, first_node, incident, maintenance, member, mistake, slow_command,
 };
 use crate::SplitMix;
 
@@ -14,7 +14,7 @@ impl Plan {
         let nodes = if shape.chance(600) { 3 } else { 5 };
         let heal_ms = shape.between(5_000, 15_000);
         let mut workload = Workload::draw(&mut SplitMix::labelled(seed, "workload"), heal_ms);
-        workload.draw_habits(&mut SplitMix::labelled(seed, "client habits"));
+        workload.draw_crashes_and_retries(&mut SplitMix::labelled(seed, "client habits"));
         workload.draw_bulk(&mut SplitMix::labelled(seed, "bulk"));
         workload.draw_conditions(&mut SplitMix::labelled(seed, "conditions"));
         workload.draw_inputs(&mut SplitMix::labelled(seed, "inputs"));
@@ -24,28 +24,29 @@ impl Plan {
         setup.clocks = clock::draw_setup(&mut SplitMix::labelled(seed, "clocks"), nodes);
         setup.copy_on_write = draw_nodes(&mut SplitMix::labelled(seed, "copy on write"), nodes, 500);
         setup.reserves_nothing = draw_nodes(&mut SplitMix::labelled(seed, "reservations"), nodes, 700);
-        setup.dead_addresses = names::draw_dead_addresses(&mut SplitMix::labelled(seed, "dead addresses"), nodes);
+        setup.dead_addresses = dns::draw_dead_addresses(&mut SplitMix::labelled(seed, "dead addresses"), nodes);
         setup.upgrades = SplitMix::labelled(seed, "upgrades").chance(500);
         setup.loses_leader = SplitMix::labelled(seed, "last leader").chance(LOSES_LEADER_PER_MILLE);
         setup.waits_for_ms = draw_wait(&mut SplitMix::labelled(seed, "deadlines"));
         let mut incident = SplitMix::labelled(seed, "incident");
         let incident = incident::draw(&mut incident, nodes, heal_ms, &mut setup, &mut workload);
-        let slow = speed::draw(&mut SplitMix::labelled(seed, "disk speeds"), nodes, heal_ms, &mut setup, &mut workload);
+        let slow =
+            disk_speed::draw(&mut SplitMix::labelled(seed, "disk speeds"), nodes, heal_ms, &mut setup, &mut workload);
         let concerns: [(&str, DrawFaults); 8] = [
             ("faults", draw_faults),
             ("disk faults", disk::draw),
             ("clock faults", clock::draw),
             ("suspensions", clock::draw_suspension),
             ("connection faults", connection::draw),
-            ("names", names::draw),
+            ("names", dns::draw),
             ("absences", draw_absence),
             ("slow commands", slow_command::draw),
         ];
         let drawn = concerns
             .map(|(label, draw)| draw(&mut SplitMix::labelled(seed, label), nodes, heal_ms, &workload.bursts_ms));
-        let mut faults = if incident.is_alone { Vec::new() } else { drawn.concat() };
+        let mut faults = if incident.is_exclusive { Vec::new() } else { drawn.concat() };
         faults.sort_by_key(|fault| fault.at_ms);
-        keep_quiet(&mut SplitMix::labelled(seed, "quiet"), &mut faults, heal_ms);
+        add_quiet_period(&mut SplitMix::labelled(seed, "quiet"), &mut faults, heal_ms);
         faults.extend(incident.faults);
         faults.extend(slow);
         let mut members = SplitMix::labelled(seed, "members");
@@ -59,7 +60,7 @@ impl Plan {
         let mut bandwidth = SplitMix::labelled(seed, "bandwidth");
         faults.extend(bandwidth::draw(&mut bandwidth, nodes, heal_ms, &mut setup, &mut workload));
         let mistake = mistake::draw(&mut SplitMix::labelled(seed, "mistakes"), nodes, heal_ms, setup.memory);
-        mistake.keep_quiet(&mut faults);
+        mistake.clear_quiet_period(&mut faults);
         faults.extend(mistake.faults);
         workload.bursts_ms.extend(mistake.bursts_ms);
         workload.bursts_ms.sort_unstable();
@@ -71,8 +72,8 @@ impl Plan {
         }
         let core = Core::draw(seed, nodes);
         let plan = Self { seed, nodes, spares: members.spares, heal_ms, canary: false, setup, workload, faults, core };
-        if SplitMix::labelled(seed, "single node").chance(ALONE_PER_MILLE) {
-            return plan.of_one_node();
+        if SplitMix::labelled(seed, "single node").chance(SINGLE_NODE_PER_MILLE) {
+            return plan.into_single_node();
         }
         let plan = first_node::draw(&mut SplitMix::labelled(seed, "first node"), plan);
         let plan = maintenance::draw(&mut SplitMix::labelled(seed, "maintenance"), plan);
@@ -80,7 +81,7 @@ impl Plan {
     }
 
     /// The same for a single node, which nobody helps when it has lost something.
-    fn of_one_node(mut self) -> Self {
+    fn into_single_node(mut self) -> Self {
         (self.nodes, self.spares, self.core) = (1, 0, Core::default());
         // The last member can be neither removed nor replaced.
         self.setup.repairs = false;
@@ -100,7 +101,7 @@ impl Plan {
 }
 
 /// This many of 1000 runs have a single node.
-const ALONE_PER_MILLE: u32 = 50;
+const SINGLE_NODE_PER_MILLE: u32 = 50;
 
 /// The number of fault classes that `draw_faults` chooses from.
 const CLASSES: u64 = 18;
@@ -153,7 +154,7 @@ fn draw_nodes(rng: &mut SplitMix, nodes: u32, none_per_mille: u32) -> Vec<u32> {
 }
 
 /// Removes the faults from one stretch of time; faults that would reach into it end before.
-pub(super) fn keep_quiet(rng: &mut SplitMix, faults: &mut Vec<Fault>, heal_ms: u64) {
+pub(super) fn add_quiet_period(rng: &mut SplitMix, faults: &mut Vec<Fault>, heal_ms: u64) {
     if !rng.chance(QUIET_PER_MILLE) {
         return;
     }
@@ -237,7 +238,7 @@ impl Workload {
         }
     }
 
-    fn draw_habits(&mut self, rng: &mut SplitMix) {
+    fn draw_crashes_and_retries(&mut self, rng: &mut SplitMix) {
         self.crash_per_mille = if rng.chance(400) { rng.between(5, 150) as u32 } else { 0 };
         self.retry_per_mille = if rng.chance(500) { rng.between(200, 1_000) as u32 } else { 0 };
     }

@@ -1,7 +1,7 @@
 //! Clusters that begin with one node, which has no list; the others join it. Then that first node loses its disk, and the same
 //! settings start it again: it must not begin a second cluster. Drawn from its own stream.
 
-use super::{Core, DiskFault, Fault, FaultKind, Plan, Victim, names};
+use super::{Core, DiskFault, Fault, FaultKind, Plan, Victim, dns};
 use crate::SplitMix;
 
 /// This many of 1000 runs are of this kind, unless something else is wrong with their disks or lists.
@@ -9,7 +9,7 @@ const PER_MILLE: u32 = 80;
 /// By now all nodes have joined, in most runs, in milliseconds.
 const JOINED_MS: u64 = 4_500;
 /// Other faults end this long before, so that the nodes that they stopped are back, in milliseconds.
-const CALM_MS: u64 = 1_000;
+const FAULT_FREE_MS: u64 = 1_000;
 /// A node that is expected elsewhere is certain of it after this time, in milliseconds.
 const CERTAIN_MS: u64 = 9_000;
 /// This many of 1000 such runs have a DNS outage during which all nodes restart, so that none has a cached address.
@@ -28,14 +28,14 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
     let at_ms = rng.between(JOINED_MS, JOINED_MS + 3_000);
     let for_ms = rng.skewed(5, 3_000);
     let is_wipe = |fault: &Fault| matches!(fault.kind, FaultKind::Disk(DiskFault::Wipe { .. }));
-    plan.faults.retain(|fault| fault.at_ms < at_ms - CALM_MS && !is_wipe(fault));
+    plan.faults.retain(|fault| fault.at_ms < at_ms - FAULT_FREE_MS && !is_wipe(fault));
     for fault in &mut plan.faults {
-        fault.for_ms = fault.for_ms.min(at_ms - CALM_MS - fault.at_ms);
+        fault.for_ms = fault.for_ms.min(at_ms - FAULT_FREE_MS - fault.at_ms);
     }
     let mut ends_ms = at_ms + for_ms;
     if rng.chance(OUTAGE_PER_MILLE) {
-        let outage_ends_ms = rng.between(at_ms - CALM_MS, ends_ms + OUTAGE_AFTER_MS_MAX);
-        add_outage(rng, &mut plan.faults, at_ms - CALM_MS, outage_ends_ms);
+        let outage_ends_ms = rng.between(at_ms - FAULT_FREE_MS, ends_ms + OUTAGE_AFTER_MS_MAX);
+        add_outage(rng, &mut plan.faults, at_ms - FAULT_FREE_MS, outage_ends_ms);
         ends_ms = ends_ms.max(outage_ends_ms);
     }
     let kind = FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) });
@@ -51,14 +51,14 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
 }
 
 /// Adds a DNS outage that lasts until `ends_ms`, and a restart of all nodes between its beginning and `calm_ms`.
-fn add_outage(rng: &mut SplitMix, faults: &mut Vec<Fault>, calm_ms: u64, ends_ms: u64) {
+fn add_outage(rng: &mut SplitMix, faults: &mut Vec<Fault>, fault_free_ms: u64, ends_ms: u64) {
     // The end of another outage would end this one. A member that restarts forgets a removed one, which is a documented limit.
     faults.retain(|fault| !is_outage(fault) && !matches!(fault.kind, FaultKind::Member(_)));
-    let at_ms = calm_ms - rng.between(200, 500);
+    let at_ms = fault_free_ms - rng.between(200, 500);
     let kind = if rng.chance(300) {
         FaultKind::FailingLookUps
     } else {
-        FaultKind::SlowLookUps(rng.between(50, names::DEAD_SERVER_MS))
+        FaultKind::SlowLookUps(rng.between(50, dns::DEAD_SERVER_MS))
     };
     faults.push(Fault { at_ms, for_ms: ends_ms - at_ms, kind });
     faults.push(Fault { at_ms: at_ms + 50, for_ms: rng.between(5, 100), kind: FaultKind::KillAll });
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_outages_and_some_look_ups_outlast_the_loss() {
+    fn some_dns_outages_and_lookups_outlast_the_wipe() {
         let (mut outages, mut look_ups) = (0, 0);
         for plan in (0..5_000).map(Plan::draw).filter(|plan| plan.setup.others_join) {
             let loss_ms = plan.faults.last().expect("the first node is wiped").at_ms;
@@ -91,14 +91,14 @@ mod tests {
     }
 
     #[test]
-    fn some_first_nodes_lose_their_disks_while_nothing_but_dns_is_wrong() {
+    fn only_dns_faults_overlap_the_wipe_of_the_first_node() {
         let plans: Vec<Plan> = (0..1_000).map(Plan::draw).filter(|plan| plan.setup.others_join).collect();
         assert!((20..100).contains(&plans.len()), "{} of 1000", plans.len());
         for plan in plans {
             let last = plan.faults.last().expect("the first node is wiped");
             assert_eq!(last.kind, FaultKind::Disk(DiskFault::Wipe { victim: Victim::Node(1) }));
             let mut others = plan.faults[..plan.faults.len() - 1].iter().filter(|fault| !is_outage(fault));
-            assert!(others.all(|fault| fault.at_ms + fault.for_ms + CALM_MS <= last.at_ms), "{plan:?}");
+            assert!(others.all(|fault| fault.at_ms + fault.for_ms + FAULT_FREE_MS <= last.at_ms), "{plan:?}");
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::platform::{CRASH_POINTS, CrashPoint};
 /// This many of 1000 runs have an incident.
 const PER_MILLE: u32 = 600;
 /// In this many of 1000 incidents nothing else goes wrong in the run, unless the incident says otherwise.
-const ALONE_PER_MILLE: u32 = 400;
+const EXCLUSIVE_PER_MILLE: u32 = 400;
 /// This many of 1000 bursts are moved to the time of the incident.
 const MOVED_PER_MILLE: u32 = 650;
 
@@ -29,30 +29,30 @@ pub(super) struct Incident {
     /// Some of its faults need disks.
     pub(super) needs_disks: bool,
     /// Nothing else goes wrong in the run.
-    pub(super) is_alone: bool,
+    pub(super) is_exclusive: bool,
 }
 
 /// Draws one incident, at about that time.
-type Draws = fn(&mut Scene<'_>, Range<u64>);
+type DrawIncident = fn(&mut IncidentBuilder<'_>, Range<u64>);
 
 /// The kinds of incidents, and their weights.
-const KINDS: [(u64, Draws); 16] = [
-    (6, |scene, time| scene.left_behind(time)),
-    (4, |scene, time| scene.rots_while_away(time)),
-    (4, |scene, time| scene.full_and_behind(time)),
-    (4, |scene, time| scene.slow_follower(time)),
-    (3, |scene, time| scene.slow_log_away(time)),
-    (6, |scene, time| scene.slow_log_damaged(time)),
-    (5, |scene, time| scene.slow_log_led(time)),
-    (3, |scene, time| scene.slow_log_behind(time)),
-    (5, |scene, time| scene.busy_store(time)),
-    (9, |scene, time| scene.taken_over(time)),
-    (5, |scene, time| scene.handed_over_and_back(time)),
-    (4, |scene, time| scene.lost_election(time)),
-    (5, |scene, time| scene.jumping_clocks(time)),
-    (2, |scene, time| scene.replaced_meanwhile(time)),
-    (5, |scene, time| scene.asks_again(time)),
-    (2, |scene, time| scene.ends_again_and_again(time)),
+const KINDS: [(u64, DrawIncident); 16] = [
+    (6, |builder, time| builder.failed_install(time)),
+    (4, |builder, time| builder.corrupt_catch_up(time)),
+    (4, |builder, time| builder.full_and_behind(time)),
+    (4, |builder, time| builder.slow_follower(time)),
+    (3, |builder, time| builder.slow_log_offline(time)),
+    (6, |builder, time| builder.slow_log_corrupt(time)),
+    (5, |builder, time| builder.slow_log_leader(time)),
+    (3, |builder, time| builder.slow_log_follower(time)),
+    (5, |builder, time| builder.busy_store(time)),
+    (9, |builder, time| builder.deposed_leader(time)),
+    (5, |builder, time| builder.transfer_and_back(time)),
+    (4, |builder, time| builder.lost_election(time)),
+    (5, |builder, time| builder.jumping_clocks(time)),
+    (2, |builder, time| builder.replace_in_partition(time)),
+    (5, |builder, time| builder.repeated_join(time)),
+    (2, |builder, time| builder.crash_loop(time)),
 ];
 
 /// Draws an incident, or none, and changes the run's settings so that the incident matters.
@@ -73,30 +73,31 @@ pub(super) fn draw(
             *burst = begins - 50 + rng.below(time.end - begins);
         }
     }
-    let mut scene = Scene { rng, nodes, setup, workload, faults: Vec::new(), alone_per_mille: ALONE_PER_MILLE };
-    let kind = weighted(scene.rng, &KINDS.map(|(weight, _)| weight));
-    KINDS[kind].1(&mut scene, time);
-    let (mut faults, alone_per_mille) = (scene.faults, scene.alone_per_mille);
+    let mut builder =
+        IncidentBuilder { rng, nodes, setup, workload, faults: Vec::new(), exclusive_per_mille: EXCLUSIVE_PER_MILLE };
+    let kind = weighted(builder.rng, &KINDS.map(|(weight, _)| weight));
+    KINDS[kind].1(&mut builder, time);
+    let (mut faults, exclusive_per_mille) = (builder.faults, builder.exclusive_per_mille);
     workload.bursts_ms.sort_unstable();
     for fault in &mut faults {
         fault.at_ms = fault.at_ms.min(heal_ms);
         fault.for_ms = fault.for_ms.min(heal_ms - fault.at_ms);
     }
     let needs_disks = faults.iter().any(|fault| matches!(fault.kind, FaultKind::Disk(_)));
-    Incident { faults, needs_disks, is_alone: rng.chance(alone_per_mille) }
+    Incident { faults, needs_disks, is_exclusive: rng.chance(exclusive_per_mille) }
 }
 
 /// An incident that is being drawn.
-struct Scene<'a> {
+struct IncidentBuilder<'a> {
     rng: &'a mut SplitMix,
     nodes: u32,
     setup: &'a mut Setup,
     workload: &'a mut Workload,
     faults: Vec<Fault>,
-    alone_per_mille: u32,
+    exclusive_per_mille: u32,
 }
 
-impl Scene<'_> {
+impl IncidentBuilder<'_> {
     fn add(&mut self, time: Range<u64>, kind: FaultKind) {
         self.faults.push(Fault { at_ms: time.start, for_ms: time.end.saturating_sub(time.start), kind });
     }
@@ -126,7 +127,7 @@ impl Scene<'_> {
     }
 
     /// Clients that do not wait for long: their requests pile up where no node can finish them.
-    fn impatient(&mut self) {
+    fn crash_clients_often(&mut self) {
         self.workload.crash_per_mille = self.rng.between(300, 800) as u32;
         self.workload.burst_ops = self.rng.between(2, 8) as u32;
         self.workload.read_per_mille = self.rng.between(0, 300) as u32;
@@ -139,13 +140,13 @@ impl Scene<'_> {
     }
 
     /// A node cannot be heard for a while. Returns whether it starts again at the end of that time.
-    fn send_away(&mut self, node: u32, time: Range<u64>) -> bool {
-        let whom = Victim::Node(node);
+    fn take_offline(&mut self, node: u32, time: Range<u64>) -> bool {
+        let victim = Victim::Node(node);
         let kind = match self.rng.below(5) {
-            0 => FaultKind::Kill(whom),
-            1 => FaultKind::PowerLoss(whom),
+            0 => FaultKind::Kill(victim),
+            1 => FaultKind::PowerLoss(victim),
             2 => FaultKind::Clog(node),
-            3 => FaultKind::Pause(whom),
+            3 => FaultKind::Pause(victim),
             _ => FaultKind::Partition(vec![node]),
         };
         let starts_again = matches!(kind, FaultKind::Kill(_) | FaultKind::PowerLoss(_));
@@ -184,8 +185,8 @@ mod tests {
     use crate::plan::Plan;
 
     #[test]
-    fn incidents_are_within_their_run_and_change_what_they_need() {
-        let (mut incidents, mut alone, mut moved) = (0, 0, 0);
+    fn incidents_fit_their_run_and_move_client_bursts() {
+        let (mut incidents, mut exclusive, mut moved) = (0, 0, 0);
         for seed in 0..400 {
             let mut plan = Plan { faults: Vec::new(), ..Plan::draw(seed) };
             // A single node has none.
@@ -196,7 +197,7 @@ mod tests {
             let mut rng = SplitMix::new(seed);
             let incident = draw(&mut rng, plan.nodes, plan.heal_ms, &mut plan.setup, &mut plan.workload);
             incidents += u32::from(!incident.faults.is_empty());
-            alone += u32::from(incident.is_alone);
+            exclusive += u32::from(incident.is_exclusive);
             moved += u32::from(plan.workload.bursts_ms != [600; 4]);
             plan.faults = incident.faults;
             if plan.setup.memory {
@@ -209,6 +210,6 @@ mod tests {
             (200..280).contains(&incidents) && moved > incidents / 2,
             "{incidents} incidents, {moved} with clients"
         );
-        assert!((40..incidents / 2).contains(&alone), "{alone} alone of {incidents}");
+        assert!((40..incidents / 2).contains(&exclusive), "{exclusive} alone of {incidents}");
     }
 }

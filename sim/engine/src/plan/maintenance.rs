@@ -55,11 +55,11 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
             // it: see `quorate_core::bootstrap`.
             let from_ms = if rng.chance(300) { 0 } else { at_ms };
             bursts_ms.extend((0..4).map(|burst| from_ms + SERVES_MS + 1_000 * burst));
-            let is_settled = from_ms == at_ms;
+            let is_bootstrapped = from_ms == at_ms;
             at_ms = from_ms + SERVES_MS + 6_000;
             let for_ms = at_ms - from_ms;
             faults.push(Fault { at_ms: from_ms, for_ms, kind: FaultKind::Kill(Victim::Node(1 + first)) });
-            if is_settled && plan.nodes == 3 {
+            if is_bootstrapped && plan.nodes == 3 {
                 let kind = FaultKind::Mistake(Mistake::Remove { node: 1 + (first + 1) % plan.nodes });
                 faults.push(Fault { at_ms: from_ms + rng.between(50, 1_500), for_ms: 0, kind });
             }
@@ -80,11 +80,11 @@ pub(super) fn draw(rng: &mut SplitMix, mut plan: Plan) -> Plan {
         }
     }
     plan.workload = Workload { bursts_ms, burst_ops: 30, crash_per_mille: 0, pause_ms_max: 10, ..plan.workload };
-    Plan { spares: 0, heal_ms: at_ms, setup: calm(&plan.setup), faults, core: Core::default(), ..plan }
+    Plan { spares: 0, heal_ms: at_ms, setup: fault_free(&plan.setup), faults, core: Core::default(), ..plan }
 }
 
 /// The same settings of the nodes, with good disks, clocks and links.
-fn calm(setup: &Setup) -> Setup {
+fn fault_free(setup: &Setup) -> Setup {
     let Setup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, .. } = *setup;
     Setup { snapshot_every_entries, keep_entries, segment_kib, heartbeat_ms, ..Setup::default() }
 }
@@ -100,7 +100,7 @@ impl Plan {
         let is_missing = |fault: &&Fault| {
             matches!(fault.kind, FaultKind::Kill(Victim::Node(_))) && fault.at_ms + fault.for_ms == self.heal_ms
         };
-        let is_calm = self.setup == calm(&self.setup) && self.core.is_empty();
+        let is_fault_free = self.setup == fault_free(&self.setup) && self.core.is_empty();
         let changes_nothing =
             |kind: &FaultKind| matches!(kind, FaultKind::OtherFuture(_) | FaultKind::Mistake(Mistake::Remove { .. }));
         let faults = self.faults.iter().filter(|fault| !changes_nothing(&fault.kind));
@@ -110,7 +110,7 @@ impl Plan {
         let restarts = faults.clone().filter(|fault| fault.for_ms > 0).map(|fault| fault.at_ms);
         let mut gaps = restarts.clone().zip(restarts.skip(1)).map(|(one, next)| next - one);
         match (orderly, missing) {
-            _ if !is_calm => None,
+            _ if !is_fault_free => None,
             _ if is_slow => Some(Maintenance::SlowCommand),
             _ if self.workload.crash_per_mille > 0 || orderly + missing < faults.clone().count() => None,
             (_, 0) if gaps.all(|gap| gap >= NEXT_MS) => Some(Maintenance::OneByOne),
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_plans_are_of_each_kind_and_can_be_run() {
+    fn every_maintenance_kind_is_drawn_and_valid() {
         let plans: Vec<Plan> = (0..2_000).map(Plan::draw).filter(|plan| plan.maintenance().is_some()).collect();
         for kind in [Maintenance::OneByOne, Maintenance::AllAtOnce, Maintenance::OneMissing { from_ms: SERVES_MS }] {
             let count = plans.iter().filter(|plan| plan.maintenance() == Some(kind)).count();

@@ -156,7 +156,7 @@ impl DrawnMistakes {
     }
 
     /// Removes the faults from the quiet time; faults that would reach into it end before.
-    pub(super) fn keep_quiet(&self, faults: &mut Vec<Fault>) {
+    pub(super) fn clear_quiet_period(&self, faults: &mut Vec<Fault>) {
         faults.retain(|fault| !self.quiet.contains(&fault.at_ms));
         for fault in faults.iter_mut().filter(|fault| fault.at_ms < self.quiet.start) {
             fault.for_ms = fault.for_ms.min(self.quiet.start - fault.at_ms);
@@ -167,7 +167,7 @@ impl DrawnMistakes {
 /// Only after this time a leader is certain to exist, in milliseconds.
 const SETTLED_MS: u64 = 1_000;
 /// Other faults end this long before, so that the nodes that they stopped are back, in milliseconds.
-const CALM_MS: u64 = 400;
+const FAULT_FREE_MS: u64 = 400;
 
 /// Draws one mistake, or none, for a run of at least 5,000 ms.
 pub(super) fn draw(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> DrawnMistakes {
@@ -182,9 +182,9 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
     match class {
         0 => restore(rng, &mut drawn, (node, other), last),
         1 => {
-            let at = rng.between(SETTLED_MS + CALM_MS, last);
+            let at = rng.between(SETTLED_MS + FAULT_FREE_MS, last);
             drawn.add(at..at + FOUND_WITHIN_MS, FaultKind::Mistake(Mistake::Copy { node, running: rng.chance(500) }));
-            drawn.quiet = at - CALM_MS..at + FOUND_WITHIN_MS + 1;
+            drawn.quiet = at - FAULT_FREE_MS..at + FOUND_WITHIN_MS + 1;
             drawn.bursts_ms = vec![at + rng.between(50, 1_500), at + rng.between(50, 2_500)];
         }
         2 => {
@@ -214,26 +214,26 @@ fn draw_one(rng: &mut SplitMix, nodes: u32, heal_ms: u64, memory: bool) -> Drawn
 /// Another node leads when the snapshot is taken, and clients are at work then. In some runs the node itself leads later, and has told
 /// all others so.
 fn restore(rng: &mut SplitMix, drawn: &mut DrawnMistakes, (node, other): (u32, u32), last: u64) {
-    let taken = rng.between(SETTLED_MS + CALM_MS, last - 500);
+    let taken = rng.between(SETTLED_MS + FAULT_FREE_MS, last - 500);
     let back = rng.between(taken + 500, last.min(taken + 5_000));
-    let asked = taken - rng.between(100, CALM_MS);
-    drawn.add(asked..asked, FaultKind::Member(MemberFault::Transfer(other)));
+    let transfer_ms = taken - rng.between(100, FAULT_FREE_MS);
+    drawn.add(transfer_ms..transfer_ms, FaultKind::Member(MemberFault::Transfer(other)));
     drawn.add(taken..back, FaultKind::Mistake(Mistake::Restore { node, power: rng.chance(500) }));
     if rng.chance(350) {
-        let asked = taken + rng.between(20, 200);
-        drawn.add(asked..asked, FaultKind::Member(MemberFault::Transfer(node)));
+        let transfer_ms = taken + rng.between(20, 200);
+        drawn.add(transfer_ms..transfer_ms, FaultKind::Member(MemberFault::Transfer(node)));
     }
     // Otherwise the nodes that remember it may have crashed meanwhile.
-    let calm = if rng.chance(700) { taken } else { back };
-    drawn.quiet = calm - CALM_MS..back + FOUND_WITHIN_MS + 1;
+    let quiet_from = if rng.chance(700) { taken } else { back };
+    drawn.quiet = quiet_from - FAULT_FREE_MS..back + FOUND_WITHIN_MS + 1;
     drawn.bursts_ms = vec![rng.between(taken + 50, back - 200), back + rng.between(50, 2_500)];
 }
 
 /// Restarts of one node after the other, or of all: never for so long that a majority seems to be lost.
 fn force_flag(rng: &mut SplitMix, drawn: &mut DrawnMistakes, nodes: u32, heal_ms: u64) {
-    let begins = rng.between(SETTLED_MS + CALM_MS, heal_ms - 2_000);
+    let begins = rng.between(SETTLED_MS + FAULT_FREE_MS, heal_ms - 2_000);
     drawn.add(begins..begins, FaultKind::Mistake(Mistake::ForceFlag));
-    drawn.quiet = begins - CALM_MS..heal_ms + 1;
+    drawn.quiet = begins - FAULT_FREE_MS..heal_ms + 1;
     let mut at = begins + rng.between(1, 300);
     match rng.below(4) {
         0 => drawn.add(at..(at + rng.skewed(5, 1_500)).min(heal_ms), FaultKind::KillAll),
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_class_is_drawn_with_its_quiet_and_fits_the_run() {
+    fn every_mistake_is_drawn_and_fits_its_quiet_period() {
         let mut classes = BTreeMap::new();
         for seed in 0..3_000 {
             let mut rng = SplitMix::new(seed);
@@ -297,11 +297,11 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_goes_wrong_in_the_quiet() {
+    fn quiet_period_excludes_other_faults() {
         let drawn = DrawnMistakes { quiet: 500..900, ..DrawnMistakes::default() };
         let kill = |at_ms, for_ms| Fault { at_ms, for_ms, kind: FaultKind::KillAll };
         let mut faults = vec![kill(100, 50), kill(400, 300), kill(500, 1), kill(899, 5), kill(900, 5)];
-        drawn.keep_quiet(&mut faults);
+        drawn.clear_quiet_period(&mut faults);
         assert_eq!(faults, [kill(100, 50), kill(400, 100), kill(900, 5)]);
     }
 }

@@ -129,7 +129,7 @@ mod tests {
     use crate::platform::CRASH_POINTS;
 
     #[test]
-    fn every_plan_is_its_text() {
+    fn plans_round_trip_through_text() {
         for plan in (0..300).map(Plan::draw) {
             let text = plan.to_text();
             assert_eq!(Plan::parse(&text).expect("what was written can be read"), plan, "{text}");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_file_lacks_has_its_default_and_comments_are_read_over() {
+    fn missing_fields_default_and_comments_are_ignored() {
         let text = "// short\n(seed: 3, nodes: 3, heal_ms: 5000, /* none */ workload: (keys: 2), faults: [
             (at_ms: 900, kind: Disk(CrashPoint(victim: Leader, point: \"after log sync\", nth: 2, power: true))),
             (at_ms: 20, for_ms: 5, kind: Kill(Node(2))), // out of order
@@ -164,7 +164,7 @@ mod tests {
     }
 
     /// The error for a plan's text in which the first `from` is replaced.
-    fn refusal(from: &str, to: &str) -> String {
+    fn parse_error(from: &str, to: &str) -> String {
         let plan = Plan { faults: vec![], ..Plan::draw(4) };
         let text = plan.to_text().replace("faults: []", "faults: [(at_ms: 5, for_ms: 10, kind: Kill(Node(1)))]");
         assert!(text.contains(from), "{from} is not in\n{text}");
@@ -172,8 +172,8 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_text_is_refused_with_its_place_and_the_name_of_what_is_wrong() {
-        for (from, to, says) in [
+    fn parse_error_names_position_and_cause() {
+        for (from, to, expected) in [
             ("nodes:", "knots:", &["line 3", "knots"][..]),
             ("keys:", "keyes:", &["keyes", "keys"]),
             ("at_ms:", "at_s:", &["at_s"]),
@@ -190,8 +190,8 @@ mod tests {
             ("Kill(Node(1))", "Disk(Slow(victim: Leader, factor: 2, speed: 1))", &["speed"]),
             ("(", "", &["line"]),
         ] {
-            let error = refusal(from, to);
-            assert!(says.iter().all(|part| error.contains(part)), "{to}: {error}");
+            let error = parse_error(from, to);
+            assert!(expected.iter().all(|part| error.contains(part)), "{to}: {error}");
         }
         assert!(Plan::parse("").is_err());
         assert!(Plan::parse(&"(".repeat(100_000)).is_err());

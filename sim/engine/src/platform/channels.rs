@@ -94,7 +94,7 @@ impl Permits {
 pub struct SimMpsc;
 
 #[derive(Debug)]
-struct Channel<T> {
+struct MpscState<T> {
     buffer: VecDeque<T>,
     /// One permit for each free slot of the buffer.
     slots: Permits,
@@ -105,15 +105,15 @@ struct Channel<T> {
 
 /// See [`SimMpsc`].
 #[derive(Debug)]
-pub struct SimMpscSender<T>(Arc<sync::Mutex<Channel<T>>>);
+pub struct SimMpscSender<T>(Arc<sync::Mutex<MpscState<T>>>);
 
 /// See [`SimMpsc`].
 #[derive(Debug)]
-pub struct SimMpscReceiver<T>(Arc<sync::Mutex<Channel<T>>>);
+pub struct SimMpscReceiver<T>(Arc<sync::Mutex<MpscState<T>>>);
 
 /// See [`SimMpsc`].
 #[derive(Debug)]
-pub struct SimMpscWeakSender<T>(Arc<sync::Mutex<Channel<T>>>);
+pub struct SimMpscWeakSender<T>(Arc<sync::Mutex<MpscState<T>>>);
 
 impl Mpsc for SimMpsc {
     type Sender<T: OptionalSend> = SimMpscSender<T>;
@@ -122,7 +122,7 @@ impl Mpsc for SimMpsc {
 
     fn channel<T: OptionalSend>(buffer: usize) -> (SimMpscSender<T>, SimMpscReceiver<T>) {
         assert!(buffer > 0, "a bounded channel needs room for one message");
-        let channel = Arc::new(sync::Mutex::new(Channel {
+        let channel = Arc::new(sync::Mutex::new(MpscState {
             buffer: VecDeque::new(),
             slots: Permits::new(buffer),
             senders: 1,
@@ -136,7 +136,7 @@ impl Mpsc for SimMpsc {
 /// A waiting sender's place in the queue, given up when the future is dropped. The polling closure must borrow it: a
 /// closure that moves it would copy the ticket, and this value would not learn of it.
 struct SendTicket<'a, T> {
-    channel: &'a sync::Mutex<Channel<T>>,
+    channel: &'a sync::Mutex<MpscState<T>>,
     ticket: Option<u64>,
 }
 
@@ -151,11 +151,11 @@ impl<T> Drop for SendTicket<'_, T> {
 
 impl<T: OptionalSend> MpscSender<SimMpsc, T> for SimMpscSender<T> {
     async fn send(&self, msg: T) -> Result<(), SendError<T>> {
-        let mut place = SendTicket { channel: &self.0, ticket: None };
+        let mut waiter = SendTicket { channel: &self.0, ticket: None };
         let mut msg = Some(msg);
         poll_fn(|cx| {
-            let mut channel = lock(place.channel);
-            if channel.receiver_alive && channel.slots.poll_acquire(&mut place.ticket, cx).is_pending() {
+            let mut channel = lock(waiter.channel);
+            if channel.receiver_alive && channel.slots.poll_acquire(&mut waiter.ticket, cx).is_pending() {
                 return Poll::Pending;
             }
             let msg = msg.take().expect("a future is not polled again once it is ready");
@@ -291,7 +291,7 @@ pub struct SimMutex<T>(sync::Mutex<MutexState<T>>);
 struct MutexState<T> {
     /// `None` while a guard holds it. A guard must be `Send`, which the standard library's is not.
     value: Option<Box<T>>,
-    turn: Permits,
+    permit: Permits,
 }
 
 /// See [`SimMutex`].
@@ -309,7 +309,7 @@ struct LockTicket<'a, T> {
 impl<T> Drop for LockTicket<'_, T> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
-            let next = lock(&self.mutex.0).turn.cancel(ticket);
+            let next = lock(&self.mutex.0).permit.cancel(ticket);
             wake(next);
         }
     }
@@ -319,14 +319,14 @@ impl<T: OptionalSend + 'static> Mutex<T> for SimMutex<T> {
     type Guard<'a> = SimMutexGuard<'a, T>;
 
     fn new(value: T) -> Self {
-        Self(sync::Mutex::new(MutexState { value: Some(Box::new(value)), turn: Permits::new(1) }))
+        Self(sync::Mutex::new(MutexState { value: Some(Box::new(value)), permit: Permits::new(1) }))
     }
 
     async fn lock(&self) -> SimMutexGuard<'_, T> {
-        let mut place = LockTicket { mutex: self, ticket: None };
+        let mut waiter = LockTicket { mutex: self, ticket: None };
         poll_fn(|cx| {
             let mut state = lock(&self.0);
-            state.turn.poll_acquire(&mut place.ticket, cx).map(|()| {
+            state.permit.poll_acquire(&mut waiter.ticket, cx).map(|()| {
                 let value = state.value.take();
                 SimMutexGuard { mutex: self, value }
             })
@@ -355,7 +355,7 @@ impl<T> Drop for SimMutexGuard<'_, T> {
         let next = {
             let mut state = lock(&self.mutex.0);
             state.value = self.value.take();
-            state.turn.release()
+            state.permit.release()
         };
         wake(next);
     }

@@ -18,9 +18,9 @@ pub fn global_now() -> u64 {
 }
 
 /// Reads the clock of the run that this thread belongs to, if there is one.
-fn with_time<T>(look: impl Fn(&TimeHandle) -> T) -> Option<T> {
-    let own = CLOCK.try_with(|clock| clock.get().map(&look));
-    own.ok().flatten().or_else(|| TimeHandle::try_current().as_ref().map(look))
+fn with_time<T>(read: impl Fn(&TimeHandle) -> T) -> Option<T> {
+    let own = CLOCK.try_with(|clock| clock.get().map(&read));
+    own.ok().flatten().or_else(|| TimeHandle::try_current().as_ref().map(read))
 }
 
 thread_local! {
@@ -40,11 +40,11 @@ struct LocalClock {
     node: NodeId,
     since_global: u64,
     /// The time that it showed at that point.
-    shown: i64,
+    since_local: i64,
     /// How fast it is, in parts in a million.
     drift_ppm: i64,
     /// The tasks that sleep by this clock: woken when it changes, to look at it again.
-    sleepers: Vec<Weak<Alarm>>,
+    sleepers: Vec<Weak<TimerWaker>>,
     /// Above this number, sleepers that are gone are removed from the list.
     sleepers_max: usize,
 }
@@ -53,12 +53,12 @@ impl LocalClock {
     fn local(&self, global: u64) -> i64 {
         let passed = global.saturating_sub(self.since_global).min(2 * NEVER) as i64;
         let (whole, rest) = (passed / 1_000_000, passed % 1_000_000);
-        self.shown.saturating_add(passed + whole * self.drift_ppm + (rest * self.drift_ppm).div_euclid(1_000_000))
+        self.since_local.saturating_add(passed + whole * self.drift_ppm + (rest * self.drift_ppm).div_euclid(1_000_000))
     }
 
     /// The first global time at which the clock shows `local`.
     fn global(&self, local: i64) -> u64 {
-        let ahead = i128::from(local) - i128::from(self.shown);
+        let ahead = i128::from(local) - i128::from(self.since_local);
         if ahead <= 0 {
             return self.since_global;
         }
@@ -69,7 +69,7 @@ impl LocalClock {
         self.since_global.saturating_add((ahead.unsigned_abs() * 1_000_000).div_ceil(rate) as u64)
     }
 
-    fn remember(&mut self, sleeper: &Arc<Alarm>) {
+    fn remember(&mut self, sleeper: &Arc<TimerWaker>) {
         if self.sleepers.len() >= self.sleepers_max {
             self.sleepers.retain(|sleeper| sleeper.strong_count() > 0);
             self.sleepers_max = 64.max(2 * self.sleepers.len());
@@ -83,9 +83,9 @@ pub(super) fn change_clock(node: NodeId, drift_ppm: Option<i64>, step: Duration)
     let now = global_now();
     let sleepers = LOCAL.with_borrow_mut(|clocks| {
         let at = clocks.iter().position(|clock| clock.node == node).unwrap_or_else(|| {
-            let shown = now as i64;
+            let since_local = now as i64;
             let (sleepers, sleepers_max) = (Vec::new(), 64);
-            clocks.push(LocalClock { node, since_global: now, shown, drift_ppm: 0, sleepers, sleepers_max });
+            clocks.push(LocalClock { node, since_global: now, since_local, drift_ppm: 0, sleepers, sleepers_max });
             clocks.len() - 1
         });
         let clock = &mut clocks[at];
@@ -93,12 +93,12 @@ pub(super) fn change_clock(node: NodeId, drift_ppm: Option<i64>, step: Duration)
         if drift_ppm == clock.drift_ppm && step.is_zero() {
             return Vec::new();
         }
-        clock.shown = clock.local(now).saturating_add_unsigned(nanos(step));
+        clock.since_local = clock.local(now).saturating_add_unsigned(nanos(step));
         clock.since_global = now;
         clock.drift_ppm = drift_ppm;
         std::mem::take(&mut clock.sleepers)
     });
-    sleepers.iter().filter_map(Weak::upgrade).for_each(|sleeper| sleeper.ring());
+    sleepers.iter().filter_map(Weak::upgrade).for_each(|sleeper| sleeper.notify());
 }
 
 /// The run is over: destructors that run later belong to no machine.
@@ -107,19 +107,19 @@ pub(super) fn forget_clocks() {
 }
 
 /// Passes the clock of the machine that the current task runs on; `None` if that clock is exact.
-fn with_clock<T>(look: impl FnOnce(Option<&mut LocalClock>) -> T) -> T {
+fn with_clock<T>(read: impl FnOnce(Option<&mut LocalClock>) -> T) -> T {
     LOCAL.with_borrow_mut(|clocks| {
         // Destructors that run because of a panic belong to no task, and must not panic themselves.
         if clocks.is_empty() || std::thread::panicking() {
-            return look(None);
+            return read(None);
         }
         let node = madsim::plugin::node();
-        look(clocks.iter_mut().find(|clock| clock.node == node))
+        read(clocks.iter_mut().find(|clock| clock.node == node))
     })
 }
 
 /// From now on this thread's time is that of its current run.
-pub(super) fn keep_clock() {
+pub(super) fn bind_clock() {
     CLOCK.with(|clock| _ = clock.set(TimeHandle::current()));
 }
 
@@ -195,17 +195,17 @@ const NEVER: u64 = 30 * 365 * 86_400 * 1_000_000_000;
 /// A waker that timers can fire. madsim's timers cannot be cancelled, so they hold an alarm instead of the task. A
 /// silenced alarm costs a heap entry until its time, and wakes no task.
 #[derive(Debug, Default)]
-pub(crate) struct Alarm(Mutex<Armed>);
+pub(crate) struct TimerWaker(Mutex<TimerState>);
 
 #[derive(Debug, Default)]
-struct Armed {
+struct TimerState {
     waker: Option<Waker>,
     /// The earliest timer that is set and has not fired.
     at: Option<u64>,
 }
 
-impl Alarm {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Armed> {
+impl TimerWaker {
+    fn lock(&self) -> std::sync::MutexGuard<'_, TimerState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -223,13 +223,13 @@ impl Alarm {
     }
 
     /// No task waits any more.
-    pub(crate) fn silence(&self) {
+    pub(crate) fn cancel(&self) {
         let old = self.lock().waker.take();
         drop(old);
     }
 
     /// Wakes the waiting task now.
-    pub(crate) fn ring(&self) {
+    pub(crate) fn notify(&self) {
         let waker = self.lock().waker.take();
         if let Some(waker) = waker {
             waker.wake();
@@ -275,14 +275,14 @@ impl Alarm {
     }
 }
 
-impl Wake for Alarm {
+impl Wake for TimerWaker {
     fn wake(self: Arc<Self>) {
         self.fire();
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Deadline {
+enum SleepDeadline {
     Global(u64),
     /// By the clock of the machine on which it is polled.
     Local(SimInstant),
@@ -291,19 +291,19 @@ enum Deadline {
 /// Sleeps until a time. Sets one timer however often it is polled, unlike madsim's own.
 #[derive(Debug)]
 pub struct Sleep {
-    deadline: Deadline,
-    alarm: Option<Arc<Alarm>>,
+    deadline: SleepDeadline,
+    alarm: Option<Arc<TimerWaker>>,
 }
 
 impl Sleep {
     /// Until a global time.
     pub(crate) fn until_global(deadline: u64) -> Self {
-        Self { deadline: Deadline::Global(deadline), alarm: None }
+        Self { deadline: SleepDeadline::Global(deadline), alarm: None }
     }
 
     /// Until the current machine's clock shows `deadline`; ready at once if it does already.
     pub(crate) fn until(deadline: SimInstant) -> Self {
-        Self { deadline: Deadline::Local(deadline), alarm: None }
+        Self { deadline: SleepDeadline::Local(deadline), alarm: None }
     }
 
     /// For `duration` on the current machine's clock. Never ready at once: a loop that sleeps must let time pass.
@@ -318,13 +318,13 @@ impl Future for Sleep {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let due = match self.deadline {
-            Deadline::Global(due) => due,
-            Deadline::Local(deadline) => global_at(deadline.0),
+            SleepDeadline::Global(due) => due,
+            SleepDeadline::Local(deadline) => global_at(deadline.0),
         };
         if global_now() >= due {
             return Poll::Ready(());
         }
-        let by_local = matches!(self.deadline, Deadline::Local(_)) && self.alarm.is_none();
+        let by_local = matches!(self.deadline, SleepDeadline::Local(_)) && self.alarm.is_none();
         let alarm = self.alarm.get_or_insert_default();
         if by_local {
             with_clock(|clock| clock.into_iter().for_each(|clock| clock.remember(alarm)));
@@ -338,7 +338,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         if let Some(alarm) = &self.alarm {
-            alarm.silence();
+            alarm.cancel();
         }
     }
 }
@@ -349,20 +349,20 @@ mod tests {
 
     fn clock(drift_ppm: i64) -> LocalClock {
         let node = madsim::runtime::Runtime::new().create_node().build().id();
-        LocalClock { node, since_global: 7, shown: 1_000_003, drift_ppm, sleepers: vec![], sleepers_max: 64 }
+        LocalClock { node, since_global: 7, since_local: 1_000_003, drift_ppm, sleepers: vec![], sleepers_max: 64 }
     }
 
     #[test]
-    fn a_timer_fires_at_the_first_instant_at_which_its_clock_shows_its_time() {
+    fn timer_fires_when_local_clock_reaches_deadline() {
         for drift_ppm in [0, 1, -1, 333, 24_000, -24_000, DRIFT_PPM_MAX, -DRIFT_PPM_MAX] {
             let clock = clock(drift_ppm);
             for ahead in [0, 1, 2, 999, 1_000_000, 1_000_001, 123_456_789_012, 3_600_000_000_000] {
-                let local = clock.shown + ahead;
+                let local = clock.since_local + ahead;
                 let global = clock.global(local);
                 assert!(clock.local(global) >= local, "{drift_ppm} ppm, {ahead}");
                 assert!(ahead == 0 || clock.local(global - 1) < local, "{drift_ppm} ppm, {ahead}");
             }
-            let hour = clock.local(7 + 3_600_000_000_000) - clock.shown;
+            let hour = clock.local(7 + 3_600_000_000_000) - clock.since_local;
             assert_eq!(hour, 3_600_000_000_000 + 3_600_000 * drift_ppm);
             assert_eq!(clock.global(i64::MIN), 7, "long past");
             assert!(clock.global(i64::MAX) > 1 << 62, "never");

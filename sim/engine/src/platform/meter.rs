@@ -18,31 +18,31 @@ thread_local! {
     static IS_ON: Cell<bool> = const { Cell::new(false) };
 
     /// The meter of this thread's only run.
-    static METER: RefCell<Option<Meter>> = const { RefCell::new(None) };
+    static METER: RefCell<Option<CostMeter>> = const { RefCell::new(None) };
 }
 
-struct Meter {
+struct CostMeter {
     costs: Costs,
     report: Rc<dyn Fn(Violation)>,
-    step: Option<Step>,
+    step: Option<MeteredStep>,
     /// The global time at which each thread is free again.
-    busy_until: BTreeMap<Thread, u64>,
+    busy_until: BTreeMap<SimThread, u64>,
 }
 
 /// A thread that several tasks share, and the number of its machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Thread {
+pub(super) enum SimThread {
     Consensus(u32),
     Host(u32),
 }
 
 /// One poll of a task, one blocking call, or one job of a worker.
 #[derive(Debug, Default)]
-pub(super) struct Step {
+pub(super) struct MeteredStep {
     /// `None` if it has a thread of its own.
-    pub(super) thread: Option<Thread>,
+    pub(super) thread: Option<SimThread>,
     /// The memory of its request, if that is tracked.
-    pub(super) held: Option<Arc<Held>>,
+    pub(super) memory: Option<Arc<RequestMemory>>,
     /// What counts against limits.
     pub(super) work: Work,
     /// How long all of its rows take, in nanoseconds.
@@ -51,12 +51,12 @@ pub(super) struct Step {
 
 /// The bytes of values that a request holds.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct RequestMemory {
     now: AtomicU64,
     peak: AtomicU64,
 }
 
-impl Held {
+impl RequestMemory {
     pub(super) fn peak(&self) -> u64 {
         self.peak.load(Relaxed)
     }
@@ -64,30 +64,30 @@ impl Held {
     fn track(self: &Arc<Self>, value: Bytes) -> Bytes {
         let bytes = value.len() as u64;
         self.peak.fetch_max(self.now.fetch_add(bytes, Relaxed) + bytes, Relaxed);
-        Bytes::from_owner(HeldValue { value, held: self.clone() })
+        Bytes::from_owner(TrackedValue { value, memory: self.clone() })
     }
 }
 
-struct HeldValue {
+struct TrackedValue {
     value: Bytes,
-    held: Arc<Held>,
+    memory: Arc<RequestMemory>,
 }
 
-impl AsRef<[u8]> for HeldValue {
+impl AsRef<[u8]> for TrackedValue {
     fn as_ref(&self) -> &[u8] {
         &self.value
     }
 }
 
-impl Drop for HeldValue {
+impl Drop for TrackedValue {
     fn drop(&mut self) {
-        self.held.now.fetch_sub(self.value.len() as u64, Relaxed);
+        self.memory.now.fetch_sub(self.value.len() as u64, Relaxed);
     }
 }
 
 /// Meters the rest of this thread's run.
 pub(crate) fn start(costs: Costs, report: impl Fn(Violation) + 'static) {
-    METER.set(Some(Meter { costs, report: Rc::new(report), step: None, busy_until: BTreeMap::new() }));
+    METER.set(Some(CostMeter { costs, report: Rc::new(report), step: None, busy_until: BTreeMap::new() }));
     IS_ON.set(true);
 }
 
@@ -120,30 +120,31 @@ pub(super) fn row(key: Option<&[u8]>, value: Option<Bytes>) -> Option<Bytes> {
         return value;
     }
     METER.with_borrow_mut(|meter| {
-        let Some(Meter { costs, step: Some(step), .. }) = meter else { return value };
+        let Some(CostMeter { costs, step: Some(step), .. }) = meter else { return value };
         step.work.bytes += value.as_ref().map_or(0, Bytes::len) as u64;
         if let Some(key) = key {
             step.busy_ns = step.busy_ns.saturating_add(nanos(costs.row_price));
-            if value.is_some() || matches!(step.thread, Some(Thread::Consensus(_))) || !(costs.exempts_removed)(key) {
+            if value.is_some() || matches!(step.thread, Some(SimThread::Consensus(_))) || !(costs.exempts_removed)(key)
+            {
                 step.work += Work::row(key.len());
             }
         }
-        match &step.held {
-            Some(held) => value.map(|value| held.track(value)),
+        match &step.memory {
+            Some(memory) => value.map(|value| memory.track(value)),
             None => value,
         }
     })
 }
 
 /// Runs a step, and returns it with its counts. Those of a step inside of it are not included.
-pub(super) fn measure<T>(step: Step, run: impl FnOnce() -> T) -> (T, Step) {
+pub(super) fn measure<T>(step: MeteredStep, run: impl FnOnce() -> T) -> (T, MeteredStep) {
     let outer = enter(Some(step));
     let value = run();
     (value, enter(outer).unwrap_or_default())
 }
 
-pub(super) fn with_step<T>(look: impl FnOnce(&Step) -> T) -> Option<T> {
-    with_meter(|meter| meter.step.as_ref().map(look))?
+pub(super) fn with_step<T>(read: impl FnOnce(&MeteredStep) -> T) -> Option<T> {
+    with_meter(|meter| meter.step.as_ref().map(read))?
 }
 
 pub(super) fn costs() -> Option<Costs> {
@@ -156,26 +157,26 @@ pub(super) fn report(violation: Violation) {
     }
 }
 
-pub(super) fn busy_until(thread: Thread) -> u64 {
+pub(super) fn busy_until(thread: SimThread) -> u64 {
     with_meter(|meter| meter.busy_until.get(&thread).copied()).flatten().unwrap_or(0)
 }
 
-pub(super) fn occupy(thread: Thread, for_ns: u64) {
+pub(super) fn occupy(thread: SimThread, for_ns: u64) {
     let until = busy_until(thread).max(global_now()).saturating_add(for_ns);
     with_meter(|meter| meter.busy_until.insert(thread, until));
 }
 
 /// A new process has new threads.
 pub(super) fn free_threads(node: u32) {
-    for thread in [Thread::Consensus(node), Thread::Host(node)] {
+    for thread in [SimThread::Consensus(node), SimThread::Host(node)] {
         with_meter(|meter| meter.busy_until.remove(&thread));
     }
 }
 
-fn enter(step: Option<Step>) -> Option<Step> {
+fn enter(step: Option<MeteredStep>) -> Option<MeteredStep> {
     with_meter(|meter| std::mem::replace(&mut meter.step, step))?
 }
 
-fn with_meter<T>(change: impl FnOnce(&mut Meter) -> T) -> Option<T> {
+fn with_meter<T>(change: impl FnOnce(&mut CostMeter) -> T) -> Option<T> {
     if is_on() { METER.with_borrow_mut(|meter| meter.as_mut().map(change)) } else { None }
 }

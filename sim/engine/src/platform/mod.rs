@@ -36,14 +36,14 @@ use quorate::{Node, NodeConfig, StartError};
 use quorate_core::StateMachine;
 
 use crate::trace::{Event, Trace};
-use meter::Thread;
+use meter::SimThread;
 use threads::OnThread;
 
 pub use channels::{SimMpsc, SimMpscReceiver, SimMpscSender, SimMpscWeakSender, SimMutex, SimMutexGuard};
 pub use channels::{SimOneshot, SimOneshotSender};
 pub use clock::{DRIFT_PPM_MAX, SimInstant, Sleep, global_now};
 pub use disk::{
-    CRASH_POINTS, Corruption, CrashPoint, DamagedBytes, DiskCounters, DiskFailure, DiskProfile, Drive, FileClass,
+    CRASH_POINTS, CorruptBytes, Corruption, CrashPoint, DiskCounters, DiskFailure, DiskProfile, Drive, FileClass,
     OperationKind,
 };
 pub use disk::{SimDisk, SimFile, SimLock, SimWake, Snapshot, Trap, TrapKind};
@@ -76,13 +76,13 @@ impl quorate::inside::Platform for SimPlatform {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match meter::is_on() {
-            true => drop(madsim::task::spawn(OnThread::task(Thread::Consensus(self.node), task))),
+            true => drop(madsim::task::spawn(OnThread::task(SimThread::Consensus(self.node), task))),
             false => drop(madsim::task::spawn(task)),
         }
     }
 
     async fn on_host<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
-        Some(if meter::is_on() { OnThread::task(Thread::Host(self.node), task).await } else { task.await })
+        Some(if meter::is_on() { OnThread::task(SimThread::Host(self.node), task).await } else { task.await })
     }
 
     fn disk(&self) -> &SimDisk {
@@ -151,8 +151,8 @@ impl World {
         let handle = Handle::current().create_node().name(host).build();
         let trace = self.config.trace.clone();
         let drive = Drive::new(node, self.config.seed, self.config.disk.clone(), trace.clone());
-        let process = Mutex::new(Process { handle, running: false, paused: false });
-        Machine(Arc::new(MachineParts { node, drive, network: self.network.clone(), trace, process }))
+        let process = Mutex::new(SimProcess { handle, running: false, paused: false });
+        Machine(Arc::new(MachineInner { node, drive, network: self.network.clone(), trace, process }))
     }
 
     /// From now on the run goes another way: what is random in production's code, in scheduling, on links and on the disks of
@@ -182,17 +182,17 @@ impl World {
 /// have no effect any more. At the end of a run kill every machine and let some time pass: tasks that wait for each
 /// other keep each other alive, and would stay until the program ends.
 #[derive(Clone)]
-pub struct Machine(Arc<MachineParts>);
+pub struct Machine(Arc<MachineInner>);
 
-struct MachineParts {
+struct MachineInner {
     node: u32,
     drive: Drive,
     network: Network,
     trace: Trace,
-    process: Mutex<Process>,
+    process: Mutex<SimProcess>,
 }
 
-struct Process {
+struct SimProcess {
     handle: NodeHandle,
     running: bool,
     paused: bool,
@@ -336,7 +336,7 @@ impl Machine {
         Handle::current().kill(id);
     }
 
-    fn process(&self) -> std::sync::MutexGuard<'_, Process> {
+    fn process(&self) -> std::sync::MutexGuard<'_, SimProcess> {
         self.0.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

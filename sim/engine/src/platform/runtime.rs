@@ -14,7 +14,7 @@ use openraft_rt::{AsyncRuntime, OptionalSend};
 use quorate::inside::watch::OrderedWatch;
 
 use super::channels::{SimMpsc, SimMutex, SimOneshot};
-use super::clock::{SimInstant, Sleep, forget_clocks, keep_clock};
+use super::clock::{SimInstant, Sleep, bind_clock, forget_clocks};
 use super::meter;
 use super::threads::{self, OnThread};
 
@@ -39,7 +39,7 @@ where
 {
     let body = move || {
         Runtime::with_seed_and_config(seed, madsim::Config::default()).block_on(async move {
-            keep_clock();
+            bind_clock();
             let value = main().await;
             meter::stop();
             forget_clocks();
@@ -174,7 +174,7 @@ impl AsyncRuntime for SimRuntime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        let (value, ends_at) = threads::apart(f);
+        let (value, ends_at) = threads::run_dedicated(f);
         if let Some(ends_at) = ends_at {
             Sleep::until_global(ends_at).await;
         }

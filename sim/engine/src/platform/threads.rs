@@ -8,8 +8,8 @@ use quorate_check::history::Violation;
 use quorate_core::Work;
 
 use super::clock::{Sleep, global_now};
-use super::meter::{self, Held, Step, Thread};
-use crate::cost::{grouped, in_words};
+use super::meter::{self, MeteredStep, RequestMemory, SimThread};
+use crate::cost::{format_work, group_digits};
 use crate::property::{CONSENSUS_POLL_IS_BOUNDED, HOST_POLL_IS_BOUNDED, REQUEST_MEMORY_IS_BOUNDED};
 
 /// Tasks wait for their thread only once it is this far behind, so that small steps need no timer.
@@ -18,40 +18,40 @@ const GRAIN_NS: u64 = 200_000;
 /// A future that is polled only while its thread is free.
 pub(super) struct OnThread<T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,
-    thread: Thread,
+    thread: SimThread,
     /// The request that it serves, in words.
     request: Option<String>,
-    held: Option<Arc<Held>>,
+    memory: Option<Arc<RequestMemory>>,
     wait: Option<Sleep>,
 }
 
 impl<T> OnThread<T> {
-    pub(super) fn task(thread: Thread, future: impl Future<Output = T> + Send + 'static) -> Self {
-        Self { future: Box::pin(future), thread, request: None, held: None, wait: None }
+    pub(super) fn task(thread: SimThread, future: impl Future<Output = T> + Send + 'static) -> Self {
+        Self { future: Box::pin(future), thread, request: None, memory: None, wait: None }
     }
 
     pub(super) fn request(node: u32, request: String, future: impl Future<Output = T> + Send + 'static) -> Self {
-        let held = meter::costs().and_then(|costs| costs.request_bytes_max).map(|_| Arc::default());
-        Self { request: Some(request), held, ..Self::task(Thread::Host(node), future) }
+        let memory = meter::costs().and_then(|costs| costs.request_bytes_max).map(|_| Arc::default());
+        Self { request: Some(request), memory, ..Self::task(SimThread::Host(node), future) }
     }
 
     fn check(&self, work: Work) {
         let Some(costs) = meter::costs() else { return };
         let (property, work_max, node, name) = match self.thread {
-            Thread::Consensus(node) => (CONSENSUS_POLL_IS_BOUNDED, costs.consensus_poll_max, node, "consensus"),
-            Thread::Host(node) => (HOST_POLL_IS_BOUNDED, costs.host_poll_max, node, "host"),
+            SimThread::Consensus(node) => (CONSENSUS_POLL_IS_BOUNDED, costs.consensus_poll_max, node, "consensus"),
+            SimThread::Host(node) => (HOST_POLL_IS_BOUNDED, costs.host_poll_max, node, "host"),
         };
         let task = self.request.as_deref().unwrap_or("a background task");
         if work.exceeds(work_max) {
-            let (work, work_max) = (in_words(work), in_words(work_max));
+            let (work, work_max) = (format_work(work), format_work(work_max));
             let what =
                 format!("one poll on the {name} thread of n{node} visited {work}; the limit is {work_max}: {task}");
             meter::report(Violation::new(property, what, []));
         }
-        if let Some((held, bytes_max)) = self.held.as_ref().zip(costs.request_bytes_max)
-            && held.peak() > bytes_max
+        if let Some((memory, bytes_max)) = self.memory.as_ref().zip(costs.request_bytes_max)
+            && memory.peak() > bytes_max
         {
-            let (peak, bytes_max) = (grouped(held.peak()), grouped(bytes_max));
+            let (peak, bytes_max) = (group_digits(memory.peak()), group_digits(bytes_max));
             let what = format!("a request held {peak} bytes of n{node}'s state; the limit is {bytes_max}: {task}");
             meter::report(Violation::new(REQUEST_MEMORY_IS_BOUNDED, what, []));
         }
@@ -73,7 +73,7 @@ impl<T> Future for OnThread<T> {
                 break;
             }
         }
-        let step = Step { thread: Some(this.thread), held: this.held.clone(), ..Step::default() };
+        let step = MeteredStep { thread: Some(this.thread), memory: this.memory.clone(), ..MeteredStep::default() };
         let (poll, step) = meter::measure(step, || this.future.as_mut().poll(cx));
         if step.busy_ns > 0 {
             meter::occupy(this.thread, step.busy_ns);
@@ -84,17 +84,17 @@ impl<T> Future for OnThread<T> {
 }
 
 /// The thread of the running task, if that is metered.
-pub(super) fn current() -> Option<Thread> {
+pub(super) fn current() -> Option<SimThread> {
     meter::with_step(|step| step.thread)?
 }
 
 /// Runs work that has a thread of its own. Also returns the global time at which it ends, if it takes any.
-pub(super) fn apart<T>(work: impl FnOnce() -> T) -> (T, Option<u64>) {
+pub(super) fn run_dedicated<T>(work: impl FnOnce() -> T) -> (T, Option<u64>) {
     if !meter::is_on() {
         return (work(), None);
     }
-    let held = meter::with_step(|step| step.held.clone()).flatten();
-    let (value, step) = meter::measure(Step { held, ..Step::default() }, work);
+    let memory = meter::with_step(|step| step.memory.clone()).flatten();
+    let (value, step) = meter::measure(MeteredStep { memory, ..MeteredStep::default() }, work);
     (value, (step.busy_ns > 0).then(|| global_now().saturating_add(step.busy_ns)))
 }
 
@@ -117,26 +117,26 @@ mod tests {
     }
 
     /// When a timer of 10 ms fires on a thread, in milliseconds, while `load` runs on the consensus thread of n1.
-    fn timer_beside(load: impl Future<Output = ()> + Send + 'static, thread: Thread) -> u64 {
+    fn timer_beside(load: impl Future<Output = ()> + Send + 'static, thread: SimThread) -> u64 {
         run(1, move || async move {
             meter::start(Costs::default().with_row_price(Duration::from_millis(1)), |wrong| panic!("{wrong:?}"));
-            let begun = global_now();
-            drop(SimRuntime::spawn(OnThread::task(Thread::Consensus(1), load)));
+            let started = global_now();
+            drop(SimRuntime::spawn(OnThread::task(SimThread::Consensus(1), load)));
             OnThread::task(thread, SimRuntime::sleep(Duration::from_millis(10))).await;
-            (global_now() - begun) / MS
+            (global_now() - started) / MS
         })
     }
 
     #[test]
     fn a_long_poll_delays_the_timers_of_its_thread_only() {
-        let threads = [Thread::Consensus(1), Thread::Host(1), Thread::Consensus(2)];
+        let threads = [SimThread::Consensus(1), SimThread::Host(1), SimThread::Consensus(2)];
         assert_eq!(threads.map(|thread| timer_beside(async { drop(read(500)) }, thread)), [500, 10, 10]);
     }
 
     #[test]
     fn a_spawned_task_stays_on_the_thread() {
         let load = async { drop(SimRuntime::spawn(async { drop(read(500)) })) };
-        assert_eq!(timer_beside(load, Thread::Consensus(1)), 500);
+        assert_eq!(timer_beside(load, SimThread::Consensus(1)), 500);
     }
 
     #[test]
@@ -145,7 +145,7 @@ mod tests {
             meter::unmetered(|| read(500));
             drop(SimRuntime::spawn_blocking(|| read(500)).await);
         };
-        assert_eq!(timer_beside(load, Thread::Consensus(1)), 10);
+        assert_eq!(timer_beside(load, SimThread::Consensus(1)), 10);
     }
 
     #[test]

@@ -2,20 +2,20 @@
 
 use serde_json::{Value, json};
 
+use super::diagnosis::{OpRecord, RunDiagnosis};
 use super::lanes::to_json;
-use super::marks::{Mark, TEXT_CHARS_MAX};
-use super::messages::Message;
+use super::marks::{EventMark, TEXT_CHARS_MAX};
+use super::messages::TracedMessage;
 use super::recorded_run::RecordedRun;
-use super::story::{Asked, Verdict};
 use super::wire;
-use crate::long_text::{brief, shorten};
+use crate::abbreviate::{collapse_runs, shorten};
 use crate::run::{Report, ReportOf};
 use crate::subject::Subject;
 use crate::trace::Recorded;
 
 /// Everything the page shows.
 pub(super) fn data<S: Subject>(run: &RecordedRun, report: &ReportOf<S>, commands: &[(&str, String)]) -> Value {
-    let RecordedRun { events, end, lanes, closed, messages, operations, verdict, .. } = run;
+    let RecordedRun { events, end, lanes, closed, messages, operations, diagnosis: verdict, .. } = run;
     let faults: Vec<Value> = events.iter().filter(|event| event.kind == "fault").map(fault).collect();
     let healed = events.iter().find(|event| event.kind == "fault heal").map(|event| event.at);
     json!({
@@ -26,7 +26,7 @@ pub(super) fn data<S: Subject>(run: &RecordedRun, report: &ReportOf<S>, commands
         "notes": notes(),
         "end": end,
         "healed": healed,
-        "violation": verdict.as_ref().map(Verdict::to_json),
+        "violation": verdict.as_ref().map(RunDiagnosis::to_json),
         "nodes": (1..).zip(lanes).map(|(number, lane)| to_json(number, lane)).collect::<Vec<_>>(),
         "links": closed.iter().map(|span| {
             let (from, to, clogged) = span.what;
@@ -73,21 +73,21 @@ fn notes() -> Value {
     ])
 }
 
-fn mark_to_json(mark: Mark) -> Value {
-    let Mark { at, node, group, kind, text, weight, since } = mark;
+fn mark_to_json(mark: EventMark) -> Value {
+    let EventMark { at, node, group, kind, text, weight, since } = mark;
     json!([at, node, group, kind, text, weight, since])
 }
 
-fn message(message: &Message) -> Value {
-    let Message { from, to, sent, ended, fate, bytes, said } = message;
-    json!([sent, ended, from, to, said.kind as usize, fate.name(), bytes, brief(&said.text)])
+fn message(message: &TracedMessage) -> Value {
+    let TracedMessage { from, to, sent, ended, status, bytes, summary } = message;
+    json!([sent, ended, from, to, summary.kind as usize, status.name(), bytes, collapse_runs(&summary.text)])
 }
 
-fn operation(asked: &Asked) -> Value {
-    let Asked { client, index, node, invoked, completed, op, outcome, answer, revision } = asked;
-    let [op, answer] = [op, answer].map(|text| shorten(&brief(text), TEXT_CHARS_MAX));
+fn operation(op_record: &OpRecord) -> Value {
+    let OpRecord { client, index, node, invoked, completed, op, outcome, response, revision } = op_record;
+    let [op, response] = [op, response].map(|text| shorten(&collapse_runs(text), TEXT_CHARS_MAX));
     let completed = completed.map_or(json!(-1), |at| json!(at));
-    json!([index, client, node, invoked, completed, op, outcome, answer, revision.map_or(json!(-1), |r| json!(r))])
+    json!([index, client, node, invoked, completed, op, outcome, response, revision.map_or(json!(-1), |r| json!(r))])
 }
 
 /// A fault: begin, end, text, and the nodes that it hit.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::wire::Names;
+use super::wire::NamesById;
+use crate::monitor::PROGRESS_INDEXES;
 use crate::trace::Recorded;
-use crate::witness::PROGRESS_INDEXES;
 
 /// The state of a machine's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) enum ProcessState {
     /// It serves.
     Up,
     /// Its node has stopped by itself, or refused to start.
-    Over,
+    Exited,
 }
 
 impl ProcessState {
@@ -30,14 +30,14 @@ impl ProcessState {
             Self::Unpowered => "unpowered",
             Self::Booting => "booting",
             Self::Up => "up",
-            Self::Over => "over",
+            Self::Exited => "over",
         }
     }
 }
 
 /// A time during which a state lasted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Span<T> {
+pub(super) struct TimeSpan<T> {
     pub(super) from: u64,
     pub(super) to: u64,
     pub(super) what: T,
@@ -45,7 +45,7 @@ pub(super) struct Span<T> {
 
 /// What a node reported about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(super) struct RaftSample {
     pub(super) at: u64,
     /// Empty if its process has ended.
     pub(super) role: String,
@@ -58,17 +58,17 @@ pub(super) struct Progress {
 
 /// One node's lane.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Lane {
-    pub(super) states: Vec<Span<ProcessState>>,
+pub(super) struct NodeLane {
+    pub(super) states: Vec<TimeSpan<ProcessState>>,
     /// The times at which its process was paused.
-    pub(super) pauses: Vec<Span<()>>,
+    pub(super) pauses: Vec<TimeSpan<()>>,
     /// In the order of time; each is valid until the next.
-    pub(super) progress: Vec<Progress>,
+    pub(super) progress: Vec<RaftSample>,
 }
 
-impl Lane {
+impl NodeLane {
     /// What the node reported last before a time, if its process ran then.
-    pub(super) fn progress_at(&self, at: u64) -> Option<&Progress> {
+    pub(super) fn progress_at(&self, at: u64) -> Option<&RaftSample> {
         self.progress
             .iter()
             .take_while(|progress| progress.at <= at)
@@ -97,13 +97,13 @@ impl Lane {
 }
 
 /// The names of nodes by the ids that messages and metrics use. A node that was wiped has several ids.
-pub(super) fn names(recorded: &[Recorded]) -> Names {
+pub(super) fn names(recorded: &[Recorded]) -> NamesById {
     let progress = recorded.iter().filter(|event| event.kind == "raft progress");
     progress.map(|event| (event.numbers[1], format!("n{}", event.node))).collect()
 }
 
 /// The lanes of nodes 1 to `nodes`.
-pub(super) fn lanes(recorded: &[Recorded], nodes: u32, end: u64) -> Vec<Lane> {
+pub(super) fn lanes(recorded: &[Recorded], nodes: u32, end: u64) -> Vec<NodeLane> {
     let numbers: BTreeMap<u64, u32> = recorded
         .iter()
         .filter(|event| event.kind == "raft progress")
@@ -112,14 +112,14 @@ pub(super) fn lanes(recorded: &[Recorded], nodes: u32, end: u64) -> Vec<Lane> {
     (1..=nodes).map(|node| lane(recorded.iter().filter(|event| event.node == node), &numbers, end)).collect()
 }
 
-fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, u32>, end: u64) -> Lane {
-    let mut lane = Lane::default();
+fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, u32>, end: u64) -> NodeLane {
+    let mut lane = NodeLane::default();
     let (mut state, mut paused) = ((0, ProcessState::Down), None);
     for event in events {
         let next = match event.kind {
             "process boot" => ProcessState::Booting,
             "process up" => ProcessState::Up,
-            "process over" => ProcessState::Over,
+            "process over" => ProcessState::Exited,
             "process kill" => ProcessState::Down,
             "process unpowered" => ProcessState::Unpowered,
             "process pause" => {
@@ -128,12 +128,12 @@ fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, 
             }
             "process resume" => {
                 let what = ();
-                lane.pauses.extend(paused.take().map(|from| Span { from, to: event.at, what }));
+                lane.pauses.extend(paused.take().map(|from| TimeSpan { from, to: event.at, what }));
                 continue;
             }
             "raft progress" => {
                 let progress = progress(event, numbers);
-                let same = |last: &Progress| Progress { at: progress.at, ..last.clone() } == progress;
+                let same = |last: &RaftSample| RaftSample { at: progress.at, ..last.clone() } == progress;
                 if !lane.progress.last().is_some_and(same) {
                     lane.progress.push(progress);
                 }
@@ -145,36 +145,36 @@ fn lane<'a>(events: impl Iterator<Item = &'a Recorded>, numbers: &BTreeMap<u64, 
             continue;
         }
         if state.0 < event.at {
-            lane.states.push(Span { from: state.0, to: event.at, what: state.1 });
+            lane.states.push(TimeSpan { from: state.0, to: event.at, what: state.1 });
         }
         state = (event.at, next);
         if next != ProcessState::Up && lane.progress.last().is_some_and(|last| !last.role.is_empty()) {
-            lane.progress.push(Progress { at: event.at, ..Progress::default() });
+            lane.progress.push(RaftSample { at: event.at, ..RaftSample::default() });
         }
         if matches!(next, ProcessState::Down | ProcessState::Unpowered) {
-            lane.pauses.extend(paused.take().map(|from| Span { from, to: event.at, what: () }));
+            lane.pauses.extend(paused.take().map(|from| TimeSpan { from, to: event.at, what: () }));
         }
     }
-    lane.states.push(Span { from: state.0, to: end.max(state.0), what: state.1 });
-    lane.pauses.extend(paused.map(|from| Span { from, to: end, what: () }));
+    lane.states.push(TimeSpan { from: state.0, to: end.max(state.0), what: state.1 });
+    lane.pauses.extend(paused.map(|from| TimeSpan { from, to: end, what: () }));
     lane
 }
 
-fn progress(event: &Recorded, numbers: &BTreeMap<u64, u32>) -> Progress {
+fn progress(event: &Recorded, numbers: &BTreeMap<u64, u32>) -> RaftSample {
     let (words, _) = event.payload.as_chunks::<8>();
     let word = |at: usize| words.get(at).map_or(u64::MAX, |bytes| u64::from_le_bytes(*bytes));
     let indexes = std::array::from_fn(|at| Some(word(at)).filter(|index| *index != u64::MAX));
     let leader = numbers.get(&word(PROGRESS_INDEXES)).copied().unwrap_or(0);
-    Progress { at: event.at, role: event.subject.clone(), term: event.numbers[0], leader, indexes }
+    RaftSample { at: event.at, role: event.subject.clone(), term: event.numbers[0], leader, indexes }
 }
 
 /// When which links were closed: `(from, to)`, and whether the bytes were held back rather than lost.
-pub(super) fn links(recorded: &[Recorded], end: u64) -> Vec<Span<(u32, u32, bool)>> {
+pub(super) fn links(recorded: &[Recorded], end: u64) -> Vec<TimeSpan<(u32, u32, bool)>> {
     let mut open: BTreeMap<(u32, u32), (u64, u64)> = BTreeMap::new();
     let mut spans = Vec::new();
     let span = |(from, to): (u32, u32), (since, how): (u64, u64), until| {
         let what = (from, to, how & 1 == 0);
-        Span { from: since, to: until, what }
+        TimeSpan { from: since, to: until, what }
     };
     for event in recorded.iter().filter(|event| event.kind == "net link") {
         let ([to, how], from) = (event.numbers, event.node);
@@ -190,7 +190,7 @@ pub(super) fn links(recorded: &[Recorded], end: u64) -> Vec<Span<(u32, u32, bool
 }
 
 /// A lane for the page.
-pub(super) fn to_json(number: u32, lane: &Lane) -> Value {
+pub(super) fn to_json(number: u32, lane: &NodeLane) -> Value {
     let index = |index: &Option<u64>| index.map_or(json!(-1), |index| json!(index));
     let progress = lane.progress.iter().map(|p| {
         let mut row = vec![json!(p.at), json!(p.role), json!(p.term), json!(p.leader)];
@@ -213,20 +213,20 @@ mod tests {
         Recorded { at, node, kind, subject: String::new(), numbers, payload: Vec::new() }
     }
 
-    fn said(at: u64, role: &str, term: u64) -> Recorded {
+    fn sample(at: u64, role: &str, term: u64) -> Recorded {
         let words = [3, 2, 5, u64::MAX, u64::MAX, 77];
         let payload = words.iter().flat_map(|word: &u64| word.to_le_bytes()).collect();
         Recorded { subject: role.to_owned(), payload, ..event(at, 1, "raft progress", [term, 77]) }
     }
 
     #[test]
-    fn a_lane_knows_what_its_node_was_at_any_time() {
+    fn lane_gives_node_state_at_any_time() {
         let recorded = [
             event(0, 1, "process boot", [0, 0]),
             event(5, 1, "process up", [0, 0]),
-            said(6, "follower", 1),
-            said(7, "follower", 1),
-            said(9, "leader", 2),
+            sample(6, "follower", 1),
+            sample(7, "follower", 1),
+            sample(9, "leader", 2),
             event(12, 1, "process pause", [0, 0]),
             event(20, 1, "process kill", [0, 0]),
             event(30, 1, "process boot", [0, 0]),
@@ -242,7 +242,7 @@ mod tests {
                 (30, 100, ProcessState::Booting)
             ]
         );
-        assert_eq!(lane.pauses, [Span { from: 12, to: 20, what: () }]);
+        assert_eq!(lane.pauses, [TimeSpan { from: 12, to: 20, what: () }]);
         assert_eq!(lane.progress.len(), 3, "what was said twice is there once, and its end is there");
         let at = |at| lane.progress_at(at).map(|progress| (progress.role.as_str(), progress.term, progress.leader));
         assert_eq!([at(5), at(8), at(19), at(20)], [None, Some(("follower", 1, 1)), Some(("leader", 2, 1)), None]);

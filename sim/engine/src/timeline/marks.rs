@@ -1,8 +1,8 @@
 //! Single events in words: for the rows of the page, and for the explanation in a terminal.
 
-use super::lanes::Lane;
-use crate::allowed_damage::DATA_DIR;
-use crate::long_text::{brief, shorten};
+use super::lanes::NodeLane;
+use crate::abbreviate::{collapse_runs, shorten};
+use crate::fault_model::DATA_DIR;
 use crate::trace::Recorded;
 
 /// Longer texts of events, operations and answers are shortened.
@@ -13,7 +13,7 @@ const LEVELS: [&str; 3] = ["ERROR", "WARN", "INFO"];
 
 /// An event in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct EventMark {
     pub(super) at: u64,
     /// 0 if it concerns no single node.
     pub(super) node: u32,
@@ -36,7 +36,7 @@ fn file(subject: &str) -> &str {
 }
 
 /// What an event means to a reader; `None` if it is drawn in another way, or not at all.
-pub(super) fn mark(event: &Recorded) -> Option<Mark> {
+pub(super) fn mark(event: &Recorded) -> Option<EventMark> {
     let [a, b] = event.numbers;
     let of = file(&event.subject);
     let payload = || String::from_utf8_lossy(&event.payload).into_owned();
@@ -102,18 +102,18 @@ pub(super) fn mark(event: &Recorded) -> Option<Mark> {
         "damage" => ("fault", "damage", format!("damage {}", event.subject), 1),
         _ => return None,
     };
-    let text = shorten(&brief(&text), TEXT_CHARS_MAX);
-    Some(Mark { at: event.at, node: event.node, group, kind, text, weight, since })
+    let text = shorten(&collapse_runs(&text), TEXT_CHARS_MAX);
+    Some(EventMark { at: event.at, node: event.node, group, kind, text, weight, since })
 }
 
 /// Changes of a node's role, log and snapshot.
-pub(super) fn progress_marks(lanes: &[Lane]) -> impl Iterator<Item = Mark> {
-    (1..).zip(lanes).flat_map(|(number, lane): (u32, &Lane)| {
+pub(super) fn progress_marks(lanes: &[NodeLane]) -> impl Iterator<Item = EventMark> {
+    (1..).zip(lanes).flat_map(|(number, lane): (u32, &NodeLane)| {
         let pairs = lane.progress.windows(2).flat_map(move |pair| {
             let (before, now) = (&pair[0], &pair[1]);
             let row = |kind, text: String, weight| {
                 let (at, since, node) = (now.at, now.at, number);
-                Mark { at, node, group: "raft", kind, text, weight, since }
+                EventMark { at, node, group: "raft", kind, text, weight, since }
             };
             let mut rows = Vec::new();
             if now.role.is_empty() {

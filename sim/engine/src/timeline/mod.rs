@@ -14,12 +14,12 @@
 //! writes text only as text, never as HTML, since values come from clients.
 
 mod data;
+mod diagnosis;
 mod lanes;
 mod marks;
 mod messages;
 mod properties;
 mod recorded_run;
-mod story;
 mod text;
 mod wire;
 
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_in_the_data_ends_the_script() {
+    fn data_cannot_close_the_script_element() {
         let page = assemble(&escape("<b>\"&"), r#"{"x":"</script><script>alert(1)</script>@script@<!--"}"#);
         assert!(page.contains("<title>&lt;b&gt;&quot;&amp;</title>"));
         assert!(page.contains(r#"{"x":"\u003c/script>\u003cscript>alert(1)\u003c/script>@script@\u003c!--"}"#));

@@ -13,15 +13,15 @@ use quorate_check::revision_order::{
 };
 
 use crate::property::{
-    ALIVE, ANSWERS_ALL_WRITES, CORE_LIVENESS, DAMAGE_IS_FOUND, DEADLINES_COME, DELETES_OLD_STORES, DOUBLES_ARE_REFUSED,
-    KEEPS_WHOLE_STORES, LIVENESS, MEMBERS_AS_TOLD, NEVER_ALONE, NO_INTRUDERS, NO_PANIC, NO_SPONTANEOUS_STOP,
-    ONE_IDENTITY, READINESS, REPLICAS_AGREE, SERVES_WITH_A_QUORUM, STEADY, STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS,
-    STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
+    ALIVE, ALL_WRITES_COMPLETE, COPIES_ARE_REJECTED, CORE_LIVENESS, CORRUPTION_IS_DETECTED, DEADLINES_COME,
+    DELETES_OLD_STORES, FAILED_REMOVAL_INVISIBLE, KEEPS_WHOLE_STORES, LIVENESS, NO_FORCED_SPLIT, NO_INTRUDERS,
+    NO_PANIC, NO_SPONTANEOUS_STOP, ONE_IDENTITY, READINESS, REPLICAS_AGREE, SERVES_WITH_A_QUORUM, STEADY,
+    STOPS_IN_TIME, STOPS_WHEN_DISK_FAILS, STORE_COUNTS_ITS_ROWS, WIPED_STAYS_OUT,
 };
 
 /// A property in plain words.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Property {
+pub(super) struct PropertyDoc {
     /// As in [`Violation::property`](quorate_check::history::Violation).
     pub(super) name: &'static str,
     /// What it demands.
@@ -36,8 +36,8 @@ const REVISIONS: &str = "Every write that takes effect gives the store the next 
                          at which revision it was given.";
 
 /// The description of a property; for a property that is not in the list, what is true of any.
-pub(super) fn property(name: &'static str) -> Property {
-    let other = Property {
+pub(super) fn property(name: &'static str) -> PropertyDoc {
+    let other = PropertyDoc {
         name,
         demands: "The name of the property is what it demands.",
         broken: "The explanation below is the checker's own. Look at what the nodes did just before the red line.",
@@ -46,8 +46,8 @@ pub(super) fn property(name: &'static str) -> Property {
     PROPERTIES.into_iter().find(|property| property.name == name).unwrap_or(other)
 }
 
-const PROPERTIES: [Property; 47] = [
-    Property {
+const PROPERTIES: [PropertyDoc; 47] = [
+    PropertyDoc {
         name: REAL_TIME,
         demands: "An operation sees everything that was finished before it began. A read that begins after a write \
                   was acknowledged sees that write, or something newer.",
@@ -56,139 +56,139 @@ const PROPERTIES: [Property; 47] = [
                  or a node that answers before it has applied what was committed.",
         source: "Herlihy & Wing 1990, “Linearizability: a correctness condition for concurrent objects”; Raft §8",
     },
-    Property {
+    PropertyDoc {
         name: DURABILITY,
         demands: "A write that was acknowledged stays, whatever crashes.",
         broken: "A client was told “done”, and the write is gone. Look at the node that acknowledged it and at the \
                  disk syncs of a majority before that moment, then at power losses and changes of leader after it.",
         source: "Raft §5.3, §5.4 (leader completeness): an entry on a quorum's disks is in every later leader's log",
     },
-    Property {
+    PropertyDoc {
         name: UNIQUE_REVISIONS,
         demands: REVISIONS,
         broken: "Two different writes claim the same revision: two histories of the store existed at once, or one was \
                  lost and written again.",
         source: "the store's contract: one global revision, one write (as etcd's)",
     },
-    Property {
+    PropertyDoc {
         name: READ_STATE,
         demands: "A read shows exactly the state of the store at the revision that the answer names.",
         broken: "The answer belongs to no state that the store was ever in. Look at what the answering node had \
                  applied, and whether it had just installed a snapshot or restarted.",
         source: "the store's contract; Herlihy & Wing 1990",
     },
-    Property {
+    PropertyDoc {
         name: REPLAY,
         demands: "What a write answers follows from the state before it: replaying all writes in order gives the same \
                   answers.",
         broken: "A write was executed on another state than it should have been, or twice.",
         source: "state machine replication: Schneider 1990; Raft §2",
     },
-    Property {
+    PropertyDoc {
         name: NO_PHANTOM,
         demands: "Every value that a client reads was written before, under that key.",
         broken: "A client read a value that no client had written under that key.",
         source: "Herlihy & Wing 1990",
     },
-    Property {
+    PropertyDoc {
         name: NOT_APPLIED_INVISIBLE,
         demands: "“Not applied” is a promise: such a write never takes effect, so the client may safely try again.",
         broken: "A write that was reported as not applied took effect nevertheless. A client that tried again would \
                  have written twice.",
         source: "the server's contract for failed writes: not applied, or unknown",
     },
-    Property {
+    PropertyDoc {
         name: EXACTLY_ONCE,
         demands: "A write takes effect at most once, and at the revision that the client was told.",
         broken: "One write took effect twice, or at another revision than the client was told. Look for a retry inside \
                  the cluster, or an entry that was applied again.",
         source: "Raft §8 (duplicate commands)",
     },
-    Property {
+    PropertyDoc {
         name: LOG_CONSECUTIVE,
         demands: "The revisions of the committed log are consecutive.",
         broken: "The state machine counted wrongly: one entry was applied twice or skipped. Look at what the replicas \
                  applied first.",
         source: "the store's contract; state machine replication: Schneider 1990",
     },
-    Property {
+    PropertyDoc {
         name: WELL_FORMED,
         demands: "The recorded history of the clients makes sense.",
         broken: "This is the recorder's fault, not the store's: a bug in the simulator.",
         source: "the simulator itself",
     },
-    Property {
+    PropertyDoc {
         name: ELECTION_SAFETY,
         demands: "At most one leader in a term.",
         broken: "Two nodes led the same term, so both could commit different entries. Look at nodes that voted \
                  twice, and whether their first vote was durable before a crash.",
         source: "Raft §5.2, figure 3",
     },
-    Property {
+    PropertyDoc {
         name: LOG_MATCHING,
         demands: "Two logs that have an entry with the same index and term are the same up to there.",
         broken: "Two logs differ at an entry that has the same term and index in both: an entry was replaced.",
         source: "Raft §5.3, figure 3",
     },
-    Property {
+    PropertyDoc {
         name: COMMITTED_IMMUTABLE,
         demands: "Every node applies the same command at an index, with the same result.",
         broken: "Two replicas applied different things at one index, or the same command with different results: a committed \
                  entry was replaced, or the state machine is not deterministic.",
         source: "Raft §5.4.3 (state machine safety), figure 3",
     },
-    Property {
+    PropertyDoc {
         name: MONOTONIC,
         demands: "Terms, commit and applied indexes of a process never go back, and a node votes once in a term.",
         broken: "A term or an index of a node went back although it had not restarted, or the node voted twice.",
         source: "Raft §5.1, §5.2, figure 2",
     },
-    Property {
+    PropertyDoc {
         name: DURABLE_VOTE,
         demands: "A term and a vote are on the disk before any other node learns of them.",
         broken: "A node sent a vote that was not on its disk: after a crash it could vote again in that term.",
         source: "Raft §5.1, figure 2 (“updated on stable storage before responding to RPCs”)",
     },
-    Property {
+    PropertyDoc {
         name: MATCH_STAYS,
         demands: "What a follower has acknowledged is on its disk. Only the leader of a newer term may remove it.",
         broken: "A leader counts on entries that a follower does not have: the follower answered before they were \
                  durable, and lost them in a crash. They may be committed on fewer disks than a majority.",
         source: "Raft §5.3, figure 2 (“matchIndex”)",
     },
-    Property {
+    PropertyDoc {
         name: STATE_MACHINE_EQUALITY,
         demands: "Replicas that applied the same entries have the same state.",
         broken: "Two replicas differ: one applied something twice or not at all, or the state machine is not \
                  deterministic.",
         source: "state machine replication: Schneider 1990; Raft §2",
     },
-    Property {
+    PropertyDoc {
         name: LIVENESS,
         demands: "Soon after all faults have ended, every node serves writes and reads, and all have applied the same log.",
         broken: "The cluster did not recover in time. Look at what happens after “everything heals”: which node leads, \
                  which ask for votes, which messages get no answer, which node makes no progress.",
         source: "Raft §5.6 (timing and availability); the simulator's bound after healing",
     },
-    Property {
+    PropertyDoc {
         name: NO_PANIC,
         demands: "No code panics, whatever happens.",
         broken: "A task panicked, and the run ended there. The explanation is the panic's message.",
         source: "the project's rule for library code",
     },
-    Property {
+    PropertyDoc {
         name: NO_SPONTANEOUS_STOP,
         demands: "A node starts after any crash. It refuses to start, or stops by itself, only because of a fault of its own disk.",
         broken: "A node did not start, or stopped, although its disk had no fault that allows this.",
         source: "the fault contract (README): any number of crashes at any instant",
     },
-    Property {
+    PropertyDoc {
         name: STOPS_WHEN_DISK_FAILS,
         demands: "A node whose write or sync failed stops: after that it cannot know what is on its disk.",
         broken: "A node went on after its disk had failed. It may acknowledge data that is not on the disk.",
         source: "Rebello et al., “Can Applications Recover from fsync Failures?”, ATC 2020",
     },
-    Property {
+    PropertyDoc {
         name: WIPED_STAYS_OUT,
         demands: "A node that has lost its disk has forgotten its votes and its log. It stays out until it is added again, \
                   under another identity.",
@@ -196,13 +196,13 @@ const PROPERTIES: [Property; 47] = [
                  twice, and entries that were on a quorum no longer are.",
         source: "openraft's FAQ on reusing a node id; Raft §5.1",
     },
-    Property {
-        name: DAMAGE_IS_FOUND,
+    PropertyDoc {
+        name: CORRUPTION_IS_DETECTED,
         demands: "Data that was durable and has been damaged is found by its checksum, named, and never used.",
         broken: "A node started with damaged data, or went on with it, as if the data were sound.",
         source: "Alagappan et al., “Protocol-Aware Recovery for Consensus-Based Storage”, FAST 2018; the fault contract",
     },
-    Property {
+    PropertyDoc {
         name: LEADER_COMPLETENESS,
         demands: "What was committed in a term is in the log of every leader of a later term.",
         broken: "A leader was elected that lacks a committed entry, and will overwrite it. Look at the nodes that voted \
@@ -210,41 +210,41 @@ const PROPERTIES: [Property; 47] = [
                  acknowledged before it was durable.",
         source: "Raft §5.4, figure 3",
     },
-    Property {
+    PropertyDoc {
         name: COMMITTED_ON_QUORUM,
         demands: "An entry that any node calls committed is durable on the disks of a majority.",
         broken: "Too few disks have a committed entry: the next power loss may lose it. Look at the node that lacks it, \
                  at its disk syncs, and at what it acknowledged.",
         source: "Raft §5.3: an entry is committed once it is on a majority; Pillai et al., OSDI 2014, for what a disk has",
     },
-    Property {
+    PropertyDoc {
         name: SINGLE_VOTE,
         demands: "A node votes for at most one candidate in a term, however often it restarts.",
         broken: "A node has voted twice in one term: two leaders of that term are possible. Look at its power losses and \
                  at the sync of its first vote.",
         source: "Raft §5.2",
     },
-    Property {
+    PropertyDoc {
         name: APPLIED_STAYS,
         demands: "What a node has applied before, it still has applied when the run ends.",
         broken: "A node's state is older than what the node had shown before. Look at its restarts, rebuilt stores and installed \
                  snapshots.",
         source: "Raft §5.4.3 (state machine safety)",
     },
-    Property {
+    PropertyDoc {
         name: FOLLOWS,
         demands: "Every answer of the state machine follows from the commands before it in the log.",
         broken: "A replica executed a command on another state than the one that the log before it gives.",
         source: "state machine replication: Schneider 1990",
     },
-    Property {
+    PropertyDoc {
         name: KEEPS_WHOLE_STORES,
         demands: "A node gives up its store, to rebuild it, only when it is damaged.",
         broken: "A node threw away a store that no fault had damaged. Either data that it called durable was not, or the \
                  node cannot read what it wrote.",
         source: "the storage contract in the README's table of faults",
     },
-    Property {
+    PropertyDoc {
         name: ONE_IDENTITY,
         demands: "A node that lost its data comes back under an id that no node had before. A node keeps its id as long as \
                   it keeps its data.",
@@ -252,95 +252,95 @@ const PROPERTIES: [Property; 47] = [
                  may have no member in common. Look at where the id was made.",
         source: "Raft §5.1, §6; openraft's FAQ on reusing a node id",
     },
-    Property {
+    PropertyDoc {
         name: CORE_LIVENESS,
         demands: "A quorum whose nodes and links have no faults serves in bounded time, whatever is wrong with the others.",
         broken: "The healed core does not serve. What is wrong with the other nodes is among the faults. Look at which node \
                  keeps the core from electing a leader, or at what the core waits for.",
         source: "TigerBeetle's VOPR (liveness mode); Ongaro 2014, §9.6 (pre-vote), §6.2 (leaders that hear no follower step down)",
     },
-    Property {
+    PropertyDoc {
         name: STEADY,
         demands: "When everything has healed, a leader stays, whatever the latency between the nodes is.",
         broken: "The cluster elects leader after leader, and each election keeps clients waiting. Look at the last \
                  message that the followers got before they asked for votes, and when the leader considers an answer lost.",
         source: "Raft §5.6: broadcast time ≪ election timeout; the simulator's bound after healing",
     },
-    Property {
+    PropertyDoc {
         name: DEADLINES_COME,
         demands: "When a state machine waits for a time, the cluster calls it soon after that time, also if no client asks for anything.",
         broken: "A lock or a lease whose holder is gone never ends. Look at whether the leader knows the deadline, and at its clock.",
         source: "the module core/src/cluster_time.rs",
     },
-    Property {
+    PropertyDoc {
         name: NEVER_FAST,
         demands: "Between two writes the cluster's time grows by no more than really passed, by clocks that are fast by a twentieth at most.",
         broken: "A lease ends while its holder relies on it. Look at which leader proposed the two writes, at how long it had led, and at \
                  clocks that stepped forward.",
         source: "the module core/src/cluster_time.rs; etcd issues 13294, 15247 and 17132",
     },
-    Property {
+    PropertyDoc {
         name: NEVER_BACK,
         demands: "The cluster's time at a command is never earlier than at a command before it.",
         broken: "What had ended is valid again. Look at what a new leader, a snapshot or a restart did to the time.",
         source: "the module core/src/cluster_time.rs",
     },
-    Property {
-        name: ANSWERS_ALL_WRITES,
+    PropertyDoc {
+        name: ALL_WRITES_COMPLETE,
         demands: "While nothing goes wrong but nodes that are restarted in good order and leaders that hand over, every write is answered: \
                   done, or not applied.",
         broken: "A client does not know whether its write took effect, although no process was killed and no message was lost. Look at the \
                  node that it asked, at the leader to which the write was forwarded, and at which of them stopped or handed over meanwhile.",
         source: "the operations guide on upgrades; Ongaro 2014, §3.10 (leadership transfer)",
     },
-    Property {
+    PropertyDoc {
         name: SERVES_WITH_A_QUORUM,
         demands: "Whoever else is missing, nodes that are a quorum bootstrap their cluster and take every request.",
         broken: "Clients were refused although enough nodes were there. Look at what the nodes wait for: for the missing one, or for a leader.",
         source: "the operations guide on bootstrap; Raft §2 (available while a majority works)",
     },
-    Property {
+    PropertyDoc {
         name: DELETES_OLD_STORES,
         demands: "When a node has installed a snapshot, it deletes the store that it had before. It may keep a part of another one for a while.",
         broken: "Each snapshot costs the disk a whole state, until the node is restarted or the disk is full. Look at who still holds the old file.",
         source: "the module io/src/store/writer.rs",
     },
-    Property {
+    PropertyDoc {
         name: STORE_COUNTS_ITS_ROWS,
         demands: "The number of keys that a store reports for a range, and the live bytes that it keeps for each value file, are those of its rows.",
         broken: "A list reports a wrong count, or a value file is removed too early or never. Look at the last commit, install or rewrite.",
         source: "the modules io/src/store/counts.rs and transaction.rs",
     },
-    Property {
+    PropertyDoc {
         name: STOPS_IN_TIME,
         demands: "A node that is asked to stop finishes requests under way, hands its leadership over, and ends within seconds, also if all \
                   nodes stop at once.",
         broken: "The node would be killed by its service manager. Look at what its stop waits for: a hand-over that nobody takes, or a request.",
         source: "the operations guide on upgrades; Kubernetes gives a pod 30 s",
     },
-    Property {
-        name: MEMBERS_AS_TOLD,
+    PropertyDoc {
+        name: FAILED_REMOVAL_INVISIBLE,
         demands: "A member whose removal was answered with \"not applied\" stays a member.",
         broken: "An operator who was told that nothing was done removes another member, and later both are gone. Look at what became of \
                  the request: it was perhaps given up while it could still take effect.",
         source: "the errors of changes of members in the module io/src/node/members/mod.rs",
     },
-    Property {
+    PropertyDoc {
         name: ALIVE,
         demands: "A node that runs says that it is alive, also while no leader reaches it.",
         broken: "A service manager restarts the node again and again, which helps nobody and costs the cluster a member. Look at what the \
                  node took for its own fault.",
         source: "the README on /livez",
     },
-    Property {
+    PropertyDoc {
         name: READINESS,
         demands: "A node says that it is ready only while a leader reaches it, or while it leads and a quorum answers.",
         broken: "Clients are sent to a node that cannot serve them, and whose state gets older. Look at what the node took \
                  for a sign of its leader.",
         source: "the README on /readyz",
     },
-    Property {
-        name: DOUBLES_ARE_REFUSED,
+    PropertyDoc {
+        name: COPIES_ARE_REJECTED,
         demands: "A node that starts with an old snapshot of its disk, or one of two that have copies of the same disk, is \
                   refused by the nodes that know of newer state of it, and stops.",
         broken: "A node takes part without the data that it acknowledged, or two nodes take part under one id: two majorities \
@@ -348,14 +348,14 @@ const PROPERTIES: [Property; 47] = [
                  told them.",
         source: "the storage contract in the README's table of faults; Raft §5.1, figure 2 (persistent state)",
     },
-    Property {
-        name: NEVER_ALONE,
+    PropertyDoc {
+        name: NO_FORCED_SPLIT,
         demands: "With --force-new-cluster a node makes a cluster of its own only if a majority of its cluster is gone.",
         broken: "There are two clusters with members of the first one, and both serve. Look at which nodes the node had \
                  asked before it left the old cluster.",
         source: "the README on a majority that is lost permanently; etcd issue 8169",
     },
-    Property {
+    PropertyDoc {
         name: NO_INTRUDERS,
         demands: "The only members of a cluster are the nodes on the list of its initial cluster, those that an operator adds, \
                   and those that have no cluster and ask to join with the right token.",
@@ -363,7 +363,7 @@ const PROPERTIES: [Property; 47] = [
                  admitted it, and at the token and list that it showed.",
         source: "the README on initial cluster and tokens",
     },
-    Property {
+    PropertyDoc {
         name: REPLICAS_AGREE,
         demands: "Nodes compare what they have applied, and none finds a difference.",
         broken: "Two replicas have applied the same commands and have different states. Either `apply` depends on something \
@@ -383,7 +383,7 @@ mod tests {
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), PROPERTIES.len());
-        assert_eq!(property(DAMAGE_IS_FOUND).name, DAMAGE_IS_FOUND);
+        assert_eq!(property(CORRUPTION_IS_DETECTED).name, CORRUPTION_IS_DETECTED);
         assert_eq!(property("of somebody else").name, "of somebody else");
     }
 }

@@ -1,14 +1,14 @@
 //! What can be read from the events of a run: for the page, and for the explanation in a terminal.
 
-use super::lanes::{Lane, Span, lanes, links, names};
-use super::marks::{Mark, mark, progress_marks};
-use super::messages::{Message, assemble};
-use super::story::{Asked, Run, Verdict, applied, operations, verdict};
-use super::wire::FrameNames;
+use super::diagnosis::{OpRecord, RunData, RunDiagnosis, applied, diagnose, operations};
+use super::lanes::{NodeLane, TimeSpan, lanes, links, names};
+use super::marks::{EventMark, mark, progress_marks};
+use super::messages::{TracedMessage, assemble};
+use super::wire::FrameContext;
+use crate::monitor::REPLICAS_DIFFER;
 use crate::run::ReportOf;
 use crate::subject::Subject;
 use crate::trace::Recorded;
-use crate::witness::REPLICAS_DIFFER;
 
 /// A run that was recorded.
 #[derive(Debug)]
@@ -17,14 +17,14 @@ pub(super) struct RecordedRun {
     pub(super) events: Vec<Recorded>,
     /// When it ended, in nanoseconds.
     pub(super) end: u64,
-    pub(super) lanes: Vec<Lane>,
+    pub(super) lanes: Vec<NodeLane>,
     /// When which links were closed.
-    pub(super) closed: Vec<Span<(u32, u32, bool)>>,
+    pub(super) closed: Vec<TimeSpan<(u32, u32, bool)>>,
     /// In the order in which they were sent.
-    pub(super) messages: Vec<Message>,
-    pub(super) operations: Vec<Asked>,
+    pub(super) messages: Vec<TracedMessage>,
+    pub(super) operations: Vec<OpRecord>,
     /// What it violated, if anything.
-    pub(super) verdict: Option<Verdict>,
+    pub(super) diagnosis: Option<RunDiagnosis>,
 }
 
 impl RecordedRun {
@@ -43,22 +43,22 @@ impl RecordedRun {
         let is_closed = |from, to, sent, ended| {
             closed.iter().any(|span| (span.what.0, span.what.1) == (from, to) && span.from < ended && span.to > sent)
         };
-        let frame_names = FrameNames { names: &names, command: S::command_in_words };
+        let frame_names = FrameContext { names: &names, command: S::command_in_words };
         let messages = assemble(&events, frame_names, end, &is_closed);
         let revisions: Vec<_> = report.history.iter().map(|operation| S::revision(&operation.outcome)).collect();
         let operations = operations(&events, &revisions);
-        let verdict = report.violation.as_ref().map(|violation| {
-            let run = Run { operations: &operations, lanes: &lanes, applied: &applied(&events), names: &names };
-            let mut verdict = verdict(violation, report.violated_ns.unwrap_or(end), &run);
+        let diagnosis = report.violation.as_ref().map(|violation| {
+            let run = RunData { operations: &operations, lanes: &lanes, applied: &applied(&events), names: &names };
+            let mut diagnosis = diagnose(violation, report.violated_ns.unwrap_or(end), &run);
             let lines = differences.iter().flat_map(|text| text.lines());
-            verdict.story.extend(lines.map(|line| (line.to_owned(), vec![], None)));
-            verdict
+            diagnosis.narrative.extend(lines.map(|line| (line.to_owned(), vec![], None)));
+            diagnosis
         });
-        Self { events, end, lanes, closed, messages, operations, verdict }
+        Self { events, end, lanes, closed, messages, operations, diagnosis }
     }
 
     /// Single events in words, in no order.
-    pub(super) fn marks(&self) -> impl Iterator<Item = Mark> {
+    pub(super) fn marks(&self) -> impl Iterator<Item = EventMark> {
         self.events.iter().filter_map(mark).chain(progress_marks(&self.lanes))
     }
 }

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::fmt::Write as _;
 
-use super::marks::Mark;
+use super::diagnosis::RunDiagnosis;
+use super::marks::EventMark;
 use super::recorded_run::RecordedRun;
 use super::seconds;
-use super::story::Verdict;
-use super::wire::Kind;
-use crate::long_text::{brief, shorten};
+use super::wire::TrafficKind;
+use crate::abbreviate::{collapse_runs, shorten};
 
 /// At most this many events are listed.
 const ROWS_MAX: usize = 50;
@@ -20,25 +20,25 @@ const EXPLANATION_CHARS_MAX: usize = 1_500;
 /// The property, what happened, what each node was then, and the events that led to it. `decided` are the moments between which it was
 /// decided, if that is known, in nanoseconds.
 pub(super) fn text(run: &RecordedRun, decided: Option<(u64, u64)>) -> String {
-    let Some(verdict) = &run.verdict else { return "nothing was violated\n".to_owned() };
+    let Some(diagnosis) = &run.diagnosis else { return "nothing was violated\n".to_owned() };
     let mut text = format!(
         "{}\n\n{}\n{}\n\n{}\n",
-        verdict.property.name,
-        verdict.property.demands,
-        verdict.property.broken,
-        shorten(&verdict.explanation, EXPLANATION_CHARS_MAX),
+        diagnosis.property.name,
+        diagnosis.property.demands,
+        diagnosis.property.broken,
+        shorten(&diagnosis.explanation, EXPLANATION_CHARS_MAX),
     );
-    for (line, _, _) in &verdict.story {
+    for (line, _, _) in &diagnosis.narrative {
         let _ = writeln!(text, "  - {line}");
     }
-    let (at, nodes) = &verdict.nodes;
+    let (at, nodes) = &diagnosis.nodes;
     let _ = writeln!(text, "\nAt {}:", seconds(*at));
     for (node, state) in nodes {
         let _ = writeln!(text, "  {node:4} {state}");
     }
-    let (rows, left_out) = rows(run, verdict, decided);
+    let (rows, left_out) = rows(run, diagnosis, decided);
     let _ = writeln!(text, "\nWhat led to it{}:", if left_out == 0 { "" } else { ", the most important events" });
-    for Mark { at, node, text: what, .. } in rows {
+    for EventMark { at, node, text: what, .. } in rows {
         let node = if node == 0 { String::new() } else { format!("n{node}") };
         let _ = writeln!(text, "  {:>9} {node:4} {}", seconds(at), shorten(&what, ROW_CHARS_MAX));
     }
@@ -49,35 +49,40 @@ pub(super) fn text(run: &RecordedRun, decided: Option<(u64, u64)>) -> String {
 }
 
 /// The events that matter up to the end of the focus, in the order of time, and how many did not fit.
-fn rows(run: &RecordedRun, verdict: &Verdict, decided: Option<(u64, u64)>) -> (Vec<Mark>, usize) {
+fn rows(run: &RecordedRun, diagnosis: &RunDiagnosis, decided: Option<(u64, u64)>) -> (Vec<EventMark>, usize) {
     // Those in conflict, and those that the story mentions.
-    let marked: Vec<usize> = verdict.story.iter().flat_map(|(_, operations, _)| operations.clone()).collect();
-    let [from, to] = verdict.focus;
-    let commands: Vec<String> =
-        run.operations.iter().filter(|asked| marked.contains(&asked.index)).map(|asked| brief(&asked.op)).collect();
-    let applied = |mark: &Mark| {
+    let marked: Vec<usize> = diagnosis.narrative.iter().flat_map(|(_, operations, _)| operations.clone()).collect();
+    let [from, to] = diagnosis.focus;
+    let commands: Vec<String> = run
+        .operations
+        .iter()
+        .filter(|record| marked.contains(&record.index))
+        .map(|record| collapse_runs(&record.op))
+        .collect();
+    let applied = |mark: &EventMark| {
         mark.kind == "apply" && commands.iter().any(|command| mark.text.contains(&format!(": {command} →")))
     };
-    let mut rows: Vec<Mark> = run.marks().filter(|mark| mark.at <= to).collect();
+    let mut rows: Vec<EventMark> = run.marks().filter(|mark| mark.at <= to).collect();
     rows.iter_mut().filter(|mark| applied(mark)).for_each(|mark| mark.weight = 2);
     rows.extend(run.events.iter().filter(|event| event.kind == "fault" && event.at <= to).map(|event| {
         let lasts = if event.numbers[0] == 0 { String::new() } else { format!(", for {} ms", event.numbers[0]) };
         let text = format!("FAULT {}{lasts}", event.subject);
-        Mark { at: event.at, node: 0, group: "fault", kind: "fault", text, weight: 3, since: event.at }
+        EventMark { at: event.at, node: 0, group: "fault", kind: "fault", text, weight: 3, since: event.at }
     }));
-    rows.extend(run.operations.iter().filter(|asked| marked.contains(&asked.index)).map(|asked| {
-        let (op, at) = (shorten(&brief(&asked.op), 60), asked.completed.unwrap_or(asked.invoked));
-        let answer = shorten(&brief(&asked.answer), 80);
-        let answer = if answer == asked.outcome { answer } else { format!("{} {answer}", asked.outcome) };
-        let text = format!("#{} {op} → {answer}", asked.index);
-        Mark { at, node: asked.node, group: "client", kind: "operation", text, weight: 3, since: asked.invoked }
+    rows.extend(run.operations.iter().filter(|record| marked.contains(&record.index)).map(|record| {
+        let (op, at) = (shorten(&collapse_runs(&record.op), 60), record.completed.unwrap_or(record.invoked));
+        let response = shorten(&collapse_runs(&record.response), 80);
+        let response = if response == record.outcome { response } else { format!("{} {response}", record.outcome) };
+        let text = format!("#{} {op} → {response}", record.index);
+        EventMark { at, node: record.node, group: "client", kind: "operation", text, weight: 3, since: record.invoked }
     }));
     let forwards = run.messages.iter().filter(|message| {
-        message.said.kind == Kind::Forward && commands.iter().any(|command| message.said.text.ends_with(command))
+        message.summary.kind == TrafficKind::Forward
+            && commands.iter().any(|command| message.summary.text.ends_with(command))
     });
     rows.extend(forwards.filter(|message| message.sent <= to).map(|message| {
-        let text = format!("{} to n{} ({})", message.said.text, message.to, message.fate.name());
-        Mark {
+        let text = format!("{} to n{} ({})", message.summary.text, message.to, message.status.name());
+        EventMark {
             at: message.sent,
             node: message.from,
             group: "client",
@@ -92,7 +97,7 @@ fn rows(run: &RecordedRun, verdict: &Verdict, decided: Option<(u64, u64)>) -> (V
     rows.retain(|mark| mark.weight > 1 || (mark.weight == 1 && (mark.group == "log" || is_close(mark.at))));
     rows.extend(decided.map(|(_, at)| {
         let text = "---- from here on most futures violate it ----".to_owned();
-        Mark { at, node: 0, group: "fault", kind: "decided", text, weight: 3, since: at }
+        EventMark { at, node: 0, group: "fault", kind: "decided", text, weight: 3, since: at }
     }));
     let all = rows.len();
     rows.sort_by_key(|mark| Reverse((mark.weight, mark.at)));

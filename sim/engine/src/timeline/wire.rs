@@ -5,36 +5,36 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::DecodeError;
 use quorate_core::wire::{
-    AppendRequest, AppendResponse, Frame, FrameKind, Hello, PullRequest, PulledPart, Refusal, Request, Response,
+    AppendRequest, AppendResponse, Frame, FrameKind, HandshakeError, Hello, PullRequest, PulledPart, Request, Response,
     SnapshotPart, SnapshotReply, VoteRequest, VoteResponse, Welcome,
 };
 use quorate_core::{Entry, LogId, NodeId, Payload, Vote};
 
-use crate::long_text::{brief, shorten};
+use crate::abbreviate::{collapse_runs, shorten};
 
 /// The names of nodes by their Raft ids.
-pub(super) type Names = BTreeMap<u64, String>;
+pub(super) type NamesById = BTreeMap<u64, String>;
 
 /// Longer commands are shortened.
 const COMMAND_CHARS_MAX: usize = 80;
 
 /// The names and functions that are needed to describe a frame.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FrameNames<'a> {
-    pub(super) names: &'a Names,
+pub(super) struct FrameContext<'a> {
+    pub(super) names: &'a NamesById,
     /// Describes a command of the state machine under test.
     pub(super) command: fn(&Bytes) -> String,
 }
 
-impl FrameNames<'_> {
+impl FrameContext<'_> {
     fn command(self, command: &Bytes) -> String {
-        shorten(&brief(&(self.command)(command)), COMMAND_CHARS_MAX)
+        shorten(&collapse_runs(&(self.command)(command)), COMMAND_CHARS_MAX)
     }
 }
 
 /// What a message is about, in the order of [`KINDS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum TrafficKind {
     Append,
     AppendReply,
     Heartbeat,
@@ -47,7 +47,7 @@ pub(super) enum Kind {
     Control,
 }
 
-/// The names of all [`Kind`]s, for the page's filter.
+/// The names of all [`TrafficKind`]s, for the page's filter.
 pub(super) const KINDS: [&str; 10] = [
     "append entries",
     "append reply",
@@ -63,77 +63,83 @@ pub(super) const KINDS: [&str; 10] = [
 
 /// A frame in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct FrameSummary {
     /// What it is about.
-    pub(super) kind: Kind,
+    pub(super) kind: TrafficKind,
     /// What it says.
     pub(super) text: String,
 }
 
-fn said(kind: Kind, text: impl Into<String>) -> Said {
-    Said { kind, text: text.into() }
+fn summary(kind: TrafficKind, text: impl Into<String>) -> FrameSummary {
+    FrameSummary { kind, text: text.into() }
 }
 
 /// Describes a frame in words. Whether an append's answer is to a heartbeat is known only from the request.
-pub(super) fn describe(frame: &Frame, lexicon: FrameNames<'_>, answers_heartbeat: bool) -> Said {
-    let names = lexicon.names;
+pub(super) fn describe(frame: &Frame, context: FrameContext<'_>, is_heartbeat: bool) -> FrameSummary {
+    let names = context.names;
     let payload = frame.payload.clone();
     let described = match frame.kind {
         FrameKind::Hello => Hello::decode(payload).map(|hello| {
-            said(
-                Kind::Handshake,
+            summary(
+                TrafficKind::Handshake,
                 format!("hello from {}, start {}, for {:?}", hello.name, hello.process.boot_epoch, hello.purpose),
             )
         }),
-        FrameKind::Welcome => Welcome::decode(payload)
-            .map(|it| said(Kind::Handshake, format!("welcome from {}, start {}", it.name, it.process.boot_epoch))),
-        FrameKind::Refused => Refusal::decode(payload).map(|refusal| said(Kind::Handshake, refusal.to_string())),
-        FrameKind::Request => Request::decode(frame.what, payload).map(|it| request(it, lexicon)),
+        FrameKind::Welcome => Welcome::decode(payload).map(|it| {
+            summary(TrafficKind::Handshake, format!("welcome from {}, start {}", it.name, it.process.boot_epoch))
+        }),
+        FrameKind::Refused => {
+            HandshakeError::decode(payload).map(|error| summary(TrafficKind::Handshake, error.to_string()))
+        }
+        FrameKind::Request => Request::decode(frame.what, payload).map(|it| request(it, context)),
         FrameKind::Response => Response::decode(frame.what, payload).map(|it| response(it, names)),
-        FrameKind::ResponsePart => Ok(said(Kind::Control, format!("a part of a response, {} B", payload.len()))),
-        FrameKind::StreamItem => item(frame, lexicon),
-        FrameKind::StreamReply => reply(frame, names, answers_heartbeat),
-        FrameKind::StreamEnd => Ok(said(Kind::Control, "end of stream")),
-        FrameKind::Ping => Ok(said(Kind::Control, "ping")),
-        FrameKind::Pong => Ok(said(Kind::Control, "pong")),
+        FrameKind::ResponsePart => {
+            Ok(summary(TrafficKind::Control, format!("a part of a response, {} B", payload.len())))
+        }
+        FrameKind::StreamItem => item(frame, context),
+        FrameKind::StreamReply => reply(frame, names, is_heartbeat),
+        FrameKind::StreamEnd => Ok(summary(TrafficKind::Control, "end of stream")),
+        FrameKind::Ping => Ok(summary(TrafficKind::Control, "ping")),
+        FrameKind::Pong => Ok(summary(TrafficKind::Control, "pong")),
     };
-    described.unwrap_or_else(|error| said(Kind::Control, format!("{:?} that cannot be read: {error}", frame.kind)))
+    described
+        .unwrap_or_else(|error| summary(TrafficKind::Control, format!("{:?} that cannot be read: {error}", frame.kind)))
 }
 
-fn item(frame: &Frame, lexicon: FrameNames<'_>) -> Result<Said, DecodeError> {
+fn item(frame: &Frame, context: FrameContext<'_>) -> Result<FrameSummary, DecodeError> {
     let payload = frame.payload.clone();
     if let Ok(pull) = PullRequest::decode(frame.what, payload.clone()) {
-        return Ok(said(
-            Kind::Snapshot,
+        return Ok(summary(
+            TrafficKind::Snapshot,
             match pull {
                 PullRequest::Begin { at_least, begun: None } => format!("asks for a snapshot, at least {at_least}"),
-                PullRequest::Begin { begun: Some(begun), .. } => {
-                    format!("asks for the rest of a snapshot, after chunk {}", begun.point.tally.chunks)
+                PullRequest::Begin { begun: Some(started), .. } => {
+                    format!("asks for the rest of a snapshot, after chunk {}", started.point.tally.chunks)
                 }
                 PullRequest::Next => "asks for the next part of a snapshot".to_owned(),
             },
         ));
     }
     if let Ok(part) = SnapshotPart::decode(frame.what, payload.clone()) {
-        return Ok(said(
-            Kind::Snapshot,
+        return Ok(summary(
+            TrafficKind::Snapshot,
             match part {
                 SnapshotPart::Begin { vote, meta } => {
-                    format!("snapshot up to {}, {}", id(meta.last_log_id), said_by(&vote, lexicon.names))
+                    format!("snapshot up to {}, {}", id(meta.last_log_id), from_leader(&vote, context.names))
                 }
                 SnapshotPart::Chunk(bytes) => format!("snapshot chunk, {} B", bytes.len()),
                 SnapshotPart::End(_) => "end of snapshot".to_owned(),
             },
         ));
     }
-    AppendRequest::decode(payload).map(|it| append(&it, lexicon))
+    AppendRequest::decode(payload).map(|it| append(&it, context))
 }
 
-fn reply(frame: &Frame, names: &Names, answers_heartbeat: bool) -> Result<Said, DecodeError> {
+fn reply(frame: &Frame, names: &NamesById, is_heartbeat: bool) -> Result<FrameSummary, DecodeError> {
     let payload = frame.payload.clone();
     if let Ok(part) = PulledPart::decode(frame.what, payload.clone()) {
-        return Ok(said(
-            Kind::Snapshot,
+        return Ok(summary(
+            TrafficKind::Snapshot,
             match part {
                 PulledPart::Begin(_) => "beginning of the requested snapshot".to_owned(),
                 PulledPart::Chunk(bytes) => format!("snapshot chunk, {} B", bytes.len()),
@@ -143,8 +149,8 @@ fn reply(frame: &Frame, names: &Names, answers_heartbeat: bool) -> Result<Said, 
         ));
     }
     if let Ok(reply) = SnapshotReply::decode(frame.what, payload.clone()) {
-        return Ok(said(
-            Kind::Snapshot,
+        return Ok(summary(
+            TrafficKind::Snapshot,
             match reply {
                 SnapshotReply::Taken => "snapshot part taken".to_owned(),
                 SnapshotReply::GoOn(point) => format!("has {} chunks of the snapshot", point.tally.chunks),
@@ -154,92 +160,105 @@ fn reply(frame: &Frame, names: &Names, answers_heartbeat: bool) -> Result<Said, 
             },
         ));
     }
-    AppendResponse::decode(payload).map(|it| appended(&it, names, answers_heartbeat))
+    AppendResponse::decode(payload).map(|it| append_response(&it, names, is_heartbeat))
 }
 
-fn request(request: Request, lexicon: FrameNames<'_>) -> Said {
-    let names = lexicon.names;
+fn request(request: Request, context: FrameContext<'_>) -> FrameSummary {
+    let names = context.names;
     match request {
-        Request::Append(request) => append(&request, lexicon),
-        Request::Vote(request) => said(Kind::Vote, format!("asks for a vote: {}", asks(&request, names))),
-        Request::PreVote(request) => {
-            said(Kind::Vote, format!("asks whether it would get a vote (pre-vote): {}", asks(&request, names)))
+        Request::Append(request) => append(&request, context),
+        Request::Vote(request) => {
+            summary(TrafficKind::Vote, format!("asks for a vote: {}", vote_request(&request, names)))
         }
-        Request::TransferLeader(transfer) => said(
-            Kind::Vote,
+        Request::PreVote(request) => summary(
+            TrafficKind::Vote,
+            format!("asks whether it would get a vote (pre-vote): {}", vote_request(&request, names)),
+        ),
+        Request::TransferLeader(transfer) => summary(
+            TrafficKind::Vote,
             format!("hands leadership to {}, log up to {}", name(transfer.to, names), id(transfer.last_log_id)),
         ),
-        Request::Write(write) => said(Kind::Forward, format!("forwards {}", lexicon.command(&write.command.bytes))),
-        Request::ReadIndex => said(Kind::Forward, "asks for the read index"),
-        Request::Bootstrap(bytes) => said(Kind::Bootstrap, format!("bootstrap record, {} B", bytes.len())),
-        Request::Member(request) => said(Kind::Forward, format!("membership: {:?}", request.action)),
+        Request::Write(write) => {
+            summary(TrafficKind::Forward, format!("forwards {}", context.command(&write.command.bytes)))
+        }
+        Request::ReadIndex => summary(TrafficKind::Forward, "asks for the read index"),
+        Request::Bootstrap(bytes) => summary(TrafficKind::Bootstrap, format!("bootstrap record, {} B", bytes.len())),
+        Request::Member(request) => summary(TrafficKind::Forward, format!("membership: {:?}", request.action)),
     }
 }
 
-fn response(response: Response, names: &Names) -> Said {
+fn response(response: Response, names: &NamesById) -> FrameSummary {
     match response {
-        Response::Failed(failure) => said(Kind::Forward, format!("failed: {failure}")),
-        Response::Append(response) => appended(&response, names, false),
-        Response::Vote(response) => said(Kind::Vote, answers(&response, names)),
-        Response::TransferLeader(Ok(())) => said(Kind::Vote, "takes leadership"),
-        Response::TransferLeader(Err(refusal)) => said(Kind::Vote, format!("does not take leadership: {refusal:?}")),
-        Response::Written { log_id, .. } => said(Kind::Forward, format!("written as entry {log_id}")),
-        Response::ReadIndex(log_id) => said(Kind::Forward, format!("read index: entry {log_id}")),
-        Response::NotLeader(None) => said(Kind::Forward, "is not the leader, and knows of none"),
-        Response::NotLeader(Some(hint)) => said(Kind::Forward, format!("is not the leader: ask {}", hint.member.name)),
-        Response::Bootstrap(bytes) => said(Kind::Bootstrap, format!("answer about bootstrap, {} B", bytes.len())),
-        Response::Member(Ok(done)) => said(Kind::Forward, format!("done in membership {}", done.at)),
-        Response::Member(Err(refusal)) => said(Kind::Forward, format!("membership not changed: {refusal}")),
+        Response::Failed(failure) => summary(TrafficKind::Forward, format!("failed: {failure}")),
+        Response::Append(response) => append_response(&response, names, false),
+        Response::Vote(response) => summary(TrafficKind::Vote, vote_response(&response, names)),
+        Response::TransferLeader(Ok(())) => summary(TrafficKind::Vote, "takes leadership"),
+        Response::TransferLeader(Err(error)) => {
+            summary(TrafficKind::Vote, format!("does not take leadership: {error:?}"))
+        }
+        Response::Written { log_id, .. } => summary(TrafficKind::Forward, format!("written as entry {log_id}")),
+        Response::ReadIndex(log_id) => summary(TrafficKind::Forward, format!("read index: entry {log_id}")),
+        Response::NotLeader(None) => summary(TrafficKind::Forward, "is not the leader, and knows of none"),
+        Response::NotLeader(Some(hint)) => {
+            summary(TrafficKind::Forward, format!("is not the leader: ask {}", hint.member.name))
+        }
+        Response::Bootstrap(bytes) => {
+            summary(TrafficKind::Bootstrap, format!("answer about bootstrap, {} B", bytes.len()))
+        }
+        Response::Member(Ok(done)) => summary(TrafficKind::Forward, format!("done in membership {}", done.at)),
+        Response::Member(Err(error)) => summary(TrafficKind::Forward, format!("membership not changed: {error}")),
     }
 }
 
-fn append(request: &AppendRequest, lexicon: FrameNames<'_>) -> Said {
-    let by = said_by(&request.vote, lexicon.names);
+fn append(request: &AppendRequest, context: FrameContext<'_>) -> FrameSummary {
+    let by = from_leader(&request.vote, context.names);
     let commit = format!("after {}, commit {}", id(request.prev), id(request.leader_commit));
     match &request.entries[..] {
-        [] => said(Kind::Heartbeat, format!("heartbeat {by}, {commit}")),
-        [one] => said(Kind::Append, format!("entry {}: {}; {by}, {commit}", one.log_id, entry(one, lexicon))),
+        [] => summary(TrafficKind::Heartbeat, format!("heartbeat {by}, {commit}")),
+        [one] => summary(TrafficKind::Append, format!("entry {}: {}; {by}, {commit}", one.log_id, entry(one, context))),
         [first, .., last] => {
             let count = request.entries.len();
-            said(
-                Kind::Append,
+            summary(
+                TrafficKind::Append,
                 format!(
                     "{count} entries {}..{}: {}, …; {by}, {commit}",
                     first.log_id,
                     last.log_id,
-                    entry(first, lexicon)
+                    entry(first, context)
                 ),
             )
         }
     }
 }
 
-fn appended(response: &AppendResponse, names: &Names, answers_heartbeat: bool) -> Said {
-    let kind = if answers_heartbeat { Kind::HeartbeatReply } else { Kind::AppendReply };
+fn append_response(response: &AppendResponse, names: &NamesById, is_heartbeat: bool) -> FrameSummary {
+    let kind = if is_heartbeat { TrafficKind::HeartbeatReply } else { TrafficKind::AppendReply };
     match response {
-        AppendResponse::Success(upto) => said(kind, format!("has the log up to {}", id(*upto))),
-        AppendResponse::Conflict(prev) => said(Kind::AppendReply, format!("conflict: has no entry {prev}")),
-        AppendResponse::HigherVote(vote) => said(Kind::AppendReply, format!("rejects: {}", vote_text(vote, names))),
-        AppendResponse::DiskFull => said(Kind::AppendReply, "rejects: disk full"),
+        AppendResponse::Success(up_to) => summary(kind, format!("has the log up to {}", id(*up_to))),
+        AppendResponse::Conflict(prev) => summary(TrafficKind::AppendReply, format!("conflict: has no entry {prev}")),
+        AppendResponse::HigherVote(vote) => {
+            summary(TrafficKind::AppendReply, format!("rejects: {}", vote_text(vote, names)))
+        }
+        AppendResponse::DiskFull => summary(TrafficKind::AppendReply, "rejects: disk full"),
     }
 }
 
-fn asks(request: &VoteRequest, names: &Names) -> String {
+fn vote_request(request: &VoteRequest, names: &NamesById) -> String {
     let transfer = if request.leadership_transfer { ", leadership was handed over" } else { "" };
     let (term, who) = (request.vote.term, name(request.vote.node, names));
     format!("{who} for term {term}, log up to {}{transfer}", id(request.last_log_id))
 }
 
-fn answers(response: &VoteResponse, names: &Names) -> String {
-    let answer = if response.granted { "grants the vote" } else { "refuses the vote" };
-    format!("{answer}: {}, log up to {}", vote_text(&response.vote, names), id(response.last_log_id))
+fn vote_response(response: &VoteResponse, names: &NamesById) -> String {
+    let decision = if response.granted { "grants the vote" } else { "refuses the vote" };
+    format!("{decision}: {}, log up to {}", vote_text(&response.vote, names), id(response.last_log_id))
 }
 
-fn said_by(vote: &Vote, names: &Names) -> String {
+fn from_leader(vote: &Vote, names: &NamesById) -> String {
     format!("from leader {} of term {}", name(vote.node, names), vote.term)
 }
 
-fn vote_text(vote: &Vote, names: &Names) -> String {
+fn vote_text(vote: &Vote, names: &NamesById) -> String {
     let who = name(vote.node, names);
     match vote.committed {
         true => format!("{who} leads term {}", vote.term),
@@ -248,7 +267,7 @@ fn vote_text(vote: &Vote, names: &Names) -> String {
 }
 
 /// The name of a node, or its id if its name is not known yet.
-pub(super) fn name(node: NodeId, names: &Names) -> String {
+pub(super) fn name(node: NodeId, names: &NamesById) -> String {
     names.get(&node.0).cloned().unwrap_or_else(|| node.to_string())
 }
 
@@ -256,7 +275,7 @@ fn id(log_id: Option<LogId>) -> String {
     log_id.map_or_else(|| "nothing".to_owned(), |log_id| log_id.to_string())
 }
 
-fn entry(entry: &Entry, lexicon: FrameNames<'_>) -> String {
+fn entry(entry: &Entry, context: FrameContext<'_>) -> String {
     match &entry.payload {
         Payload::Blank => "blank".to_owned(),
         Payload::Membership(membership) => {
@@ -266,7 +285,7 @@ fn entry(entry: &Entry, lexicon: FrameNames<'_>) -> String {
             };
             format!("membership [{}]", membership.configs.iter().map(voters).collect::<Vec<_>>().join("] and ["))
         }
-        Payload::Command(command) => lexicon.command(&command.bytes),
+        Payload::Command(command) => context.command(&command.bytes),
     }
 }
 
@@ -274,9 +293,9 @@ fn entry(entry: &Entry, lexicon: FrameNames<'_>) -> String {
 mod tests {
     use super::*;
 
-    impl<'a> FrameNames<'a> {
+    impl<'a> FrameContext<'a> {
         /// For messages without a command.
-        pub(in crate::timeline) fn of(names: &'a Names) -> Self {
+        pub(in crate::timeline) fn of(names: &'a NamesById) -> Self {
             Self { names, command: |_| String::new() }
         }
     }
@@ -286,45 +305,53 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_put_into_words() {
-        let names = Names::from([(7, "n2".to_owned())]);
+    fn frames_are_described() {
+        let names = NamesById::from([(7, "n2".to_owned())]);
         let vote = Vote { term: 3, node: NodeId(7), committed: false };
         let leader = Vote { committed: true, ..vote };
-        let ask = VoteRequest { vote, last_log_id: Some(LogId::new(2, 9)), leadership_transfer: false };
+        let request = VoteRequest { vote, last_log_id: Some(LogId::new(2, 9)), leadership_transfer: false };
         let blank = Entry { log_id: LogId::new(3, 10), payload: Payload::Blank };
         let beat = AppendRequest { vote: leader, prev: Some(LogId::new(2, 9)), leader_commit: None, entries: vec![] };
         let full = AppendRequest { entries: vec![blank], ..beat.clone() };
         let success = AppendResponse::Success(Some(LogId::new(3, 10))).encode();
         let cases = [
-            (frame(FrameKind::Request, Request::Vote(ask).encode()), Kind::Vote, "n2 for term 3, log up to 2.9"),
-            (frame(FrameKind::StreamItem, (0, beat.encode())), Kind::Heartbeat, "heartbeat from leader n2 of term 3"),
-            (frame(FrameKind::StreamItem, (0, full.encode())), Kind::Append, "entry 3.10: blank"),
-            (frame(FrameKind::StreamReply, (0, success)), Kind::AppendReply, "has the log up to 3.10"),
+            (
+                frame(FrameKind::Request, Request::Vote(request).encode()),
+                TrafficKind::Vote,
+                "n2 for term 3, log up to 2.9",
+            ),
+            (
+                frame(FrameKind::StreamItem, (0, beat.encode())),
+                TrafficKind::Heartbeat,
+                "heartbeat from leader n2 of term 3",
+            ),
+            (frame(FrameKind::StreamItem, (0, full.encode())), TrafficKind::Append, "entry 3.10: blank"),
+            (frame(FrameKind::StreamReply, (0, success)), TrafficKind::AppendReply, "has the log up to 3.10"),
             (
                 frame(FrameKind::StreamItem, SnapshotPart::Chunk(Bytes::from_static(b"abc")).encode()),
-                Kind::Snapshot,
+                TrafficKind::Snapshot,
                 "3 B",
             ),
-            (frame(FrameKind::StreamItem, PullRequest::Next.encode()), Kind::Snapshot, "next part"),
-            (frame(FrameKind::Response, Response::NotLeader(None).encode()), Kind::Forward, "is not the leader"),
-            (frame(FrameKind::Ping, (0, vec![])), Kind::Control, "ping"),
+            (frame(FrameKind::StreamItem, PullRequest::Next.encode()), TrafficKind::Snapshot, "next part"),
+            (frame(FrameKind::Response, Response::NotLeader(None).encode()), TrafficKind::Forward, "is not the leader"),
+            (frame(FrameKind::Ping, (0, vec![])), TrafficKind::Control, "ping"),
         ];
         for (frame, kind, text) in cases {
-            let said = describe(&frame, FrameNames::of(&names), false);
-            assert_eq!(said.kind, kind, "{said:?}");
-            assert!(said.text.contains(text), "{said:?}");
+            let summary = describe(&frame, FrameContext::of(&names), false);
+            assert_eq!(summary.kind, kind, "{summary:?}");
+            assert!(summary.text.contains(text), "{summary:?}");
         }
     }
 
     #[test]
-    fn what_cannot_be_read_is_said_to_be_so() {
+    fn undecodable_frame_is_described_as_such() {
         for kind in [FrameKind::Hello, FrameKind::Request, FrameKind::Response, FrameKind::StreamReply] {
-            let said = describe(
+            let summary = describe(
                 &frame(kind, (99, vec![Bytes::from_static(b"\xff\xff")])),
-                FrameNames::of(&Names::new()),
+                FrameContext::of(&NamesById::new()),
                 false,
             );
-            assert!(said.text.contains("cannot be read"), "{said:?}");
+            assert!(summary.text.contains("cannot be read"), "{summary:?}");
         }
     }
 }

@@ -9,7 +9,7 @@ use quorate_check::log_order::FOLLOWS;
 use quorate_check::raft::STATE_MACHINE_EQUALITY;
 use quorate_core::{Context, StateMachine, StateMut, StateRef};
 use quorate_sim::SplitMix;
-use quorate_sim::harness::{Ask, Trial, TrialSubject, check, find};
+use quorate_sim::harness::{Trial, TrialOp, TrialSubject, check, find};
 use quorate_sim::plan::Plan;
 use quorate_sim::property::NO_PANIC;
 use quorate_sim::run::{record, run};
@@ -105,13 +105,13 @@ impl Trial for BankClients {
         Bank(self.0)
     }
 
-    fn draw(&self, rng: &mut SplitMix) -> Ask<Option<u64>> {
+    fn draw(&self, rng: &mut SplitMix) -> TrialOp<Option<u64>> {
         match rng.below(10) {
-            0..2 => Ask::Read(None),
-            2..4 => Ask::Read(Some(rng.below(ACCOUNTS))),
+            0..2 => TrialOp::Read(None),
+            2..4 => TrialOp::Read(Some(rng.below(ACCOUNTS))),
             _ => {
                 let (from, to, amount) = (rng.below(ACCOUNTS), rng.below(ACCOUNTS), rng.below(90));
-                Ask::Write(format!("{from} {to} {amount}").into())
+                TrialOp::Write(format!("{from} {to} {amount}").into())
             }
         }
     }

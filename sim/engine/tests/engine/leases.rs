@@ -64,9 +64,9 @@ impl StateMachine for Leases {
 }
 
 /// The model keeps for each lease when it ends.
-struct Holders(Bug);
+struct LeaseClients(Bug);
 
-impl TypedTrial for Holders {
+impl TypedTrial for LeaseClients {
     type Machine = Leases;
     type Model = BTreeMap<u8, Duration>;
 
@@ -108,12 +108,12 @@ impl TypedTrial for Holders {
 }
 
 #[test]
-fn leases_end_and_never_early() {
-    check(Typed(Holders(Bug::None)), 0..60);
+fn leases_expire_and_never_early() {
+    check(Typed(LeaseClients(Bug::None)), 0..60);
 }
 
 #[test]
-fn a_lease_that_ends_early_is_found() {
-    let report = find(Typed(Holders(Bug::EndsAtItsFirstDeadline)), 0..20).expect("it is found");
+fn early_lease_expiry_is_found() {
+    let report = find(Typed(LeaseClients(Bug::EndsAtItsFirstDeadline)), 0..20).expect("it is found");
     println!("seed {}: {}", report.seed, report.violation.expect("it was found"));
 }

@@ -24,78 +24,78 @@ fn every_combination_of_facts_has_the_documented_verdict() {
 
 #[test]
 fn case_a_a_segment_before_the_first_is_deleted() {
-    let mut medium = history();
-    medium.synced.insert(0, vec![7; BLOCK]);
-    assert_eq!(medium.recover(true).unwrap().resume.delete, [0]);
+    let mut disk = sample_log();
+    disk.synced.insert(0, vec![7; BLOCK]);
+    assert_eq!(disk.recover(true).unwrap().resume.delete, [0]);
 }
 
 #[test]
 fn case_b_bytes_after_the_end_of_an_inner_segment_are_ignored() {
-    let mut medium = history();
-    file(&mut medium, 1).extend([7; BLOCK]);
-    assert_eq!(medium.recover(true), history().recover(true));
+    let mut disk = sample_log();
+    file(&mut disk, 1).extend([7; BLOCK]);
+    assert_eq!(disk.recover(true), sample_log().recover(true));
 }
 
 #[test]
-fn case_c_a_whole_log_is_kept() {
-    let recovered = history().recover(true).unwrap();
+fn case_c_an_intact_log_is_kept() {
+    let recovered = sample_log().recover(true).unwrap();
     assert_eq!((recovered.entries.len(), recovered.cut, recovered.resume.delete), (20, None, vec![]));
 }
 
 #[test]
-fn case_d_a_torn_last_batch_is_cut() {
-    let mut medium = history();
-    let (newest, last) = last_batch(&medium);
-    file(&mut medium, newest)[last] ^= 1;
-    assert_eq!(medium.recover(true).unwrap().cut, Some((newest, last as u64)));
+fn case_d_a_torn_last_batch_is_truncated() {
+    let mut disk = sample_log();
+    let (newest, last) = last_batch(&disk);
+    file(&mut disk, newest)[last] ^= 1;
+    assert_eq!(disk.recover(true).unwrap().cut, Some((newest, last as u64)));
 }
 
 #[test]
-fn case_e_a_segment_that_was_only_begun_is_deleted() {
-    let mut medium = history();
-    let (newest, _) = last_batch(&medium);
-    medium.synced.insert(newest + 1, encode_segment_header(LOG, newest + 1));
-    assert_eq!(medium.recover(true).unwrap().resume.delete, [newest + 1]);
+fn case_e_a_segment_without_a_base_is_deleted() {
+    let mut disk = sample_log();
+    let (newest, _) = last_batch(&disk);
+    disk.synced.insert(newest + 1, encode_segment_header(LOG, newest + 1));
+    assert_eq!(disk.recover(true).unwrap().resume.delete, [newest + 1]);
 }
 
 #[test]
-fn case_f_a_bad_batch_with_a_successor_is_damage() {
-    let (newest, last) = last_batch(&history());
+fn case_f_a_bad_batch_with_a_successor_is_corruption() {
+    let (newest, last) = last_batch(&sample_log());
     for (label, segment, offset) in [("F1", 1, 3 * BLOCK), ("F2", newest, last - BLOCK), ("F3", newest, BLOCK)] {
-        let mut medium = history();
-        file(&mut medium, segment)[offset] ^= 1;
-        assert_eq!(refused(&medium, 'F'), (segment, offset), "case {label}");
+        let mut disk = sample_log();
+        file(&mut disk, segment)[offset] ^= 1;
+        assert_eq!(corruption_at(&disk, 'F'), (segment, offset), "case {label}");
     }
 }
 
 #[test]
 fn cases_g_and_h_a_log_without_a_base_is_fresh_unless_it_was_in_use() {
-    let mut medium = Medium::default();
-    medium.synced.insert(1, encode_segment_header(LOG, 1));
-    assert_eq!(medium.recover(false).unwrap().log, None);
-    assert_eq!(refused(&medium, 'H'), (1, BLOCK));
+    let mut disk = FakeDisk::default();
+    disk.synced.insert(1, encode_segment_header(LOG, 1));
+    assert_eq!(disk.recover(false).unwrap().log, None);
+    assert_eq!(corruption_at(&disk, 'H'), (1, BLOCK));
 }
 
 #[test]
-fn case_i_a_missing_segment_is_damage() {
-    let mut medium = history();
-    medium.synced.remove(&2);
-    assert_eq!(refused(&medium, 'I'), (2, 0));
+fn case_i_a_missing_segment_is_corruption() {
+    let mut disk = sample_log();
+    disk.synced.remove(&2);
+    assert_eq!(corruption_at(&disk, 'I'), (2, 0));
 }
 
-fn file(medium: &mut Medium, segment: u64) -> &mut Vec<u8> {
-    medium.synced.get_mut(&segment).expect("the segment exists")
+fn file(disk: &mut FakeDisk, segment: u64) -> &mut Vec<u8> {
+    disk.synced.get_mut(&segment).expect("the segment exists")
 }
 
 /// Its segment and offset.
-fn last_batch(medium: &Medium) -> (u64, usize) {
-    let (segment, offset, _) = medium.recover(true).expect("whole").last_batch_at.expect("a batch");
+fn last_batch(disk: &FakeDisk) -> (u64, usize) {
+    let (segment, offset, _) = disk.recover(true).expect("whole").last_batch_at.expect("a batch");
     (segment, offset as usize)
 }
 
 /// Segment and offset of the damage, whose text has to name this case.
-fn refused(medium: &Medium, case: char) -> (u64, usize) {
-    let damage = medium.recover(true).expect_err("damage");
-    assert!(damage.to_string().ends_with(&format!("(recovery case {case})")), "{damage}");
-    (damage.segment, damage.offset as usize)
+fn corruption_at(disk: &FakeDisk, case: char) -> (u64, usize) {
+    let error = disk.recover(true).expect_err("damage");
+    assert!(error.to_string().ends_with(&format!("(recovery case {case})")), "{error}");
+    (error.segment, error.offset as usize)
 }

@@ -18,12 +18,12 @@ const SMALL: LogOptions = LogOptions { segment_bytes: 8 * BLOCK_BYTES, batch_byt
 
 /// Segment files with what is on the medium and what was written since the last sync.
 #[derive(Clone, Default)]
-struct Medium {
+struct FakeDisk {
     synced: BTreeMap<u64, Vec<u8>>,
     unsynced: Vec<(u64, u64, Vec<u8>)>,
 }
 
-impl Medium {
+impl FakeDisk {
     fn perform(&mut self, step: &WriteStep) {
         match step {
             WriteStep::Create { segment, len, header } => {
@@ -66,7 +66,7 @@ impl Medium {
         }
     }
 
-    fn recover(&self, known: bool) -> Result<Recovered, Damage> {
+    fn recover(&self, known: bool) -> Result<Recovered, LogCorruption> {
         let log = known.then_some(LOG);
         let facts = self.synced.iter().map(|(&n, bytes)| (n, scan_segment(n, &bytes.clone().into(), log)));
         let mut recovered = recover(&facts.collect(), log, None)?;
@@ -117,16 +117,16 @@ proptest! {
     /// After crashes at any point, all that was acknowledged is there, and all that is there was pushed, in order.
     #[test]
     fn acknowledged_records_survive_and_nothing_is_invented(actions in proptest::collection::vec(action(), 1..60)) {
-        let mut medium = Medium::default();
+        let mut disk = FakeDisk::default();
         let mut pushed: Vec<Record> = Vec::new();
         let mut durable = 0;
-        let open = |medium: &mut Medium, known: bool| {
-            let recovered = medium.recover(known).expect("no damage was done");
+        let open = |disk: &mut FakeDisk, known: bool| {
+            let recovered = disk.recover(known).expect("no damage was done");
             let (writer, first) = LogWriter::open(LOG, SMALL, recovered.resume.clone());
-            first.steps.iter().for_each(|step| medium.perform(step));
+            first.steps.iter().for_each(|step| disk.perform(step));
             (writer, recovered)
         };
-        let (mut writer, _) = open(&mut medium, false);
+        let (mut writer, _) = open(&mut disk, false);
         writer.on_done();
         let mut tickets_before = 0;
         for action in actions {
@@ -152,7 +152,7 @@ proptest! {
                     pushed.push(Record::Truncate(after));
                 }
                 Action::Flush => if let Some(flush) = writer.next_batch() {
-                    flush.steps.iter().for_each(|step| medium.perform(step));
+                    flush.steps.iter().for_each(|step| disk.perform(step));
                     writer.on_done();
                     durable = tickets_before + flush.through as usize;
                 } else {
@@ -160,12 +160,12 @@ proptest! {
                 },
                 Action::Crash { steps, coins, power } => {
                     if let Some(flush) = writer.next_batch() {
-                        flush.steps.iter().take(steps as usize).for_each(|step| medium.perform(step));
+                        flush.steps.iter().take(steps as usize).for_each(|step| disk.perform(step));
                     }
                     let mut coins = coins;
-                    medium.power_loss(|| { coins = coins.rotate_left(1); !power || coins & 1 == 1 });
-                    let again = medium.recover(true).expect("no damage was done");
-                    let (next, recovered) = open(&mut medium, true);
+                    disk.power_loss(|| { coins = coins.rotate_left(1); !power || coins & 1 == 1 });
+                    let again = disk.recover(true).expect("no damage was done");
+                    let (next, recovered) = open(&mut disk, true);
                     prop_assert_eq!(&again.entries, &recovered.entries);
                     writer = next;
                     writer.on_done();
@@ -191,30 +191,30 @@ proptest! {
     }
 }
 
-fn history() -> Medium {
-    let mut medium = Medium::default();
+fn sample_log() -> FakeDisk {
+    let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| medium.perform(step));
+    first.steps.iter().for_each(|step| disk.perform(step));
     writer.on_done();
     for index in 0..20 {
         let payload = Payload::Command(Bytes::from(vec![index as u8; 1000]).into());
         writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
         let flush = writer.next_batch().expect("a record is queued");
-        flush.steps.iter().for_each(|step| medium.perform(step));
+        flush.steps.iter().for_each(|step| disk.perform(step));
         writer.on_done();
     }
     writer.push_seal();
     let flush = writer.next_batch().expect("a seal is wanted");
-    flush.steps.iter().for_each(|step| medium.perform(step));
-    medium
+    flush.steps.iter().for_each(|step| disk.perform(step));
+    disk
 }
 
 /// The base before the bad one needs segments that were deleted after it: recovery must not report those as missing.
 #[test]
-fn a_bad_newest_base_is_named_though_older_segments_are_gone() {
-    let mut medium = Medium::default();
+fn a_corrupt_newest_base_is_reported_instead_of_purged_segments() {
+    let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| medium.perform(step));
+    first.steps.iter().for_each(|step| disk.perform(step));
     writer.on_done();
     let entries = (0..20).map(|index| {
         let payload = Payload::Command(Bytes::from(vec![7; 1000]).into());
@@ -223,45 +223,45 @@ fn a_bad_newest_base_is_named_though_older_segments_are_gone() {
     for record in entries.chain([Record::Purge(LogId::new(1, 15))]) {
         writer.push(record);
         let flush = writer.next_batch().expect("a record is queued");
-        flush.steps.iter().for_each(|step| medium.perform(step));
+        flush.steps.iter().for_each(|step| disk.perform(step));
         writer.on_done();
     }
-    let recovered = |medium: &Medium| {
-        let facts = medium.synced.iter().map(|(&n, bytes)| (n, scan_segment(n, &bytes.clone().into(), Some(LOG))));
+    let recovered = |disk: &FakeDisk| {
+        let facts = disk.synced.iter().map(|(&n, bytes)| (n, scan_segment(n, &bytes.clone().into(), Some(LOG))));
         recover(&facts.collect(), Some(LOG), Some(LogId::new(1, 15)))
     };
-    assert!(!medium.synced.contains_key(&1) && recovered(&medium).is_ok());
-    let mut last = medium.synced.last_entry().expect("segments");
+    assert!(!disk.synced.contains_key(&1) && recovered(&disk).is_ok());
+    let mut last = disk.synced.last_entry().expect("segments");
     last.get_mut()[BLOCK_BYTES as usize + 8] ^= 1;
     let newest = *last.key();
-    let damage = recovered(&medium).expect_err("the base was durable");
-    assert_eq!((damage.segment, damage.offset), (newest, BLOCK_BYTES), "{damage}");
+    let error = recovered(&disk).expect_err("the base was durable");
+    assert_eq!((error.segment, error.offset), (newest, BLOCK_BYTES), "{error}");
     // Nothing else is left but a segment that was just being created.
-    medium.synced.retain(|segment, _| *segment == newest);
-    medium.synced.insert(newest + 1, vec![0; 4 * BLOCK_BYTES as usize]);
-    let damage = recovered(&medium).expect_err("the base was durable");
-    assert_eq!((damage.segment, &damage.kind), (newest, &DamageKind::NoBase), "{damage}");
+    disk.synced.retain(|segment, _| *segment == newest);
+    disk.synced.insert(newest + 1, vec![0; 4 * BLOCK_BYTES as usize]);
+    let error = recovered(&disk).expect_err("the base was durable");
+    assert_eq!((error.segment, &error.kind), (newest, &CorruptionKind::NoBase), "{error}");
 }
 
 /// Rot in the only base, then a power loss while the next segment was begun.
 #[test]
-fn without_any_base_the_segment_that_had_one_is_named() {
-    let mut medium = history();
-    let oldest = *medium.synced.keys().next().expect("segments");
+fn a_lost_only_base_is_reported_at_its_segment() {
+    let mut disk = sample_log();
+    let oldest = *disk.synced.keys().next().expect("segments");
     let next = oldest + 1;
-    medium.synced.retain(|number, _| *number <= next);
-    medium.synced.get_mut(&oldest).expect("exists")[BLOCK_BYTES as usize + 8] ^= 1;
+    disk.synced.retain(|number, _| *number <= next);
+    disk.synced.get_mut(&oldest).expect("exists")[BLOCK_BYTES as usize + 8] ^= 1;
     // The header of the next segment was synced on its own; its base was torn.
-    medium.synced.get_mut(&next).expect("exists")[BLOCK_BYTES as usize..].fill(0);
-    let damage = medium.recover(true).expect_err("the base was durable");
-    assert_eq!((damage.segment, damage.offset, damage.kind), (oldest, BLOCK_BYTES, DamageKind::NoBase));
+    disk.synced.get_mut(&next).expect("exists")[BLOCK_BYTES as usize..].fill(0);
+    let error = disk.recover(true).expect_err("the base was durable");
+    assert_eq!((error.segment, error.offset, error.kind), (oldest, BLOCK_BYTES, CorruptionKind::NoBase));
 }
 
 /// Its checksums are right, but no log writes such a base. So this is no interrupted start of a segment, which could be deleted.
 #[test]
-fn a_base_that_needs_later_segments_is_damage() {
-    let mut medium = history();
-    let (&newest, bytes) = medium.synced.last_key_value().expect("segments");
+fn a_base_that_needs_later_segments_is_corruption() {
+    let mut disk = sample_log();
+    let (&newest, bytes) = disk.synced.last_key_value().expect("segments");
     let facts = scan_segment(newest, &bytes.clone().into(), Some(LOG));
     let last = facts.batches.last().expect("a base").header;
     let next = newest + 1;
@@ -273,51 +273,51 @@ fn a_base_that_needs_later_segments_is_damage() {
         let mut file = encode_segment_header(LOG, next);
         file.resize(BLOCK_BYTES as usize, 0);
         file.extend(batch);
-        medium.synced.insert(next, file);
-        let damage = medium.recover(true).expect_err("a base that cannot be");
-        assert_eq!((damage.segment, damage.offset), (next, BLOCK_BYTES));
-        assert!(matches!(damage.kind, DamageKind::Unreadable(_)), "{damage}");
+        disk.synced.insert(next, file);
+        let error = disk.recover(true).expect_err("a base that cannot be");
+        assert_eq!((error.segment, error.offset), (next, BLOCK_BYTES));
+        assert!(matches!(error.kind, CorruptionKind::Unreadable(_)), "{error}");
     }
 }
 
 /// One flipped bit in any block that a sealed log needs: recovery refuses, or the block is not needed any more.
 #[test]
-fn damage_to_synced_and_sealed_data_is_never_cut_as_a_torn_tail() {
-    let whole = history();
+fn corruption_of_sealed_data_is_never_truncated_as_a_torn_tail() {
+    let whole = sample_log();
     let expected = whole.recover(true).expect("whole").entries;
     assert_eq!(expected.len(), 20);
-    let mut refused = 0;
+    let mut rejected = 0;
     for (&segment, bytes) in &whole.synced {
         for at in (0..bytes.len()).step_by(97) {
-            let mut rotten = whole.clone();
-            rotten.synced.get_mut(&segment).expect("exists")[at] ^= 0x10;
-            match rotten.recover(true) {
-                Err(damage) => {
-                    let named = (damage.segment, damage.offset <= at as u64);
-                    assert_eq!(named, (segment, true), "byte {at}: {damage}");
-                    refused += 1;
+            let mut corrupt = whole.clone();
+            corrupt.synced.get_mut(&segment).expect("exists")[at] ^= 0x10;
+            match corrupt.recover(true) {
+                Err(error) => {
+                    let named = (error.segment, error.offset <= at as u64);
+                    assert_eq!(named, (segment, true), "byte {at}: {error}");
+                    rejected += 1;
                 }
                 // Padding, preallocated space and the last seal (which nothing follows) carry no record.
                 Ok(recovered) => assert_eq!(recovered.entries, expected, "segment {segment} byte {at}"),
             }
         }
     }
-    assert!(refused > 100, "only {refused} flips were seen");
+    assert!(rejected > 100, "only {rejected} flips were seen");
 }
 
 /// No crash makes a segment shorter than its last batch, so a file that was cut there has lost durable data.
 #[test]
-fn a_segment_cut_inside_a_batch_is_damage() {
-    let whole = history();
+fn a_segment_truncated_inside_a_batch_is_corruption() {
+    let whole = sample_log();
     let (&newest, bytes) = whole.synced.last_key_value().expect("segments");
     let end = scan_segment(newest, &bytes.clone().into(), Some(LOG)).end() as usize;
     // Its last batch is a seal: one block, of which the header takes 64 bytes.
     for len in [end - 1, end - 2000, end - BLOCK_BYTES as usize + BATCH_HEADER_BYTES] {
         let mut cut = whole.clone();
         cut.synced.get_mut(&newest).expect("exists").truncate(len);
-        let damage = cut.recover(true).expect_err("durable bytes are gone");
-        assert_eq!((damage.segment, damage.offset), (newest, end as u64 - BLOCK_BYTES));
-        assert_eq!(damage.kind, DamageKind::BadBatch);
+        let error = cut.recover(true).expect_err("durable bytes are gone");
+        assert_eq!((error.segment, error.offset), (newest, end as u64 - BLOCK_BYTES));
+        assert_eq!(error.kind, CorruptionKind::BadBatch);
     }
     let mut cut = whole.clone();
     cut.synced.get_mut(&newest).expect("exists").truncate(end);
@@ -326,9 +326,9 @@ fn a_segment_cut_inside_a_batch_is_damage() {
 
 /// A newer program may go on in a segment of this one, and its last flush must not be cut as if it were torn.
 #[test]
-fn a_batch_of_a_newer_format_is_refused_and_not_cut() {
-    let mut medium = history();
-    let (&newest, bytes) = medium.synced.last_key_value().expect("segments");
+fn a_batch_of_a_newer_format_is_rejected_and_not_truncated() {
+    let mut disk = sample_log();
+    let (&newest, bytes) = disk.synced.last_key_value().expect("segments");
     let last = scan_segment(newest, &bytes.clone().into(), Some(LOG)).batches.last().expect("a batch").header;
     let buf = vec![0; BATCH_HEADER_BYTES];
     let (seq, end) = (last.sequence + 1, last.end() as usize);
@@ -336,35 +336,35 @@ fn a_batch_of_a_newer_format_is_refused_and_not_cut() {
     batch[4] = 2;
     let crc = crc32c::crc32c(&batch[..60]).to_le_bytes();
     batch[60..64].copy_from_slice(&crc);
-    let file = medium.synced.get_mut(&newest).expect("exists");
+    let file = disk.synced.get_mut(&newest).expect("exists");
     file.resize(file.len().max(end + batch.len()), 0);
     file[end..end + batch.len()].copy_from_slice(&batch);
-    let damage = medium.recover(true).expect_err("this program cannot read all of the log");
-    assert_eq!((damage.segment, damage.offset), (newest, last.end()));
-    assert!(damage.kind.is_newer() && damage.to_string().contains("format 2, this one knows 1"), "{damage}");
+    let error = disk.recover(true).expect_err("this program cannot read all of the log");
+    assert_eq!((error.segment, error.offset), (newest, last.end()));
+    assert!(error.kind.is_newer() && error.to_string().contains("format 2, this one knows 1"), "{error}");
 }
 
 #[test]
-fn a_counter_at_its_end_is_refused_and_never_repeated() {
-    for (epoch, refused) in [(COUNTER_MAX - 2, false), (COUNTER_MAX - 1, true), (u64::MAX - 1, true)] {
-        let mut medium = Medium::default();
+fn an_exhausted_counter_is_rejected_and_never_wraps() {
+    for (epoch, rejected) in [(COUNTER_MAX - 2, false), (COUNTER_MAX - 1, true), (u64::MAX - 1, true)] {
+        let mut disk = FakeDisk::default();
         let base = Base { boot_epoch: epoch, ..Base::default() };
         let (writer, first) = LogWriter::open(LOG, SMALL, Resume { base, ..Resume::default() });
         assert_eq!(writer.boot_epoch(), epoch + 1);
-        first.steps.iter().for_each(|step| medium.perform(step));
-        match medium.recover(true) {
-            Ok(recovered) => assert!(!refused && recovered.resume.base.boot_epoch == epoch + 1),
-            Err(damage) => assert!(refused && damage.kind == DamageKind::CounterTooHigh, "{damage}"),
+        first.steps.iter().for_each(|step| disk.perform(step));
+        match disk.recover(true) {
+            Ok(recovered) => assert!(!rejected && recovered.resume.base.boot_epoch == epoch + 1),
+            Err(error) => assert!(rejected && error.kind == CorruptionKind::CounterTooHigh, "{error}"),
         }
     }
 }
 
 /// A scan finds each record where the flush said that it is, with the same CRC.
 #[test]
-fn places_from_the_writer_are_those_that_recovery_finds() {
-    let mut medium = Medium::default();
+fn writer_and_recovery_agree_on_record_locations() {
+    let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| medium.perform(step));
+    first.steps.iter().for_each(|step| disk.perform(step));
     writer.on_done();
     let mut placed = Vec::new();
     for index in 0..20 {
@@ -372,21 +372,21 @@ fn places_from_the_writer_are_those_that_recovery_finds() {
         writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
         if index % 3 == 0 {
             let flush = writer.next_batch().expect("a record is queued");
-            flush.steps.iter().for_each(|step| medium.perform(step));
+            flush.steps.iter().for_each(|step| disk.perform(step));
             writer.on_done();
-            placed.extend(flush.placed.into_iter().map(|(_, id, place)| (id, place, false)));
+            placed.extend(flush.placed.into_iter().map(|(_, id, location)| (id, location, false)));
         }
     }
-    assert_eq!(medium.recover(true).expect("whole").entries, placed);
-    for (_, place, _) in &placed {
-        let at = place.offset as usize;
-        let record = &medium.synced[&place.segment][at..at + place.len as usize];
-        assert_eq!(record::checksum(record), place.crc);
+    assert_eq!(disk.recover(true).expect("whole").entries, placed);
+    for (_, location, _) in &placed {
+        let at = location.offset as usize;
+        let record = &disk.synced[&location.segment][at..at + location.len as usize];
+        assert_eq!(record::checksum(record), location.crc);
     }
 }
 
 #[test]
-fn a_roll_gives_space_back_before_it_asks_for_some() {
+fn rotation_trims_the_old_segment_before_allocating_the_next() {
     let (mut writer, _) = LogWriter::open(LOG, SMALL, Resume::default());
     writer.on_done();
     writer.set_segment_bytes(5 * BLOCK_BYTES);
@@ -407,7 +407,7 @@ fn a_roll_gives_space_back_before_it_asks_for_some() {
 
 /// Zeros are written ahead of batches, in few writes, and never after the segment's end.
 #[test]
-fn zeros_go_ahead_of_batches() {
+fn segments_are_zero_filled_ahead_of_small_batches() {
     let options = LogOptions { segment_bytes: 256 * BLOCK_BYTES, ..SMALL };
     let (mut writer, _) = LogWriter::open(LOG, options, Resume::default());
     writer.on_done();
@@ -448,29 +448,29 @@ fn large_batches_are_written_once() {
 }
 
 #[test]
-fn a_missing_segment_or_log_is_damage_not_an_empty_log() {
-    let mut medium = history();
-    let oldest = *medium.synced.keys().next().expect("segments");
-    medium.synced.remove(&oldest);
-    let damage = medium.recover(true).expect_err("a needed segment is gone");
-    assert_eq!((damage.segment, damage.kind), (oldest, DamageKind::MissingSegment));
-    let mut medium = history();
-    let inner = *medium.synced.keys().nth(1).expect("segments");
-    medium.synced.remove(&inner);
-    let damage = medium.recover(true).expect_err("a needed segment is gone");
-    assert_eq!((damage.segment, damage.kind), (inner, DamageKind::MissingSegment));
-    let gone = Medium::default();
-    let damage = gone.recover(true).expect_err("the log is gone");
-    assert_eq!((damage.segment, damage.kind), (1, DamageKind::MissingSegment));
+fn a_missing_segment_or_log_is_corruption_not_an_empty_log() {
+    let mut disk = sample_log();
+    let oldest = *disk.synced.keys().next().expect("segments");
+    disk.synced.remove(&oldest);
+    let error = disk.recover(true).expect_err("a needed segment is gone");
+    assert_eq!((error.segment, error.kind), (oldest, CorruptionKind::MissingSegment));
+    let mut disk = sample_log();
+    let inner = *disk.synced.keys().nth(1).expect("segments");
+    disk.synced.remove(&inner);
+    let error = disk.recover(true).expect_err("a needed segment is gone");
+    assert_eq!((error.segment, error.kind), (inner, CorruptionKind::MissingSegment));
+    let gone = FakeDisk::default();
+    let error = gone.recover(true).expect_err("the log is gone");
+    assert_eq!((error.segment, error.kind), (1, CorruptionKind::MissingSegment));
     assert!(gone.recover(false).is_ok());
 }
 
 /// Case J.
 #[test]
-fn the_store_decides_where_log_and_store_disagree() {
-    let medium = history();
+fn the_log_is_reset_when_it_disagrees_with_the_store() {
+    let disk = sample_log();
     let facts: BTreeMap<_, _> =
-        medium.synced.iter().map(|(&n, b)| (n, scan_segment(n, &b.clone().into(), Some(LOG)))).collect();
+        disk.synced.iter().map(|(&n, b)| (n, scan_segment(n, &b.clone().into(), Some(LOG)))).collect();
     let keep = recover(&facts, Some(LOG), Some(LogId::new(1, 10))).expect("agrees");
     assert_eq!((keep.reset, keep.entries.len()), (false, 20));
     for installed in [LogId::new(2, 10), LogId::new(1, 50)] {
@@ -482,9 +482,9 @@ fn the_store_decides_where_log_and_store_disagree() {
 
 #[test]
 fn purging_deletes_segments_and_keeps_the_vote() {
-    let mut medium = Medium::default();
+    let mut disk = FakeDisk::default();
     let (mut writer, first) = LogWriter::open(LOG, SMALL, Resume::default());
-    first.steps.iter().for_each(|step| medium.perform(step));
+    first.steps.iter().for_each(|step| disk.perform(step));
     writer.on_done();
     let vote = Vote { term: 3, node: NodeId(9), committed: true };
     let mut records = vec![Record::Vote(vote)];
@@ -498,17 +498,17 @@ fn purging_deletes_segments_and_keeps_the_vote() {
     for record in records {
         writer.push(record);
         let flush = writer.next_batch().expect("a record is queued");
-        flush.steps.iter().for_each(|step| medium.perform(step));
+        flush.steps.iter().for_each(|step| disk.perform(step));
         writer.on_done();
     }
-    assert!(medium.synced.len() < 5, "{} segments are left", medium.synced.len());
-    assert!(!medium.synced.contains_key(&1));
+    assert!(disk.synced.len() < 5, "{} segments are left", disk.synced.len());
+    assert!(!disk.synced.contains_key(&1));
     let facts: BTreeMap<_, _> =
-        medium.synced.iter().map(|(&n, b)| (n, scan_segment(n, &b.clone().into(), Some(LOG)))).collect();
+        disk.synced.iter().map(|(&n, b)| (n, scan_segment(n, &b.clone().into(), Some(LOG)))).collect();
     let recovered = recover(&facts, Some(LOG), Some(LogId::new(3, 37))).expect("whole");
     assert_eq!(recovered.resume.base.vote, Some(vote));
     assert_eq!(recovered.entries.first().map(|(id, ..)| id.index), Some(36));
     let behind = recover(&facts, Some(LOG), Some(LogId::new(3, 20))).expect_err("the store is too old");
-    assert!(matches!(behind.kind, DamageKind::StoreBehindPurge { .. }));
+    assert!(matches!(behind.kind, CorruptionKind::StoreBehindPurge { .. }));
     assert!(behind.to_string().ends_with("(recovery case K)"), "{behind}");
 }

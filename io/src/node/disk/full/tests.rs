@@ -127,7 +127,7 @@ async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-fn refused(result: Result<(), WriteError>) -> bool {
+fn is_rejected(result: Result<(), WriteError>) -> bool {
     match result {
         Ok(()) => false,
         Err(WriteError::NotApplied(Reason::DiskFull(whose))) => {
@@ -139,7 +139,7 @@ fn refused(result: Result<(), WriteError>) -> bool {
 }
 
 #[test]
-fn a_full_follower_takes_no_commands_and_catches_up_when_there_is_space() {
+fn full_follower_rejects_commands_and_catches_up_when_space_is_freed() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
@@ -176,19 +176,19 @@ fn a_full_follower_takes_no_commands_and_catches_up_when_there_is_space() {
 }
 
 #[test]
-fn a_full_leader_hands_over_and_does_not_campaign() {
+fn full_leader_transfers_leadership_and_does_not_campaign() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(3).await;
         let old = cluster.leader().await;
         cluster.disks[old].fill();
-        let mut refusals = 0;
+        let mut rejections = 0;
         let start = Instant::now();
         while cluster.leader().await == old {
-            refusals += u32::from(refused(cluster.write(old).await));
+            rejections += u32::from(is_rejected(cluster.write(old).await));
             assert!(start.elapsed() < Duration::from_secs(15), "it still leads");
             TokioRuntime::sleep(Duration::from_millis(5)).await;
         }
-        assert!(refusals > 0);
+        assert!(rejections > 0);
         // Each leader goes in turn. A node with a full disk has the whole log and could win; it waits for the others to campaign.
         // On a machine that is too busy it may win all the same, and hands over again.
         let (mut leader, mut won) = (cluster.leader().await, 0);
@@ -221,7 +221,7 @@ fn a_full_leader_hands_over_and_does_not_campaign() {
             (lost && cluster.shows_full(other, &[old])).then_some(())
         })
         .await;
-        assert!(refused(cluster.write(other).await), "two of three, and one of them full");
+        assert!(is_rejected(cluster.write(other).await), "two of three, and one of them full");
         cluster.disks[old].set_capacity(AMPLE);
         eventually("space", || (!cluster.nodes[old].disk_full()).then_some(())).await;
         eventually("the leader knows", || cluster.shows_full(other, &[]).then_some(())).await;
@@ -234,7 +234,7 @@ fn a_full_leader_hands_over_and_does_not_campaign() {
 }
 
 #[test]
-fn where_all_are_full_reads_go_on_after_restarts_too() {
+fn reads_survive_restarts_when_all_disks_are_full() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
@@ -255,7 +255,7 @@ fn where_all_are_full_reads_go_on_after_restarts_too() {
         eventually("all disks are full", || (0..3).all(|n| cluster.shows_full(n, &[0, 1, 2])).then_some(())).await;
         for through in 0..3 {
             let start = Instant::now();
-            assert!(refused(cluster.write(through).await));
+            assert!(is_rejected(cluster.write(through).await));
             assert!(start.elapsed() < Duration::from_secs(1), "refused after {:?}", start.elapsed());
             cluster.check(through).await;
         }
@@ -268,7 +268,7 @@ fn where_all_are_full_reads_go_on_after_restarts_too() {
         cluster.leader().await;
         for through in 0..3 {
             cluster.check(through).await;
-            assert!(refused(cluster.write(through).await));
+            assert!(is_rejected(cluster.write(through).await));
         }
         cluster.disks.iter().for_each(|disk| disk.set_capacity(AMPLE));
         eventually("no disk is full", || (0..3).all(|n| cluster.shows_full(n, &[])).then_some(())).await;
@@ -283,7 +283,7 @@ fn where_all_are_full_reads_go_on_after_restarts_too() {
 /// The leader had taken the write before it knew that the others have no space. So it is in the leader's log, and is committed as soon
 /// as there is space: to call it *not applied* would be wrong. A change of the members behind it waits, too.
 #[test]
-fn what_waits_for_space_is_unknown_and_says_whose_disk_is_full() {
+fn blocked_write_has_unknown_outcome_and_names_the_full_disks() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
@@ -308,11 +308,11 @@ fn what_waits_for_space_is_unknown_and_says_whose_disk_is_full() {
         says_whose(&reason);
 
         let gone = cluster.nodes[others[0]].node_id().to_string();
-        let begun = Instant::now();
+        let started = Instant::now();
         let waits = cluster.nodes[leader].remove_member(&gone, true).await;
         let Err(MemberError::Unknown(reason)) = waits else { panic!("{waits:?}") };
         says_whose(&reason);
-        assert!(begun.elapsed() < Duration::from_secs(6), "after {:?}", begun.elapsed());
+        assert!(started.elapsed() < Duration::from_secs(6), "after {:?}", started.elapsed());
         let next = cluster.nodes[leader].remove_member(&gone, true).await;
         assert!(matches!(&next, Err(MemberError::Conflict(why)) if why.contains("disk space at n")), "{next:?}");
 
@@ -358,22 +358,22 @@ async fn a_restarted_leader_commits_its_last_entry() -> bool {
 }
 
 #[test]
-fn a_log_that_fills_the_disk_makes_room() {
+fn log_is_purged_when_it_fills_the_disk() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(1).await;
         // For the reserve, and for 600 commands or so. All are of one key.
         cluster.disks[0].set_capacity(16 << 20);
-        let mut refused_times = 0;
+        let mut rejections = 0;
         for _ in 0..1500 {
-            let begun = Instant::now();
-            while refused(cluster.write(0).await) {
-                refused_times += 1;
-                assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", cluster.disks[0].room());
+            let started = Instant::now();
+            while is_rejected(cluster.write(0).await) {
+                rejections += 1;
+                assert!(started.elapsed() < Duration::from_secs(20), "{:?}", cluster.disks[0].available_bytes());
                 TokioRuntime::sleep(Duration::from_millis(100)).await;
             }
             cluster.written = 0;
         }
-        assert!(refused_times > 0, "the disk was never full");
+        assert!(rejections > 0, "the disk was never full");
         cluster.written = 1;
         cluster.check(0).await;
         cluster.stop().await;
@@ -381,7 +381,7 @@ fn a_log_that_fills_the_disk_makes_room() {
 }
 
 #[test]
-fn a_lone_node_starts_on_a_full_disk_and_serves_reads() {
+fn single_node_starts_on_a_full_disk_and_serves_reads() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(1).await;
         cluster.write(0).await.unwrap();
@@ -391,7 +391,7 @@ fn a_lone_node_starts_on_a_full_disk_and_serves_reads() {
         assert!(cluster.nodes[0].disk_full());
         cluster.leader().await;
         cluster.check(0).await;
-        assert!(refused(cluster.write(0).await));
+        assert!(is_rejected(cluster.write(0).await));
         cluster.disks[0].set_capacity(AMPLE);
         eventually("space", || (!cluster.nodes[0].disk_full()).then_some(())).await;
         cluster.write(0).await.unwrap();
@@ -402,7 +402,7 @@ fn a_lone_node_starts_on_a_full_disk_and_serves_reads() {
 
 /// On such a volume other programs can take the space at any time, also while nothing is written here.
 #[test]
-fn where_nothing_can_be_reserved_writes_are_refused_before_one_fails() {
+fn sparse_reserve_rejects_writes_before_the_disk_is_full() {
     TokioRuntime::run(async {
         let disk = SmallDisk::new(AMPLE);
         disk.reserve_nothing();
@@ -410,34 +410,38 @@ fn where_nothing_can_be_reserved_writes_are_refused_before_one_fails() {
         cluster.write(0).await.unwrap();
         for _ in 0..3 {
             // Half of what the node wants to keep.
-            cluster.disks[0].leave(2 << 20);
+            cluster.disks[0].leave_free(2 << 20);
             eventually("it notices", || cluster.nodes[0].disk_full().then_some(())).await;
-            assert!(refused(cluster.write(0).await));
+            assert!(is_rejected(cluster.write(0).await));
             cluster.nodes[0].stop().await.unwrap();
             cluster.nodes[0] = cluster.boot(0).await;
             assert!(cluster.nodes[0].disk_full());
             cluster.leader().await;
             cluster.check(0).await;
-            assert!(refused(cluster.write(0).await));
+            assert!(is_rejected(cluster.write(0).await));
             cluster.disks[0].set_capacity(AMPLE);
             eventually("space", || (!cluster.nodes[0].disk_full()).then_some(())).await;
             cluster.write(0).await.unwrap();
         }
         // The node writes until the disk is full. No write fails.
-        cluster.disks[0].leave(8 << 20);
+        cluster.disks[0].leave_free(8 << 20);
         let mut written = 0;
-        while !refused(cluster.write(0).await) {
+        while !is_rejected(cluster.write(0).await) {
             written += 1;
-            assert!(written < 1000, "{} are free", cluster.disks[0].room());
+            assert!(written < 1000, "{} are free", cluster.disks[0].available_bytes());
         }
-        assert!(written > 10 && cluster.disks[0].room() > 2 << 20, "{} are free", cluster.disks[0].room());
+        assert!(
+            written > 10 && cluster.disks[0].available_bytes() > 2 << 20,
+            "{} are free",
+            cluster.disks[0].available_bytes()
+        );
         cluster.check(0).await;
         cluster.stop().await;
     });
 }
 
 #[test]
-fn a_reserve_too_small_for_what_is_under_way_is_refused() {
+fn reserve_smaller_than_in_flight_limit_is_rejected() {
     let mut config = NodeConfig::durable("n1", "data");
     assert!(config.check_reserve().is_ok(), "the defaults");
     assert_eq!(config.in_flight_bytes_max(), 40 << 20);
@@ -451,7 +455,7 @@ fn a_reserve_too_small_for_what_is_under_way_is_refused() {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_hands_over() {
+fn leader_with_stalled_disk_transfers_leadership() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(3).await;
         let old = cluster.leader().await;
@@ -476,7 +480,7 @@ fn a_leader_whose_disk_hangs_hands_over() {
 
 /// A snapshot waits until the log has all that is in it: after a failure of the log, permanently.
 #[test]
-fn a_node_whose_log_fails_while_it_makes_a_snapshot_lets_everything_go() {
+fn log_failure_during_a_snapshot_releases_all_disk_handles() {
     TokioRuntime::run(async {
         let mut cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
@@ -498,7 +502,7 @@ fn a_node_whose_log_fails_while_it_makes_a_snapshot_lets_everything_go() {
         assert!(node.stop().await.is_err());
         drop(node);
         // This test's own, and the cluster's.
-        eventually("its disk is not in use", || (disk.users() == 1).then_some(())).await;
+        eventually("its disk is not in use", || (disk.handle_count() == 1).then_some(())).await;
         for node in &cluster.nodes {
             node.stop().await.unwrap();
         }

@@ -27,13 +27,13 @@ const SEGMENT: u64 = 256 << 10;
 const RESERVE: u64 = 2 << 20;
 const AMPLE: u64 = 1 << 30;
 
-struct Rig {
+struct Fixture {
     dir: TempDir,
     disk: SmallDisk,
     reserve: Reserve<SmallDisk>,
 }
 
-impl Rig {
+impl Fixture {
     fn new() -> Self {
         Self::on(SmallDisk::new(AMPLE))
     }
@@ -49,9 +49,9 @@ impl Rig {
         let (durable, _) = C::watch_channel(None);
         let jobs = Jobs::start(&self.disk, "log reads");
         let fresh = LogIdentity { uuid: 77, node_id: NodeId(1) };
-        let place = LogDir { disk: &self.disk, jobs: &jobs, path: &self.dir.0, reserve: &self.reserve };
+        let log_dir = LogDir { disk: &self.disk, jobs: &jobs, path: &self.dir.0, reserve: &self.reserve };
         let options = LogOptions { segment_bytes: SEGMENT, ..LogOptions::default() };
-        open(place, LogConfig { options, ..LogConfig::default() }, fresh, None, durable).await
+        open(log_dir, LogConfig { options, ..LogConfig::default() }, fresh, None, durable).await
     }
 
     /// As a start of the node does it.
@@ -84,31 +84,31 @@ async fn append(store: &mut LogStore<SmallPlatform>, indexes: std::ops::Range<u6
 }
 
 #[test]
-fn what_openraft_was_given_is_written_from_the_reserve() {
+fn accepted_appends_use_the_reserve_on_a_full_disk() {
     TokioRuntime::run(async {
-        let rig = Rig::new();
-        let mut store = rig.open().await.unwrap().store;
+        let fx = Fixture::new();
+        let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..5).await.unwrap();
-        rig.disk.fill();
+        fx.disk.fill();
         append(&mut store, 5..15).await.unwrap();
-        assert!(!rig.reserve.is_full(), "a segment has room for these");
+        assert!(!fx.reserve.is_full(), "a segment has room for these");
         for index in (15..75).step_by(10) {
             append(&mut store, index..index + 10).await.unwrap();
         }
-        assert!(rig.reserve.is_full());
-        assert!(rig.reserved() < RESERVE && rig.reserved() > RESERVE / 2, "{} are left", rig.reserved());
+        assert!(fx.reserve.is_full());
+        assert!(fx.reserved() < RESERVE && fx.reserved() > RESERVE / 2, "{} are left", fx.reserved());
         let mut reader = store.get_log_reader().await;
         assert_eq!(reader.try_get_log_entries(..).await.unwrap().len(), 75);
     });
 }
 
 #[test]
-fn votes_are_saved_and_the_node_starts_again_and_again_on_a_full_disk() {
+fn votes_and_restarts_succeed_on_a_full_disk() {
     TokioRuntime::run(async {
-        let mut rig = Rig::new();
-        let mut store = rig.open().await.unwrap().store;
+        let mut fx = Fixture::new();
+        let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..30).await.unwrap();
-        rig.disk.fill();
+        fx.disk.fill();
         let mut term = 1;
         for boot in 2..12 {
             for _ in 0..5 {
@@ -117,23 +117,23 @@ fn votes_are_saved_and_the_node_starts_again_and_again_on_a_full_disk() {
             }
             store.close().await.unwrap();
             drop(store);
-            let opened = rig.restart().await.unwrap();
-            assert!(rig.reserve.is_full());
+            let opened = fx.restart().await.unwrap();
+            assert!(fx.reserve.is_full());
             assert_eq!(opened.boot_epoch, boot);
             store = opened.store;
             let mut reader = store.get_log_reader().await;
             assert_eq!(reader.read_vote().await.unwrap(), Some(vote(term)));
             assert_eq!(reader.try_get_log_entries(..).await.unwrap().len(), 30);
         }
-        let lens = rig.segment_lens();
+        let lens = fx.segment_lens();
         assert!(lens.len() > 10 && lens.iter().rev().take(10).all(|len| *len <= 64 << 10), "{lens:?}");
-        assert!(rig.reserved() > RESERVE / 8, "{} are left", rig.reserved());
+        assert!(fx.reserved() > RESERVE / 8, "{} are left", fx.reserved());
 
-        rig.disk.set_capacity(AMPLE);
-        rig.reserve.refill().unwrap();
-        assert!(!rig.reserve.is_full() && rig.reserved() == RESERVE);
+        fx.disk.set_capacity(AMPLE);
+        fx.reserve.refill().unwrap();
+        assert!(!fx.reserve.is_full() && fx.reserved() == RESERVE);
         append(&mut store, 30..40).await.unwrap();
-        let lens = rig.segment_lens();
+        let lens = fx.segment_lens();
         assert!(
             lens.iter().rev().take(1).all(|len| *len == SEGMENT),
             "segments have their full length again: {lens:?}"
@@ -142,13 +142,13 @@ fn votes_are_saved_and_the_node_starts_again_and_again_on_a_full_disk() {
 }
 
 #[test]
-fn a_reserve_that_is_used_up_stops_the_node_and_loses_nothing() {
+fn exhausted_reserve_stops_the_node_without_data_loss() {
     TokioRuntime::run(async {
-        let mut rig = Rig::new();
-        let mut store = rig.open().await.unwrap().store;
+        let mut fx = Fixture::new();
+        let mut store = fx.open().await.unwrap().store;
         // Otherwise no segment but the last would be needed.
         append(&mut store, 0..1).await.unwrap();
-        rig.disk.fill();
+        fx.disk.fill();
         let mut term = 0;
         let failed = loop {
             match store.save_vote(&vote(term + 1)).await {
@@ -158,81 +158,85 @@ fn a_reserve_that_is_used_up_stops_the_node_and_loses_nothing() {
             assert!(term < 10_000);
         };
         assert!(term > 100, "the reserve was good for {term} votes");
-        assert_eq!((failed.kind(), rig.reserved()), (io::ErrorKind::StorageFull, 0));
+        assert_eq!((failed.kind(), fx.reserved()), (io::ErrorKind::StorageFull, 0));
         assert!(store.save_vote(&vote(term + 1)).await.is_err() && store.close().await.is_err(), "it went on");
         drop(store);
         // What the failed creation took may be enough for one more segment, once it is removed.
-        rig.disk.fill();
-        let mut refused = rig.restart().await;
+        fx.disk.fill();
+        let mut rejected = fx.restart().await;
         for _ in 0..3 {
-            let Ok(opened) = refused else { break };
+            let Ok(opened) = rejected else { break };
             opened.store.close().await.unwrap();
-            rig.disk.fill();
-            refused = rig.restart().await;
+            fx.disk.fill();
+            rejected = fx.restart().await;
         }
-        let error = StartError::from(refused.unwrap_err());
+        let error = StartError::from(rejected.unwrap_err());
         assert_eq!(error.exit_code(), exit_code::DISK_FAILED);
         assert!(error.to_string().contains(&format!("free {} bytes", RESERVE + SEGMENT)), "{error}");
 
-        rig.disk.set_capacity(AMPLE);
-        let mut store = rig.restart().await.unwrap().store;
+        fx.disk.set_capacity(AMPLE);
+        let mut store = fx.restart().await.unwrap().store;
         let found = store.get_log_reader().await.read_vote().await.unwrap();
         assert!(found >= Some(vote(term)), "{found:?} after {term}");
     });
 }
 
 #[test]
-fn segments_that_are_kept_for_later_are_given_back() {
+fn spare_segments_are_deleted_on_a_full_disk() {
     TokioRuntime::run(async {
-        let rig = Rig::new();
-        let mut store = rig.open().await.unwrap().store;
+        let fx = Fixture::new();
+        let mut store = fx.open().await.unwrap().store;
         for index in (0..100).step_by(10) {
             append(&mut store, index..index + 10).await.unwrap();
         }
         store.purge(log_id_to(LogId::new(1, 95))).await.unwrap();
         append(&mut store, 100..101).await.unwrap();
         append(&mut store, 101..102).await.unwrap();
-        let kept = rig.segment_lens().len();
-        rig.reserve.mark_full();
-        store.make_room();
+        let kept = fx.segment_lens().len();
+        fx.reserve.mark_full();
+        store.release_spares();
         store.save_vote(&vote(1)).await.unwrap();
-        assert!(kept > 4 && rig.segment_lens().len() < 4, "{kept}, then {:?}", rig.segment_lens());
+        assert!(kept > 4 && fx.segment_lens().len() < 4, "{kept}, then {:?}", fx.segment_lens());
         assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap().len(), 6);
     });
 }
 
 /// On btrfs space that is reserved can be written once.
 #[test]
-fn a_disk_that_copies_on_write_is_full_and_not_the_end() {
+fn appends_use_the_reserve_on_a_full_copy_on_write_disk() {
     TokioRuntime::run(async {
-        let rig = Rig::new();
-        rig.disk.copy_on_write();
-        let mut store = rig.open().await.unwrap().store;
+        let fx = Fixture::new();
+        fx.disk.copy_on_write();
+        let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..5).await.unwrap();
-        rig.disk.fill();
+        fx.disk.fill();
         for index in 5..75 {
             append(&mut store, index..index + 1).await.unwrap();
         }
-        assert!(rig.reserve.is_full() && rig.reserved() > RESERVE / 4, "{} are left", rig.reserved());
+        assert!(fx.reserve.is_full() && fx.reserved() > RESERVE / 4, "{} are left", fx.reserved());
         assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap().len(), 75);
     });
 }
 
 /// As ZFS does: whoever relies on a reservation there finds no space in the middle of a write.
 #[test]
-fn on_a_volume_that_reserves_nothing_the_disk_is_full_while_enough_is_free() {
+fn without_fallocate_the_disk_is_full_when_free_space_is_below_the_reserve() {
     TokioRuntime::run(async {
         let disk = SmallDisk::new(AMPLE);
         disk.reserve_nothing();
-        let mut rig = Rig::on(disk);
-        let mut store = rig.open().await.unwrap().store;
+        let mut fx = Fixture::on(disk);
+        let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..5).await.unwrap();
-        rig.disk.leave(RESERVE + SEGMENT);
+        fx.disk.leave_free(RESERVE + SEGMENT);
         let mut index = 5;
-        while !rig.reserve.is_full() {
+        while !fx.reserve.is_full() {
             append(&mut store, index..index + 1).await.unwrap();
             index += 1;
-            assert!(rig.disk.room() > RESERVE - SEGMENT, "{} are free, and nobody noticed", rig.disk.room());
+            assert!(
+                fx.disk.available_bytes() > RESERVE - SEGMENT,
+                "{} are free, and nobody noticed",
+                fx.disk.available_bytes()
+            );
         }
         assert!(index > 10, "it is full at once");
         // What was under way at that moment, some elections and restarts.
@@ -241,58 +245,58 @@ fn on_a_volume_that_reserves_nothing_the_disk_is_full_while_enough_is_free() {
             store.save_vote(&vote(term)).await.unwrap();
             store.close().await.unwrap();
             drop(store);
-            store = rig.restart().await.unwrap().store;
-            assert!(rig.reserve.is_full());
+            store = fx.restart().await.unwrap().store;
+            assert!(fx.reserve.is_full());
         }
-        assert!(rig.reserve.has_quarter() && rig.reserved() < RESERVE, "{} are left", rig.reserved());
+        assert!(fx.reserve.has_quarter_left() && fx.reserved() < RESERVE, "{} are left", fx.reserved());
         assert_eq!(store.get_log_reader().await.try_get_log_entries(..).await.unwrap().len() as u64, index + 20);
-        rig.disk.leave(RESERVE + SEGMENT - 1);
-        rig.reserve.refill().unwrap();
-        assert!(rig.reserve.is_full(), "it would be full again at once");
-        rig.disk.leave(RESERVE + SEGMENT);
-        rig.reserve.refill().unwrap();
-        assert!(!rig.reserve.is_full());
+        fx.disk.leave_free(RESERVE + SEGMENT - 1);
+        fx.reserve.refill().unwrap();
+        assert!(fx.reserve.is_full(), "it would be full again at once");
+        fx.disk.leave_free(RESERVE + SEGMENT);
+        fx.reserve.refill().unwrap();
+        assert!(!fx.reserve.is_full());
         // Other programs can take the space.
-        rig.disk.leave(RESERVE - 1);
-        rig.reserve.look();
-        assert!(rig.reserve.is_full());
+        fx.disk.leave_free(RESERVE - 1);
+        fx.reserve.check_free_space();
+        assert!(fx.reserve.is_full());
     });
 }
 
 /// No flapping: the disk is full until there is room for the reserve and for the next segment; and while there is not,
 /// trying takes nothing from others.
 #[test]
-fn the_reserve_is_refilled_when_there_is_room_for_a_segment_too() {
-    let rig = Rig::new();
-    rig.disk.fill();
-    rig.reserve.mark_full();
-    for (room, full) in [(0, true), (SEGMENT - 1, true), (SEGMENT, false)] {
-        rig.disk.set_capacity(RESERVE + room);
-        rig.reserve.refill().unwrap();
-        assert_eq!((rig.reserve.is_full(), rig.reserved(), rig.disk.room()), (full, RESERVE, room), "{room}");
+fn reserve_is_refilled_only_with_space_for_another_segment() {
+    let fx = Fixture::new();
+    fx.disk.fill();
+    fx.reserve.mark_full();
+    for (free, full) in [(0, true), (SEGMENT - 1, true), (SEGMENT, false)] {
+        fx.disk.set_capacity(RESERVE + free);
+        fx.reserve.refill().unwrap();
+        assert_eq!((fx.reserve.is_full(), fx.reserved(), fx.disk.available_bytes()), (full, RESERVE, free), "{free}");
     }
     let mut left = RESERVE;
-    rig.disk.fill();
-    let spent = rig.reserve.spend(|| {
-        left = left.min(rig.reserved());
+    fx.disk.fill();
+    let spent = fx.reserve.spend(|| {
+        left = left.min(fx.reserved());
         if left >= RESERVE / 4 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     });
     spent.unwrap();
-    assert!(rig.reserve.is_full() && !rig.reserve.has_quarter() && left > RESERVE / 8);
-    rig.reserve.refill().unwrap();
-    assert_eq!((rig.reserved(), rig.disk.room()), (left, RESERVE - left));
+    assert!(fx.reserve.is_full() && !fx.reserve.has_quarter_left() && left > RESERVE / 8);
+    fx.reserve.refill().unwrap();
+    assert_eq!((fx.reserved(), fx.disk.available_bytes()), (left, RESERVE - left));
 }
 
 /// Whatever the errno says, nothing is known about the data after a sync that failed.
 #[test]
-fn a_sync_that_fails_for_want_of_space_is_final() {
+fn sync_failure_with_enospc_is_fatal() {
     TokioRuntime::run(async {
-        let rig = Rig::new();
-        let mut store = rig.open().await.unwrap().store;
+        let fx = Fixture::new();
+        let mut store = fx.open().await.unwrap().store;
         append(&mut store, 0..5).await.unwrap();
-        rig.disk.fail_syncs();
+        fx.disk.fail_syncs();
         assert!(append(&mut store, 5..6).await.is_err());
         assert!(store.failure().is_some());
-        assert_eq!(rig.reserved(), RESERVE, "no space can make up for it");
+        assert_eq!(fx.reserved(), RESERVE, "no space can make up for it");
     });
 }

@@ -17,18 +17,18 @@ use quorate_core::log::format::{BLOCK_BYTES, LogIdentity, segment_name, spare_na
 use quorate_core::log::writer::LogOptions;
 use quorate_core::{Context, LogId, NodeId, Payload, StateMachine, StateMut, Vote};
 
-use super::{Amount, LogConfig, LogDir, LogStore, OpenError, OpenedLog, open};
+use super::{LogConfig, LogDir, LogSize, LogStore, OpenError, OpenedLog, open};
 use crate::jobs::{Jobs, lock};
-use crate::raft::state_machine::{Location, StateMachineStore, StoreConfig};
+use crate::raft::state_machine::{StateMachineStore, StoreConfig, StoreLocation};
 use crate::raft::types::{Types, entry_to, log_id_to, raft};
 use crate::reserve::Reserve;
 use crate::tokio::{RealDisk, TokioPlatform, TokioRuntime};
 
 type C = Types<TokioRuntime>;
 
-struct Nothing;
+struct NoopMachine;
 
-impl StateMachine for Nothing {
+impl StateMachine for NoopMachine {
     fn apply(&self, _: &Context, _: &Bytes, _: &mut dyn StateMut) -> Bytes {
         Bytes::new()
     }
@@ -64,8 +64,8 @@ async fn open_in(dir: &TempDir, applied: Option<LogId>) -> Result<OpenedLog<Toki
     let jobs = Jobs::start(&RealDisk, "log reads");
     let reserve = Reserve::open(&RealDisk, &dir.0, 1 << 20, 1 << 16).unwrap();
     let fresh = LogIdentity { uuid: 77, node_id: NodeId(1) };
-    let place = LogDir { disk: &RealDisk, jobs: &jobs, path: &dir.0, reserve: &reserve };
-    open(place, config(), fresh, applied, durable).await
+    let log_dir = LogDir { disk: &RealDisk, jobs: &jobs, path: &dir.0, reserve: &reserve };
+    open(log_dir, config(), fresh, applied, durable).await
 }
 
 /// A state machine for which any log is durable: the suite builds snapshots of entries that it never appended.
@@ -75,19 +75,19 @@ async fn machine() -> StateMachineStore<TokioPlatform> {
     let applier = Jobs::start(&RealDisk, "apply");
     StateMachineStore::open(
         applier,
-        Location::Memory,
+        StoreLocation::Memory,
         StoreConfig::default().dirty_bytes_max,
-        Arc::new(Nothing),
+        Arc::new(NoopMachine),
         durable,
     )
     .await
     .unwrap()
 }
 
-struct OnDisk;
-struct InMemory;
+struct DiskStoreBuilder;
+struct MemoryStoreBuilder;
 
-impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>, TempDir> for OnDisk {
+impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>, TempDir> for DiskStoreBuilder {
     async fn build(
         &self,
     ) -> Result<(TempDir, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>), StorageError<C>> {
@@ -97,7 +97,7 @@ impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>, 
     }
 }
 
-impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>> for InMemory {
+impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>> for MemoryStoreBuilder {
     async fn build(&self) -> Result<((), LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>), StorageError<C>> {
         let (durable, _) = C::watch_channel(None);
         Ok(((), LogStore::in_memory(config(), durable), machine().await))
@@ -106,12 +106,12 @@ impl StoreBuilder<C, LogStore<TokioPlatform>, StateMachineStore<TokioPlatform>> 
 
 #[test]
 fn openraft_suite_on_disk() {
-    TokioRuntime::run(Suite::test_all(OnDisk)).unwrap();
+    TokioRuntime::run(Suite::test_all(DiskStoreBuilder)).unwrap();
 }
 
 #[test]
 fn openraft_suite_in_memory() {
-    TokioRuntime::run(Suite::test_all(InMemory)).unwrap();
+    TokioRuntime::run(Suite::test_all(MemoryStoreBuilder)).unwrap();
 }
 
 fn entry(term: u64, index: u64) -> raft::Entry {
@@ -126,7 +126,7 @@ async fn append(store: &mut LogStore<TokioPlatform>, entries: Vec<raft::Entry>) 
 }
 
 #[test]
-fn a_restart_brings_back_what_was_flushed_and_counts_itself() {
+fn restart_recovers_flushed_records_and_increments_the_boot_epoch() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let first = open_in(&dir, None).await.unwrap();
@@ -154,7 +154,7 @@ fn a_restart_brings_back_what_was_flushed_and_counts_itself() {
 }
 
 #[test]
-fn what_was_committed_is_told_from_what_another_log_has() {
+fn leader_that_conflicts_with_committed_entries_is_detected() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
@@ -166,7 +166,7 @@ fn what_was_committed_is_told_from_what_another_log_has() {
         let id = LogId::new;
         let by = |term, ids: &[LogId]| {
             let leader = Vote { term, node: NodeId(2), committed: true };
-            store.contradicted_by(&leader, ids.iter().copied())
+            store.find_conflict(&leader, ids.iter().copied())
         };
         let instead = |theirs: LogId, own: LogId| Some(format!("has entry {theirs} where {own} was committed"));
         assert_eq!(by(5, &[id(2, 1), id(2, 4), id(2, 9), id(3, 10), id(3, 19), id(5, 20)]), None);
@@ -183,18 +183,18 @@ fn what_was_committed_is_told_from_what_another_log_has() {
 
         for snapshot in [id(5, 25), id(5, 40)] {
             store.record_snapshot(snapshot).await.unwrap();
-            assert_eq!(store.contradicted_by(&Vote { term: 5, node: NodeId(2), committed: true }, [id(5, 20)]), None);
+            assert_eq!(store.find_conflict(&Vote { term: 5, node: NodeId(2), committed: true }, [id(5, 20)]), None);
         }
 
         store.save_vote(&raft::Vote { committed: true, ..raft::Vote::new(5, NodeId(9)) }).await.unwrap();
-        let by = |term| store.contradicted_by(&Vote { term, node: NodeId(2), committed: true }, []);
+        let by = |term| store.find_conflict(&Vote { term, node: NodeId(2), committed: true }, []);
         assert!(by(5).is_some_and(|what| what.starts_with("leads in term 5, which node ")));
         assert_eq!(by(6), None);
     });
 }
 
 #[test]
-fn damage_to_synced_entries_is_refused_with_file_and_offset() {
+fn corrupt_synced_entry_fails_open_with_file_and_offset() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
@@ -208,9 +208,9 @@ fn damage_to_synced_entries_is_refused_with_file_and_offset() {
         let at = bytes.windows(500).position(|w| w == [2; 500]).unwrap();
         bytes[at + 7] ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        let refused = open_in(&dir, None).await.unwrap_err();
-        let text = refused.to_string();
-        assert!(matches!(refused, OpenError::Damage { .. }), "{text}");
+        let error = open_in(&dir, None).await.unwrap_err();
+        let text = error.to_string();
+        assert!(matches!(error, OpenError::Damage { .. }), "{text}");
         assert!(text.contains("log-0000000000000001.seg at offset"), "{text}");
         assert_eq!(std::fs::read(&path).unwrap(), bytes, "nothing is changed");
 
@@ -222,14 +222,14 @@ fn damage_to_synced_entries_is_refused_with_file_and_offset() {
 }
 
 #[test]
-fn a_log_that_is_given_up_writes_nothing_more() {
+fn fenced_log_rejects_writes() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
         append(&mut store, vec![entry(1, 0)]).await;
         let path = dir.0.join(quorate_core::log::format::segment_name(1));
         let before = std::fs::read(&path).unwrap();
-        store.give_up("another process has the directory");
+        store.fence("another process has the directory");
         assert!(store.save_vote(&raft::Vote::new(7, NodeId(1))).await.is_err());
         assert!(store.close().await.unwrap_err().to_string().contains("another process"));
         assert!(std::fs::read(&path).unwrap() == before, "it was written to");
@@ -238,7 +238,7 @@ fn a_log_that_is_given_up_writes_nothing_more() {
 
 /// Rot that comes while the log is open, in an entry that has left the cache.
 #[test]
-fn an_entry_that_rots_under_a_running_log_is_not_handed_out() {
+fn entry_corrupted_at_run_time_fails_the_read_and_the_log() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
@@ -252,12 +252,12 @@ fn an_entry_that_rots_under_a_running_log_is_not_handed_out() {
         let mut reader = store.get_log_reader().await;
         assert_eq!(reader.try_get_log_entries(0..2).await.unwrap(), [entry(1, 0), entry(1, 1)]);
         assert!(store.failure().is_none());
-        let refused = reader.limited_get_log_entries(0, 5).await.unwrap_err();
-        assert_eq!(refused.kind(), std::io::ErrorKind::InvalidData);
+        let error = reader.limited_get_log_entries(0, 5).await.unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
         let record = at - 17 - quorate_core::log::record::RECORD_HEADER_BYTES;
         let expected = format!("log-0000000000000001.seg at offset {record}: entry 1.2 is not what was written");
-        assert_eq!(refused.to_string(), expected);
-        assert_eq!(store.failure().unwrap().to_string(), refused.to_string());
+        assert_eq!(error.to_string(), expected);
+        assert_eq!(store.failure().unwrap().to_string(), error.to_string());
         let (sender, _flushed) = C::oneshot();
         assert!(store.append([entry(1, 5)], IOFlushed::signal(sender)).await.is_err(), "the log goes on");
     });
@@ -265,15 +265,15 @@ fn an_entry_that_rots_under_a_running_log_is_not_handed_out() {
 
 /// A sparse file can claim any length: it is refused before any memory is reserved for it.
 #[test]
-fn a_segment_of_absurd_length_is_damage() {
+fn oversized_segment_is_corruption() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         open_in(&dir, None).await.unwrap().store.close().await.unwrap();
         let path = dir.0.join(quorate_core::log::format::segment_name(1));
         std::fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(1 << 40).unwrap();
-        let refused = open_in(&dir, None).await.unwrap_err();
-        assert!(matches!(refused, OpenError::Damage { .. }), "{refused}");
-        assert!(refused.to_string().contains("1099511627776 bytes"), "{refused}");
+        let error = open_in(&dir, None).await.unwrap_err();
+        assert!(matches!(error, OpenError::Damage { .. }), "{error}");
+        assert!(error.to_string().contains("1099511627776 bytes"), "{error}");
     });
 }
 
@@ -289,7 +289,7 @@ fn segment_files(dir: &TempDir) -> Vec<(String, u64)> {
 }
 
 #[test]
-fn purged_segments_become_new_ones_and_a_start_removes_those_that_have_not() {
+fn purged_segments_are_recycled_and_restart_removes_spares() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
@@ -327,7 +327,7 @@ fn purged_segments_become_new_ones_and_a_start_removes_those_that_have_not() {
 
 /// A segment that nothing needs must not become the log's last one because the last one is gone.
 #[test]
-fn a_log_never_goes_on_from_a_spare_segment() {
+fn recovery_never_resumes_from_a_spare_segment() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
@@ -343,14 +343,14 @@ fn a_log_never_goes_on_from_a_spare_segment() {
         let last = live.pop().unwrap();
         assert!(spare.len() > 8 && live.is_empty(), "{spare:?}, {live:?}");
         std::fs::remove_file(dir.0.join(last)).unwrap();
-        let refused = open_in(&dir, Some(LogId::new(1, 59))).await.unwrap_err();
-        assert!(matches!(refused, OpenError::Damage { .. }), "{refused}");
+        let error = open_in(&dir, Some(LogId::new(1, 59))).await.unwrap_err();
+        assert!(matches!(error, OpenError::Damage { .. }), "{error}");
     });
 }
 
 /// A reader of a segment may go on reading when the segment is purged.
 #[test]
-fn a_segment_that_is_still_read_does_not_become_another_one() {
+fn segment_with_a_reader_is_not_recycled() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         let mut store = open_in(&dir, None).await.unwrap().store;
@@ -387,7 +387,7 @@ fn a_segment_that_is_still_read_does_not_become_another_one() {
 
 /// Its file has another name by then, or none.
 #[test]
-fn what_is_purged_while_it_is_about_to_be_read_is_there_or_was_never_asked_for() {
+fn read_that_races_with_a_purge_succeeds() {
     TokioRuntime::run(async {
         for is_deleted in [false, true] {
             let dir = TempDir::new();
@@ -420,32 +420,32 @@ fn what_is_purged_while_it_is_about_to_be_read_is_there_or_was_never_asked_for()
 }
 
 #[test]
-fn what_waits_to_be_applied_is_counted_from_any_entry() {
+fn apply_backlog_is_counted_from_any_index() {
     TokioRuntime::run(async {
         let at = |index| Some(LogId::new(1, index));
-        let amount = |entries: usize| Amount { entries, bytes: entries * 564 };
+        let amount = |entries: usize| LogSize { entries, bytes: entries * 564 };
         let mut store = LogStore::<TokioPlatform>::in_memory(config(), C::watch_channel(None).0);
-        assert_eq!((store.load(None).unapplied, store.to_apply(None)), (amount(0), amount(0)));
+        assert_eq!((store.usage(None).unapplied, store.apply_backlog(None)), (amount(0), amount(0)));
         append(&mut store, (0..10).map(|index| entry(1, index)).collect()).await;
-        assert_eq!(store.load(None).unapplied, amount(10));
-        assert_eq!(store.load(at(3)).unapplied, amount(6));
-        assert_eq!((store.load(at(9)).unapplied, store.load(at(12)).unapplied), (amount(0), amount(0)));
+        assert_eq!(store.usage(None).unapplied, amount(10));
+        assert_eq!(store.usage(at(3)).unapplied, amount(6));
+        assert_eq!((store.usage(at(9)).unapplied, store.usage(at(12)).unapplied), (amount(0), amount(0)));
         store.save_committed(at(5).map(log_id_to)).await.unwrap();
-        assert_eq!((store.to_apply(at(3)), store.to_apply(at(7))), (amount(2), amount(0)));
+        assert_eq!((store.apply_backlog(at(3)), store.apply_backlog(at(7))), (amount(2), amount(0)));
 
         store.purge(log_id_to(LogId::new(1, 4))).await.unwrap();
         store.truncate_after(at(7).map(log_id_to)).await.unwrap();
         append(&mut store, vec![entry(2, 8), entry(2, 9), entry(2, 10)]).await;
-        assert_eq!((store.load(None).unapplied, store.load(at(6)).unapplied), (amount(6), amount(4)));
+        assert_eq!((store.usage(None).unapplied, store.usage(at(6)).unapplied), (amount(6), amount(4)));
         store.purge(log_id_to(LogId::new(2, 10))).await.unwrap();
         append(&mut store, vec![entry(2, 11)]).await;
-        assert_eq!(store.load(at(5)).unapplied, amount(1));
+        assert_eq!(store.usage(at(5)).unapplied, amount(1));
     });
 }
 
 /// Every start adds a segment: a process may have fewer open files.
 #[test]
-fn what_is_not_read_is_not_open() {
+fn segments_are_open_only_during_reads() {
     TokioRuntime::run(async {
         let dir = TempDir::new();
         for index in 0..40 {

@@ -5,14 +5,14 @@ use std::io::{self, Read};
 
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::flags::Flag;
-use super::given::Given;
+use super::flags::EtcdFlag;
+use super::values::FlagValues;
 
 /// A longer file was named by mistake.
 const BYTES_MAX: u64 = 1 << 20;
 
 /// The error says what is wrong with the file.
-pub(super) fn read(given: &mut Given, path: &str) -> Result<(), String> {
+pub(super) fn read(flags: &mut FlagValues, path: &str) -> Result<(), String> {
     let text = File::open(path).and_then(|file| io::read_to_string(file.take(BYTES_MAX + 1)));
     let text = text.map_err(|error| format!("{error}; name a text file that this user may read"))?;
     if text.len() as u64 > BYTES_MAX {
@@ -20,10 +20,10 @@ pub(super) fn read(given: &mut Given, path: &str) -> Result<(), String> {
     }
     let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
     let documents = documents.map_err(|error| format!("this is not YAML: {error}"))?;
-    documents.first().map_or(Ok(()), |keys| read_section(given, None, keys))
+    documents.first().map_or(Ok(()), |keys| read_section(flags, None, keys))
 }
 
-fn read_section(given: &mut Given, section: Option<&str>, keys: &Yaml) -> Result<(), String> {
+fn read_section(flags: &mut FlagValues, section: Option<&str>, keys: &Yaml) -> Result<(), String> {
     if keys.is_null() {
         return Ok(());
     }
@@ -31,22 +31,22 @@ fn read_section(given: &mut Given, section: Option<&str>, keys: &Yaml) -> Result
     for (key, value) in keys.as_hash().ok_or_else(no_keys)? {
         let key = scalar(key).ok_or_else(no_keys)?.escape_debug().to_string();
         if section.is_none() && SECTIONS.contains(&key.as_str()) {
-            read_section(given, Some(&key), value)?;
+            read_section(flags, Some(&key), value)?;
             continue;
         }
         let path = section.map_or_else(|| key.clone(), |section| format!("{section}.{key}"));
         let source = format!("{path} in --config-file");
-        match (Flag::named(&flag_name(section, &key)), text(value)) {
-            (Some(flag), Some(text)) if flag.is_switch() => given.set(flag, source, switch(&text)),
+        match (EtcdFlag::named(&flag_name(section, &key)), text(value)) {
+            (Some(flag), Some(text)) if flag.is_switch() => flags.set(flag, source, switch(&text)),
             // Go reads a time from a file as a number of nanoseconds.
             (Some(flag), Some(text)) if flag.name == "watch-progress-notify-interval" && value.as_i64().is_some() => {
-                given.set(flag, source, &format!("{text}ns"));
+                flags.set(flag, source, &format!("{text}ns"));
             }
-            (Some(flag), Some(text)) => given.set(flag, source, &text),
+            (Some(flag), Some(text)) => flags.set(flag, source, &text),
             (Some(_), None) => return Err(format!("{path} must have a value, or a list of values")),
             // Templates have keys of many releases, and leave them empty.
             (None, Some(text)) if text.is_empty() => {}
-            (None, _) => given.unknown.push(source),
+            (None, _) => flags.unknown.push(source),
         }
     }
     Ok(())

@@ -2,24 +2,24 @@
 
 /// What becomes of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    Honoured,
+pub(super) enum FlagSupport {
+    Supported,
     /// It does no harm to run without it, for this reason.
     Ignored(&'static str),
     /// It is an error unless it has its default, for this reason.
-    Refused(&'static str),
+    Rejected(&'static str),
 }
 
 /// A flag of etcd.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Flag {
+pub(super) struct EtcdFlag {
     pub(super) name: &'static str,
     /// Of an ignored flag, it is only known if that is a switch.
     pub(super) default: &'static str,
-    pub(super) fate: Fate,
+    pub(super) support: FlagSupport,
 }
 
-impl Flag {
+impl EtcdFlag {
     /// The flag of this name, or that had this name in an earlier release.
     pub(super) fn named(name: &str) -> Option<Self> {
         // Each release takes this prefix from some flags.
@@ -33,10 +33,10 @@ impl Flag {
 
     /// Those with the same fate follow each other.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        FLAGS.iter().flat_map(|&(fate, flags)| {
+        FLAGS.iter().flat_map(|&(support, flags)| {
             flags.split_whitespace().map(move |flag| {
                 let (name, default) = flag.split_once('=').unwrap_or((flag, ""));
-                Self { name, default, fate }
+                Self { name, default, support }
             })
         })
     }
@@ -48,9 +48,9 @@ impl Flag {
 }
 
 /// Each flag is `name` or `name=default`.
-const FLAGS: &[(Fate, &str)] = &[
+const FLAGS: &[(FlagSupport, &str)] = &[
     (
-        Fate::Honoured,
+        FlagSupport::Supported,
         "config-file name=default data-dir
          listen-client-urls=http://localhost:2379 listen-client-http-urls listen-metrics-urls advertise-client-urls
          listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls
@@ -63,80 +63,80 @@ const FLAGS: &[(Fate, &str)] = &[
          peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth=false
          peer-client-cert-file peer-client-key-file cipher-suites tls-min-version tls-max-version",
     ),
-    (Fate::Ignored("the log is in the data directory"), "wal-dir"),
-    (Fate::Ignored("every write is synced"), "unsafe-no-fsync=false"),
+    (FlagSupport::Ignored("the log is in the data directory"), "wal-dir"),
+    (FlagSupport::Ignored("every write is synced"), "unsafe-no-fsync=false"),
     (
-        Fate::Ignored("it tunes etcd's storage, and Quorate has its own"),
+        FlagSupport::Ignored("it tunes etcd's storage, and Quorate has its own"),
         "snapshot-count snapshot-catchup-entries max-snapshots max-wals backend-bbolt-freelist-type
          backend-batch-interval backend-batch-limit compaction-batch-limit compaction-sleep-interval memory-mlock=false
          txn-mode-write-with-shared-buffer=true bootstrap-defrag-threshold-megabytes stop-grpc-service-on-defrag=false",
     ),
     (
-        Fate::Ignored("Quorate always checks its checksums, and compares the states of the members"),
+        FlagSupport::Ignored("Quorate always checks its checksums, and compares the states of the members"),
         "initial-corrupt-check=false corrupt-check-time compact-hash-check-enabled=false compact-hash-check-time",
     ),
     (
-        Fate::Ignored("Quorate has its own rules for elections and for the time of leases"),
+        FlagSupport::Ignored("Quorate has its own rules for elections and for the time of leases"),
         "pre-vote=true initial-election-tick-advance=true enable-lease-checkpoint=false
          enable-lease-checkpoint-persist=false",
     ),
     (
-        Fate::Ignored("Quorate has its own limits and options for connections"),
+        FlagSupport::Ignored("Quorate has its own limits and options for connections"),
         "max-concurrent-streams grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout
          raft-read-timeout raft-write-timeout socket-reuse-port=false socket-reuse-address=false",
     ),
-    (Fate::Ignored("pages of other origins cannot read answers"), "cors"),
-    (Fate::Ignored("Quorate times whole requests; set --warning-unary-request-duration"), "warning-apply-duration"),
+    (FlagSupport::Ignored("pages of other origins cannot read answers"), "cors"),
+    (FlagSupport::Ignored("Quorate times whole requests; set --warning-unary-request-duration"), "warning-apply-duration"),
     (
-        Fate::Ignored("Quorate has its own log lines and metrics, and no profiles or traces"),
+        FlagSupport::Ignored("Quorate has its own log lines and metrics, and no profiles or traces"),
         "logger log-package-levels metrics enable-pprof=false
          enable-distributed-tracing=false distributed-tracing-address distributed-tracing-service-name
          distributed-tracing-instance-id distributed-tracing-sampling-rate",
     ),
     (
-        Fate::Ignored("Quorate only appends to a log file; rotate it with logrotate's copytruncate"),
+        FlagSupport::Ignored("Quorate only appends to a log file; rotate it with logrotate's copytruncate"),
         "enable-log-rotation=false log-rotation-config-json",
     ),
     (
-        Fate::Ignored("it is about differences between releases of etcd"),
+        FlagSupport::Ignored("it is about differences between releases of etcd"),
         "feature-gates v2-deprecation downgrade-check-time next-cluster-version-compatible=false",
     ),
     (
-        Fate::Ignored("etcd ignores it, too"),
+        FlagSupport::Ignored("etcd ignores it, too"),
         "cluster-active-size=false cluster-remove-delay=false cluster-sync-interval=false config=false force=false
          max-result-buffer=false max-retry-attempts=false peer-heartbeat-interval=false peer-election-timeout=false
          retry-interval=false snapshot=false v=false vv=false",
     ),
     // etcd's own sample configurations set these.
-    (Fate::Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
-    (Fate::Ignored("the certificate of --auto-tls does not expire"), "self-signed-cert-validity"),
-    (Fate::Ignored("Quorate's gateway is no client of its own node"), "client-cert-file client-key-file"),
-    (Fate::Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
+    (FlagSupport::Ignored("Quorate has no v2 API; let clients use v3"), "enable-v2=false"),
+    (FlagSupport::Ignored("the certificate of --auto-tls does not expire"), "self-signed-cert-validity"),
+    (FlagSupport::Ignored("Quorate's gateway is no client of its own node"), "client-cert-file client-key-file"),
+    (FlagSupport::Ignored("Quorate has its own rules for the names of peers"), "peer-skip-client-san-verification=false"),
     (
-        Fate::Ignored("Quorate has its own tokens, and hashes with argon2id"),
+        FlagSupport::Ignored("Quorate has its own tokens, and hashes with argon2id"),
         "auth-token bcrypt-cost",
     ),
     (
-        Fate::Refused("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
+        FlagSupport::Rejected("Quorate reads no lists of revoked certificates; replace the CA, which needs no restart"),
         "client-crl-file peer-crl-file",
     ),
     (
-        Fate::Refused("Quorate has no list of the names of peers; give the peers a CA of their own"),
+        FlagSupport::Rejected("Quorate has no list of the names of peers; give the peers a CA of their own"),
         "peer-cert-allowed-cn peer-cert-allowed-hostname",
     ),
     (
-        Fate::Refused("peers always check each other; make their certificates with `quorate tls init`"),
+        FlagSupport::Rejected("peers always check each other; make their certificates with `quorate tls init`"),
         "peer-auto-tls=false",
     ),
     (
-        Fate::Refused("Quorate has no discovery; list the members in --initial-cluster"),
+        FlagSupport::Rejected("Quorate has no discovery; list the members in --initial-cluster"),
         "discovery discovery-srv discovery-srv-name discovery-fallback=proxy discovery-proxy discovery-endpoints
          discovery-token discovery-dial-timeout=2s discovery-request-timeout=5s discovery-keepalive-time=2s
          discovery-keepalive-timeout=6s discovery-insecure-transport=true discovery-insecure-skip-tls-verify=false
          discovery-cert discovery-key discovery-cacert discovery-user discovery-password",
     ),
     (
-        Fate::Refused("Quorate has no v2 API and no v2 proxy; let clients use v3"),
+        FlagSupport::Rejected("Quorate has no v2 API and no v2 proxy; let clients use v3"),
         "enable-v2v3 proxy=off proxy-failure-wait=5000 proxy-refresh-interval=30000
          proxy-dial-timeout=1000 proxy-write-timeout=5000 proxy-read-timeout=0",
     ),

@@ -4,10 +4,10 @@ use std::env::consts::{ARCH, OS};
 
 use clap::{Arg, Command};
 
-use super::flags::{Fate, Flag};
+use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::ETCD_VERSION;
 
-const OPENING: &str = "\
+const HEADER: &str = "\
 A Quorate node with the flags of etcd 3.4 to 3.6.
 
 Usage: quorate --dialect etcd [FLAGS]
@@ -19,22 +19,22 @@ The data is in ./<name>.etcd unless --data-dir is set.
 
 /// Lists etcd's flags by their fates, and then those of `own`.
 pub(super) fn usage(own: &Command) -> String {
-    let (mut text, mut last) = (OPENING.to_owned(), None);
-    for Flag { name, default, fate } in Flag::all() {
-        if last.replace(fate) != Some(fate) {
-            text += &match fate {
-                Fate::Honoured => "\nHonoured:\n".to_owned(),
-                Fate::Ignored(why) => format!("\nIgnored ({why}):\n"),
-                Fate::Refused(why) => format!("\nRefused, except for the default ({why}):\n"),
+    let (mut text, mut last) = (HEADER.to_owned(), None);
+    for EtcdFlag { name, default, support } in EtcdFlag::all() {
+        if last.replace(support) != Some(support) {
+            text += &match support {
+                FlagSupport::Supported => "\nHonoured:\n".to_owned(),
+                FlagSupport::Ignored(why) => format!("\nIgnored ({why}):\n"),
+                FlagSupport::Rejected(why) => format!("\nRefused, except for the default ({why}):\n"),
             };
         }
-        text += &match default.is_empty() || matches!(fate, Fate::Ignored(_)) {
+        text += &match default.is_empty() || matches!(support, FlagSupport::Ignored(_)) {
             true => format!("  --{name}\n"),
             false => format!("  --{name} '{default}'\n"),
         };
     }
     text += "\nQuorate's own (see quorate --help):\n";
-    let own = own.get_arguments().filter_map(Arg::get_long).filter(|name| Flag::named(name).is_none());
+    let own = own.get_arguments().filter_map(Arg::get_long).filter(|name| EtcdFlag::named(name).is_none());
     text.extend(own.map(|name| format!("  --{name}\n")));
     text
 }

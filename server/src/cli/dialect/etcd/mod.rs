@@ -2,24 +2,24 @@
 //!
 //! clap does not read these: it stops at the first flag that it does not know, and whoever moves over wants to see all at once.
 
+mod argv;
 mod file;
 mod flags;
-mod given;
 mod help;
 mod member;
 mod store;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod words;
+mod values;
 
 use std::ffi::OsString;
 
 use clap::{Args, Command, ValueEnum};
 use quorate_core::config::Timing;
 
-use self::given::Given;
-use crate::cli::node::{CommonArgs, bad};
+use self::values::FlagValues;
+use crate::cli::node::{CommonArgs, invalid_flag};
 use crate::cli::security::check_distinct;
 use crate::cli::{go, parser};
 use crate::config::{ConfigError, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
@@ -30,37 +30,37 @@ pub(in crate::cli) fn config(
     args: &[OsString],
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<ServerConfig, ConfigError> {
-    let (mut given, own) = (Given::default(), own_flags());
-    words::read_variables(&mut given, variables)?;
-    let passed_on = words::read_flags(&mut given, args, &own)?;
-    given.check()?;
-    if let Some(path) = given.get("config-file").map(str::to_owned) {
-        let source = given.source("config-file");
-        given.give_way_to_file();
-        file::read(&mut given, &path).map_err(|why| bad(&source, &path, &why))?;
-        given.check()?;
+    let (mut flags, own) = (FlagValues::default(), native_flags());
+    argv::read_env(&mut flags, variables)?;
+    let native_args = argv::read_flags(&mut flags, args, &own)?;
+    flags.check()?;
+    if let Some(path) = flags.get("config-file").map(str::to_owned) {
+        let source = flags.source("config-file");
+        flags.discard_for_config_file();
+        file::read(&mut flags, &path).map_err(|why| invalid_flag(&source, &path, &why))?;
+        flags.check()?;
     }
-    let mut common: CommonArgs = parser::parse(own, passed_on, None)?;
-    let settings = member::settings(&mut given)?;
-    let is_self_signed = tls::set_files(&given, &settings.storage, &mut common.security)?;
-    let mut config = common.begin(settings)?;
-    if let Some(token) = member::token(&given, config.initial_cluster_state) {
+    let mut common: CommonArgs = parser::parse(own, native_args, None)?;
+    let settings = member::settings(&mut flags)?;
+    let is_self_signed = tls::set_files(&flags, &settings.storage, &mut common.security)?;
+    let mut config = common.base_config(settings)?;
+    if let Some(token) = member::token(&flags, config.initial_cluster_state) {
         token.clone_into(&mut config.initial_cluster_token);
     }
-    if given.get("heartbeat-interval").or(given.get("election-timeout")).is_some() {
-        config.timing = timing(&given)?;
+    if flags.get("heartbeat-interval").or(flags.get("election-timeout")).is_some() {
+        config.timing = timing(&flags)?;
     }
-    set_clients(&given, &mut config)?;
-    tls::set_clients(&mut given, &mut config, is_self_signed)?;
-    tls::set_peers(&mut given, &mut config)?;
-    set_log(&given, &mut config)?;
-    config.options = store::options(&mut given)?;
-    config.unused = given.into_unused();
+    set_clients(&flags, &mut config)?;
+    tls::set_clients(&mut flags, &mut config, is_self_signed)?;
+    tls::set_peers(&mut flags, &mut config)?;
+    set_log(&flags, &mut config)?;
+    config.options = store::options(&mut flags)?;
+    config.ignored = flags.into_ignored();
     Ok(config)
 }
 
 /// The flags that every node has, with etcd's timing.
-pub(super) fn own_flags() -> Command {
+pub(super) fn native_flags() -> Command {
     CommonArgs::augment_args(Command::new("quorate --dialect etcd").no_binary_name(true).args_override_self(true))
         // The image sets this variable to every interface. That must not open a store whose URLs are on loopback.
         .mut_arg("api_addr", |arg| arg.env(None::<&'static str>))
@@ -70,61 +70,61 @@ pub(super) fn own_flags() -> Command {
 }
 
 /// etcd draws its timeouts between the flag's value and twice as much.
-fn timing(given: &Given) -> Result<Timing, ConfigError> {
-    let ms = |name| given.parsed(name, go::integer::<u32>).map(u64::from);
+fn timing(flags: &FlagValues) -> Result<Timing, ConfigError> {
+    let ms = |name| flags.parsed(name, go::integer::<u32>).map(u64::from);
     let (heartbeat, election) = (ms("heartbeat-interval")?, ms("election-timeout")?);
     Timing::new(heartbeat, election, 2 * election)
-        .map_err(|error| given.bad("election-timeout", &format!("{error}; change it or --heartbeat-interval")))
+        .map_err(|error| flags.invalid("election-timeout", &format!("{error}; change it or --heartbeat-interval")))
 }
 
-fn set_clients(given: &Given, config: &mut ServerConfig) -> Result<(), ConfigError> {
-    let (all, http) = (given.urls("listen-client-urls")?, given.urls("listen-client-http-urls")?);
+fn set_clients(flags: &FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+    let (all, http) = (flags.urls("listen-client-urls")?, flags.urls("listen-client-http-urls")?);
     check_distinct(all.iter().chain(&http))?;
     let mut listen_at = |name, urls: Vec<Url>| {
-        urls.into_iter().map(|url| config.security.listen_at(&given.source(name), url)).collect::<Result<Vec<_>, _>>()
+        urls.into_iter().map(|url| config.security.listen_at(&flags.source(name), url)).collect::<Result<Vec<_>, _>>()
     };
     let (mut urls, http_listen) = (listen_at("listen-client-urls", all)?, listen_at("listen-client-http-urls", http)?);
     urls.dedup();
-    let metrics = given.urls("listen-metrics-urls")?;
+    let metrics = flags.urls("listen-metrics-urls")?;
     listen_at("listen-metrics-urls", metrics.iter().filter(|url| url.is_https()).cloned().collect())?;
     config.metrics_listen.extend(metrics);
     config.api_listen.retain(|own| !urls.contains(own));
     config.api_listen.splice(..0, urls);
-    if given.get("advertise-client-urls").is_some() {
-        config.api_advertise = given.urls("advertise-client-urls")?;
+    if flags.get("advertise-client-urls").is_some() {
+        config.api_advertise = flags.urls("advertise-client-urls")?;
         // The port that the system chooses is told instead.
         config.api_advertise.retain(|url| url.address.port() != 0);
     }
     config.etcd = Some(EtcdConfig {
         http_listen,
-        has_gateway: given.parsed("enable-grpc-gateway", go::boolean)?,
-        hosts: given.list("host-whitelist").filter(|host| *host != "*").map(str::to_owned).collect(),
+        has_gateway: flags.parsed("enable-grpc-gateway", go::boolean)?,
+        hosts: flags.list("host-whitelist").filter(|host| *host != "*").map(str::to_owned).collect(),
     });
     Ok(())
 }
 
-fn set_log(given: &Given, config: &mut ServerConfig) -> Result<(), ConfigError> {
-    config.log_level = match given.get("log-level") {
-        _ if given.parsed("debug", go::boolean)? => LogLevel::Debug,
+fn set_log(flags: &FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+    config.log_level = match flags.get("log-level") {
+        _ if flags.parsed("debug", go::boolean)? => LogLevel::Debug,
         None => config.log_level,
         Some("dpanic" | "panic" | "fatal") => LogLevel::Error,
         Some(level) => LogLevel::from_str(level, true)
-            .map_err(|_| given.bad("log-level", "write debug, info, warn, error, panic or fatal"))?,
+            .map_err(|_| flags.invalid("log-level", "write debug, info, warn, error, panic or fatal"))?,
     };
-    config.log_format = match given.get("log-format") {
+    config.log_format = match flags.get("log-format") {
         None => config.log_format,
         Some("json") => LogFormat::Json,
         Some("console" | "text") => LogFormat::Text,
-        Some(_) => return Err(given.bad("log-format", "write json or console")),
+        Some(_) => return Err(flags.invalid("log-format", "write json or console")),
     };
     // In etcd, 0 is the default.
-    if given.get("warning-unary-request-duration").is_some()
-        && let after = given.parsed("warning-unary-request-duration", go::duration)?
+    if flags.get("warning-unary-request-duration").is_some()
+        && let after = flags.parsed("warning-unary-request-duration", go::duration)?
         && !after.is_zero()
     {
-        config.slow_after = after;
+        config.slow_threshold = after;
     }
-    let outputs = given.list("log-outputs").map(|output| match output {
+    let outputs = flags.list("log-outputs").map(|output| match output {
         // systemd connects stderr to the journal.
         "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,
         "stdout" => LogOutput::Stdout,
@@ -132,7 +132,7 @@ fn set_log(given: &Given, config: &mut ServerConfig) -> Result<(), ConfigError> 
     });
     config.log_outputs = outputs.collect();
     if config.log_outputs.is_empty() {
-        return Err(given.bad("log-outputs", "write stderr, stdout or the path of a file"));
+        return Err(flags.invalid("log-outputs", "write stderr, stdout or the path of a file"));
     }
     Ok(())
 }

@@ -8,9 +8,9 @@ use quorate_core::bootstrap::DEFAULT_TOKEN;
 use quorate_core::config::Timing;
 use quorate_kv::Retention;
 
-use super::flags::{Fate, Flag};
+use super::flags::{EtcdFlag, FlagSupport};
 use crate::config::{ConfigError, LogLevel, ServerConfig};
-use crate::service::{FirstSettings, Options};
+use crate::service::{InitialSettings, StoreOptions};
 
 /// Words that begin with `ETCD_` are variables.
 fn parse(line: &str) -> Result<ServerConfig, ConfigError> {
@@ -34,41 +34,41 @@ fn with_file(test: &str, text: &str, line: &str) -> Result<ServerConfig, ConfigE
 }
 
 fn unused(config: &ServerConfig) -> Vec<&str> {
-    config.unused.iter().map(|unused| unused.setting.as_str()).collect()
+    config.ignored.iter().map(|unused| unused.setting.as_str()).collect()
 }
 
 #[track_caller]
-fn is_refused(parsed: Result<ServerConfig, ConfigError>, part: &str) {
+fn assert_rejected(parsed: Result<ServerConfig, ConfigError>, part: &str) {
     let Err(ConfigError::Usage(line)) = parsed else { panic!("no error with {part:?}") };
     assert!(line.lines().count() == 1 && line.contains(part), "{part:?} is not in {line:?}");
 }
 
 #[test]
-fn a_switch_of_ours_takes_no_value() {
+fn native_boolean_flag_takes_no_value() {
     for line in ["--reset-root-password", "--reset-root-password --name a"] {
-        is_refused(parse(line), "needs --root-password-file");
+        assert_rejected(parse(line), "needs --root-password-file");
     }
 }
 
 #[test]
-fn etcds_limit_for_a_slow_request_is_ours() {
-    let after = |line| parse(line).expect(line).slow_after.as_millis();
+fn warning_unary_request_duration_sets_slow_threshold() {
+    let after = |line| parse(line).expect(line).slow_threshold.as_millis();
     assert_eq!([after(""), after("--warning-unary-request-duration=0s"), after("--slow-request-ms=0")], [300, 300, 0]);
     assert_eq!(after("--experimental-warning-unary-request-duration=2s"), 2000);
 }
 
 #[test]
-fn the_defaults_are_etcds() {
+fn defaults_match_etcd() {
     let config = node("");
     assert_eq!(config.storage, Storage::Dir("default.etcd".into()));
     assert_eq!([config.api_addrs, config.peer_addrs], [["localhost:2379"], ["localhost:2380"]]);
     assert_eq!(Ok(config.timing), Timing::new(100, 1000, 2000));
-    let first = FirstSettings { retention: Retention::UNLIMITED, quota_bytes: 2 << 30, txn_ops_max: 128 };
-    assert_eq!(parse("").expect("valid").options, Options { first: Some(first), ..Options::default() });
+    let first = InitialSettings { retention: Retention::UNLIMITED, quota_bytes: 2 << 30, txn_ops_max: 128 };
+    assert_eq!(parse("").expect("valid").options, StoreOptions { initial: Some(first), ..StoreOptions::default() });
 }
 
 #[test]
-fn the_flag_or_the_name_of_the_program_chooses_it() {
+fn dialect_is_selected_by_flag_or_binary_name() {
     for (line, is_etcd) in [
         ("/usr/bin/etcd", true),
         ("quorate -dialect=hraftd --dialect etcd", true),
@@ -82,27 +82,27 @@ fn the_flag_or_the_name_of_the_program_chooses_it() {
 }
 
 #[test]
-fn every_flag_has_one_fate_and_takes_its_default() {
+fn every_flag_is_classified_once_and_accepts_its_default() {
     let Err(ConfigError::Information(help)) = parse("-h") else { panic!("no help") };
     let mut names = BTreeSet::new();
-    for flag @ Flag { name, default, fate } in Flag::all() {
+    for flag @ EtcdFlag { name, default, support } in EtcdFlag::all() {
         assert!(names.insert(name) && help.contains(&format!("  --{name}")), "{name}");
         parse(&format!("--{name}={default}")).expect(name);
         let variable = format!("ETCD_{}", name.replace('-', "_").to_uppercase());
         let value = if flag.is_switch() { (default == "false").to_string() } else { "7".to_owned() };
         for source in [format!("--{name}"), variable] {
             let line = format!("{source}={value}");
-            match fate {
-                Fate::Honoured => {}
-                Fate::Ignored(_) => assert_eq!(unused(&parse(&line).expect(name)), [&source]),
-                Fate::Refused(why) => is_refused(parse(&line), &format!("refused: {source} ({why})")),
+            match support {
+                FlagSupport::Supported => {}
+                FlagSupport::Ignored(_) => assert_eq!(unused(&parse(&line).expect(name)), [&source]),
+                FlagSupport::Rejected(why) => assert_rejected(parse(&line), &format!("refused: {source} ({why})")),
             }
         }
     }
 }
 
 #[test]
-fn the_last_flag_counts_and_then_the_variable() {
+fn last_flag_overrides_earlier_flags_and_environment() {
     let config =
         node("ETCD_NAME=a ETCD_ELECTION_TIMEOUT=0x200 -name=b --force-new-cluster -name -c --reserve-mib 40 --");
     assert_eq!((config.name.as_str(), config.force_new_cluster, config.reserve_bytes), ("-c", true, 40 << 20));
@@ -112,21 +112,25 @@ fn the_last_flag_counts_and_then_the_variable() {
 }
 
 #[test]
-fn the_flags_of_the_store() {
+fn store_flags_map_to_options() {
     let config = parse(
         "--quota-backend-bytes -1 --max-txn-ops 9 --max-request-bytes 33554432 --auto-compaction-retention 2 \
          --experimental-watch-progress-notify-interval=5s --max-learners 3 --strict-reconfig-check=false",
     );
     let config = config.expect("valid");
-    let expected = Options {
-        budgets: Options::default().budgets,
+    let expected = StoreOptions {
+        budgets: StoreOptions::default().budgets,
         request_bytes_max: 10 << 20,
-        progress_every: Duration::from_secs(5),
+        progress_interval: Duration::from_secs(5),
         learners_max: 3,
-        guards_quorum: false,
-        token_idle: Duration::from_secs(300),
-        revisions_kept: None,
-        first: Some(FirstSettings { retention: Retention { seconds: 7200, bytes: 0 }, quota_bytes: 0, txn_ops_max: 9 }),
+        strict_reconfig: false,
+        token_ttl: Duration::from_secs(300),
+        revision_retention: None,
+        initial: Some(InitialSettings {
+            retention: Retention { seconds: 7200, bytes: 0 },
+            quota_bytes: 0,
+            txn_ops_max: 9,
+        }),
     };
     assert_eq!((config.options, unused(&config)), (expected, vec!["--max-request-bytes above 10485760"]));
     assert!(config.node_config(&[]).command_bytes_max > 10 << 20);
@@ -134,12 +138,12 @@ fn the_flags_of_the_store() {
         [("5m", 300, None), ("1ms", 1, None), ("8 --auto-compaction-mode revision", 0, Some(8))]
     {
         let options = parse(&format!("--auto-compaction-retention {retention}")).expect(retention).options;
-        assert_eq!((options.first.expect("set").retention.seconds, options.revisions_kept), (seconds, revisions));
+        assert_eq!((options.initial.expect("set").retention.seconds, options.revision_retention), (seconds, revisions));
     }
 }
 
 #[test]
-fn what_is_advertised() {
+fn advertised_urls_are_derived_from_flags() {
     for (line, peers) in [
         ("--listen-peer-urls http://b:1,http://a:1", &["a:1", "b:1"][..]),
         ("--initial-cluster default=http://b:1,other=http://c:1,default=http://a:1", &["a:1", "b:1"]),
@@ -153,7 +157,7 @@ fn what_is_advertised() {
 }
 
 #[test]
-fn the_flags_of_kubeadm() {
+fn kubeadm_flags_are_accepted() {
     let config = parse(
         "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=s.crt --client-cert-auth=true --data-dir=/var/lib/etcd \
          --feature-gates=InitialCorruptCheck=true --initial-advertise-peer-urls=https://10.0.0.1:2380 \
@@ -171,11 +175,11 @@ fn the_flags_of_kubeadm() {
         (Some(TlsFiles::new("p.crt", "p.key").trust("ca.crt")), PeerMode::Require)
     );
     let clients = config.security.clients.expect("it has TLS");
-    assert_eq!((clients.certificates, clients.names_users), (ClientCerts::Required, true));
+    assert_eq!((clients.certificates, clients.cn_is_user), (ClientCerts::Required, true));
 }
 
 #[test]
-fn the_scheme_decides_and_a_file_of_cas_makes_certificates_required() {
+fn url_scheme_selects_tls_and_ca_file_requires_client_certs() {
     let text = "listen-client-urls: http://a:1,https://a:2\n\
                 client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a}\n\
                 peer-transport-security: {cert-file: c, key-file: k, trusted-ca-file: a, client-cert-auth: true}";
@@ -184,12 +188,12 @@ fn the_scheme_decides_and_a_file_of_cas_makes_certificates_required() {
     let node = config.node_config(config.api_listen());
     assert_eq!((node.api_addrs.join(" ").as_str(), node.peer_mode), ("a:1 https://a:2", PeerMode::Accept));
     let clients = config.security.clients.expect("it has TLS");
-    assert_eq!((clients.certificates, clients.names_users), (ClientCerts::Required, false));
+    assert_eq!((clients.certificates, clients.cn_is_user), (ClientCerts::Required, false));
     assert_eq!(unused(&parse("--cert-file c --key-file k").expect("valid")), ["TLS for clients"]);
 }
 
 #[test]
-fn a_new_member_knows_nobody_to_ask_and_has_no_token() {
+fn joining_member_ignores_initial_cluster_and_token() {
     let list = "--name b --initial-cluster a=http://a:1,b=http://b:1,=http://c:1 --initial-cluster-token t";
     let (first, later) = (node(list), node(&format!("{list} --initial-cluster-state existing")));
     assert_eq!((first.initial_cluster.members.len(), first.initial_cluster.token.as_str()), (2, "t"));
@@ -198,7 +202,7 @@ fn a_new_member_knows_nobody_to_ask_and_has_no_token() {
 }
 
 #[test]
-fn what_is_wrong_is_one_line() {
+fn invalid_flags_give_one_line_errors() {
     for (line, part) in [
         ("--nme x --auto-tls -foo=1 stray", "unknown: --nme, --foo, \"stray\" (quorate --dialect etcd --help"),
         ("--nme x --client-crl-file a ETCD_PEER_CRL_FILE=a", "refused: --client-crl-file, ETCD_PEER_CRL_FILE"),
@@ -224,26 +228,26 @@ fn what_is_wrong_is_one_line() {
         ("--reserve-mib 1", "quorate --dialect etcd --help"),
         ("--config-file /nowhere", "--config-file \"/nowhere\""),
     ] {
-        is_refused(parse(line), part);
+        assert_rejected(parse(line), part);
     }
 }
 
 #[test]
-fn a_file_counts_alone() {
+fn config_file_overrides_all_flags() {
     let text = "name: 'a' # comment\ndata-dir:\nlog-outputs: [stderr, stdout]\nstrict-reconfig-check: no\nproxy: 'off'\n\
                 experimental-watch-progress-notify-interval: 5000000000\nmax-wals: 5\n\
                 peer-transport-security:\n  cert-file:\n  auto-tls: false\n";
     let config = with_file("alone", text, "--data-dir d ETCD_LOG_LEVEL=debug").expect("valid");
     assert_eq!(unused(&config), ["max-wals in --config-file", "--data-dir", "ETCD_LOG_LEVEL"]);
     assert_eq!((config.storage, config.log_level), (Storage::Dir("a.etcd".into()), LogLevel::Info));
-    assert_eq!((config.log_outputs.len(), config.options.guards_quorum), (2, false));
-    assert_eq!(config.options.progress_every, Duration::from_secs(5));
+    assert_eq!((config.log_outputs.len(), config.options.strict_reconfig), (2, false));
+    assert_eq!(config.options.progress_interval, Duration::from_secs(5));
     assert_eq!(with_file("alone", r#"{"name": "json"}"#, "").expect("valid").name, "json");
     assert_eq!(with_file("alone", "", "").expect("valid").name, "default");
 }
 
 #[test]
-fn what_is_wrong_with_a_file_is_one_line() {
+fn invalid_config_file_gives_one_line_error() {
     for (text, part) in [
         ("client-transport-security:\n  cert-file: c", "--cert-file needs --key-file"),
         ("peer-transport-security: {allowed-cn: [a]}", "refused: peer-transport-security.allowed-cn"),
@@ -252,6 +256,6 @@ fn what_is_wrong_with_a_file_is_one_line() {
         ("name: {a: b}", "name must have a value"),
         ("name: [", "not YAML"),
     ] {
-        is_refused(with_file("wrong", text, ""), part);
+        assert_rejected(with_file("wrong", text, ""), part);
     }
 }

@@ -6,36 +6,36 @@ use futures_util::FutureExt;
 use quorate::inside::tokio::TokioPlatform;
 use quorate::{Node, NodeConfig};
 use quorate_kv::api::{PutRequest, Request, RequestOp, TxnRequest};
-use quorate_kv::{Kv, Place, Span};
+use quorate_kv::{KeyRange, Kv, Revision};
 
-use super::super::{Filter, Watcher};
+use super::super::{EventFilter, WatchSpec};
 use super::*;
-use crate::service::Options;
+use crate::service::StoreOptions;
 
-struct Rig {
+struct Fixture {
     store: Store<TokioPlatform>,
     dispatcher: Dispatcher,
     mailbox: Arc<Mailbox>,
 }
 
-impl Rig {
+impl Fixture {
     /// The next revision is 3.
     async fn new() -> Self {
         let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
         node.ready().await.expect("it leads");
-        let store = Store::with(node, Options::default());
-        let mut rig = Self { mailbox: store.hub().enter().1, store, dispatcher: Dispatcher::default() };
-        rig.put("first", 1).await;
-        rig.dispatcher.matcher.skip_to(3);
-        rig
+        let store = Store::with_options(node, StoreOptions::default());
+        let mut fixture = Self { mailbox: store.hub().register().1, store, dispatcher: Dispatcher::default() };
+        fixture.put("first", 1).await;
+        fixture.dispatcher.matcher.skip_to(3);
+        fixture
     }
 
     fn watch(&mut self, serial: u64, key: &'static str, from: u64) {
-        let span = Span::Between(key.into(), format!("{key}~").into());
-        let watcher = Watcher { span, next: from, filter: Filter::ALL_EVENTS, takes_fragments: true };
+        let range = KeyRange::Between(key.into(), format!("{key}~").into());
+        let watcher = WatchSpec { range, next: from, filter: EventFilter::ALL_EVENTS, takes_fragments: true };
         let (mailbox, memory) = (self.mailbox.clone(), self.store.hub().watchers_memory.empty());
         mailbox.open(serial, 0, false);
-        let subscription = Subscription { key: Key { client: 1, serial }, watcher, mailbox, memory };
+        let subscription = Subscription { key: WatcherKey { client: 1, serial }, watcher, mailbox, memory };
         self.dispatcher.matcher.add(Arc::new(subscription), from..=u64::MAX);
     }
 
@@ -56,51 +56,51 @@ impl Rig {
         steps
     }
 
-    fn runs(&self, serial: u64) -> Vec<(Place, Place)> {
+    fn runs(&self, serial: u64) -> Vec<(Revision, Revision)> {
         self.mailbox.peek(Some(serial)).expect("it is open").1.iter().map(|run| (run.first, run.last)).collect()
     }
 }
 
 #[tokio::test]
-async fn watchers_of_the_same_keys_are_matched_once_and_get_only_their_own_revisions() {
-    let mut rig = Rig::new().await;
-    (0..3_000).for_each(|serial| rig.watch(serial, "k", 3 + serial % 3));
-    rig.dispatcher.matcher.remove(Key { client: 1, serial: 0 }).expect("the first of its group");
-    rig.put("k", 50).await;
-    rig.put("k", 50).await;
-    assert_eq!(rig.catch_up().await, 1);
-    let from = |revision| vec![(Place { revision, sub: 0 }, Place { revision: 4, sub: 49 })];
-    assert_eq!([0, 3, 4, 5].map(|serial| rig.runs(serial)), [vec![], from(3), from(4), vec![]]);
+async fn identical_watchers_share_a_match_and_keep_their_start_revisions() {
+    let mut fixture = Fixture::new().await;
+    (0..3_000).for_each(|serial| fixture.watch(serial, "k", 3 + serial % 3));
+    fixture.dispatcher.matcher.remove(WatcherKey { client: 1, serial: 0 }).expect("the first of its group");
+    fixture.put("k", 50).await;
+    fixture.put("k", 50).await;
+    assert_eq!(fixture.catch_up().await, 1);
+    let from = |revision| vec![(Revision { main: revision, sub: 0 }, Revision { main: 4, sub: 49 })];
+    assert_eq!([0, 3, 4, 5].map(|serial| fixture.runs(serial)), [vec![], from(3), from(4), vec![]]);
 }
 
 #[tokio::test]
 async fn compactions_that_overtake_the_hub_do_not_end_the_watcher_of_a_quiet_key() {
-    let mut rig = Rig::new().await;
-    rig.watch(1, "quiet", 3);
+    let mut fixture = Fixture::new().await;
+    fixture.watch(1, "quiet", 3);
     for revision in [22, 42, 62] {
         for _ in 0..20 {
-            rig.put("k", 128).await;
+            fixture.put("k", 128).await;
         }
-        assert_eq!(rig.dispatcher.step(&rig.store).await, Ok(false));
-        rig.store.compact(revision).await.expect("it is the current revision");
+        assert_eq!(fixture.dispatcher.step(&fixture.store).await, Ok(false));
+        fixture.store.compact(revision).await.expect("it is the current revision");
     }
-    rig.put("quiet", 1).await;
-    rig.catch_up().await;
-    let put = Place { revision: 63, sub: 0 };
-    assert_eq!(rig.runs(1), [(put, put)]);
+    fixture.put("quiet", 1).await;
+    fixture.catch_up().await;
+    let put = Revision { main: 63, sub: 0 };
+    assert_eq!(fixture.runs(1), [(put, put)]);
 }
 
 #[tokio::test]
-async fn a_client_waits_while_the_hub_has_more_commands_than_one_step_carries_out() {
-    let mut rig = Rig::new().await;
-    let store = rig.store.clone();
+async fn full_hub_command_queue_applies_backpressure() {
+    let mut fixture = Fixture::new().await;
+    let store = fixture.store.clone();
     let (hub, step) = (store.hub(), store.options().budgets.step);
-    hub.desk().is_running = true;
-    (0..step.rows).for_each(|serial| hub.remove(Key { client: 1, serial }));
-    assert!(hub.wait_for_room(step).now_or_never().is_some());
-    hub.remove(Key { client: 1, serial: step.rows });
-    let mut room = pin!(hub.wait_for_room(step));
-    assert!(room.as_mut().now_or_never().is_none());
-    assert_eq!(rig.catch_up().await, 2);
-    assert!(room.now_or_never().is_some());
+    hub.state().is_running = true;
+    (0..step.rows).for_each(|serial| hub.remove(WatcherKey { client: 1, serial }));
+    assert!(hub.wait_for_capacity(step).now_or_never().is_some());
+    hub.remove(WatcherKey { client: 1, serial: step.rows });
+    let mut capacity = pin!(hub.wait_for_capacity(step));
+    assert!(capacity.as_mut().now_or_never().is_none());
+    assert_eq!(fixture.catch_up().await, 2);
+    assert!(capacity.now_or_never().is_some());
 }

@@ -2,17 +2,17 @@
 
 use std::ops::Range;
 
-use super::Scene;
+use super::IncidentBuilder;
 use crate::plan::choice::two_nodes;
 use crate::plan::{DiskFault, FaultKind, Place, Rot, Victim};
 use crate::platform::FileClass;
 
-impl Scene<'_> {
+impl IncidentBuilder<'_> {
     /// A node needs a snapshot, and its first attempt to install it fails.
-    pub(super) fn left_behind(&mut self, time: Range<u64>) {
+    pub(super) fn failed_install(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (node, back) = (self.node(), time.end);
-        let starts = self.send_away(node, time);
+        let starts = self.take_offline(node, time);
         for _ in 0..self.rng.between(1, 2) {
             match starts {
                 true => self.crash_while_installing_after_start(Victim::Node(node), back - 1),
@@ -22,11 +22,11 @@ impl Scene<'_> {
     }
 
     /// The entries that a node lacks have left the caches of the others, and are damaged on their disks before they are read for it.
-    pub(super) fn rots_while_away(&mut self, time: Range<u64>) {
+    pub(super) fn corrupt_catch_up(&mut self, time: Range<u64>) {
         self.setup.snapshot_every_entries = self.rng.between(200, 2_000);
         self.setup.cache_bytes = self.rng.below(300) as usize;
         let (away, other) = two_nodes(self.rng, self.nodes);
-        self.send_away(away, time.clone());
+        self.take_offline(away, time.clone());
         let victim = if self.rng.chance(700) { Victim::Leader } else { Victim::Node(other) };
         for _ in 0..self.rng.between(1, 6) {
             let rot = [Rot::Bit, Rot::Bits, Rot::NoiseSector][self.rng.below(3) as usize];
@@ -56,7 +56,7 @@ impl Scene<'_> {
             false => FaultKind::DiskStall(victim),
         };
         self.add(time.clone(), kind);
-        self.send_away(away, time.start.saturating_sub(100)..time.end);
+        self.take_offline(away, time.start.saturating_sub(100)..time.end);
         let at = self.within(&time);
         let down = at..at + self.rng.skewed(50, 1_000);
         self.add(down, FaultKind::PowerLoss(victim));
@@ -70,10 +70,10 @@ impl Scene<'_> {
 
     /// A node whose log is slow was away and needs a snapshot. Its store has the snapshot long before its log has the entries
     /// before it, or any note of it. The node may crash while it installs the snapshot.
-    pub(super) fn slow_log_away(&mut self, time: Range<u64>) {
+    pub(super) fn slow_log_offline(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (node, ms) = (self.node(), self.rng.between(1_000, 2_500));
-        let gone = self.slow_and_away(&time, node, ms);
+        let gone = self.slow_and_offline(&time, node, ms);
         // The log does not have yet what the node gets just before, when the node is back. What it misses comes as a snapshot.
         let moments = [gone.start - 20, self.within(&gone), gone.end - 100];
         self.busy_at(moments);
@@ -84,10 +84,10 @@ impl Scene<'_> {
 
     /// The same for a node that had received little before, so its log has everything there was. Its store is damaged soon
     /// after it has installed the snapshot, and is built again from the log.
-    pub(super) fn slow_log_damaged(&mut self, time: Range<u64>) {
+    pub(super) fn slow_log_corrupt(&mut self, time: Range<u64>) {
         let (node, ms) = (self.node(), self.rng.between(300, 2_500));
         let victim = Victim::Node(node);
-        let gone = self.slow_and_away(&time, node, ms);
+        let gone = self.slow_and_offline(&time, node, ms);
         self.setup.snapshot_every_entries = self.rng.between(6, 16);
         self.setup.keep_entries = self.rng.below(2);
         // No node's snapshot has anything from before that.
@@ -105,7 +105,7 @@ impl Scene<'_> {
     }
 
     /// A node's log is slow, and the node is cut off for a part of that time, which is returned.
-    fn slow_and_away(&mut self, time: &Range<u64>, node: u32, ms: u64) -> Range<u64> {
+    fn slow_and_offline(&mut self, time: &Range<u64>, node: u32, ms: u64) -> Range<u64> {
         self.setup.heartbeat_ms = 50;
         self.slow_syncs(time, Victim::Node(node), FileClass::Segment, ms);
         let away = time.start + self.rng.skewed(20, 1_000);
@@ -121,7 +121,7 @@ impl Scene<'_> {
 
     /// A leader whose log is slow is cut off, and goes on accepting entries that it cannot commit. When it is back it needs
     /// a snapshot that covers other entries at the same indexes, and may crash while it installs it.
-    pub(super) fn slow_log_led(&mut self, time: Range<u64>) {
+    pub(super) fn slow_log_leader(&mut self, time: Range<u64>) {
         self.purges_soon();
         self.setup.heartbeat_ms = 50;
         let ms = self.rng.skewed(50, 2_500);
@@ -130,7 +130,7 @@ impl Scene<'_> {
         self.add(time.start..end, FaultKind::IsolateLeader);
         let (early, later) = (time.start + self.rng.between(1, 100), end - self.rng.between(0, 400));
         self.busy_at([early, later]);
-        self.impatient();
+        self.crash_clients_often();
         match self.rng.below(4) {
             0 => {}
             1 => self.crash_while_installing(Victim::Leader, time.start),
@@ -140,7 +140,7 @@ impl Scene<'_> {
 
     /// A follower whose log is slow answers so late that it is sent snapshots of entries that it already has, or nearly
     /// has. Then it loses its power.
-    pub(super) fn slow_log_behind(&mut self, time: Range<u64>) {
+    pub(super) fn slow_log_follower(&mut self, time: Range<u64>) {
         self.purges_soon();
         let (victim, ms) = (Victim::Node(self.node()), self.rng.between(100, 1_500));
         self.slow_syncs(&time, victim, FileClass::Segment, ms);

@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 
-use super::Scene;
+use super::IncidentBuilder;
 use crate::plan::choice::some_nodes;
 use crate::plan::{DiskFault, FaultKind, MemberFault, Place, Rot, Victim};
 use crate::platform::FileClass;
 
-impl Scene<'_> {
+impl IncidentBuilder<'_> {
     /// A leader gets no messages any more, and soon the others get none of its. When it is back, the others have another leader,
     /// and the answers that it missed arrive.
-    pub(super) fn taken_over(&mut self, time: Range<u64>) {
+    pub(super) fn deposed_leader(&mut self, time: Range<u64>) {
         if self.rng.chance(600) {
             self.purges_soon();
         }
@@ -23,11 +23,11 @@ impl Scene<'_> {
         self.add(cut_off..end, FaultKind::IsolateLeader);
         // Before, while it is still heard, and when another node leads and the old leader is about to be back.
         let before = time.start - self.rng.below(20);
-        let heard = time.start + self.rng.below(cut_off - time.start);
+        let reachable = time.start + self.rng.below(cut_off - time.start);
         let late = [end - self.rng.between(150, 600), end - self.rng.between(20, 300), end - self.rng.below(100)];
-        self.busy_at([before, heard, late[0], late[1], late[2]]);
+        self.busy_at([before, reachable, late[0], late[1], late[2]]);
         self.workload.read_per_mille = self.rng.between(300, 600) as u32;
-        self.alone_per_mille = 700;
+        self.exclusive_per_mille = 700;
         // The old leader has entries of its own by then, perhaps more than the snapshot that it gets covers.
         if self.rng.chance(300) {
             self.crash_while_installing(Victim::Leader, time.start);
@@ -36,7 +36,7 @@ impl Scene<'_> {
 
     /// A leader hands over, and soon leads again. Meanwhile a follower whose log is slow cannot be reached. It then answers
     /// what the leader sent before, on the same connection on which the leader asks again.
-    pub(super) fn handed_over_and_back(&mut self, time: Range<u64>) {
+    pub(super) fn transfer_and_back(&mut self, time: Range<u64>) {
         self.purges_soon();
         self.setup.heartbeat_ms = 50;
         let [leader, follower, other] = self.three_nodes();
@@ -84,13 +84,13 @@ impl Scene<'_> {
         let lost = DiskFault::Rot { victim: winner, place: Place::Log, rot, pick, power: true };
         let lost = if self.rng.chance(700) { FaultKind::Disk(lost) } else { FaultKind::PowerLoss(winner) };
         self.add(over..over + 2_000, lost);
-        let all_fall = self.rng.chance(500);
+        let all_crash = self.rng.chance(500);
         for victim in victims.into_iter().map(Victim::Node) {
             if is_slow {
                 let factor = self.rng.between(3, 20);
                 self.add(begins + 5 * beat..over + beat, FaultKind::Disk(DiskFault::Slow { victim, factor }));
             }
-            if all_fall {
+            if all_crash {
                 let at = over + self.rng.skewed(0, 100);
                 let down = at..at + self.rng.skewed(50, 2_000);
                 self.add(down, FaultKind::PowerLoss(victim));

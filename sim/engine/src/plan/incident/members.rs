@@ -2,17 +2,17 @@
 
 use std::ops::Range;
 
-use super::Scene;
+use super::IncidentBuilder;
 use crate::plan::{DiskFault, FaultKind, MemberFault, Victim};
 use crate::platform::FileClass;
 
-impl Scene<'_> {
+impl IncidentBuilder<'_> {
     /// While a leader is cut off, another node loses its disk and is replaced by the others. The replacement asks
     /// the former leader, too, which is slow to find out that it was deposed: its log is slow.
-    pub(super) fn replaced_meanwhile(&mut self, time: Range<u64>) {
+    pub(super) fn replace_in_partition(&mut self, time: Range<u64>) {
         if self.nodes < 5 {
             // The two that are left of three are no majority.
-            return self.taken_over(time);
+            return self.deposed_leader(time);
         }
         self.setup.heartbeat_ms = 50;
         // A node that asks to be admitted asks the first node first.
@@ -37,7 +37,7 @@ impl Scene<'_> {
 
     /// A node that keeps nothing starts repeatedly while its admission, or its promotion to voter, takes long or is impossible.
     /// Requests from its earlier identities are still on their way when it asks under the new one.
-    pub(super) fn asks_again(&mut self, time: Range<u64>) {
+    pub(super) fn repeated_join(&mut self, time: Range<u64>) {
         self.setup.memory = true;
         let node = self.node();
         match self.rng.below(5) {
@@ -57,7 +57,7 @@ impl Scene<'_> {
 
     /// A node that keeps nothing, and that has the addresses of the others, ends soon after it has started, again and again. It reaches
     /// only one of the others, and the leader does not reach it: each life leaves a request that this other node has forwarded.
-    pub(super) fn ends_again_and_again(&mut self, time: Range<u64>) {
+    pub(super) fn crash_loop(&mut self, time: Range<u64>) {
         self.setup.memory = true;
         let node = self.rng.between(2, u64::from(self.nodes)) as u32;
         let others: Vec<u32> = (2..=self.nodes).filter(|other| *other != node).collect();

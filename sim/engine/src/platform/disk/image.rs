@@ -13,25 +13,25 @@ const SECTOR: u64 = 512;
 const WRITE_BACK_BYTES: usize = 8 << 20;
 
 /// [`PAGE`] bytes. A page that was written whole is a slice of the written buffer, in the cache and on the medium.
-type Page = Bytes;
+type CachePage = Bytes;
 
 /// Sparse content: a missing page is all zeros, and so is the part of a page past the length.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Image {
+pub(super) struct FileImage {
     pub(super) len: u64,
-    pages: BTreeMap<u64, Page>,
+    pages: BTreeMap<u64, CachePage>,
 }
 
 /// The data that undoes one change of an image.
 #[derive(Debug)]
 pub(super) struct Undo {
     len: u64,
-    pages: Vec<(u64, Option<Page>)>,
+    pages: Vec<(u64, Option<CachePage>)>,
 }
 
 /// A change of a file's content or length.
 #[derive(Clone, Debug)]
-pub(super) enum Change {
+pub(super) enum FileChange {
     Write { offset: u64, data: Bytes },
     SetLen(u64),
 }
@@ -51,13 +51,13 @@ fn length_after(len: u64, offset: u64, written: usize) -> u64 {
 }
 
 /// A page with these bytes at `start`; a missing page is all zeros.
-fn overwritten(old: Option<&Page>, start: usize, bytes: &[u8]) -> Page {
+fn overwritten(old: Option<&CachePage>, start: usize, bytes: &[u8]) -> CachePage {
     let mut page = old.map_or_else(|| vec![0; PAGE as usize], |old| old.to_vec());
     page[start..start + bytes.len()].copy_from_slice(bytes);
     page.into()
 }
 
-impl Image {
+impl FileImage {
     /// The end of the last page that exists, at most the length.
     pub(super) fn written_len(&self) -> u64 {
         self.pages.last_key_value().map_or(0, |(page, _)| (page + 1) * PAGE).min(self.len)
@@ -118,19 +118,19 @@ impl Image {
         self.len = len;
     }
 
-    fn apply(&mut self, change: &Change) {
+    fn apply(&mut self, change: &FileChange) {
         match change {
-            Change::Write { offset, data } => self.write(*offset, data),
-            Change::SetLen(len) => self.set_len(*len),
+            FileChange::Write { offset, data } => self.write(*offset, data),
+            FileChange::SetLen(len) => self.set_len(*len),
         }
     }
 
-    fn undo_of(&self, change: &Change) -> Undo {
+    fn undo_of(&self, change: &FileChange) -> Undo {
         let pages = match change {
-            Change::Write { offset, data } => pieces(*offset, data.len() as u64, PAGE)
+            FileChange::Write { offset, data } => pieces(*offset, data.len() as u64, PAGE)
                 .map(|(page, ..)| (page, self.pages.get(&page).cloned()))
                 .collect(),
-            Change::SetLen(len) => {
+            FileChange::SetLen(len) => {
                 self.pages.range(len / PAGE..).map(|(page, content)| (*page, Some(content.clone()))).collect()
             }
         };
@@ -150,17 +150,17 @@ impl Image {
 
 /// A file's content, independent of its name.
 #[derive(Debug, Default)]
-pub(super) struct Content {
-    pub(super) cache: Image,
-    pub(super) medium: Image,
+pub(super) struct FileContent {
+    pub(super) cache: FileImage,
+    pub(super) medium: FileImage,
     /// Changes that took effect since the last successful sync, in order: any part of them may be on the medium.
-    unsynced: Vec<Change>,
+    unsynced: Vec<FileChange>,
     unsynced_bytes: usize,
     /// Bytes from the start for which space was allocated, as far as the file still reaches.
     reserved: u64,
 }
 
-impl Content {
+impl FileContent {
     /// A separate file with the content of the medium, in its cache, too.
     pub(super) fn durable(&self) -> Self {
         let (cache, medium) = (self.medium.clone(), self.medium.clone());
@@ -168,7 +168,7 @@ impl Content {
     }
 
     /// Makes a change visible.
-    pub(super) fn execute(&mut self, change: &Change) -> Undo {
+    pub(super) fn execute(&mut self, change: &FileChange) -> Undo {
         let undo = self.cache.undo_of(change);
         self.cache.apply(change);
         undo
@@ -180,8 +180,8 @@ impl Content {
     }
 
     /// The change took effect: the operating system has it.
-    pub(super) fn take_effect(&mut self, change: Change) {
-        if let Change::Write { data, .. } = &change {
+    pub(super) fn take_effect(&mut self, change: FileChange) {
+        if let FileChange::Write { data, .. } = &change {
             self.unsynced_bytes += data.len();
         }
         self.unsynced.push(change);
@@ -207,12 +207,12 @@ impl Content {
     }
 
     /// Bytes of disk space that the file would take after `change`.
-    pub(super) fn space_after(&self, change: Option<&Change>) -> u64 {
-        let len = if let Some(Change::SetLen(len)) = change { *len } else { self.cache.len };
+    pub(super) fn space_after(&self, change: Option<&FileChange>) -> u64 {
+        let len = if let Some(FileChange::SetLen(len)) = change { *len } else { self.cache.len };
         // Shortening a file gives back what was allocated.
         let from = self.reserved.min(len).div_ceil(PAGE);
         let mut pages = self.cache.pages.range(from..len.div_ceil(PAGE).max(from)).count() as u64;
-        if let Some(Change::Write { offset, data }) = change {
+        if let Some(FileChange::Write { offset, data }) = change {
             let touched = pieces(*offset, data.len() as u64, PAGE).map(|(page, ..)| page);
             pages += touched.filter(|page| *page >= from && !self.cache.pages.contains_key(page)).count() as u64;
         }
@@ -220,22 +220,22 @@ impl Content {
     }
 
     /// Bytes that `change` overwrites, in whole pages.
-    pub(super) fn overwritten_by(&self, change: &Change) -> u64 {
-        let Change::Write { offset, data } = change else { return 0 };
+    pub(super) fn overwritten_by(&self, change: &FileChange) -> u64 {
+        let FileChange::Write { offset, data } = change else { return 0 };
         let touched = pieces(*offset, data.len() as u64, PAGE);
         touched.filter(|(page, ..)| self.cache.pages.contains_key(page)).count() as u64 * PAGE
     }
 
     pub(super) fn has_unsynced_writes(&self) -> bool {
-        self.unsynced.iter().any(|change| matches!(change, Change::Write { .. }))
+        self.unsynced.iter().any(|change| matches!(change, FileChange::Write { .. }))
     }
 
-    /// As [`Content::sync`], but one written block stays on the medium as it was. Returns its offset and
+    /// As [`FileContent::sync`], but one written block stays on the medium as it was. Returns its offset and
     /// its new content; `None` if no block was left out.
     pub(super) fn sync_but_one(&mut self, rng: &mut SplitMix, block: u64) -> Option<(u64, Vec<u8>)> {
-        let touched = |change: &Change| match change {
-            Change::Write { offset, data } => pieces(*offset, data.len() as u64, block).map(|(n, ..)| n).collect(),
-            Change::SetLen(_) => Vec::new(),
+        let touched = |change: &FileChange| match change {
+            FileChange::Write { offset, data } => pieces(*offset, data.len() as u64, block).map(|(n, ..)| n).collect(),
+            FileChange::SetLen(_) => Vec::new(),
         };
         let blocks: Vec<u64> = self.unsynced.iter().flat_map(touched).collect();
         let offset = blocks.get(rng.below(blocks.len() as u64) as usize)? * block;
@@ -256,7 +256,7 @@ impl Content {
 
     /// Changes bytes on the medium, and in the cache, too, if `seen`. Returns which ones changed. It leaves out bytes for which
     /// the cache holds newer ones, and those past the end.
-    pub(super) fn damage(&mut self, offset: u64, how: Corruption, seen: bool, rng: &mut SplitMix) -> Vec<u64> {
+    pub(super) fn corrupt(&mut self, offset: u64, how: Corruption, seen: bool, rng: &mut SplitMix) -> Vec<u64> {
         let len = how.len().min(self.medium.len.min(self.cache.len).saturating_sub(offset));
         let before = self.medium.block(offset, len);
         if before != self.cache.block(offset, len) {
@@ -296,14 +296,14 @@ impl Content {
     /// Length changes are metadata: a prefix of them survives. Each 512-byte sector of the medium gets its content
     /// after some number of the writes to it. A write past a cut that is lost went to blocks that no longer belong to
     /// the file.
-    pub(super) fn scatter(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
+    pub(super) fn persist_partially(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
         self.unsynced_bytes = 0;
         let changes = std::mem::take(&mut self.unsynced);
         if changes.is_empty() {
             return;
         }
-        let fate = rng.below(4);
-        let mut kept_of = |total: u64| match fate {
+        let mode = rng.below(4);
+        let mut kept_of = |total: u64| match mode {
             0 => 0,
             1 => total,
             _ => rng.below(total + 1),
@@ -314,8 +314,8 @@ impl Content {
         for change in &changes {
             let last = *lengths.last().expect("it starts with one");
             let len = match change {
-                Change::SetLen(len) => *len,
-                Change::Write { offset, data } => {
+                FileChange::SetLen(len) => *len,
+                FileChange::Write { offset, data } => {
                     for (sector, ..) in pieces(*offset, data.len() as u64, SECTOR) {
                         *touches.entry(sector).or_default() += 1;
                     }
@@ -336,24 +336,24 @@ impl Content {
     }
 
     /// Applies the first `lengths_kept` length changes, and the first `kept` writes to each sector.
-    fn keep(&mut self, changes: &[Change], lengths: &[u64], mut lengths_kept: u64, mut kept: BTreeMap<u64, u64>) {
+    fn keep(&mut self, changes: &[FileChange], lengths: &[u64], mut lengths_kept: u64, mut kept: BTreeMap<u64, u64>) {
         let mut len = self.medium.len;
-        let mut lost_cut = u64::MAX;
+        let mut lost_truncation = u64::MAX;
         for (change, pair) in changes.iter().zip(lengths.windows(2)) {
             if pair[0] != pair[1] && lengths_kept > 0 {
                 lengths_kept -= 1;
                 len = pair[1];
-                if matches!(change, Change::SetLen(_)) {
+                if matches!(change, FileChange::SetLen(_)) {
                     self.medium.set_len(len);
                 }
             } else if pair[1] < pair[0] {
-                lost_cut = lost_cut.min(pair[1]);
+                lost_truncation = lost_truncation.min(pair[1]);
             }
-            let Change::Write { offset, data } = change else { continue };
+            let FileChange::Write { offset, data } = change else { continue };
             for (sector, start, piece) in pieces(*offset, data.len() as u64, SECTOR) {
                 let Some(left) = kept.get_mut(&sector).filter(|left| **left > 0) else { continue };
                 *left -= 1;
-                if start + piece <= lost_cut {
+                if start + piece <= lost_truncation {
                     let from = (start - offset) as usize;
                     self.medium.write(start, &data.slice(from..from + piece as usize));
                 }
@@ -367,7 +367,7 @@ impl Content {
 mod tests {
     use super::*;
 
-    fn all(image: &Image) -> Vec<u8> {
+    fn all(image: &FileImage) -> Vec<u8> {
         let mut buf = vec![0xee; image.len as usize + 10];
         let len = image.read(0, &mut buf);
         buf.truncate(len);
@@ -376,14 +376,14 @@ mod tests {
     }
 
     #[test]
-    fn a_write_of_nothing_extends_nothing() {
-        let mut content = Content::default();
-        content.execute(&Change::Write { offset: 100, data: Bytes::new() });
-        content.take_effect(Change::Write { offset: 100, data: Bytes::new() });
+    fn empty_write_does_not_extend_file() {
+        let mut content = FileContent::default();
+        content.execute(&FileChange::Write { offset: 100, data: Bytes::new() });
+        content.take_effect(FileChange::Write { offset: 100, data: Bytes::new() });
         content.sync();
         assert_eq!((content.cache.len, content.medium.len), (0, 0));
-        content.take_effect(Change::Write { offset: 100, data: Bytes::new() });
-        content.scatter(&mut SplitMix::new(2), &mut DiskCounters::default());
+        content.take_effect(FileChange::Write { offset: 100, data: Bytes::new() });
+        content.persist_partially(&mut SplitMix::new(2), &mut DiskCounters::default());
         assert_eq!(content.medium.len, 0);
     }
 
@@ -391,7 +391,7 @@ mod tests {
     #[test]
     fn images_and_undo_agree_with_a_vector() {
         let mut rng = SplitMix::new(3);
-        let mut content = Content::default();
+        let mut content = FileContent::default();
         let mut plain: Vec<Vec<u8>> = vec![Vec::new()];
         let mut undos = Vec::new();
         for _ in 0..3000 {
@@ -406,14 +406,14 @@ mod tests {
                 1 => {
                     let len = rng.below(30_000);
                     next.resize(len as usize, 0);
-                    Change::SetLen(len)
+                    FileChange::SetLen(len)
                 }
                 _ => {
                     let (offset, len) = (rng.below(20_000), rng.below(9000));
                     let data = vec![rng.next() as u8; len as usize];
                     next.resize(next.len().max((offset + len) as usize), 0);
                     next[offset as usize..][..len as usize].copy_from_slice(&data);
-                    Change::Write { offset, data: data.into() }
+                    FileChange::Write { offset, data: data.into() }
                 }
             };
             undos.push(content.execute(&change));
@@ -424,16 +424,16 @@ mod tests {
 
     /// Every sector has a content that it once had, the length is one that the file once had, and all outcomes occur.
     #[test]
-    fn a_scattered_file_is_made_of_old_sectors() {
+    fn partial_persist_keeps_whole_sectors() {
         let (mut lens, mut first) = (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
         let mut counters = DiskCounters::default();
         for seed in 0..300 {
-            let mut content = Content::default();
-            content.take_effect(Change::Write { offset: 0, data: vec![1; 2048].into() });
+            let mut content = FileContent::default();
+            content.take_effect(FileChange::Write { offset: 0, data: vec![1; 2048].into() });
             content.sync();
-            content.take_effect(Change::Write { offset: 0, data: vec![2; 1024].into() });
-            content.take_effect(Change::Write { offset: 512, data: vec![3; 4096].into() });
-            content.scatter(&mut SplitMix::new(seed), &mut counters);
+            content.take_effect(FileChange::Write { offset: 0, data: vec![2; 1024].into() });
+            content.take_effect(FileChange::Write { offset: 512, data: vec![3; 4096].into() });
+            content.persist_partially(&mut SplitMix::new(seed), &mut counters);
             let bytes = all(&content.medium);
             lens.insert(bytes.len());
             first.insert((bytes[0], bytes[512], bytes[1024]));
@@ -455,15 +455,15 @@ mod tests {
 
     /// If a cut is lost, later writes past the cut are lost, too.
     #[test]
-    fn a_lost_cut_leaves_the_old_file() {
+    fn lost_truncation_leaves_old_file() {
         let mut seen = std::collections::BTreeSet::new();
         for seed in 0..200 {
-            let mut content = Content::default();
-            content.take_effect(Change::Write { offset: 0, data: vec![1; 1024].into() });
+            let mut content = FileContent::default();
+            content.take_effect(FileChange::Write { offset: 0, data: vec![1; 1024].into() });
             content.sync();
-            content.take_effect(Change::SetLen(0));
-            content.take_effect(Change::Write { offset: 0, data: vec![2; 512].into() });
-            content.scatter(&mut SplitMix::new(seed), &mut DiskCounters::default());
+            content.take_effect(FileChange::SetLen(0));
+            content.take_effect(FileChange::Write { offset: 0, data: vec![2; 512].into() });
+            content.persist_partially(&mut SplitMix::new(seed), &mut DiskCounters::default());
             seen.insert(all(&content.medium));
         }
         assert_eq!(seen, [vec![1; 1024], vec![], vec![0; 512], vec![2; 512]].into());

@@ -28,7 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::disk::{Disk, File, OpenMode, Step, Wake, Worker};
 
-use self::image::Change;
+use self::image::FileChange;
 pub use self::points::{CRASH_POINTS, CrashPoint, FileClass, OperationKind};
 pub use self::state::{DiskFailure, Snapshot, Trap, TrapKind};
 use self::state::{DiskState, Inode};
@@ -37,7 +37,7 @@ use super::threads;
 use crate::trace::Trace;
 
 /// How often a worker whose disk is slow checks whether the disk has become faster.
-const LOOK_EVERY_NS: u64 = 100_000_000;
+const POLL_INTERVAL_NS: u64 = 100_000_000;
 
 /// How fast a disk is and how much it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,7 +155,7 @@ impl Corruption {
 
 /// Damage that was done to a file: on the medium, and possibly in the cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DamagedBytes {
+pub struct CorruptBytes {
     /// The name under which the file was created or damaged.
     pub path: PathBuf,
     /// The class of that name.
@@ -240,7 +240,7 @@ impl Drive {
 
     /// Whatever the worker of this name does next takes until `duration` has passed.
     pub fn hold_up(&self, worker: &'static str, duration: Duration) {
-        self.lock().held_up = Some((worker, global_now() + nanos(duration)));
+        self.lock().delayed = Some((worker, global_now() + nanos(duration)));
     }
 
     /// Sets how fast the disk is and how much it holds. Current operations continue at the new speed if it is higher.
@@ -293,8 +293,8 @@ impl Drive {
     }
 
     /// Sets the bell that is rung when a trap has gone off.
-    pub fn set_bell(&self, bell: SimWake) {
-        self.lock().bell = bell;
+    pub fn set_wake(&self, wake: SimWake) {
+        self.lock().wake = wake;
     }
 
     /// The injected failures since the process was started.
@@ -313,8 +313,8 @@ impl Drive {
     }
 
     /// All damage that was ever done.
-    pub fn harms(&self) -> Vec<DamagedBytes> {
-        self.lock().harms.clone()
+    pub fn corruptions(&self) -> Vec<CorruptBytes> {
+        self.lock().corruptions.clone()
     }
 
     /// Whether the loss of a write was ordered and has not happened yet.
@@ -329,8 +329,8 @@ impl Drive {
 
     /// Changes bytes of a file from `offset` on, on the medium, and in the cache, too, if `seen`. Returns which ones changed. Bytes
     /// that the cache holds and the medium does not are left out, and those past the end.
-    pub fn damage(&self, path: &Path, offset: u64, how: Corruption, seen: bool) -> Vec<u64> {
-        self.lock().damage(global_now(), path, offset, how, seen)
+    pub fn corrupt(&self, path: &Path, offset: u64, how: Corruption, seen: bool) -> Vec<u64> {
+        self.lock().corrupt(global_now(), path, offset, how, seen)
     }
 
     /// Drops clean pages from the cache.
@@ -422,17 +422,17 @@ impl SimDisk {
     async fn drive<W: Worker>(self, name: String, wake: SimWake, mut worker: W) {
         loop {
             let Ok(step) = self.live().map(|mut state| state.begin_step(global_now())) else { return };
-            let (outcome, ends_at) = threads::apart(|| worker.work());
+            let (outcome, ends_at) = threads::run_dedicated(|| worker.work());
             self.drive.lock().end_step();
             while let Some(due) = self.settle(step) {
                 // The disk may become faster meanwhile.
-                Sleep::until_global(due.min(global_now() + LOOK_EVERY_NS)).await;
+                Sleep::until_global(due.min(global_now() + POLL_INTERVAL_NS)).await;
             }
             if let Some(ends_at) = ends_at {
                 Sleep::until_global(ends_at).await;
             }
-            let held_up = self.drive.lock().held_up.filter(|(worker, until)| *worker == name && *until > global_now());
-            if let (Step::Done(_), Some((_, until))) = (&outcome, held_up) {
+            let delayed = self.drive.lock().delayed.filter(|(worker, until)| *worker == name && *until > global_now());
+            if let (Step::Done(_), Some((_, until))) = (&outcome, delayed) {
                 Sleep::until_global(until).await;
             }
             if self.live().is_err() {
@@ -449,10 +449,10 @@ impl SimDisk {
 
 /// See [`Wake`].
 #[derive(Clone, Debug, Default)]
-pub struct SimWake(Arc<Mutex<Woken>>);
+pub struct SimWake(Arc<Mutex<WakeState>>);
 
 #[derive(Debug, Default)]
-struct Woken {
+struct WakeState {
     woken: bool,
     worker: Option<Waker>,
 }
@@ -573,7 +573,7 @@ pub struct SimFile {
 }
 
 impl SimFile {
-    fn change(&self, change: Change, reserve: u64) -> io::Result<()> {
+    fn change(&self, change: FileChange, reserve: u64) -> io::Result<()> {
         if !self.writable {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
@@ -595,13 +595,13 @@ impl File for SimFile {
     fn read_cached(&self, offset: u64, buf: &mut [u8]) -> usize {
         let Ok(mut state) = self.disk.live() else { return 0 };
         let len = self.inode.content().cache.read(offset, buf);
-        state.cut_read(len)
+        state.short_read(len)
     }
 
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut state = self.disk.live()?;
         let len = self.inode.content().cache.read(offset, buf);
-        match state.cut_read(len) {
+        match state.short_read(len) {
             0 if len > 0 && state.interrupts() => Err(io::ErrorKind::Interrupted.into()),
             len => Ok(len),
         }
@@ -614,7 +614,7 @@ impl File for SimFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(Change::Write { offset, data: Bytes::copy_from_slice(data) }, 0)
+        self.change(FileChange::Write { offset, data: Bytes::copy_from_slice(data) }, 0)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -623,12 +623,12 @@ impl File for SimFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(Change::SetLen(len), 0)
+        self.change(FileChange::SetLen(len), 0)
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         let (now, reserves) = (self.len()?, self.is_reserved()?);
-        self.change(Change::SetLen(now.max(len)), if reserves { len } else { 0 })
+        self.change(FileChange::SetLen(now.max(len)), if reserves { len } else { 0 })
     }
 
     fn is_reserved(&self) -> io::Result<bool> {

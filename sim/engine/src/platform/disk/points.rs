@@ -188,7 +188,7 @@ impl CrashPoint {
     }
 
     /// Whether the cut is after the operation that is recorded, rather than before it.
-    pub(super) fn is_behind(&self) -> bool {
+    pub(super) fn is_after(&self) -> bool {
         self.before.is_none()
     }
 }
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_tell_classes() {
+    fn file_name_determines_class() {
         for (path, class) in [
             ("/data/log-0000000000000001.seg", Segment),
             ("/data/log-0000000000000001.spare", Segment),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn points_have_names_of_their_own() {
+    fn crash_point_names_are_unique() {
         let names: std::collections::BTreeSet<_> = CRASH_POINTS.iter().map(|point| point.name).collect();
         assert_eq!(names.len(), CRASH_POINTS.len());
         assert!(CRASH_POINTS.iter().all(|point| point.after.is_some() || point.before.is_some()));

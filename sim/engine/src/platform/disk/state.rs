@@ -7,13 +7,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::image::{Change, Content, Undo};
+use super::image::{FileChange, FileContent, Undo};
 use super::points::{DiskOperation, FileClass, OperationKind};
-use super::{DamagedBytes, DiskCounters, DiskProfile, SimWake};
+use super::{CorruptBytes, DiskCounters, DiskProfile, SimWake};
 use crate::SplitMix;
 use crate::trace::{Event, Trace};
 
-use faults::Cut;
+use faults::JournalCut;
 pub use faults::{DiskFailure, Snapshot, Trap, TrapKind};
 
 /// A file, independent of its name. It lives as long as an entry, an operation or an open file refers to it.
@@ -24,21 +24,21 @@ pub(super) struct Inode {
     label: String,
     /// The class of that path.
     class: FileClass,
-    content: Mutex<Content>,
+    content: Mutex<FileContent>,
 }
 
 impl Inode {
-    pub(super) fn content(&self) -> MutexGuard<'_, Content> {
+    pub(super) fn content(&self) -> MutexGuard<'_, FileContent> {
         self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-type Entries = BTreeMap<String, Arc<Inode>>;
+type DirEntries = BTreeMap<String, Arc<Inode>>;
 
 #[derive(Debug, Default)]
-struct Directory {
-    cache: Entries,
-    durable: Entries,
+struct SimDir {
+    cache: DirEntries,
+    durable: DirEntries,
     /// Changes that took effect since the last successful sync of the directory, in order.
     unsynced: Vec<EntryChange>,
 }
@@ -51,7 +51,7 @@ enum EntryChange {
 }
 
 impl EntryChange {
-    fn apply(&self, entries: &mut Entries) {
+    fn apply(&self, entries: &mut DirEntries) {
         match self {
             Self::Create { name, inode } => _ = entries.insert(name.clone(), inode.clone()),
             Self::Remove { name, .. } => _ = entries.remove(name),
@@ -62,7 +62,7 @@ impl EntryChange {
         }
     }
 
-    fn undo(&self, entries: &mut Entries) {
+    fn undo(&self, entries: &mut DirEntries) {
         match self {
             Self::Create { name, .. } => _ = entries.remove(name),
             Self::Remove { name, inode } => _ = entries.insert(name.clone(), inode.clone()),
@@ -89,7 +89,7 @@ impl EntryChange {
         }
     }
 
-    fn act(&self) -> OperationKind {
+    fn operation_kind(&self) -> OperationKind {
         match self {
             Self::Create { .. } => OperationKind::Create,
             Self::Remove { .. } => OperationKind::Remove,
@@ -106,7 +106,7 @@ impl EntryChange {
     }
 }
 
-impl Directory {
+impl SimDir {
     fn sync(&mut self) {
         for change in self.unsynced.drain(..) {
             change.apply(&mut self.durable);
@@ -115,12 +115,12 @@ impl Directory {
 
     /// An arbitrary part of the unsynced changes reaches the medium. The changes of one name survive in order: a change
     /// that depends on a lost one is lost.
-    fn scatter(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
+    fn persist_partially(&mut self, rng: &mut SplitMix, counters: &mut DiskCounters) {
         let changes = std::mem::take(&mut self.unsynced);
-        let fate = if changes.is_empty() { 0 } else { rng.below(4) };
+        let mode = if changes.is_empty() { 0 } else { rng.below(4) };
         let mut lost = BTreeSet::new();
         for change in changes {
-            let keep = fate == 1 || (fate > 1 && rng.chance(500));
+            let keep = mode == 1 || (mode > 1 && rng.chance(500));
             if keep && !change.names().iter().any(|name| lost.contains(*name)) {
                 change.apply(&mut self.durable);
             } else {
@@ -133,25 +133,25 @@ impl Directory {
 
 /// An operation that was executed and has not taken effect yet.
 #[derive(Debug)]
-struct Op {
+struct PendingOp {
     step: u64,
     start: u64,
     due: u64,
-    deed: DiskOperation,
+    operation: DiskOperation,
     /// The operation before it in the same step.
     previous: Option<DiskOperation>,
-    action: Action,
+    action: DiskAction,
 }
 
 #[derive(Debug)]
-enum Action {
-    Change { inode: Arc<Inode>, change: Change, undo: Undo },
+enum DiskAction {
+    Change { inode: Arc<Inode>, change: FileChange, undo: Undo },
     Sync { inode: Arc<Inode>, fails: bool },
     Entry { dir: PathBuf, change: EntryChange },
     SyncDir { dir: PathBuf, fails: bool },
 }
 
-impl Action {
+impl DiskAction {
     fn inode(&self) -> Option<&Arc<Inode>> {
         match self {
             Self::Change { inode, .. } | Self::Sync { inode, .. } => Some(inode),
@@ -159,14 +159,14 @@ impl Action {
         }
     }
 
-    fn deed(&self) -> DiskOperation {
+    fn operation(&self) -> DiskOperation {
         let (act, class) = match self {
-            Self::Change { inode, change: Change::Write { offset, .. }, .. } => {
+            Self::Change { inode, change: FileChange::Write { offset, .. }, .. } => {
                 (OperationKind::Write, inode.class.at(*offset))
             }
             Self::Change { inode, .. } => (OperationKind::SetLen, inode.class),
             Self::Sync { inode, .. } => (OperationKind::Sync, inode.class),
-            Self::Entry { change, .. } => (change.act(), change.inode().class),
+            Self::Entry { change, .. } => (change.operation_kind(), change.inode().class),
             Self::SyncDir { .. } => (OperationKind::SyncDir, FileClass::Other),
         };
         DiskOperation { act, class }
@@ -175,7 +175,7 @@ impl Action {
 
 /// The step that a worker is executing.
 #[derive(Debug)]
-struct Active {
+struct ActiveStep {
     step: u64,
     /// When the next operation starts.
     cursor: u64,
@@ -201,13 +201,13 @@ pub(super) struct DiskState {
     /// Syncs of this class take longer: the class, by how much, and until when, in nanoseconds.
     pub(super) slow_syncs: Option<(FileClass, u64, u64)>,
     /// The worker of this name does not finish a step before this time, in nanoseconds.
-    pub(super) held_up: Option<(&'static str, u64)>,
+    pub(super) delayed: Option<(&'static str, u64)>,
     /// Nothing takes effect after this: the process or the power is about to end.
-    pub(super) cut: Option<Cut>,
+    pub(super) cut: Option<JournalCut>,
     pub(super) failures: Vec<DiskFailure>,
-    pub(super) harms: Vec<DamagedBytes>,
+    pub(super) corruptions: Vec<CorruptBytes>,
     /// Rung when the harness has to look at this disk.
-    pub(super) bell: SimWake,
+    pub(super) wake: SimWake,
     /// A directory could not be synced: the journal of the file system has failed, and nothing can be written
     /// until it is mounted again.
     read_only: bool,
@@ -215,17 +215,17 @@ pub(super) struct DiskState {
     rng: SplitMix,
     /// Decides how much reads return. It has its own stream, so that the number of reads changes nothing else.
     reads: SplitMix,
-    dirs: BTreeMap<PathBuf, Directory>,
+    dirs: BTreeMap<PathBuf, SimDir>,
     /// By sequence number, in the order of execution.
-    pending: BTreeMap<u64, Op>,
+    pending: BTreeMap<u64, PendingOp>,
     /// The last number given to an operation, a step or a file.
     last_number: u64,
-    active: Option<Active>,
+    active: Option<ActiveStep>,
     stalled_until: u64,
 }
 
 /// A step whose journal was cut is looked at again after this many nanoseconds; its process has ended by then.
-const LONG: u64 = 1_000_000_000;
+const AFTER_CUT_NS: u64 = 1_000_000_000;
 
 fn eio() -> io::Error {
     io::Error::from_raw_os_error(5)
@@ -250,16 +250,16 @@ impl DiskState {
             fail_writes: 0,
             traps: Vec::new(),
             slow_syncs: None,
-            held_up: None,
+            delayed: None,
             cut: None,
             failures: Vec::new(),
-            harms: Vec::new(),
-            bell: SimWake::default(),
+            corruptions: Vec::new(),
+            wake: SimWake::default(),
             read_only: false,
             trace,
             rng: SplitMix::labelled(seed, &format!("disk {node}")),
             reads: SplitMix::labelled(seed, &format!("reads {node}")),
-            dirs: BTreeMap::from([(PathBuf::from("/"), Directory::default()), (PathBuf::new(), Directory::default())]),
+            dirs: BTreeMap::from([(PathBuf::from("/"), SimDir::default()), (PathBuf::new(), SimDir::default())]),
             pending: BTreeMap::new(),
             last_number: 0,
             active: None,
@@ -282,7 +282,7 @@ impl DiskState {
     }
 
     /// Records that the operation that the step executes now fails.
-    fn refusal(&self, kind: &'static str, subject: &str) {
+    fn record_failure(&self, kind: &'static str, subject: &str) {
         let at = self.active.as_ref().map_or(0, |active| active.cursor);
         self.event(at, kind, subject, [0, 0], &[]);
     }
@@ -292,7 +292,7 @@ impl DiskState {
     pub(super) fn begin_step(&mut self, now: u64) -> u64 {
         let step = self.number();
         let cursor = now.max(self.stalled_until);
-        self.active = Some(Active { step, cursor, unsynced_bytes: 0, synced: BTreeSet::new(), previous: None });
+        self.active = Some(ActiveStep { step, cursor, unsynced_bytes: 0, synced: BTreeSet::new(), previous: None });
         step
     }
 
@@ -306,21 +306,21 @@ impl DiskState {
         let due = self.pending.values().filter(|op| op.step == step).map(|op| op.due).max();
         match &self.cut {
             // The process never learns the outcome of the step.
-            Some(cut) if cut.at <= now => Some(now + LONG),
+            Some(cut) if cut.at <= now => Some(now + AFTER_CUT_NS),
             _ => due,
         }
     }
 
     /// Records an executed operation in the journal.
-    fn record(&mut self, duration: u64, action: Action) {
+    fn record(&mut self, duration: u64, action: DiskAction) {
         let number = self.number();
         let active = self.active.as_mut().expect("checked before the operation was executed");
         let start = active.cursor;
         active.cursor += duration;
-        let (due, deed) = (active.cursor, action.deed());
-        let previous = active.previous.replace(deed);
-        self.pending.insert(number, Op { step: active.step, start, due, deed, previous, action });
-        self.spring_cut(start, due, previous, deed);
+        let (due, operation) = (active.cursor, action.operation());
+        let previous = active.previous.replace(operation);
+        self.pending.insert(number, PendingOp { step: active.step, start, due, operation, previous, action });
+        self.trigger_cut(start, due, previous, operation);
     }
 
     fn check_in_step(&self, what: &str, path: &str) {
@@ -338,38 +338,38 @@ impl DiskState {
         }
     }
 
-    fn take_effect(&mut self, op: Op) {
+    fn take_effect(&mut self, op: PendingOp) {
         let at = op.due;
         match op.action {
-            Action::Change { inode, change, .. } => {
+            DiskAction::Change { inode, change, .. } => {
                 match &change {
-                    Change::Write { offset, data } => {
+                    FileChange::Write { offset, data } => {
                         self.event(at, "disk write", &inode.label, [*offset, data.len() as u64], data);
                     }
-                    Change::SetLen(len) => self.event(at, "disk length", &inode.label, [*len, 0], &[]),
+                    FileChange::SetLen(len) => self.event(at, "disk length", &inode.label, [*len, 0], &[]),
                 }
                 self.counters.writes += 1;
                 inode.content().take_effect(change);
             }
-            Action::Sync { inode, fails } => {
+            DiskAction::Sync { inode, fails } => {
                 self.event(at, "disk sync", &inode.label, [u64::from(!fails), op.start], &[]);
                 if fails {
-                    inode.content().scatter(&mut self.rng, &mut self.counters);
+                    inode.content().persist_partially(&mut self.rng, &mut self.counters);
                 } else {
                     self.counters.syncs += 1;
                     self.sync_content(at, &inode);
                 }
             }
-            Action::Entry { dir, change } => {
+            DiskAction::Entry { dir, change } => {
                 let [from, to] = change.names();
                 self.event(at, change.kind(), from, [change.inode().id, 0], to.as_bytes());
                 self.dirs.entry(dir).or_default().unsynced.push(change);
             }
-            Action::SyncDir { dir, fails } => {
+            DiskAction::SyncDir { dir, fails } => {
                 self.event(at, "disk sync", &dir.to_string_lossy(), [u64::from(!fails), op.start], &[]);
                 let dir = self.dirs.entry(dir).or_default();
                 if fails {
-                    dir.scatter(&mut self.rng, &mut self.counters);
+                    dir.persist_partially(&mut self.rng, &mut self.counters);
                 } else {
                     self.counters.syncs += 1;
                     dir.sync();
@@ -426,7 +426,7 @@ impl DiskState {
         let entries = self.dirs.get_mut(dir).expect("the caller looked");
         change.apply(&mut entries.cache);
         let duration = self.rng.skewed(self.profile.op_ns, self.profile.op_ns * 4);
-        self.record(duration, Action::Entry { dir: dir.to_owned(), change });
+        self.record(duration, DiskAction::Entry { dir: dir.to_owned(), change });
     }
 
     pub(super) fn create(&mut self, path: &Path) -> io::Result<Arc<Inode>> {
@@ -465,7 +465,7 @@ impl DiskState {
         Ok(())
     }
 
-    pub(super) fn change(&mut self, inode: &Arc<Inode>, change: Change, reserve: u64) -> io::Result<()> {
+    pub(super) fn change(&mut self, inode: &Arc<Inode>, change: FileChange, reserve: u64) -> io::Result<()> {
         self.check_in_step("write", &inode.label);
         self.check_writable()?;
         let mut change = change;
@@ -476,11 +476,11 @@ impl DiskState {
             && needed > self.space_of_others(None)
         {
             self.counters.refused_for_space += 1;
-            self.refusal("disk full", &inode.label);
+            self.record_failure("disk full", &inode.label);
             return Err(io::ErrorKind::StorageFull.into());
         }
         let mut bytes = 0;
-        if let Change::Write { data, .. } = &mut change {
+        if let FileChange::Write { data, .. } = &mut change {
             if self.write_fails(inode) {
                 data.truncate(self.rng.below(data.len() as u64 + 1) as usize);
                 result = Err(eio());
@@ -497,11 +497,11 @@ impl DiskState {
         }
         let base = self.profile.op_ns + bytes * self.profile.write_ns_per_kib / 1024;
         let duration = self.rng.skewed(base, base * 4);
-        self.record(duration, Action::Change { inode: inode.clone(), change, undo });
+        self.record(duration, DiskAction::Change { inode: inode.clone(), change, undo });
         result
     }
 
-    fn space_after(&self, inode: &Arc<Inode>, change: &Change, reserve: u64) -> u64 {
+    fn space_after(&self, inode: &Arc<Inode>, change: &FileChange, reserve: u64) -> u64 {
         let content = inode.content();
         // The old copy is freed once the new one is written.
         let copies = if self.copies_on_write { content.overwritten_by(change) } else { 0 };
@@ -547,7 +547,7 @@ impl DiskState {
         {
             duration += longer.min(until.saturating_sub(active.cursor));
         }
-        self.record(duration, Action::Sync { inode: inode.clone(), fails });
+        self.record(duration, DiskAction::Sync { inode: inode.clone(), fails });
         if fails { Err(eio()) } else { Ok(()) }
     }
 
@@ -559,7 +559,7 @@ impl DiskState {
         self.check_writable()?;
         let fails = self.sync_fails(None);
         let duration = self.sync_duration(0);
-        self.record(duration, Action::SyncDir { dir: dir.to_owned(), fails });
+        self.record(duration, DiskAction::SyncDir { dir: dir.to_owned(), fails });
         if fails { Err(eio()) } else { Ok(()) }
     }
 }

@@ -24,7 +24,7 @@
 //! and new connections work. Or their bytes in one direction are [detained](Network::detain) and arrive after newer connections
 //! are up.
 
-mod names;
+mod dns;
 mod state;
 
 use std::fmt;
@@ -36,9 +36,9 @@ use std::task::Poll;
 use bytes::{Bytes, BytesMut};
 use quorate::inside::net::{Listener, Net, ReadHalf, WriteHalf};
 
-pub use self::names::LookUps;
+pub use self::dns::LookUps;
 use self::state::NetState;
-use super::clock::{Alarm, Sleep, global_now};
+use super::clock::{Sleep, TimerWaker, global_now};
 use crate::trace::Trace;
 
 /// The properties of one direction between two machines.
@@ -223,7 +223,7 @@ impl Network {
     }
 
     /// What one machine sends to the other on the existing connections is held back, until
-    /// [`Network::let_go`].
+    /// [`Network::release`].
     pub fn detain(&self, from: u32, to: u32) -> StalledConnections {
         StalledConnections { from, ids: self.lock().detain(global_now(), from, to) }
     }
@@ -234,8 +234,8 @@ impl Network {
     }
 
     /// What was detained arrives.
-    pub fn let_go(&self, detained: &StalledConnections) {
-        self.lock().let_go(global_now(), detained.from, &detained.ids);
+    pub fn release(&self, detained: &StalledConnections) {
+        self.lock().release(global_now(), detained.from, &detained.ids);
     }
 
     fn set_link(&self, from: u32, to: u32, change: impl FnOnce((bool, bool)) -> (bool, bool)) {
@@ -314,8 +314,8 @@ impl SimNet {
     }
 
     /// Waits until packets get through, and returns how long a packet takes.
-    async fn travel(&self, from: u32, to: u32, hung: &mut bool) -> io::Result<u64> {
-        let mut alarm: Option<Arc<Alarm>> = None;
+    async fn await_route(&self, from: u32, to: u32, hung: &mut bool) -> io::Result<u64> {
+        let mut alarm: Option<Arc<TimerWaker>> = None;
         poll_fn(|cx| {
             let mut state = self.live()?;
             if self.passes(&mut state, from, to) {
@@ -333,7 +333,7 @@ impl SimNet {
     /// Sends a packet that is repeated until it arrives, and waits until it has.
     async fn send(&self, from: u32, to: u32, hung: &mut bool) -> io::Result<()> {
         loop {
-            let delay = self.travel(from, to, hung).await?;
+            let delay = self.await_route(from, to, hung).await?;
             Sleep::until_global(global_now() + delay).await;
             if self.passes(&mut *self.live()?, from, to) {
                 return Ok(());
@@ -342,7 +342,7 @@ impl SimNet {
     }
 
     fn halves(&self, id: u64, side: usize) -> (SimReadHalf, SimWriteHalf) {
-        let half = |_| Half { network: self.network.clone(), id, side };
+        let half = |_| StreamHalf { network: self.network.clone(), id, side };
         (SimReadHalf(half(0)), SimWriteHalf(half(1)))
     }
 }
@@ -352,7 +352,7 @@ impl Net for SimNet {
     type Write = SimWriteHalf;
     type Listener = SimListener;
 
-    async fn look_up(&self, addr: &str) -> io::Result<Vec<String>> {
+    async fn resolve(&self, addr: &str) -> io::Result<Vec<String>> {
         let delay = self.live()?.names.delay();
         Sleep::until_global(global_now() + delay).await;
         let mut state = self.live()?;
@@ -364,7 +364,7 @@ impl Net for SimNet {
 
     async fn connect(&self, addr: &str) -> io::Result<(SimReadHalf, SimWriteHalf)> {
         let (peer, port) = self.live()?.names.owner(addr)?;
-        if peer == names::REFUSER {
+        if peer == dns::REFUSER {
             self.network.lock().counters.refused += 1;
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
@@ -384,7 +384,7 @@ impl Net for SimNet {
         let mut state = self.live()?;
         let (host, port) = addr.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
         let mut port: u16 = port.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
-        if !["0.0.0.0", "[::]"].contains(&host) && !state.names.is_of(host, self.node) {
+        if !["0.0.0.0", "[::]"].contains(&host) && !state.names.resolves_to(host, self.node) {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
         let machine = state.nodes.entry(self.node).or_default();
@@ -398,7 +398,7 @@ impl Net for SimNet {
         if machine.listeners.contains_key(&port) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        machine.listeners.insert(port, state::Listening::default());
+        machine.listeners.insert(port, state::ListenerState::default());
         drop(state);
         Ok(SimListener { net: self.clone(), addr: format!("{host}:{port}"), port })
     }
@@ -437,13 +437,13 @@ impl Drop for SimListener {
 }
 
 /// One side of a connection.
-struct Half {
+struct StreamHalf {
     network: Network,
     id: u64,
     side: usize,
 }
 
-impl fmt::Debug for Half {
+impl fmt::Debug for StreamHalf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "connection {} side {}", self.id, self.side)
     }
@@ -451,22 +451,22 @@ impl fmt::Debug for Half {
 
 /// See [`ReadHalf`].
 #[derive(Debug)]
-pub struct SimReadHalf(Half);
+pub struct SimReadHalf(StreamHalf);
 
 /// See [`WriteHalf`].
 #[derive(Debug)]
-pub struct SimWriteHalf(Half);
+pub struct SimWriteHalf(StreamHalf);
 
 impl ReadHalf for SimReadHalf {
     async fn read(&mut self, buf: &mut BytesMut) -> io::Result<usize> {
-        let Half { network, id, side } = &self.0;
+        let StreamHalf { network, id, side } = &self.0;
         poll_fn(|cx| network.lock().poll_read(global_now(), (*id, *side), buf, cx)).await
     }
 }
 
 impl WriteHalf for SimWriteHalf {
     async fn write(&mut self, data: Vec<Bytes>) -> io::Result<()> {
-        let Half { network, id, side } = &self.0;
+        let StreamHalf { network, id, side } = &self.0;
         let mut data = data;
         poll_fn(|cx| network.lock().poll_write(global_now(), (*id, *side), &mut data, cx)).await
     }

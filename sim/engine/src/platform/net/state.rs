@@ -9,8 +9,8 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::super::clock::{Alarm, global_now};
-use super::names::{NOBODY, NameService};
+use super::super::clock::{TimerWaker, global_now};
+use super::dns::{BLACKHOLE, NameService};
 use super::{LinkProfile, NetCounters};
 use crate::SplitMix;
 use crate::trace::{Event, Trace};
@@ -21,7 +21,7 @@ const HELD: u64 = u64::MAX;
 const READ_BYTES_MAX: usize = 256 << 10;
 /// The capacity of a new read buffer; a buffer with less room is replaced.
 const BUFFER_BYTES: usize = 64 << 10;
-const ROOM_BYTES_MIN: usize = 4 << 10;
+const FREE_BYTES_MIN: usize = 4 << 10;
 
 /// One direction between two machines.
 #[derive(Debug)]
@@ -94,42 +94,42 @@ impl Links {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Node {
+pub(super) struct NetNode {
     pub(super) generation: u64,
     pub(super) off: bool,
-    pub(super) listeners: BTreeMap<u16, Listening>,
+    pub(super) listeners: BTreeMap<u16, ListenerState>,
     pub(super) last_port: u16,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Listening {
+pub(super) struct ListenerState {
     backlog: VecDeque<u64>,
-    acceptor: Arc<Alarm>,
+    acceptor: Arc<TimerWaker>,
 }
 
 /// How a stream ends after its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum StreamEnd {
     Eof,
     Reset,
 }
 
 /// One direction of a connection.
 #[derive(Debug, Default)]
-struct Pipe {
+struct SimPipe {
     label: String,
     packets: VecDeque<(u64, Bytes)>,
     /// The number of bytes in `packets`.
     in_flight: usize,
     last_due: u64,
-    end: Option<(u64, End)>,
+    end: Option<(u64, StreamEnd)>,
     /// Nothing of this connection gets through in this direction, not even a reset, whatever the state of the link.
     held: bool,
-    reader: Arc<Alarm>,
-    writer: Arc<Alarm>,
+    reader: Arc<TimerWaker>,
+    writer: Arc<TimerWaker>,
 }
 
-impl Pipe {
+impl SimPipe {
     /// Ends the stream at `due` with a reset, after an arbitrary prefix of the bytes under way. Returns whether that cuts a
     /// packet in two.
     fn cut(&mut self, due: u64, rng: &mut SplitMix) -> bool {
@@ -144,7 +144,7 @@ impl Pipe {
             !data.is_empty()
         });
         self.in_flight = self.packets.iter().map(|(_, data)| data.len()).sum();
-        self.end = Some((due, End::Reset));
+        self.end = Some((due, StreamEnd::Reset));
         self.reader.arm(due);
         mid_packet
     }
@@ -158,7 +158,7 @@ impl Pipe {
         }
         match &mut self.end {
             // A reset is never repeated.
-            Some((due, End::Reset)) if *due > now && blocked => self.end = None,
+            Some((due, StreamEnd::Reset)) if *due > now && blocked => self.end = None,
             Some((due, _)) if *due > now => *due = HELD,
             _ => {}
         }
@@ -184,7 +184,7 @@ impl Pipe {
 }
 
 #[derive(Debug)]
-struct Side {
+struct ConnectionEnd {
     node: u32,
     reading: bool,
     writing: bool,
@@ -193,15 +193,15 @@ struct Side {
 }
 
 #[derive(Debug)]
-struct Connection {
-    sides: [Side; 2],
+struct SimConnection {
+    sides: [ConnectionEnd; 2],
     /// `pipes[i]` carries bytes from `sides[i]` to the other side.
-    pipes: [Pipe; 2],
+    pipes: [SimPipe; 2],
     /// A firewall has forgotten the connection: nothing gets through any more.
     forgotten: bool,
 }
 
-impl Connection {
+impl SimConnection {
     fn is_gone(&self, side: usize) -> bool {
         !self.sides[side].reading && !self.sides[side].writing
     }
@@ -221,21 +221,21 @@ fn reset_error() -> io::Error {
 #[derive(Debug)]
 pub(super) struct NetState {
     pub(super) links: Links,
-    pub(super) nodes: BTreeMap<u32, Node>,
+    pub(super) nodes: BTreeMap<u32, NetNode>,
     pub(super) names: NameService,
     pub(super) counters: NetCounters,
     trace: Trace,
-    connections: BTreeMap<u64, Connection>,
+    connections: BTreeMap<u64, SimConnection>,
     last_connection: u64,
     /// Woken when a link opens or a machine continues.
-    connecting: Vec<Arc<Alarm>>,
+    connecting: Vec<Arc<TimerWaker>>,
 }
 
 impl NetState {
     pub(super) fn new(seed: u64, trace: Trace) -> Self {
         Self {
             links: Links { seed, profile: LinkProfile::default(), map: BTreeMap::new() },
-            nodes: [(NOBODY, Node { off: true, ..Node::default() })].into(),
+            nodes: [(BLACKHOLE, NetNode { off: true, ..NetNode::default() })].into(),
             names: NameService::new(seed),
             counters: NetCounters::default(),
             trace,
@@ -267,20 +267,20 @@ impl NetState {
     }
 
     /// Rings the alarm the next time that a link opens or a machine continues.
-    pub(super) fn await_change(&mut self, alarm: &Arc<Alarm>) {
+    pub(super) fn await_change(&mut self, alarm: &Arc<TimerWaker>) {
         self.connecting.retain(|waiting| Arc::strong_count(waiting) > 1 && !Arc::ptr_eq(waiting, alarm));
         self.connecting.push(alarm.clone());
     }
 
     pub(super) fn changed(&mut self) {
         for alarm in std::mem::take(&mut self.connecting) {
-            alarm.ring();
+            alarm.notify();
         }
         let half_open = self.connections.iter().filter(|(_, connection)| {
             (0..2).any(|side| connection.is_gone(1 - side) && connection.pipes[side].in_flight > 0)
         });
         for id in half_open.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.bounce(global_now(), id);
+            self.reset_if_peer_gone(global_now(), id);
         }
     }
 
@@ -290,11 +290,11 @@ impl NetState {
         self.last_connection += 1;
         let id = self.last_connection;
         listening.backlog.push_back(id);
-        listening.acceptor.ring();
-        let side = |node| Side { node, reading: true, writing: true, reset_at: None };
-        let pipe = |from, to| Pipe { label: format!("n{from}>n{to}"), ..Pipe::default() };
+        listening.acceptor.notify();
+        let side = |node| ConnectionEnd { node, reading: true, writing: true, reset_at: None };
+        let pipe = |from, to| SimPipe { label: format!("n{from}>n{to}"), ..SimPipe::default() };
         let connection =
-            Connection { sides: [side(from), side(to)], pipes: [pipe(from, to), pipe(to, from)], forgotten: false };
+            SimConnection { sides: [side(from), side(to)], pipes: [pipe(from, to), pipe(to, from)], forgotten: false };
         self.connections.insert(id, connection);
         self.counters.connects += 1;
         self.event(now, to, "net connect", "", [u64::from(from), id]);
@@ -338,8 +338,8 @@ impl NetState {
         let pipe = &mut connection.pipes[1 - side];
         let next = match (pipe.packets.front(), pipe.end) {
             (Some((due, _)), _) if *due <= now => None,
-            (None, Some((due, End::Eof))) if due <= now => return Poll::Ready(Ok(0)),
-            (None, Some((due, End::Reset))) if due <= now => return Poll::Ready(Err(reset_error())),
+            (None, Some((due, StreamEnd::Eof))) if due <= now => return Poll::Ready(Ok(0)),
+            (None, Some((due, StreamEnd::Reset))) if due <= now => return Poll::Ready(Err(reset_error())),
             (Some((due, _)), _) => Some(*due),
             (None, end) => Some(end.map_or(HELD, |(due, _)| due)),
         };
@@ -349,23 +349,23 @@ impl NetState {
             return Poll::Pending;
         }
         let link = self.links.get(from, to);
-        let mut room = READ_BYTES_MAX;
+        let mut budget = READ_BYTES_MAX;
         if link.rng.chance(link.profile.short_read_per_mille) {
-            room = 1 + link.rng.below(pipe.in_flight as u64) as usize;
+            budget = 1 + link.rng.below(pipe.in_flight as u64) as usize;
         }
         // As in production: a buffer has room for a burst, and is replaced before the next one when it is used up.
-        if buf.capacity() - buf.len() < ROOM_BYTES_MIN {
+        if buf.capacity() - buf.len() < FREE_BYTES_MIN {
             buf.reserve(BUFFER_BYTES);
         }
         let start = buf.len();
-        while let Some((due, data)) = pipe.packets.front_mut().filter(|_| room > 0) {
+        while let Some((due, data)) = pipe.packets.front_mut().filter(|_| budget > 0) {
             if *due > now {
                 break;
             }
-            let taken = room.min(data.len());
+            let taken = budget.min(data.len());
             buf.extend_from_slice(&data[..taken]);
             data.advance(taken);
-            room -= taken;
+            budget -= taken;
             if data.is_empty() {
                 pipe.packets.pop_front();
             }
@@ -373,7 +373,7 @@ impl NetState {
         let taken = buf.len() - start;
         pipe.in_flight -= taken;
         if pipe.in_flight < link.profile.window_bytes {
-            pipe.writer.ring();
+            pipe.writer.notify();
         }
         self.counters.bytes_delivered += taken as u64;
         let numbers = [id, taken as u64];
@@ -427,13 +427,13 @@ impl NetState {
             pipe.reader.arm(*first);
         }
         if connection.is_gone(1 - side) {
-            self.bounce(now, id);
+            self.reset_if_peer_gone(now, id);
         }
         Poll::Ready(Ok(()))
     }
 
     /// Bytes were sent to an end that is gone: a reset comes back, if both directions are open.
-    fn bounce(&mut self, now: u64, id: u64) {
+    fn reset_if_peer_gone(&mut self, now: u64, id: u64) {
         for side in 0..2 {
             let Some(connection) = self.connections.get(&id) else { return };
             let (from, to) = (connection.sides[side].node, connection.sides[1 - side].node);
@@ -463,26 +463,26 @@ impl NetState {
         if pipe.end.is_none() && connection.sides[side].reset_at.is_none() {
             let open = link.is_open() && !pipe.held;
             let due = if open { pipe.last_due.max(now + link.delay()) } else { HELD };
-            pipe.end = Some((due, End::Eof));
+            pipe.end = Some((due, StreamEnd::Eof));
             if pipe.packets.is_empty() {
                 pipe.reader.arm(due);
             }
         }
-        self.forget(now, id, side);
+        self.drop_if_closed(now, id, side);
     }
 
     pub(super) fn close_read(&mut self, now: u64, id: u64, side: usize) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.sides[side].reading = false;
-            self.forget(now, id, side);
+            self.drop_if_closed(now, id, side);
         }
     }
 
     /// Drops a connection that both sides have closed. Answers bytes that were sent to a side that is gone.
-    fn forget(&mut self, now: u64, id: u64, side: usize) {
+    fn drop_if_closed(&mut self, now: u64, id: u64, side: usize) {
         match self.connections.get(&id).map(|connection| [connection.is_gone(side), connection.is_gone(1 - side)]) {
             Some([true, true]) => _ = self.connections.remove(&id),
-            Some([true, false]) => self.bounce(now, id),
+            Some([true, false]) => self.reset_if_peer_gone(now, id),
             _ => {}
         }
     }
@@ -495,8 +495,8 @@ impl NetState {
         (connection.sides[side].reading, connection.sides[side].writing) = (false, false);
         let (node, peer) = (connection.sides[side].node, connection.sides[1 - side].node);
         // Wakes tasks that outlive their process for a moment, so that they end and hold nothing.
-        connection.pipes[side].writer.ring();
-        connection.pipes[1 - side].reader.ring();
+        connection.pipes[side].writer.notify();
+        connection.pipes[1 - side].reader.notify();
         if self.nodes.get(&node).is_some_and(|node| node.off) {
             self.counters.half_open += 1;
         } else {
@@ -511,6 +511,6 @@ impl NetState {
                 self.event(now, peer, "net reset", "", [id, due]);
             }
         }
-        self.forget(now, id, side);
+        self.drop_if_closed(now, id, side);
     }
 }

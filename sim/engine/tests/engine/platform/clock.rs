@@ -18,7 +18,7 @@ async fn measure<F: Future<Output = ()> + Send + 'static>(machine: &Machine, tas
 }
 
 /// Begins when it is first polled, on the machine that polls it.
-async fn nap(duration: Duration) {
+async fn sleep(duration: Duration) {
     SimRuntime::sleep(duration).await;
 }
 
@@ -41,7 +41,7 @@ fn timers_run_by_the_clock_of_their_machine() {
         slow.step_clock(100 * SEC);
         for (machine, global_us) in [(&fast, 980_392), (&slow, 1_020_408)] {
             drop(machine.boot(|platform| async move { drop(platform) }));
-            let (local, global) = measure(machine, nap(SEC)).await;
+            let (local, global) = measure(machine, sleep(SEC)).await;
             assert!(near(local, 1_000_000) && near(global, global_us), "{machine:?}: {local:?} {global:?}");
             let timeout = async { _ = SimRuntime::timeout(SEC, std::future::pending::<()>()).await };
             assert!(near(measure(machine, timeout).await.1, global_us));
@@ -56,7 +56,7 @@ fn timers_run_by_the_clock_of_their_machine() {
 }
 
 #[test]
-fn who_sleeps_notices_a_step_and_another_rate() {
+fn sleep_follows_clock_steps_and_drift_changes() {
     run(1, || async {
         let (_world, machine, other) = world();
         for machine in [&machine, &other] {
@@ -68,14 +68,14 @@ fn who_sleeps_notices_a_step_and_another_rate() {
             SimRuntime::sleep(SEC).await;
             stepped.step_clock(4 * SEC);
         });
-        let (local, global) = measure(&machine, nap(10 * SEC)).await;
+        let (local, global) = measure(&machine, sleep(10 * SEC)).await;
         assert!(near(local, 10_000_000) && near(global, 6_000_000), "{local:?} {global:?}");
         change.await.expect("it ends");
         let change = SimRuntime::spawn(async move {
             SimRuntime::sleep(5 * SEC).await;
             drifting.set_clock_drift(-100_000);
         });
-        let both = futures_util::future::join(measure(&machine, nap(14 * SEC)), measure(&other, nap(14 * SEC)));
+        let both = futures_util::future::join(measure(&machine, sleep(14 * SEC)), measure(&other, sleep(14 * SEC)));
         let ((local, global), (_, exact)) = both.await;
         assert!(near(local, 14_000_000) && near(global, 15_000_000) && near(exact, 14_000_000), "{local:?} {global:?}");
         change.await.expect("it ends");

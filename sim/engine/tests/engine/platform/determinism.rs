@@ -132,7 +132,7 @@ fn hash(seed: u64) -> (u64, u64) {
 }
 
 #[test]
-fn a_seed_repeats_and_another_differs() {
+fn same_seed_gives_same_hash_and_another_differs() {
     let (first, events) = hash(1);
     assert!(events > 1000, "{events} events");
     assert_eq!(hash(1), (first, events));
@@ -140,7 +140,7 @@ fn a_seed_repeats_and_another_differs() {
 }
 
 #[test]
-fn many_seeds_repeat_beside_each_other() {
+fn parallel_runs_give_the_same_hashes() {
     let one_by_one: Vec<_> = (10..20).map(hash).collect();
     let threads: Vec<_> = (10..20).map(|seed| std::thread::spawn(move || hash(seed))).collect();
     let at_once: Vec<_> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();

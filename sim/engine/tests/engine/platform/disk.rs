@@ -106,7 +106,7 @@ fn a_kill_cuts_between_operations() {
 }
 
 #[test]
-fn dead_handles_do_nothing() {
+fn handles_of_a_killed_process_fail() {
     run(1, || async {
         let drive = drive(1);
         let old = drive.boot();
@@ -176,7 +176,7 @@ fn replacing_a_file_survives_power_loss_at_any_instant() {
 
 /// The careless way, without a sync before the rename, must lose data in some runs.
 #[test]
-fn renaming_an_unsynced_file_can_lose_both() {
+fn renaming_an_unsynced_file_can_lose_old_and_new_content() {
     let bad = (0..100).any(|seed| {
         run(seed, move || async move {
             let drive = drive(seed);
@@ -216,7 +216,7 @@ fn writes_in_flight_are_torn() {
 }
 
 #[test]
-fn a_failed_sync_is_never_made_good() {
+fn retried_sync_does_not_persist_lost_writes() {
     let lost = (0..50).any(|seed| {
         run(seed, move || async move {
             let drive = drive(seed);
@@ -240,7 +240,7 @@ fn a_failed_sync_is_never_made_good() {
 }
 
 #[test]
-fn a_full_disk_refuses_what_was_not_allocated() {
+fn full_disk_rejects_unallocated_writes() {
     run(1, || async {
         let drive = drive(1);
         drive.set_profile(DiskProfile { capacity_bytes: Some(64 << 10), ..DiskProfile::default() });
@@ -263,7 +263,7 @@ fn a_full_disk_refuses_what_was_not_allocated() {
 }
 
 #[test]
-fn a_full_disk_that_copies_on_write_takes_what_was_reserved_once() {
+fn full_copy_on_write_disk_rejects_overwrites() {
     run(1, || async {
         let drive = drive(1);
         drive.set_profile(DiskProfile { capacity_bytes: Some(64 << 10), ..DiskProfile::default() });
@@ -308,7 +308,7 @@ fn a_disk_that_reserves_nothing_is_full_when_it_is_written_to() {
 }
 
 #[test]
-fn a_stall_delays_what_is_under_way_and_what_comes() {
+fn stall_delays_in_flight_and_later_operations() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();
@@ -324,7 +324,7 @@ fn a_stall_delays_what_is_under_way_and_what_comes() {
 }
 
 #[test]
-fn stalls_at_the_same_time_end_with_the_last_of_them() {
+fn overlapping_stalls_do_not_add_up() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();
@@ -347,7 +347,7 @@ fn a_flipped_bit_is_read_and_a_wiped_disk_is_empty() {
         let disk = drive.boot();
         disk.create_dir_all(Path::new("/data")).unwrap();
         finish(&disk, |disk| replace_file(disk, Path::new("/data/f"), b"abc").unwrap()).await;
-        let flip = |path: &str, offset| drive.damage(Path::new(path), offset, Corruption::Flip(0), true);
+        let flip = |path: &str, offset| drive.corrupt(Path::new(path), offset, Corruption::Flip(0), true);
         assert_eq!(flip("/data/f", 1), [1]);
         assert!(flip("/data/f", 3).is_empty() && flip("/x", 0).is_empty());
         assert_eq!(read_file(&disk, Path::new("/data/f")).unwrap(), b"acc");
@@ -367,7 +367,7 @@ fn writing_outside_a_worker_is_a_bug() {
 /// Closing frees the file's space, which takes time: production closes no such file where tasks would wait for it.
 #[test]
 #[should_panic(expected = "closing of /f on n1 outside a disk worker's step")]
-fn closing_what_was_removed_outside_a_worker_is_a_bug() {
+fn closing_an_unlinked_file_outside_a_worker_panics() {
     run(1, || async {
         let (disk, kept) = (drive(1).boot(), Arc::new(Mutex::new(None)));
         let keep = kept.clone();
@@ -402,7 +402,7 @@ fn a_wake_that_comes_early_is_not_lost() {
 
 /// A snapshot has what was synced, and nothing later. The disks that get it do not share anything.
 #[test]
-fn a_snapshot_of_a_disk_is_put_on_others() {
+fn disk_snapshot_restores_onto_independent_disks() {
     run(1, || async {
         let (drive, other) = (super::disk::drive(1), super::disk::drive(2));
         let disk = drive.boot();

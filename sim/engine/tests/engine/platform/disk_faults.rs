@@ -39,7 +39,7 @@ async fn killed_at_cut(drive: &Drive) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn a_cut_is_exactly_where_it_was_ordered() {
+fn crash_happens_exactly_at_its_crash_point() {
     for (name, left, durable) in [
         ("before CURRENT write", "old", "old"),
         ("before CURRENT sync", "old", "old"),
@@ -64,7 +64,7 @@ fn a_cut_is_exactly_where_it_was_ordered() {
 
 /// After the last operation of a step: it has taken effect, but its process never learns that.
 #[test]
-fn a_cut_behind_the_last_operation_leaves_it_done_and_untold() {
+fn crash_after_last_operation_applies_it_without_completion() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();
@@ -81,7 +81,7 @@ fn a_cut_behind_the_last_operation_leaves_it_done_and_untold() {
 }
 
 #[test]
-fn a_stall_moves_a_cut_that_is_to_come() {
+fn stall_postpones_pending_crash_point() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();
@@ -95,7 +95,7 @@ fn a_stall_moves_a_cut_that_is_to_come() {
 }
 
 #[test]
-fn slow_syncs_are_those_of_their_class_and_end() {
+fn slow_syncs_affect_one_file_class_and_expire() {
     let took = |path: &'static str, after_ms| {
         run(1, move || async move {
             let drive = drive(1);
@@ -114,7 +114,7 @@ fn slow_syncs_are_those_of_their_class_and_end() {
 }
 
 #[test]
-fn every_crash_counts_where_it_cut() {
+fn random_crashes_count_their_crash_points() {
     let mut names = BTreeSet::new();
     for micros in (1..3000).step_by(11) {
         names.extend(run(micros, move || async move {
@@ -131,7 +131,7 @@ fn every_crash_counts_where_it_cut() {
 }
 
 #[test]
-fn failures_hit_what_they_were_ordered_for() {
+fn injected_failures_match_operation_and_file_class() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();
@@ -160,7 +160,7 @@ fn failures_hit_what_they_were_ordered_for() {
 /// If a directory cannot be synced, the journal of the file system has failed: nothing can be written until it is
 /// mounted again, and then the content is that of the medium.
 #[test]
-fn a_failed_sync_of_a_directory_ends_all_writing_until_it_is_mounted_again() {
+fn failed_directory_sync_makes_disk_read_only_until_remount() {
     let mut seen = BTreeSet::new();
     for seed in 0..60 {
         seen.insert(run(seed, move || async move {
@@ -189,28 +189,28 @@ fn a_failed_sync_of_a_directory_ends_all_writing_until_it_is_mounted_again() {
 }
 
 #[test]
-fn damage_is_on_the_medium_and_is_seen_in_the_cache_or_only_when_that_is_gone() {
+fn corruption_is_visible_at_once_or_after_cache_eviction() {
     for seen in [true, false] {
         run(1, move || async move {
             let drive = drive(1);
             let disk = drive.boot();
             finish(&disk, |disk| replace_file(disk, Path::new("/f"), &[7; 9000]).unwrap()).await;
             let path = Path::new("/f");
-            assert_eq!(drive.damage(path, 512, Corruption::Zero(512), seen), (512..1024).collect::<Vec<_>>());
-            assert!(drive.damage(path, 512, Corruption::Zero(512), seen).is_empty() || !seen, "nothing changes twice");
+            assert_eq!(drive.corrupt(path, 512, Corruption::Zero(512), seen), (512..1024).collect::<Vec<_>>());
+            assert!(drive.corrupt(path, 512, Corruption::Zero(512), seen).is_empty() || !seen, "nothing changes twice");
             let zeros = |drive: &Drive| drive.content(path).unwrap().iter().filter(|byte| **byte == 0).count();
             assert_eq!(zeros(&drive), if seen { 512 } else { 0 });
             drive.evict();
             assert_eq!(zeros(&drive), 512, "a clean page may be read again at any time");
-            assert_eq!(drive.harms()[0].offset, 512);
-            assert!(drive.has_file(drive.harms()[0].file));
+            assert_eq!(drive.corruptions()[0].offset, 512);
+            assert!(drive.has_file(drive.corruptions()[0].file));
             finish(&drive.boot(), |disk| disk.remove(Path::new("/f")).unwrap()).await;
         });
     }
 }
 
 #[test]
-fn eviction_keeps_what_is_not_on_the_medium() {
+fn eviction_keeps_dirty_pages() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();
@@ -227,7 +227,7 @@ fn eviction_keeps_what_is_not_on_the_medium() {
 /// The process sees what it wrote until its pages leave the cache. Then the block has its old content, and a block that was
 /// misdirected has overwritten another.
 #[test]
-fn a_lost_write_leaves_the_old_block_and_a_misdirected_one_another_place_too() {
+fn lost_write_keeps_old_block_and_misdirected_write_overwrites_another() {
     let mut misdirected = 0;
     for (seed, elsewhere) in (0..40).map(|seed| (seed, seed % 2 == 0)) {
         misdirected += run(seed, move || async move {
@@ -253,7 +253,7 @@ fn a_lost_write_leaves_the_old_block_and_a_misdirected_one_another_place_too() {
                 0 => assert!(left == [1, 1, 2, 1, 1] || left == [1, 2, 1, 1, 1] || elsewhere, "{left:?}"),
                 _ => assert!(elsewhere && left[..] != [1, 2, 2, 1, 1], "{left:?}"),
             }
-            assert_eq!(drive.harms().len() as u64, 1 + counters.misdirected_writes);
+            assert_eq!(drive.corruptions().len() as u64, 1 + counters.misdirected_writes);
             counters.misdirected_writes
         });
     }
@@ -296,7 +296,7 @@ fn unsynced_changes_are_reordered_across_files_and_directories() {
 }
 
 #[test]
-fn a_disk_that_is_full_for_a_while_takes_writes_again() {
+fn full_disk_accepts_writes_after_space_is_freed() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();
@@ -323,7 +323,7 @@ fn a_disk_that_is_full_for_a_while_takes_writes_again() {
 
 /// Space that is reserved for a full disk is useful only if freeing it makes room.
 #[test]
-fn a_file_that_is_cut_gives_back_what_was_allocated() {
+fn truncation_frees_allocated_space() {
     run(1, || async {
         let drive = drive(1);
         let disk = drive.boot();

@@ -135,7 +135,7 @@ fn a_kill_behind_a_block_leaves_a_half_open_connection() {
 }
 
 #[test]
-fn a_reset_under_way_when_the_link_blocks_is_lost() {
+fn in_flight_reset_is_lost_when_link_blocks() {
     run(1, || async {
         let mut pair = pair(1).await;
         pair.network.kill(2);
@@ -149,7 +149,7 @@ fn a_reset_under_way_when_the_link_blocks_is_lost() {
 }
 
 #[test]
-fn an_end_behind_a_block_or_a_clog_and_a_reset_behind_a_clog_arrive_later() {
+fn block_delays_eof_and_clog_delays_reset() {
     run(1, || async {
         let mut blocked = pair(1).await;
         blocked.network.block(2, 1);
@@ -201,7 +201,7 @@ fn connecting_hangs_while_either_way_is_closed() {
 }
 
 #[test]
-fn giving_up_a_connect_closes_what_the_server_accepted() {
+fn cancelled_connect_closes_accepted_connection() {
     run(1, || async {
         let (network, a, b) = network(1);
         let mut listener = b.listen("b:1").await.unwrap();
@@ -215,7 +215,7 @@ fn giving_up_a_connect_closes_what_the_server_accepted() {
 }
 
 #[test]
-fn a_reset_delivers_a_prefix_and_all_kinds_of_prefixes() {
+fn reset_delivers_an_arbitrary_prefix() {
     let (mut none, mut part, mut all) = (0, 0, 0);
     for seed in 0..60 {
         let (len, mid) = run(seed, move || async move {
@@ -239,7 +239,7 @@ fn a_reset_delivers_a_prefix_and_all_kinds_of_prefixes() {
 }
 
 #[test]
-fn a_writer_that_waits_for_room_is_told_of_a_reset() {
+fn blocked_writer_receives_reset() {
     run(1, || async {
         let mut pair = pair(1).await;
         let network = pair.network.clone();
@@ -324,7 +324,7 @@ fn forgotten_connections_carry_nothing_and_new_ones_work() {
 }
 
 #[test]
-fn a_connect_that_is_refused_hangs_while_the_others_work() {
+fn firewalled_connect_hangs_while_open_connections_work() {
     run(1, || async {
         let (network, a, b) = network(1);
         let mut listener = b.listen("b:1").await.unwrap();
@@ -344,7 +344,7 @@ fn a_connect_that_is_refused_hangs_while_the_others_work() {
 }
 
 #[test]
-fn bytes_of_an_old_connection_arrive_after_a_new_one_is_up() {
+fn detained_bytes_arrive_after_a_new_connection_is_up() {
     run(1, || async {
         let (network, a, b) = network(1);
         let mut listener = b.listen("b:1").await.unwrap();
@@ -365,7 +365,7 @@ fn bytes_of_an_old_connection_arrive_after_a_new_one_is_up() {
         assert_eq!(receive(&mut (read, write)).await.0, "new");
         let (bytes, end) = receive(&mut far).await;
         assert!(bytes.is_empty() && end.is_none());
-        network.let_go(&detained);
+        network.release(&detained);
         let (bytes, end) = receive(&mut far).await;
         assert!(bytes == "late" && is_reset(end), "{bytes:?}");
         let counters = network.counters();

@@ -16,7 +16,7 @@ fn openraft_runtime_suite() {
 }
 
 #[test]
-fn a_tiny_sleep_is_tiny_and_no_sleep_is_over_at_once() {
+fn short_sleep_is_exact_and_zero_sleep_advances_time() {
     run(1, || async {
         let start = SimInstant::now();
         SimRuntime::sleep(Duration::from_micros(1)).await;
@@ -77,7 +77,7 @@ fn senders_and_lockers_are_served_in_order_of_arrival() {
 }
 
 #[test]
-fn a_waiter_that_gives_up_passes_its_permit_on() {
+fn cancelled_waiter_passes_its_permit_on() {
     run(1, || async {
         let (tx, mut rx) = SimMpsc::channel::<u32>(1);
         tx.send(0).await.unwrap();
@@ -146,7 +146,7 @@ fn watchers_wake_and_the_last_value_is_seen_before_the_end() {
 }
 
 #[test]
-fn a_locker_and_a_watcher_that_give_up_leave_the_queue() {
+fn cancelled_lock_and_watch_waiters_leave_the_queue() {
     run(1, || async {
         let mutex = SimMutex::new(());
         let (tx, mut rx) = OrderedWatch::channel(0);

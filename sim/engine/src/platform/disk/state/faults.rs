@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use quorate_core::disk::Wake;
 
-use super::super::image::{Change, Content};
+use super::super::image::{FileChange, FileContent};
 use super::super::points::{CRASH_POINTS, CrashPoint, DiskOperation, FileClass, OperationKind};
-use super::super::{Corruption, DamagedBytes, DiskProfile};
-use super::{Action, Directory, DiskState, EntryChange, Inode};
+use super::super::{CorruptBytes, Corruption, DiskProfile};
+use super::{DiskAction, DiskState, EntryChange, Inode, SimDir};
 
 /// A fault that waits for an operation of some kind.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub enum TrapKind {
 
 /// Where the journal is cut.
 #[derive(Clone, Debug)]
-pub struct Cut {
+pub struct JournalCut {
     /// The time, in nanoseconds.
     pub at: u64,
     /// The crash point.
@@ -75,7 +75,7 @@ struct SnapshotFile {
     name: String,
     label: String,
     class: FileClass,
-    content: Content,
+    content: FileContent,
 }
 
 /// The size of the blocks that are misdirected or lost.
@@ -83,49 +83,55 @@ const BLOCK: u64 = 4096;
 
 impl DiskState {
     /// Counts the operation for the traps that fit it. Removes and returns one that goes off.
-    fn spring(&mut self, fits: impl Fn(&TrapKind) -> bool) -> Option<TrapKind> {
-        let mut sprung = None;
+    fn trigger(&mut self, fits: impl Fn(&TrapKind) -> bool) -> Option<TrapKind> {
+        let mut triggered = None;
         self.traps.retain_mut(|trap| {
-            if sprung.is_some() || !fits(&trap.kind) {
+            if triggered.is_some() || !fits(&trap.kind) {
                 return true;
             }
             trap.nth = trap.nth.saturating_sub(1);
             if trap.nth == 0 {
-                sprung = Some(trap.kind.clone());
+                triggered = Some(trap.kind.clone());
             }
             trap.nth > 0
         });
-        sprung
+        triggered
     }
 
     /// An operation was recorded in the journal: checks whether the journal is to be cut there.
-    pub(super) fn spring_cut(&mut self, start: u64, due: u64, previous: Option<DiskOperation>, deed: DiskOperation) {
+    pub(super) fn trigger_cut(
+        &mut self,
+        start: u64,
+        due: u64,
+        previous: Option<DiskOperation>,
+        operation: DiskOperation,
+    ) {
         if self.cut.is_some() {
             return;
         }
-        let fits = |point: &CrashPoint| match point.is_behind() {
-            true => point.matches(Some(deed), None),
-            false => point.matches(previous, Some(deed)),
+        let fits = |point: &CrashPoint| match point.is_after() {
+            true => point.matches(Some(operation), None),
+            false => point.matches(previous, Some(operation)),
         };
-        if let Some(TrapKind::Cut(point)) = self.spring(|kind| matches!(kind, TrapKind::Cut(point) if fits(point))) {
-            let at = if point.is_behind() { due } else { start };
-            self.cut = Some(Cut { at, point });
+        if let Some(TrapKind::Cut(point)) = self.trigger(|kind| matches!(kind, TrapKind::Cut(point) if fits(point))) {
+            let at = if point.is_after() { due } else { start };
+            self.cut = Some(JournalCut { at, point });
             self.event(at, "disk cut", point.name, [0, 0], &[]);
-            self.bell.wake();
+            self.wake.wake();
         }
     }
 
     fn fails(&mut self, wanted: OperationKind, of: FileClass) -> bool {
         let fits = |kind: &TrapKind| matches!(kind, TrapKind::Fail { act, class } if *act == wanted && class.is_none_or(|c| c == of));
-        self.spring(fits).is_some()
+        self.trigger(fits).is_some()
     }
 
     fn failed(&mut self, act: OperationKind, inode: Option<&Inode>) {
         let class = inode.map_or(FileClass::Other, |inode| inode.class);
         let path = inode.map(|inode| PathBuf::from(&inode.label)).unwrap_or_default();
-        self.refusal("disk failure", &path.to_string_lossy());
+        self.record_failure("disk failure", &path.to_string_lossy());
         self.failures.push(DiskFailure { generation: self.generation, act, class, path, over: false });
-        self.bell.wake();
+        self.wake.wake();
     }
 
     pub(super) fn write_fails(&mut self, inode: &Inode) -> bool {
@@ -153,9 +159,9 @@ impl DiskState {
         fails
     }
 
-    fn harm(&mut self, inode: &Inode, what: &'static str, offset: u64, len: u64) {
+    fn record_corruption(&mut self, inode: &Inode, what: &'static str, offset: u64, len: u64) {
         let (path, class) = (PathBuf::from(&inode.label), inode.class);
-        self.harms.push(DamagedBytes { path, class, file: inode.id, what, offset, len });
+        self.corruptions.push(CorruptBytes { path, class, file: inode.id, what, offset, len });
     }
 
     /// What a sync does that reports success.
@@ -164,24 +170,24 @@ impl DiskState {
         if self.traps.is_empty() || !inode.content().has_unsynced_writes() {
             return inode.content().sync();
         }
-        let Some(TrapKind::Lose { elsewhere, .. }) = self.spring(fits) else {
+        let Some(TrapKind::Lose { elsewhere, .. }) = self.trigger(fits) else {
             return inode.content().sync();
         };
         let Some((offset, block)) = inode.content().sync_but_one(&mut self.rng, BLOCK) else { return };
         self.counters.lost_writes += 1;
-        self.harm(inode, "lost write", offset, BLOCK);
+        self.record_corruption(inode, "lost write", offset, BLOCK);
         let mut landed = 0;
         if elsewhere {
             let blocks = inode.content().medium.len / BLOCK;
             let other = self.rng.below(blocks) * BLOCK;
             if other != offset && inode.content().overwrite(other, &block) {
                 self.counters.misdirected_writes += 1;
-                self.harm(inode, "misdirected write", other, BLOCK);
+                self.record_corruption(inode, "misdirected write", other, BLOCK);
                 landed = other;
             }
         }
         self.event(at, "disk lost", &inode.label, [offset, landed], &[]);
-        self.bell.wake();
+        self.wake.wake();
     }
 
     /// Counts the crash points at which a cut at this time is.
@@ -189,12 +195,13 @@ impl DiskState {
         let mut steps = BTreeSet::new();
         for op in self.pending.values() {
             if steps.insert(op.step) {
-                for point in CRASH_POINTS.iter().filter(|p| !p.is_behind() && p.matches(op.previous, Some(op.deed))) {
+                for point in CRASH_POINTS.iter().filter(|p| !p.is_after() && p.matches(op.previous, Some(op.operation)))
+                {
                     *self.counters.points.entry(point.name).or_default() += 1;
                 }
             }
         }
-        if let Some(cut) = self.cut.take().filter(|cut| cut.at <= now && cut.point.is_behind()) {
+        if let Some(cut) = self.cut.take().filter(|cut| cut.at <= now && cut.point.is_after()) {
             *self.counters.points.entry(cut.point.name).or_default() += 1;
         }
     }
@@ -213,9 +220,9 @@ impl DiskState {
         let undone = self.pending.len() as u64;
         while let Some((_, op)) = self.pending.pop_last() {
             match op.action {
-                Action::Change { inode, undo, .. } => inode.content().undo(undo),
-                Action::Entry { dir, change } => change.undo(&mut self.dirs.entry(dir).or_default().cache),
-                Action::Sync { .. } | Action::SyncDir { .. } => {}
+                DiskAction::Change { inode, undo, .. } => inode.content().undo(undo),
+                DiskAction::Entry { dir, change } => change.undo(&mut self.dirs.entry(dir).or_default().cache),
+                DiskAction::Sync { .. } | DiskAction::SyncDir { .. } => {}
             }
         }
         self.counters.undone += undone;
@@ -230,9 +237,9 @@ impl DiskState {
         let cut = self.cut.as_ref().map_or(now, |cut| cut.at.min(now));
         let mut torn = Vec::new();
         for op in self.pending.values().filter(|op| op.start <= cut) {
-            if let Action::Change { inode, change: Change::Write { offset, data }, .. } = &op.action {
+            if let DiskAction::Change { inode, change: FileChange::Write { offset, data }, .. } = &op.action {
                 let cut = self.rng.below(data.len() as u64 + 1) as usize;
-                torn.push((inode.clone(), Change::Write { offset: *offset, data: data.slice(..cut) }));
+                torn.push((inode.clone(), FileChange::Write { offset: *offset, data: data.slice(..cut) }));
             }
         }
         self.undo_pending(now);
@@ -249,7 +256,7 @@ impl DiskState {
         for inode in self.inodes() {
             let before = (self.counters.sectors_lost, self.counters.sectors_kept);
             let mut content = inode.content();
-            content.scatter(&mut self.rng, &mut self.counters);
+            content.persist_partially(&mut self.rng, &mut self.counters);
             content.forget_cache();
             let numbers = [self.counters.sectors_lost - before.0, self.counters.sectors_kept - before.1];
             lost += numbers[0];
@@ -259,7 +266,7 @@ impl DiskState {
         }
         for dir in self.dirs.values_mut() {
             let before = self.counters.entries_lost;
-            dir.scatter(&mut self.rng, &mut self.counters);
+            dir.persist_partially(&mut self.rng, &mut self.counters);
             dir.cache = dir.durable.clone();
             entries += self.counters.entries_lost - before;
         }
@@ -281,8 +288,7 @@ impl DiskState {
 
     pub(in super::super) fn wipe(&mut self, now: u64) {
         self.kill(now);
-        self.dirs =
-            BTreeMap::from([(PathBuf::from("/"), Directory::default()), (PathBuf::new(), Directory::default())]);
+        self.dirs = BTreeMap::from([(PathBuf::from("/"), SimDir::default()), (PathBuf::new(), SimDir::default())]);
         self.event(now, "disk wipe", "", [0, 0], &[]);
     }
 
@@ -304,7 +310,7 @@ impl DiskState {
         self.wipe(now);
         (self.read_only, self.cut) = (false, None);
         for (dir, files) in &snapshot.0 {
-            let mut entries = Directory::default();
+            let mut entries = SimDir::default();
             for SnapshotFile { name, label, class, content } in files {
                 let (id, content) = (self.number(), Mutex::new(content.durable()));
                 let inode = Arc::new(Inode { id, label: label.clone(), class: *class, content });
@@ -354,7 +360,7 @@ impl DiskState {
     }
 
     /// Damages bytes, unnoticed by the process. Returns which ones changed.
-    pub(in super::super) fn damage(
+    pub(in super::super) fn corrupt(
         &mut self,
         now: u64,
         path: &Path,
@@ -363,11 +369,11 @@ impl DiskState {
         seen: bool,
     ) -> Vec<u64> {
         let Ok(inode) = self.find(path) else { return Vec::new() };
-        let changed = inode.content().damage(offset, how, seen, &mut self.rng);
+        let changed = inode.content().corrupt(offset, how, seen, &mut self.rng);
         let (Some(first), Some(last)) = (changed.first(), changed.last()) else { return changed };
         self.counters.damaged_bytes += changed.len() as u64;
         let len = last + 1 - first;
-        self.harms.push(DamagedBytes {
+        self.corruptions.push(CorruptBytes {
             path: path.to_owned(),
             class: inode.class,
             file: inode.id,
@@ -380,16 +386,16 @@ impl DiskState {
     }
 
     /// How much of `len` bytes one read returns.
-    pub(in super::super) fn cut_read(&mut self, len: usize) -> usize {
+    pub(in super::super) fn short_read(&mut self, len: usize) -> usize {
         if len == 0 || !self.reads.chance(self.profile.short_reads_per_mille) {
             return len;
         }
-        let brought = if self.reads.chance(500) { 0 } else { self.reads.below(len as u64) as usize };
-        match brought {
+        let returned = if self.reads.chance(500) { 0 } else { self.reads.below(len as u64) as usize };
+        match returned {
             0 => self.counters.empty_reads += 1,
             _ => self.counters.short_reads += 1,
         }
-        brought
+        returned
     }
 
     /// Whether a read that returns nothing reports that a signal interrupted it.

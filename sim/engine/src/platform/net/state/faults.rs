@@ -1,6 +1,6 @@
 //! What goes wrong on the network.
 
-use super::{Connection, End, HELD, NetState};
+use super::{HELD, NetState, SimConnection, StreamEnd};
 use crate::trace::Event;
 
 impl NetState {
@@ -47,7 +47,7 @@ impl NetState {
         broken
     }
 
-    fn between(&mut self, a: u32, b: u32) -> impl Iterator<Item = (&u64, &mut Connection)> {
+    fn between(&mut self, a: u32, b: u32) -> impl Iterator<Item = (&u64, &mut SimConnection)> {
         self.connections.iter_mut().filter(move |(_, connection)| {
             let nodes = [connection.sides[0].node, connection.sides[1].node];
             nodes == [a, b] || nodes == [b, a]
@@ -100,14 +100,14 @@ impl NetState {
             }
             let rng = &mut self.links.get(a, b).rng;
             connection.break_at(side, now, rng);
-            connection.pipes[side].end = Some((HELD, End::Reset));
+            connection.pipes[side].end = Some((HELD, StreamEnd::Reset));
             self.counters.stranded += 1;
             self.event(now, from, "net strand", "", [*id, 0]);
         }
     }
 
     /// The detained bytes continue, and arrive after those of newer connections.
-    pub(in super::super) fn let_go(&mut self, now: u64, from: u32, ids: &[u64]) {
+    pub(in super::super) fn release(&mut self, now: u64, from: u32, ids: &[u64]) {
         for id in ids {
             let Some(connection) = self.connections.get_mut(id).filter(|found| !found.forgotten) else { continue };
             let side = usize::from(connection.sides[0].node != from);
@@ -116,7 +116,7 @@ impl NetState {
             pipe.held = false;
             let (bytes, link) = (pipe.in_flight as u64, self.links.get(from, to));
             pipe.release(now, link);
-            if let Some((due, End::Reset)) = pipe.end.filter(|(due, _)| *due != HELD) {
+            if let Some((due, StreamEnd::Reset)) = pipe.end.filter(|(due, _)| *due != HELD) {
                 connection.sides[1 - side].reset_at = Some(due);
                 self.counters.late_bytes += bytes;
             }
@@ -159,7 +159,7 @@ impl NetState {
                     }
                 } else {
                     connection.pipes[side].release(now, link);
-                    if let Some((due, End::Reset)) = connection.pipes[side].end.filter(|(due, _)| *due != HELD) {
+                    if let Some((due, StreamEnd::Reset)) = connection.pipes[side].end.filter(|(due, _)| *due != HELD) {
                         connection.sides[1 - side].reset_at = Some(due);
                     }
                 }

@@ -1,0 +1,80 @@
+//! What etcd makes of numbers that mean nothing, and of bounds that are longer than any key here. A request is put into a form that says the same before it is proposed, so every version of the
+//! machine answers it as etcd does.
+
+use bytes::Bytes;
+
+use super::{Compare, CompareResult, CompareTarget, Operand, RangeRequest, Request, TxnRequest};
+use crate::KEY_BYTES_MAX;
+
+impl RangeRequest {
+    /// No key is below a negative upper bound, or longer than [`KEY_BYTES_MAX`].
+    pub fn normalize(&mut self) {
+        shorten(&mut self.key, &mut self.range_end);
+        if self.max_mod_revision < 0 || self.max_create_revision < 0 {
+            self.min_mod_revision = i64::MAX;
+        }
+    }
+}
+
+impl TxnRequest {
+    /// As [`RangeRequest::normalize`]. Also, an unknown target is equal to everything, and an unknown result holds if there is something to compare.
+    pub fn normalize(&mut self) {
+        self.compare.iter_mut().for_each(normalize);
+        for op in self.success.iter_mut().chain(&mut self.failure) {
+            match &mut op.request {
+                Some(Request::Range(range)) => range.normalize(),
+                Some(Request::DeleteRange(delete)) => shorten(&mut delete.key, &mut delete.range_end),
+                Some(Request::Txn(txn)) => txn.normalize(),
+                _ => {}
+            }
+        }
+    }
+}
+
+fn normalize(compare: &mut Compare) {
+    shorten(&mut compare.key, &mut compare.range_end);
+    let (always, if_there, never) = (-1, 0, i64::MAX);
+    let version_above = match (CompareTarget::try_from(compare.target), CompareResult::try_from(compare.result)) {
+        (Ok(_), Ok(_)) => return,
+        (Ok(CompareTarget::Value), Err(_)) => if_there,
+        (_, Err(_) | Ok(CompareResult::Equal)) => always,
+        (Err(_), Ok(_)) => never,
+    };
+    compare.set_target(CompareTarget::Version);
+    compare.set_result(CompareResult::Greater);
+    compare.operand = Some(Operand::Version(version_above));
+}
+
+/// Lets a range begin at the first key that there can be in it. A listing goes on at its last key with one more byte.
+fn shorten(key: &mut Bytes, range_end: &mut Bytes) {
+    if key.len() <= KEY_BYTES_MAX {
+        return;
+    }
+    key.truncate(KEY_BYTES_MAX);
+    match key.iter().rposition(|byte| *byte < u8::MAX).filter(|_| !range_end.is_empty()) {
+        Some(at) => *key = [&key[..at], &[key[at] + 1]].concat().into(),
+        None => range_end.clone_from(key),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn normalizing_an_overlong_bound_keeps_the_same_keys() {
+        let longest = |first: u8, rest: u8| [&[first][..], &[rest; KEY_BYTES_MAX - 1]].concat();
+        let keys = [longest(1, 1), longest(1, 2), longest(1, 255), longest(255, 255), vec![1], vec![2]];
+        for (last, end) in keys.iter().flat_map(|last| ["", "\0", "\x02"].map(|end| (last, end))) {
+            let asked = RangeRequest {
+                key: [last, &[0][..]].concat().into(),
+                range_end: end.into(),
+                ..RangeRequest::default()
+            };
+            let mut normal = asked.clone();
+            normal.normalize();
+            assert_eq!(normal.check(), Ok(()));
+            assert!(keys.iter().all(|key| normal.key_range().contains(key) == asked.key_range().contains(key)));
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Who asks, and how a command says that.
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use crate::Malformed;
+
+/// The first bytes of a signed command: field 20, which no other command has.
+const TAG: [u8; 2] = [0xa2, 0x01];
+
+/// Who asks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Caller {
+    /// Somebody who has not logged in.
+    #[default]
+    Anonymous,
+    /// A member of the cluster, for its own work. It may do everything.
+    Node,
+    /// A user.
+    User {
+        /// The name.
+        name: String,
+        /// How the node knows that.
+        proof: Proof,
+    },
+}
+
+/// How a user has shown who he is. A proof ends with the change that replaces what it rests on, and with no other.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]
+#[non_exhaustive]
+pub enum Proof {
+    /// By a certificate with his name.
+    #[prost(message, tag = "2")]
+    Certificate(()),
+    /// By the password of this [revision](super::User::password_revision).
+    #[prost(uint64, tag = "3")]
+    Password(u64),
+    /// By a token of the secret of this [revision](super::User::secret_revision).
+    #[prost(uint64, tag = "4")]
+    Token(u64),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct SignedCommand {
+    #[prost(string, tag = "1")]
+    name: String,
+    /// `None` for a node.
+    #[prost(oneof = "Proof", tags = "2, 3, 4")]
+    proof: Option<Proof>,
+    #[prost(bytes = "bytes", tag = "5")]
+    command: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct SignedMessage {
+    #[prost(message, optional, tag = "20")]
+    signed: Option<SignedCommand>,
+}
+
+impl Caller {
+    /// The name, if this is a user.
+    pub fn name(&self) -> Option<&str> {
+        if let Self::User { name, .. } = self { Some(name) } else { None }
+    }
+
+    /// The bytes to propose for a command of this caller. Only machines of [`VERSION`](super::VERSION) and later know them.
+    pub fn sign(&self, command: Bytes) -> Bytes {
+        let (name, proof) = match self {
+            Self::Anonymous => return command,
+            Self::Node => (String::new(), None),
+            Self::User { name, proof } => (name.clone(), Some(*proof)),
+        };
+        SignedMessage { signed: Some(SignedCommand { name, proof, command }) }.encode_to_vec().into()
+    }
+
+    /// The reverse. A part that this version does not know makes it malformed.
+    ///
+    /// # Errors
+    /// See [`Malformed`].
+    pub fn of(bytes: &Bytes) -> Result<(Self, Bytes), Malformed> {
+        if !bytes.starts_with(&TAG) {
+            return Ok((Self::Anonymous, bytes.clone()));
+        }
+        let message = SignedMessage::decode(bytes.clone()).ok().filter(|message| message.encoded_len() == bytes.len());
+        match message.and_then(|message| message.signed) {
+            Some(SignedCommand { name, proof: Some(proof), command }) => Ok((Self::User { name, proof }, command)),
+            Some(SignedCommand { name, proof: None, command }) if name.is_empty() => Ok((Self::Node, command)),
+            _ => Err(Malformed("not a signed command that this version knows")),
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! What a caller may do in one state, and what each request needs.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use quorate_core::StateRef;
+
+use super::caller::{Caller, Proof};
+use super::users::{Access, AuthStatus, Permission, ROOT, Role, User};
+use crate::api::{Request, TxnRequest};
+use crate::key_range_set::{KeyRangeSet, RangeEnd};
+use crate::{Action, BOUNDED, Command, IdempotentCommand, KeyRange, each_attached};
+
+/// The first bytes of the answer to a command that is barred: field 20, which no other answer has.
+const TAG: [u8; 2] = [0xa0, 0x01];
+
+/// Why a caller is refused. Nothing was changed. The texts are etcd's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, prost::Enumeration)]
+#[non_exhaustive]
+pub enum PermissionError {
+    /// He lacks a permission, or the role root.
+    #[error("permission denied")]
+    NotPermitted = 1,
+    /// He has not logged in.
+    #[error("user name is empty")]
+    Anonymous = 2,
+    /// His [`Proof`] has ended.
+    #[error("invalid auth token")]
+    Revoked = 3,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ErrorMessage {
+    #[prost(enumeration = "PermissionError", optional, tag = "20")]
+    error: Option<i32>,
+}
+
+impl PermissionError {
+    pub(super) fn into_response(self) -> Bytes {
+        ErrorMessage { error: Some(self.into()) }.encode_to_vec().into()
+    }
+
+    /// The refusal in the machine's answer to any command, if that is one.
+    pub fn from_response(bytes: &Bytes) -> Option<Self> {
+        bytes.starts_with(&TAG).then(|| ErrorMessage::decode(bytes.clone()).unwrap_or_default().error())
+    }
+}
+
+/// What a caller may do.
+#[derive(Clone, Debug)]
+pub struct Permissions {
+    is_auth_enabled: bool,
+    /// `None`: everything.
+    grants: Option<Box<Grants>>,
+}
+
+#[derive(Clone, Debug)]
+struct Grants {
+    name: String,
+    proof: Proof,
+    user: User,
+    readable: KeyRangeSet,
+    writable: KeyRangeSet,
+}
+
+impl Permissions {
+    /// # Errors
+    /// The store asks for a login, and the caller is none of its users.
+    pub fn of(state: &(impl StateRef + ?Sized), caller: &Caller) -> Result<Self, PermissionError> {
+        let is_auth_enabled = AuthStatus::read(state).is_required;
+        let (name, proof) = match caller {
+            Caller::User { name, proof } if is_auth_enabled => (name, *proof),
+            Caller::Anonymous if is_auth_enabled => return Err(PermissionError::Anonymous),
+            _ => return Ok(Self { is_auth_enabled, grants: None }),
+        };
+        let user = match proof {
+            Proof::Certificate(()) => User::read(state, name).ok_or(PermissionError::NotPermitted),
+            Proof::Password(at) => {
+                User::read(state, name).filter(|user| user.password_revision == at).ok_or(PermissionError::Revoked)
+            }
+            Proof::Token(at) => {
+                User::read(state, name).filter(|user| user.secret_revision == at).ok_or(PermissionError::Revoked)
+            }
+        }?;
+        if user.has(ROOT) {
+            return Ok(Self { is_auth_enabled, grants: None });
+        }
+        let roles = user.roles.iter().filter_map(|role| Role::read(state, role));
+        let permissions: Vec<_> = roles.flat_map(|role| role.permissions).collect();
+        let all_but =
+            |only: Access| permissions.iter().filter(|one| one.access() != only).map(Permission::key_range).collect();
+        let (readable, writable) = (all_but(Access::Write), all_but(Access::Read));
+        Ok(Self {
+            is_auth_enabled,
+            grants: Some(Box::new(Grants { name: name.clone(), proof, user, readable, writable })),
+        })
+    }
+
+    /// Whether the store has asked who calls.
+    pub fn is_auth_enabled(&self) -> bool {
+        self.is_auth_enabled
+    }
+
+    /// For what needs the role root.
+    ///
+    /// # Errors
+    /// He lacks that right. So it is with all checks here.
+    pub fn root(&self) -> Result<(), PermissionError> {
+        self.unless_root(|_| false)
+    }
+
+    /// For what a user may do with himself.
+    pub fn user(&self, name: &str) -> Result<(), PermissionError> {
+        self.unless_root(|grants| grants.name == name)
+    }
+
+    /// For a look at a role.
+    pub fn role(&self, role: &str) -> Result<(), PermissionError> {
+        self.unless_root(|grants| grants.user.has(role))
+    }
+
+    /// For a new password. A user can set his own only with the old one: else a token would become a password.
+    pub fn password_of(&self, name: &str) -> Result<(), PermissionError> {
+        self.unless_root(|grants| grants.name == name && matches!(grants.proof, Proof::Password(_)))
+    }
+
+    /// For a read of these keys.
+    pub fn read(&self, range: &KeyRange) -> Result<(), PermissionError> {
+        self.unless_root(|grants| grants.readable.covers(range))
+    }
+
+    /// For a transaction. It needs the rights of all its ways, so that a refusal tells nothing about the keys.
+    pub fn txn(&self, state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<(), PermissionError> {
+        self.unless_root(|grants| {
+            let mut leases = BTreeSet::new();
+            grants.allow_txn(txn, &mut leases) && leases.into_iter().all(|id| grants.allow_lease(state, id))
+        })
+    }
+
+    /// For listing a lease, or its keys.
+    pub fn read_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> Result<(), PermissionError> {
+        self.unless_root(|grants| has_keys_of(&grants.readable, state, id))
+    }
+
+    /// For renewing or revoking a lease.
+    pub fn write_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> Result<(), PermissionError> {
+        self.unless_root(|grants| grants.allow_lease(state, id))
+    }
+
+    /// The user's name, unless the caller may do everything.
+    pub(super) fn limited_user(&self) -> Option<&str> {
+        self.grants.as_ref().map(|grants| &*grants.name)
+    }
+
+    /// For an encoded [`Command`], [`Action`] or [`IdempotentCommand`], in a version of the machine.
+    pub(super) fn command(
+        &self,
+        version: u32,
+        state: &(impl StateRef + ?Sized),
+        command: &Bytes,
+    ) -> Result<(), PermissionError> {
+        let Some(grants) = &self.grants else { return Ok(()) };
+        let idempotent =
+            IdempotentCommand::matches(command).then(|| IdempotentCommand::from_command(command).ok()).flatten();
+        let write = idempotent.as_ref().map_or(command, |idempotent| &idempotent.write);
+        let changes = |key: &Bytes, has_condition| grants.allow_change(&KeyRange::Key(key.clone()), has_condition);
+        let is_allowed = match Action::begins(write).then(|| Action::decode(write)) {
+            None => Command::decode(write).is_ok_and(|one| changes(one.key(), one.condition().is_some())),
+            Some(Ok(Action::Txn(txn))) => return self.txn(state, &txn),
+            Some(Ok(Action::Renew { ids })) if version >= BOUNDED => {
+                BTreeSet::from_iter(ids).into_iter().all(|id| grants.allow_lease(state, id))
+            }
+            Some(Ok(Action::Put(put))) => {
+                changes(&put.key, put.condition.is_some()) && grants.allow_lease(state, put.lease)
+            }
+            Some(Ok(Action::Grant { .. } | Action::Renew { .. })) => true,
+            Some(Ok(Action::Revoke { id })) => grants.allow_lease(state, id),
+            Some(_) => false,
+        };
+        is_allowed.then_some(()).ok_or(PermissionError::NotPermitted)
+    }
+
+    fn unless_root(&self, allows: impl FnOnce(&Grants) -> bool) -> Result<(), PermissionError> {
+        self.grants.as_deref().is_none_or(allows).then_some(()).ok_or(PermissionError::NotPermitted)
+    }
+}
+
+impl Grants {
+    /// Also collects the leases that it would attach keys to.
+    fn allow_txn(&self, txn: &TxnRequest, leases: &mut BTreeSet<i64>) -> bool {
+        let compares = txn.compare.iter().all(|one| self.readable.covers(&KeyRange::new(&one.key, &one.range_end)));
+        let mut requests = txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref());
+        compares
+            && requests.all(|request| match request {
+                Request::Range(range) => self.readable.covers(&range.key_range()),
+                Request::Put(put) => {
+                    leases.insert(put.lease);
+                    self.allow_change(&KeyRange::Key(put.key.clone()), put.prev_kv)
+                }
+                Request::DeleteRange(delete) => self.allow_change(&delete.key_range(), delete.prev_kv),
+                Request::Txn(inner) => self.allow_txn(inner, leases),
+            })
+    }
+
+    fn allow_change(&self, range: &KeyRange, also_reads: bool) -> bool {
+        self.writable.covers(range) && (!also_reads || self.readable.covers(range))
+    }
+
+    /// Who ends a lease deletes its keys, who renews it keeps them, and who adds a key to it could keep its owner from doing either.
+    fn allow_lease(&self, state: &(impl StateRef + ?Sized), id: i64) -> bool {
+        id == 0 || has_keys_of(&self.writable, state, id)
+    }
+}
+
+/// Whether all keys of a lease are in a set. It visits one key for each range of the set at most, however many the lease has.
+fn has_keys_of(set: &KeyRangeSet, state: &(impl StateRef + ?Sized), lease: i64) -> bool {
+    let mut from = Bytes::new();
+    loop {
+        let mut next = None;
+        each_attached(state, lease, &from, &mut |key| {
+            next = Some(key);
+            false
+        });
+        match next.map(|key| set.end_of(&key)) {
+            None | Some(Some(RangeEnd::Open)) => return true,
+            Some(Some(RangeEnd::Before(end))) => from = end.clone(),
+            Some(None) => return false,
+        }
+    }
+}

@@ -1,0 +1,217 @@
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed};
+use quorate_core::{Context, LogId, StateMachine};
+
+use super::*;
+use crate::api::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest};
+use crate::{Action, Command, Condition, IdempotentCommand, KeyRange, Kv};
+
+/// A store that requires a login, with the user `ann` and her role `app`.
+struct Rig(BTreeMap<Bytes, Bytes>);
+
+fn password(name: &str) -> Password {
+    Password { name: name.to_owned(), hash: "hash".to_owned(), secret: "secret".into() }
+}
+
+fn pair(user: &str, role: &str) -> UserRole {
+    UserRole { user: user.to_owned(), role: role.to_owned() }
+}
+
+fn ann(proof: Proof) -> Caller {
+    Caller::User { name: "ann".to_owned(), proof }
+}
+
+fn put(key: &'static str, lease: i64) -> Request {
+    Request::Put(PutRequest { key: key.into(), lease, ..PutRequest::default() })
+}
+
+fn txn(success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
+    let ops = |requests: Vec<Request>| requests.into_iter().map(Into::into).collect();
+    TxnRequest { compare: Vec::new(), success: ops(success), failure: ops(failure) }
+}
+
+impl Rig {
+    fn new(permissions: impl IntoIterator<Item = (Access, Bytes, Bytes)>) -> Self {
+        let mut rig = Self(BTreeMap::new());
+        let first = [
+            AuthCommand::BeginWithRoot(password(ROOT)),
+            AuthCommand::AddUser(password("ann")),
+            AuthCommand::AddRole("app".to_owned()),
+            AuthCommand::GrantRole(pair("ann", "app")),
+        ];
+        let grants = permissions.into_iter().map(|(access, key, range_end)| {
+            let permission = Some(Permission { access: access.into(), key, range_end });
+            AuthCommand::GrantPermission(RolePermission { role: "app".to_owned(), permission })
+        });
+        for edit in first.into_iter().chain(grants) {
+            rig.edit(edit).expect("it is in order");
+        }
+        rig
+    }
+
+    fn apply(&mut self, caller: &Caller, command: Bytes) -> Result<Bytes, PermissionError> {
+        let before = self.0.clone();
+        let response =
+            Kv.apply(&Context::new(LogId::new(1, 1)).as_version(VERSION), &caller.sign(command), &mut self.0);
+        PermissionError::from_response(&response).inspect(|_| assert_eq!(self.0, before)).map_or(Ok(response), Err)
+    }
+
+    fn edit(&mut self, edit: AuthCommand) -> Result<AuthResponse, AuthAdminError> {
+        let response = self.apply(&Caller::Node, edit.into_command()).expect("a node may");
+        AuthResponse::from_response(&response).expect("an answer").accepted()
+    }
+
+    fn allows(&mut self, command: Bytes) -> bool {
+        self.apply(&ann(Proof::Certificate(())), command).is_ok()
+    }
+}
+
+#[test]
+fn each_write_requires_its_permissions() {
+    let one = |access, key: &'static str| (access, Bytes::from(key), Bytes::new());
+    let mut rig = Rig::new([one(Access::Read, "r"), one(Access::Write, "w"), one(Access::ReadWrite, "rw")]);
+    for action in [Action::Grant { id: 7, ttl_s: 60 }, Action::Txn(txn(vec![put("other", 7)], vec![]))] {
+        rig.apply(&Caller::Node, action.encode()).expect("a node may");
+    }
+    let get = |key: &'static str| Request::Range(RangeRequest { key: key.into(), ..RangeRequest::default() });
+    let take = |key: &'static str| {
+        Request::DeleteRange(DeleteRangeRequest { key: key.into(), prev_kv: true, ..Default::default() })
+    };
+    let compare = |key: &'static str| TxnRequest {
+        compare: vec![Compare { key: key.into(), ..Compare::default() }],
+        ..txn(vec![], vec![])
+    };
+    let delete = |key: &'static str, condition| Command::Delete { key: key.into(), condition }.encode();
+    let act = |txn| Action::Txn(txn).encode();
+    let cases = [
+        (true, act(txn(vec![put("w", 0), get("r")], vec![take("rw")]))),
+        (false, act(txn(vec![put("r", 0)], vec![]))),
+        (false, act(txn(vec![get("w")], vec![]))),
+        (false, act(txn(vec![take("w")], vec![]))),
+        (false, act(txn(vec![put("w", 0)], vec![get("other")]))),
+        (false, act(txn(vec![], vec![Request::Txn(txn(vec![], vec![put("other", 0)]))]))),
+        (true, act(compare("r"))),
+        (false, act(compare("w"))),
+        (false, act(txn(vec![put("w", 7)], vec![]))),
+        (false, Action::Revoke { id: 7 }.encode()),
+        (true, Action::Revoke { id: 8 }.encode()),
+        (true, Action::Grant { id: 9, ttl_s: 5 }.encode()),
+        (false, Action::Compact { revision: 1 }.encode()),
+        (true, delete("w", None)),
+        (false, delete("w", Some(Condition::Absent))),
+        (false, delete("r", None)),
+        (false, Caller::Node.sign(delete("r", None))),
+        (false, AuthCommand::AddRole("mine".to_owned()).into_command()),
+    ];
+    for (number, (is_allowed, write)) in cases.into_iter().enumerate() {
+        assert_eq!(rig.allows(write.clone()), is_allowed, "case {number}");
+        assert_eq!(rig.apply(&Caller::Anonymous, delete("w", None)), Err(PermissionError::Anonymous));
+        let named =
+            IdempotentCommand { key: number.to_string().into(), write, ..IdempotentCommand::default() }.into_command();
+        assert_eq!(rig.allows(named), is_allowed, "case {number}, with a name");
+    }
+}
+
+#[test]
+fn credentials_are_invalidated_only_by_related_changes() {
+    let mut rig = Rig::new([]);
+    let at = User::read(&rig.0, "ann").expect("she is there").secret_revision;
+    let hold = |rig: &Rig| {
+        [Proof::Token(at), Proof::Password(at), Proof::Certificate(())]
+            .map(|proof| Permissions::of(&rig.0, &ann(proof)).is_ok())
+    };
+    for (edit, holds) in [
+        (AuthCommand::SetPassword(password(ROOT)), [true; 3]),
+        (AuthCommand::DeleteRole("app".to_owned()), [true; 3]),
+        (AuthCommand::EndTokens(password("ann")), [false, true, true]),
+        (AuthCommand::SetPassword(password("ann")), [false, false, true]),
+        (AuthCommand::DeleteUser("ann".to_owned()), [false; 3]),
+        (AuthCommand::AddUser(password("ann")), [false, false, true]),
+    ] {
+        rig.edit(edit.clone()).expect("it is in order");
+        assert_eq!(hold(&rig), holds, "after {edit:?}");
+    }
+}
+
+#[test]
+fn changing_the_own_password_requires_the_old_password() {
+    let mut rig = Rig::new([]);
+    let at = User::read(&rig.0, "ann").expect("she is there").secret_revision;
+    let mut sets =
+        |proof, name| rig.apply(&ann(proof), AuthCommand::SetPassword(password(name)).into_command()).is_ok();
+    assert!(!sets(Proof::Token(at), "ann") && !sets(Proof::Certificate(()), "ann") && !sets(Proof::Password(at), ROOT));
+    assert!(sets(Proof::Password(at), "ann"));
+}
+
+#[test]
+fn root_cannot_be_removed_while_authentication_is_enabled() {
+    let mut rig = Rig::new([]);
+    let before = rig.0.clone();
+    let no_password = Password { hash: String::new(), ..password(ROOT) };
+    let root = || ROOT.to_owned();
+    for edit in [
+        AuthCommand::DeleteUser(root()),
+        AuthCommand::DeleteRole(root()),
+        AuthCommand::RevokeRole(pair(ROOT, ROOT)),
+        AuthCommand::SetPassword(no_password),
+    ] {
+        assert_eq!(rig.edit(edit), Err(AuthAdminError::RootIsNeeded));
+    }
+    assert!(rig.edit(AuthCommand::BeginWithRoot(password(ROOT))).is_ok_and(|edited| !edited.has_changed));
+    assert_eq!(rig.0, before);
+    for (edit, then) in [
+        (AuthCommand::RevokeRole(pair(ROOT, ROOT)), AuthAdminError::NoRootRole),
+        (AuthCommand::DeleteUser(root()), AuthAdminError::NoRootUser),
+    ] {
+        rig.edit(AuthCommand::Require(false)).and_then(|_| rig.edit(edit)).expect("without a login it may go");
+        assert_eq!(rig.edit(AuthCommand::Require(true)), Err(then));
+    }
+}
+
+#[test]
+fn older_machine_versions_ignore_auth_commands() {
+    let mut state = BTreeMap::new();
+    for command in [
+        AuthCommand::AddRole("app".to_owned()).into_command(),
+        Caller::Node.sign(Action::Begin { cluster: 1 }.encode()),
+    ] {
+        Kv.apply(&Context::new(LogId::new(1, 1)).as_version(VERSION - 1), &command, &mut state);
+    }
+    assert!(state.is_empty());
+}
+
+/// A key and a `range_end`, of one or two of the bytes 0, 1 and 2.
+fn range() -> impl Strategy<Value = (Bytes, Bytes)> {
+    let key = |least| prop::collection::vec(0..3_u8, least..3).prop_map(Bytes::from);
+    (key(1), key(0)).prop_filter("it has keys", |(key, end)| end.is_empty() || end[..] == [0] || key < end)
+}
+
+proptest! {
+    #![proptest_config(Config { rng_seed: RngSeed::Fixed(38), failure_persistence: None, ..Config::default() })]
+
+    #[test]
+    fn a_range_is_covered_if_each_of_its_keys_is(granted in prop::collection::vec(range(), 0..6), asked in prop::collection::vec(range(), 20)) {
+        let rig = Rig::new(granted.iter().map(|(key, end)| (Access::Read, key.clone(), end.clone())));
+        let permissions = Permissions::of(&rig.0, &ann(Proof::Certificate(()))).expect("she is a user");
+        // Longer than any bound, and with a greater byte: so there is one in every gap.
+        let digits = |number: u8| [number / 16, number / 4 % 4, number % 4];
+        let keys: Vec<_> = (0..64).flat_map(|number| (1..=3).map(move |len| digits(number)[..len].to_vec())).collect();
+        for (key, end) in asked {
+            let range = KeyRange::new(&key, &end);
+            let is_granted = |key: &Vec<u8>| granted.iter().any(|(first, end)| KeyRange::new(first, end).contains(key));
+            prop_assert_eq!(permissions.read(&range).is_ok(), keys.iter().filter(|key| range.contains(key)).all(is_granted), "{:?}", range);
+        }
+    }
+
+    #[test]
+    fn arbitrary_bytes_never_panic_or_bypass_authorization(tag in prop::sample::select(vec![0xa2, 0xaa]), rest in prop::collection::vec(0..48_u8, 0..12)) {
+        let bytes = Bytes::from([&[tag, 1, rest.len() as u8][..], &rest].concat());
+        let mut rig = Rig::new([]);
+        let before = rig.0.clone();
+        drop(rig.apply(&ann(Proof::Certificate(())), bytes.clone()));
+        prop_assert_eq!(&rig.0, &before);
+        drop(rig.apply(&Caller::Node, bytes));
+    }
+}

@@ -1,0 +1,169 @@
+//! The rows of users and roles.
+//!
+//! ```text
+//! 'm' "login"   a [`AuthStatus`], as protobuf; missing until the first edit
+//! 'u' <name>    a [`User`]
+//! 'r' <name>    a [`Role`]
+//! ```
+
+use std::fmt;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use prost::Message;
+
+use quorate_core::{StateMut, StateRef};
+
+use crate::KeyRange;
+use crate::rows::row;
+
+/// The role that may do everything, whether it was added or not; also the user who must have it.
+pub const ROOT: &str = "root";
+
+const AUTH_STATUS: &[u8] = b"mlogin";
+const USER: u8 = b'u';
+const ROLE: u8 = b'r';
+
+/// Whether the store asks who calls.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct AuthStatus {
+    /// If not, everybody may do everything.
+    #[prost(bool, tag = "1")]
+    pub is_required: bool,
+    /// How many edits have changed something.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+}
+
+/// A user. `Debug` does not show his secrets.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[prost(skip_debug)]
+pub struct User {
+    /// The names of his roles, in their order.
+    #[prost(string, repeated, tag = "1")]
+    pub roles: Vec<String>,
+    /// A PHC string. Empty if he can only come with a certificate.
+    #[prost(string, tag = "2")]
+    pub password_hash: String,
+    /// The edit that set it.
+    #[prost(uint64, tag = "3")]
+    pub password_revision: u64,
+    /// The key that signs his tokens.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub secret: Bytes,
+    /// The edit that set it.
+    #[prost(uint64, tag = "5")]
+    pub secret_revision: u64,
+}
+
+/// A role.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Role {
+    /// One for each range, in the order of the ranges.
+    #[prost(message, repeated, tag = "1")]
+    pub permissions: Vec<Permission>,
+}
+
+/// What may be done with a range of keys: etcd's message.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Permission {
+    /// An [`Access`].
+    #[prost(enumeration = "Access", tag = "1")]
+    pub access: i32,
+    /// The first key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: Bytes,
+    /// See [`KeyRange`].
+    #[prost(bytes = "bytes", tag = "3")]
+    pub range_end: Bytes,
+}
+
+/// What a permission allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Access {
+    /// To read, compare and watch.
+    Read = 0,
+    /// To put and delete.
+    Write = 1,
+    /// Both.
+    ReadWrite = 2,
+}
+
+impl AuthStatus {
+    /// What the state has. A row that makes no sense lets nobody in.
+    pub fn read(state: &(impl StateRef + ?Sized)) -> Self {
+        let closed = Self { is_required: true, revision: 0 };
+        state.get(AUTH_STATUS).map_or_else(Self::default, |stored| Self::decode(stored).unwrap_or(closed))
+    }
+
+    pub(super) fn write(self, state: &mut dyn StateMut) {
+        state.put(Bytes::from_static(AUTH_STATUS), self.encode_to_vec().into());
+    }
+}
+
+impl User {
+    /// The user of this name, if there is one.
+    pub fn read(state: &(impl StateRef + ?Sized), name: &str) -> Option<Self> {
+        Self::decode(state.get(&row(USER, name.as_bytes()))?).ok()
+    }
+
+    /// All users, in the order of their names.
+    pub fn all(state: &(impl StateRef + ?Sized)) -> Vec<(String, Self)> {
+        all(state, USER)
+    }
+
+    /// Whether he has this role.
+    pub fn has(&self, role: &str) -> bool {
+        self.roles.iter().any(|own| own == role)
+    }
+
+    pub(super) fn write(&self, state: &mut dyn StateMut, name: &str) {
+        state.put(row(USER, name.as_bytes()).into(), self.encode_to_vec().into());
+    }
+
+    pub(super) fn delete(state: &mut dyn StateMut, name: &str) {
+        state.delete(&row(USER, name.as_bytes()));
+    }
+}
+
+impl fmt::Debug for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("User").field("roles", &self.roles).finish_non_exhaustive()
+    }
+}
+
+impl Role {
+    /// The role of this name, if there is one.
+    pub fn read(state: &(impl StateRef + ?Sized), name: &str) -> Option<Self> {
+        Self::decode(state.get(&row(ROLE, name.as_bytes()))?).ok()
+    }
+
+    /// All roles, in the order of their names.
+    pub fn all(state: &(impl StateRef + ?Sized)) -> Vec<(String, Self)> {
+        all(state, ROLE)
+    }
+
+    pub(super) fn write(&self, state: &mut dyn StateMut, name: &str) {
+        state.put(row(ROLE, name.as_bytes()).into(), self.encode_to_vec().into());
+    }
+
+    pub(super) fn delete(state: &mut dyn StateMut, name: &str) {
+        state.delete(&row(ROLE, name.as_bytes()));
+    }
+}
+
+impl Permission {
+    /// Its keys.
+    pub fn key_range(&self) -> KeyRange {
+        KeyRange::new(&self.key, &self.range_end)
+    }
+}
+
+fn all<T: Message + Default>(state: &(impl StateRef + ?Sized), kind: u8) -> Vec<(String, T)> {
+    let mut all = Vec::new();
+    state.range(Bound::Included(&[kind]), Bound::Excluded(&[kind + 1]), &mut |row, stored| {
+        all.extend(T::decode(stored.clone()).ok().map(|one| (String::from_utf8_lossy(&row[1..]).into_owned(), one)));
+        true
+    });
+    all
+}

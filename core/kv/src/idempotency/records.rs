@@ -1,0 +1,212 @@
+//! The receipts of named writes. They are bounded in age, number and bytes.
+//!
+//! ```text
+//! 'i' key          number u64 | time u64 | length of the fingerprint u32 | fingerprint | what is kept, in protobuf
+//! 'j' number       time u64 | weight u64 | key; the number is big-endian, so the oldest is the first. If the highest bit of the weight
+//!                  is set, a user follows the weight: length of the name u32 | name
+//! 'o' name         the share of a user: how many receipts u64 | their weight u64
+//! 'm' "receipts"   the first number u64 | the next number u64 | the weight of all u64
+//! ```
+//!
+//! Only a named write removes old ones. So other writes cost nothing more, and an idle cluster writes nothing.
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use prost::Message as _;
+
+use quorate_core::{StateMut, StateRef};
+
+use super::CachedResponse;
+use crate::rows::{nanos, row};
+
+const RECORD: u8 = b'i';
+const ORDER: u8 = b'j';
+const USER_USAGE: u8 = b'o';
+const TOTALS: &[u8] = b"mreceipts";
+const HAS_USER: u64 = 1 << 63;
+
+/// So many receipts one write removes at most. They weigh more than the largest that it can add.
+const REMOVED_MAX: usize = 1_000;
+/// An answer of this size is always kept whole. That of a single key or lease is shorter.
+const SHORT_RESPONSE_BYTES: usize = 256;
+
+/// They are part of what `apply` does: a change needs a new version of the machine.
+pub(super) const BOUNDS: Bounds = Bounds {
+    age_min: Duration::from_secs(60),
+    age_max: Duration::from_secs(24 * 3_600),
+    count_max: 500_000,
+    bytes_max: 64 << 20,
+    response_bytes_max: 64 << 10,
+};
+
+/// Above half of the count or of the bytes, receipts go that have `age_min`. Above three quarters of the bytes, only short answers are kept. At
+/// either limit, named writes are refused: to drop a young receipt would apply its write twice. A user without the role root gets two thirds of
+/// what the others leave.
+pub(super) struct Bounds {
+    pub(super) age_min: Duration,
+    pub(super) age_max: Duration,
+    pub(super) count_max: u64,
+    pub(super) bytes_max: u64,
+    pub(super) response_bytes_max: usize,
+}
+
+/// What is under a key.
+pub(super) struct IdempotencyRecord {
+    number: u64,
+    time: Duration,
+    pub(super) fingerprint: Bytes,
+    pub(super) cached: CachedResponse,
+}
+
+/// The receipt of a key, unless it is too old.
+pub(super) fn find(bounds: &Bounds, state: &dyn StateMut, now: Duration, key: &[u8]) -> Option<IdempotencyRecord> {
+    read_record(state, key).filter(|record| now.saturating_sub(record.time) < bounds.age_max)
+}
+
+pub(super) fn read_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<IdempotencyRecord> {
+    let mut bytes = state.get(&row(RECORD, key))?;
+    let (number, time) = (bytes.try_get_u64_le().ok()?, Duration::from_nanos(bytes.try_get_u64_le().ok()?));
+    let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
+    Some(IdempotencyRecord {
+        number,
+        time,
+        fingerprint: bytes.split_to(len),
+        cached: CachedResponse::decode(bytes).ok()?,
+    })
+}
+
+/// How many there are.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Records {
+    first: u64,
+    next: u64,
+    bytes: u64,
+}
+
+impl Records {
+    /// Removes those that have to go.
+    pub(super) fn swept(bounds: &Bounds, state: &mut dyn StateMut, now: Duration) -> Self {
+        let before = Self::read(state).unwrap_or_default();
+        let mut records = before;
+        for _ in 0..REMOVED_MAX {
+            let Some(AgeEntry { time, weight, user, key }) = records.oldest(state) else { break };
+            let is_crowded = records.count() >= bounds.count_max / 2 || records.bytes >= bounds.bytes_max / 2;
+            if now.saturating_sub(time) < if is_crowded { bounds.age_min } else { bounds.age_max } {
+                break;
+            }
+            // The key may have been used again since its receipt became too old.
+            if read_record(state, &key).is_some_and(|record| record.number == records.first) {
+                state.delete(&row(RECORD, &key));
+            }
+            state.delete(&row(ORDER, &records.first.to_be_bytes()));
+            if let Some(user) = user {
+                let UserUsage { count, bytes } = UserUsage::read(state, &user);
+                UserUsage { count: count.saturating_sub(1), bytes: bytes.saturating_sub(weight) }.write(state, &user);
+            }
+            (records.first, records.bytes) = (records.first + 1, records.bytes.saturating_sub(weight));
+        }
+        if records != before {
+            records.write(state);
+        }
+        records
+    }
+
+    /// The longest answer that one more can have; `None` if there is no room for one.
+    pub(super) fn capacity(&self, bounds: &Bounds, state: &dyn StateMut, user: Option<&str>) -> Option<usize> {
+        let is_tight = self.bytes >= bounds.bytes_max / 4 * 3;
+        let own = user.map(|user| UserUsage::read(state, user.as_bytes())).unwrap_or_default();
+        let has_room = self.count() + own.count / 2 < bounds.count_max && self.bytes + own.bytes / 2 < bounds.bytes_max;
+        has_room.then_some(if is_tight { SHORT_RESPONSE_BYTES } else { bounds.response_bytes_max })
+    }
+
+    pub(super) fn add(
+        &mut self,
+        state: &mut dyn StateMut,
+        now: Duration,
+        user: Option<&str>,
+        key: &[u8],
+        fingerprint: Bytes,
+        cached: CachedResponse,
+    ) {
+        let mut record = Vec::new();
+        record.put_u64_le(self.next);
+        record.put_u64_le(nanos(now));
+        record.put_u32_le(fingerprint.len() as u32);
+        record.put_slice(&fingerprint);
+        record.put_slice(&cached.encode_to_vec());
+        // The bytes of both rows.
+        let weight = (record.len() + 2 * key.len() + 26 + user.map_or(0, |user| 4 + user.len())) as u64;
+        let mut order = nanos(now).to_le_bytes().to_vec();
+        order.put_u64_le(weight | user.map_or(0, |_| HAS_USER));
+        if let Some(user) = user.map(str::as_bytes) {
+            order.put_u32_le(user.len() as u32);
+            order.put_slice(user);
+            let UserUsage { count, bytes } = UserUsage::read(state, user);
+            UserUsage { count: count + 1, bytes: bytes + weight }.write(state, user);
+        }
+        order.put_slice(key);
+        state.put(row(RECORD, key).into(), record.into());
+        state.put(row(ORDER, &self.next.to_be_bytes()).into(), order.into());
+        (self.next, self.bytes) = (self.next + 1, self.bytes + weight);
+        self.write(state);
+    }
+
+    fn count(&self) -> u64 {
+        self.next.saturating_sub(self.first)
+    }
+
+    fn oldest(&self, state: &dyn StateMut) -> Option<AgeEntry> {
+        let mut bytes = state.get(&row(ORDER, &self.first.to_be_bytes()))?;
+        let (time, weight) = (Duration::from_nanos(bytes.try_get_u64_le().ok()?), bytes.try_get_u64_le().ok()?);
+        let mut user = None;
+        if weight & HAS_USER != 0 {
+            let len = usize::try_from(bytes.try_get_u32_le().ok()?).ok().filter(|len| *len <= bytes.len())?;
+            user = Some(bytes.split_to(len));
+        }
+        Some(AgeEntry { time, weight: weight & !HAS_USER, user, key: bytes })
+    }
+
+    fn read(state: &dyn StateMut) -> Option<Self> {
+        let mut bytes = state.get(TOTALS)?;
+        let mut next = || bytes.try_get_u64_le().ok();
+        Some(Self { first: next()?, next: next()?, bytes: next()? })
+    }
+
+    fn write(self, state: &mut dyn StateMut) {
+        let bytes = [self.first, self.next, self.bytes].map(u64::to_le_bytes).concat();
+        state.put(Bytes::from_static(TOTALS), bytes.into());
+    }
+}
+
+/// A receipt's place in the order of age.
+struct AgeEntry {
+    time: Duration,
+    weight: u64,
+    user: Option<Bytes>,
+    key: Bytes,
+}
+
+/// The receipts of one user.
+#[derive(Default)]
+struct UserUsage {
+    count: u64,
+    bytes: u64,
+}
+
+impl UserUsage {
+    fn read(state: &dyn StateMut, user: &[u8]) -> Self {
+        let decode =
+            |mut row: Bytes| Some(Self { count: row.try_get_u64_le().ok()?, bytes: row.try_get_u64_le().ok()? });
+        state.get(&row(USER_USAGE, user)).and_then(decode).unwrap_or_default()
+    }
+
+    fn write(self, state: &mut dyn StateMut, user: &[u8]) {
+        match self.count {
+            0 => state.delete(&row(USER_USAGE, user)),
+            _ => {
+                state.put(row(USER_USAGE, user).into(), [self.count, self.bytes].map(u64::to_le_bytes).concat().into())
+            }
+        }
+    }
+}

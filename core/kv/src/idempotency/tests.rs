@@ -1,0 +1,122 @@
+mod limits;
+
+use std::collections::BTreeMap;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use quorate_core::{Context, LogId, StateMachine};
+
+use super::*;
+use crate::api::{PutRequest, RangeRequest, Request, TxnRequest};
+use crate::{Command, Condition, Document, Kv, Settings};
+
+type State = BTreeMap<Bytes, Bytes>;
+
+const SMALL: Bounds = Bounds {
+    age_min: Duration::from_secs(10),
+    age_max: Duration::from_secs(40),
+    count_max: 8,
+    bytes_max: 2_000,
+    response_bytes_max: 500,
+};
+
+fn context(now: Duration) -> Context {
+    Context::new(LogId::new(1, 1)).as_version(IdempotentCommand::VERSION).at(now)
+}
+
+fn put(condition: Option<Condition>) -> Bytes {
+    let document = Document::parse(&"1".into()).expect("JSON");
+    Command::Put { key: "a".into(), document, condition }.encode()
+}
+
+/// Puts a value of this length, and reads it.
+fn echo(len: usize) -> Bytes {
+    let put = Request::Put(PutRequest { key: "a".into(), value: vec![0; len].into(), ..PutRequest::default() });
+    let get = Request::Range(RangeRequest { key: "a".into(), ..RangeRequest::default() });
+    Action::Txn(TxnRequest { success: vec![put.into(), get.into()], ..TxnRequest::default() }).encode()
+}
+
+fn send(state: &mut State, key: &'static str, choice: i64, write: Bytes) -> IdempotentResponse {
+    let once = IdempotentCommand { key: key.into(), fingerprint: write.clone(), choice, write };
+    IdempotentResponse::from_response(&Kv.apply(&context(Duration::ZERO), &once.into_command(), state))
+        .expect("a reply")
+}
+
+#[test]
+fn a_retry_gets_the_cached_response_even_of_a_failed_condition() {
+    let mut state = State::new();
+    let IdempotentResponse::First(missed) = send(&mut state, "x", 7, put(Some(Condition::Present))) else {
+        panic!("the first")
+    };
+    assert!(matches!(send(&mut state, "y", 0, put(None)), IdempotentResponse::First(_)));
+    let before = state.clone();
+    let kept = CachedResponse { choice: 7, answer: missed, is_cut: false };
+    assert_eq!(send(&mut state, "x", 8, put(Some(Condition::Present))), IdempotentResponse::Repeated(kept));
+    assert_eq!(send(&mut state, "x", 7, put(None)), IdempotentResponse::Reused(()));
+    assert_eq!(state, before);
+    assert!(!crate::keeps_history(&state));
+}
+
+#[test]
+fn a_write_rejected_by_the_quota_can_be_retried() {
+    let mut state = State::new();
+    let act = |state: &mut State, write: Bytes| Kv.apply(&context(Duration::ZERO), &write, state);
+    act(&mut state, put(None));
+    for (quota_bytes, revision) in [(1, 1), (0, 3)] {
+        act(&mut state, Action::Configure(Settings::new(quota_bytes, 128)).encode());
+        assert!(matches!(send(&mut state, "x", 0, put(None)), IdempotentResponse::First(_)));
+        assert!(matches!(send(&mut state, "y", 0, echo(1)), IdempotentResponse::First(_)));
+        assert_eq!(crate::revision(&state), revision);
+    }
+}
+
+#[test]
+fn older_machine_versions_and_nested_requests_change_nothing() {
+    let once = |write| IdempotentCommand { key: "x".into(), write, ..IdempotentCommand::default() }.into_command();
+    let mut state = State::new();
+    Kv.apply(&context(Duration::ZERO).as_version(IdempotentCommand::VERSION - 1), &once(put(None)), &mut state);
+    Kv.apply(&context(Duration::ZERO), &once(once(put(None))), &mut state);
+    assert_eq!(state, State::new());
+}
+
+proptest! {
+    /// The model remembers every first copy permanently.
+    #[test]
+    fn idempotency_records_match_the_model_within_their_limits(
+        steps in vec((0..14u8, prop::sample::select(&[1, 2, 300, 600][..]), prop_oneof![6 => 0..2u64, 1 => 0..30u64]), 1..120),
+    ) {
+        let (mut state, mut now) = (State::new(), Duration::ZERO);
+        let mut model = BTreeMap::<u8, (Duration, usize, Bytes)>::new();
+        let mut times = Vec::new();
+        for (key, len, pause_s) in steps {
+            now += Duration::from_secs(pause_s);
+            let once = IdempotentCommand { key: vec![key].into(), fingerprint: len.to_string().into(), choice: 0, write: echo(len) };
+            let before = crate::revision(&state);
+            let reply = once.apply_within(&SMALL, now, None, &mut state, |write, state| Kv.apply(&context(now), write, state));
+            prop_assert_eq!(crate::revision(&state) > before, matches!(reply, IdempotentResponse::First(_)));
+            let first = model.get(&key).cloned().filter(|(time, ..)| now - *time < SMALL.age_max);
+            let is_young = first.as_ref().is_some_and(|(time, ..)| now - *time < SMALL.age_min);
+            match (reply, first) {
+                (IdempotentResponse::First(response), _) if !is_young => {
+                    model.insert(key, (now, len, response));
+                    times.push(now);
+                }
+                (IdempotentResponse::Full(()), _) if !is_young => {
+                    prop_assert!(times.iter().filter(|time| now - **time < SMALL.age_min).count() >= 8, "there is room");
+                }
+                (IdempotentResponse::Reused(()), Some((_, first_len, _))) => prop_assert_ne!(len, first_len),
+                (IdempotentResponse::Repeated(kept), Some((_, first_len, response))) => {
+                    prop_assert_eq!(len, first_len);
+                    prop_assert!(if kept.is_cut { len >= 300 } else { kept.answer == response && len < 600 }, "{kept:?}");
+                    let [kept, first] = [&kept.answer, &response].map(|bytes| Answer::decode(bytes).expect("an answer"));
+                    prop_assert_eq!(kept.revision, first.revision);
+                    prop_assert!(matches!(kept.outcome, Ok(Done::Txn(txn)) if txn.succeeded));
+                }
+                other => prop_assert!(false, "{other:?}"),
+            }
+            let rows = || state.iter().filter(|(row, _)| matches!(row[0], b'i' | b'j'));
+            prop_assert!(rows().count() as u64 <= 2 * SMALL.count_max);
+            prop_assert!(rows().map(|(row, value)| (row.len() + value.len()) as u64).sum::<u64>() <= SMALL.bytes_max + 100);
+        }
+    }
+}

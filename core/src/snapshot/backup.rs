@@ -1,0 +1,271 @@
+//! A backup: a snapshot as one sequence of bytes, with manifest, chunks and trailer one after the other.
+//!
+//! A backup that `etcdctl snapshot save` wrote has a *seal* behind its trailer, since that program demands one: zeros up to a multiple of
+//! 512 bytes, then the SHA-256 of all before. The seal must have this shape. Its hash is not compared: every part has a checksum of its own.
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use super::{
+    CHUNK_HEADER_BYTES, ChunkVerifier, Manifest, SnapshotError, TRAILER_BYTES, Trailer, chunk_len, corrupt, manifest,
+};
+use crate::state_keys::machine_key;
+
+/// The most bytes in one part: each has been sent in one frame.
+const PART_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The hash of a seal begins at a multiple of this.
+const FOOTER_ALIGN_BYTES: u64 = 512;
+const FOOTER_HASH_BYTES: usize = 32;
+
+/// One part of a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// The first.
+    Manifest(Manifest),
+    /// Encoded, for a [`ChunkVerifier`](super::ChunkVerifier).
+    Chunk(Bytes),
+    /// The last.
+    Trailer(Trailer),
+}
+
+/// What has to come next.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum NextPart {
+    #[default]
+    Manifest,
+    ChunkOrTrailer,
+    FooterOrEnd,
+}
+
+/// Splits the bytes of a backup into its parts. [`PartReader::push`] bytes as they come, then take parts until there is
+/// none. After the last bytes, call [`PartReader::finish`].
+///
+/// It holds no more bytes than were pushed, and no more than one part needs.
+#[derive(Debug, Default)]
+pub struct PartReader {
+    unread: BytesMut,
+    expected: NextPart,
+    /// The length of all parts so far.
+    taken_bytes: u64,
+}
+
+impl PartReader {
+    /// Takes the next bytes.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.unread.extend_from_slice(bytes);
+    }
+
+    /// The next part, if all of it is there.
+    ///
+    /// # Errors
+    /// The bytes do not begin a part, or begin another one than must come next.
+    pub fn next_part(&mut self) -> Result<Option<Part>, SnapshotError> {
+        let part = match self.expected {
+            NextPart::Manifest => {
+                let whole = self.take(manifest::HEADER_BYTES, manifest::encoded_len)?;
+                whole.map(|bytes| Manifest::decode(&bytes).map(Part::Manifest)).transpose()?
+            }
+            NextPart::ChunkOrTrailer if self.unread.starts_with(&super::TRAILER_MAGIC) => {
+                let whole = self.take(TRAILER_BYTES, |_| Ok(TRAILER_BYTES))?;
+                whole.map(|bytes| Trailer::decode(&bytes).map(Part::Trailer)).transpose()?
+            }
+            NextPart::ChunkOrTrailer => self.take(CHUNK_HEADER_BYTES, chunk_len)?.map(Part::Chunk),
+            NextPart::FooterOrEnd if self.is_footer_prefix() => None,
+            NextPart::FooterOrEnd => return Err(corrupt("backup", "bytes after the trailer")),
+        };
+        match part {
+            Some(Part::Trailer(_)) => self.expected = NextPart::FooterOrEnd,
+            Some(_) => self.expected = NextPart::ChunkOrTrailer,
+            None => {}
+        }
+        Ok(part)
+    }
+
+    /// Says that there are no more bytes.
+    ///
+    /// # Errors
+    /// The backup is not complete.
+    pub fn finish(&self) -> Result<(), SnapshotError> {
+        match self.expected {
+            NextPart::FooterOrEnd if [0, self.footer_zeros() + FOOTER_HASH_BYTES].contains(&self.unread.len()) => {
+                Ok(())
+            }
+            NextPart::FooterOrEnd => Err(corrupt("backup", "bytes after the trailer")),
+            NextPart::Manifest => Err(corrupt("backup", "it is no backup, or its beginning is missing")),
+            NextPart::ChunkOrTrailer => Err(corrupt("backup", "it ends too early")),
+        }
+    }
+
+    /// Whether the bytes behind the trailer are a seal, as far as they go.
+    fn is_footer_prefix(&self) -> bool {
+        let zeros = self.footer_zeros();
+        self.unread.len() <= zeros + FOOTER_HASH_BYTES && self.unread.iter().take(zeros).all(|byte| *byte == 0)
+    }
+
+    fn footer_zeros(&self) -> usize {
+        (self.taken_bytes.next_multiple_of(FOOTER_ALIGN_BYTES) - self.taken_bytes) as usize
+    }
+
+    /// The bytes of the next part, if all of them are there. `len` gives their number from the header.
+    fn take(
+        &mut self,
+        header_bytes: usize,
+        len: impl Fn(&[u8]) -> Result<usize, SnapshotError>,
+    ) -> Result<Option<Bytes>, SnapshotError> {
+        if self.unread.len() < header_bytes {
+            return Ok(None);
+        }
+        let len = len(&self.unread[..header_bytes])?;
+        if len > PART_BYTES_MAX {
+            return Err(corrupt("backup", "a part is larger than any that is written"));
+        }
+        if self.unread.len() < len {
+            return Ok(None);
+        }
+        let part = Bytes::copy_from_slice(&self.unread[..len]);
+        self.unread.advance(len);
+        self.taken_bytes += len as u64;
+        Ok(Some(part))
+    }
+}
+
+/// Checks that the bytes that are pushed are one whole backup.
+#[derive(Debug, Default)]
+pub struct BackupVerifier {
+    reader: PartReader,
+    chunks: ChunkVerifier,
+    pairs: u64,
+}
+
+impl BackupVerifier {
+    /// Checks the next bytes.
+    ///
+    /// # Errors
+    /// Something in them is damaged, or out of order.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
+        self.push_and_visit(bytes, |_| {})
+    }
+
+    /// As [`BackupVerifier::push`], and calls `visit` with the key of each pair of the state machine that these bytes complete.
+    ///
+    /// # Errors
+    /// Something in them is damaged, or out of order.
+    pub fn push_and_visit(&mut self, bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<(), SnapshotError> {
+        self.push_and_visit_pairs(bytes, |key, _| visit(key))
+    }
+
+    /// As [`BackupVerifier::push_and_visit`], with the value of each pair.
+    ///
+    /// # Errors
+    /// Something in them is damaged, or out of order.
+    pub fn push_and_visit_pairs(
+        &mut self,
+        bytes: &[u8],
+        mut visit: impl FnMut(&[u8], &Bytes),
+    ) -> Result<(), SnapshotError> {
+        self.reader.push(bytes);
+        while let Some(part) = self.reader.next_part()? {
+            match part {
+                Part::Manifest(_) => {}
+                Part::Chunk(chunk) => {
+                    let pairs = self.chunks.chunk(&chunk)?;
+                    for (key, value) in pairs.iter().filter_map(|(key, value)| Some((machine_key(key)?, value))) {
+                        self.pairs += 1;
+                        visit(&key, value);
+                    }
+                }
+                Part::Trailer(trailer) => self.chunks.finish(&trailer)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Says that there are no more bytes. Returns how many pairs of the state machine there are.
+    ///
+    /// # Errors
+    /// The backup is not complete.
+    pub fn finish(&self) -> Result<u64, SnapshotError> {
+        self.reader.finish().map(|()| self.pairs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::snapshot::ChunkWriter;
+    use crate::types::LogId;
+
+    fn backup(pairs: u32) -> (Vec<Part>, Vec<u8>) {
+        let manifest = Manifest { applied: Some(LogId::new(3, 7)), ..Manifest::default() };
+        let mut bytes = manifest.encode().to_vec();
+        let mut parts = vec![Part::Manifest(manifest)];
+        let mut writer = ChunkWriter::default();
+        for n in 0..pairs {
+            writer.push(&n.to_be_bytes(), &[7; 100]).expect("small");
+            if n % 3 == 2 {
+                parts.extend(writer.finish_chunk().map(Part::Chunk));
+            }
+        }
+        parts.extend(writer.finish_chunk().map(Part::Chunk));
+        parts.push(Part::Trailer(writer.trailer()));
+        for part in &parts[1..] {
+            match part {
+                Part::Chunk(chunk) => bytes.extend_from_slice(chunk),
+                Part::Trailer(trailer) => bytes.extend_from_slice(&trailer.encode()),
+                Part::Manifest(_) => {}
+            }
+        }
+        (parts, bytes)
+    }
+
+    fn read(bytes: &[u8], step: usize) -> Result<(Vec<Part>, u64), SnapshotError> {
+        let (mut reader, mut parts, mut verifier) = (PartReader::default(), Vec::new(), BackupVerifier::default());
+        for piece in bytes.chunks(step) {
+            verifier.push(piece)?;
+            reader.push(piece);
+            while let Some(part) = reader.next_part()? {
+                parts.push(part);
+            }
+        }
+        reader.finish()?;
+        Ok((parts, verifier.finish()?))
+    }
+
+    #[test]
+    fn an_etcdctl_hash_footer_may_follow_a_backup_of_any_length() {
+        for value_bytes in 0..512 {
+            let mut writer = ChunkWriter::default();
+            writer.push(b"k", &vec![7; value_bytes]).expect("small");
+            let chunk = writer.finish_chunk().expect("there is a pair");
+            let plain = [Manifest::default().encode(), chunk, writer.trailer().encode()].concat();
+            let zeros = plain.len().next_multiple_of(512) - plain.len();
+            let mut sealed = [&plain[..], &vec![0; zeros], &[9; 32]].concat();
+            assert_eq!(read(&sealed, 31), Ok(read(&plain, 31).expect("it is whole")));
+            assert!(read(&sealed[..sealed.len() - 1], 31).is_err());
+            assert!(read(&[&sealed[..], &[0]].concat(), 31).is_err());
+            sealed[plain.len()] = 1;
+            assert_eq!(read(&sealed, 31).is_err(), zeros > 0);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn parts_round_trip_for_any_read_size(pairs in 0_u32..20, step in 1_usize..500) {
+            let (parts, bytes) = backup(pairs);
+            prop_assert_eq!(read(&bytes, step), Ok((parts, u64::from(pairs))));
+        }
+
+        #[test]
+        fn corruption_and_truncation_are_detected(pairs in 0_u32..20, at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
+            let (_, mut bytes) = backup(pairs);
+            let at = at.index(bytes.len());
+            prop_assert!(read(&bytes[..at], 4096).is_err());
+            bytes[at] ^= flip;
+            prop_assert!(read(&bytes, 4096).is_err());
+            bytes[at] ^= flip;
+            bytes.push(0);
+            prop_assert!(read(&bytes, 4096).is_err());
+        }
+    }
+}

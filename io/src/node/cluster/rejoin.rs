@@ -1,0 +1,510 @@
+//! A node that was started without a list of initial members may have lost its data. Members say whom they look for when they dial, and
+//! this node carries out what [`quorate_core::predecessor`] decides about that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use prost::Message;
+use quorate_core::bootstrap::{
+    Announcement, Bootstrap, BootstrapError, BootstrapRecord, Claim, Doubt, FILE_NAME, PROMISE_FILE_NAME,
+};
+use quorate_core::predecessor::{ListenResult, Listening, SingleNodeState, Verdict, classify_dial, is_gone};
+use quorate_core::wire::{Contact, DialTarget, Hello, RejectCode, Request, Response};
+use quorate_core::{ClusterId, Member, NodeId};
+
+use super::ClusterFormation;
+use super::admission::JOIN_INTERVAL;
+use crate::jobs::lock;
+use crate::net::Net;
+use crate::node::StopError;
+use crate::node::context::NodeContext;
+use crate::node::tracker::{PING_INTERVAL, PeerState};
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::transport::PeerTarget;
+
+/// Between two looks at what a blank node has heard.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// DNS counts as slow if a look-up takes longer. Also the pause before a failed look-up is retried.
+const DNS_SLOW_AFTER: Duration = Duration::from_millis(500);
+/// How long a blank node waits for DNS: a single node must be able to start without it.
+const DNS_TIMEOUT: Duration = Duration::from_secs(30);
+/// See [`Doubt::after_an_hour`].
+const HOUR: Duration = Duration::from_secs(60 * 60);
+/// A member that has found the lost one elsewhere is believed for so long, though others miss that one.
+const FOUND_TTL: Duration = Duration::from_secs(5 * 60);
+/// At most so many foreign clusters are logged, and so many removed members remembered.
+const REMEMBERED_MAX: usize = 16;
+
+/// What a node knows of its predecessor, and of members that were removed.
+#[derive(Default)]
+pub(crate) struct RejoinState {
+    /// While this node has not bootstrapped a cluster yet.
+    listening: Option<Listening>,
+    /// The cluster that this node asks for its place.
+    joining: Option<Claim>,
+    /// As in the record of the cluster that this node has bootstrapped.
+    doubt: Option<Doubt>,
+    /// The member that has last found the lost one elsewhere, as long as it is believed.
+    found_by: Option<Claim>,
+    /// Clusters whose members were logged.
+    logged: BTreeSet<ClusterId>,
+    /// The names of removed members, by their addresses: such a machine may start again without data.
+    removed: BTreeMap<String, String>,
+}
+
+impl RejoinState {
+    /// Where the node stands; `None` if it is about to enter a cluster.
+    fn status(&self, cluster: ClusterId, has_others: bool) -> Option<SingleNodeState> {
+        match &self.doubt {
+            _ if cluster == ClusterId::NONE => {
+                (self.listening.is_some() || self.joining.is_some()).then_some(SingleNodeState::Blank)
+            }
+            Some(Doubt { claim: Some(_), .. }) => Some(SingleNodeState::Refusing),
+            Some(_) if !has_others => Some(SingleNodeState::InDoubt),
+            _ => Some(SingleNodeState::Settled),
+        }
+    }
+
+    /// The cluster that looks for this node, which therefore serves nothing.
+    fn claim(&self) -> Option<&Claim> {
+        self.doubt.as_ref()?.claim.as_ref()
+    }
+
+    /// Takes a verdict over. Returns whether there is something to log or to keep.
+    fn apply(&mut self, decision: Verdict, claim: &Claim) -> bool {
+        match decision {
+            Verdict::Ignore => false,
+            // Only the cluster that looked for this node can have found the other one.
+            Verdict::Serve if self.claim().is_none_or(|before| before.cluster != claim.cluster) => false,
+            Verdict::Tell => self.logged.len() < REMEMBERED_MAX && self.logged.insert(claim.cluster_id()),
+            // Members that disagree must not turn this node off and on all the time.
+            Verdict::Refuse
+                if self
+                    .found_by
+                    .as_ref()
+                    .is_some_and(|by| by.cluster == claim.cluster && by.member != claim.member) =>
+            {
+                false
+            }
+            Verdict::Refuse | Verdict::Serve => {
+                let claim = Some(claim.clone());
+                let (fenced, found) = if decision == Verdict::Refuse { (claim, None) } else { (None, claim) };
+                self.found_by = found;
+                if let Some(doubt) = &mut self.doubt {
+                    doubt.claim = fenced;
+                }
+                true
+            }
+            Verdict::Stop | Verdict::Listen | Verdict::Join => {
+                if let Some(listening) = &mut self.listening {
+                    listening.observe(decision, claim.clone());
+                } else if let Some(joining) = self.joining.as_mut().filter(|joining| joining.cluster == claim.cluster) {
+                    joining.learn(&claim.peer_addrs);
+                }
+                false
+            }
+        }
+    }
+}
+
+/// Why this node does not serve the cluster that it has bootstrapped.
+fn describe_fence(claim: &Claim, name: &str) -> String {
+    format!(
+        "{:?}, a member of cluster {}, looks for {name:?} at the address of this node. So this node has lost the data of that \
+         cluster, and is alone in an empty one. Stop it, move its data directory away, and start it with the address of a member to \
+         join. If it is to be a cluster of its own, start it with an initial cluster that names only this node",
+        claim.member,
+        claim.cluster_id(),
+    )
+}
+
+pub(crate) fn claimed_error(claim: &Claim) -> BootstrapError {
+    BootstrapError::InPlaceOfAnother { member: claim.member.clone(), cluster: claim.cluster_id() }
+}
+
+impl<P: Platform> ClusterFormation<P> {
+    /// A member of another cluster has dialled this node, and looks for another one.
+    pub(crate) fn handle_probe(self: &Arc<Self>, hello: &Hello, wanted: Option<&DialTarget>) {
+        let NodeContext { config, identity, .. } = &*self.ctx;
+        if !config.begins_alone {
+            return;
+        }
+        let has_others = self.ctx.consensus.members().all().count() > 1;
+        let peer_addrs = wanted.map(|wanted| wanted.peer_addrs.clone()).unwrap_or_default();
+        let claim = Claim { cluster: hello.cluster_id.0, member: hello.name.clone(), peer_addrs };
+        let decision = {
+            let mut state = lock(&self.rejoin);
+            let Some(status) = state.status(identity.cluster(), has_others) else { return };
+            let decision = classify_dial(status, &config.name, &config.initial_cluster.token, wanted);
+            if !state.apply(decision, &claim) {
+                return;
+            }
+            decision
+        };
+        let (member, cluster) = (&claim.member, claim.cluster_id());
+        match decision {
+            Verdict::Refuse => {
+                tracing::error!("this node takes no more requests: {}", describe_fence(&claim, &config.name))
+            }
+            Verdict::Serve => tracing::warn!(
+                "this node takes requests again: cluster {cluster} has found the member that it looked for elsewhere"
+            ),
+            _ => {
+                return tracing::warn!(
+                    "{member:?}, a member of cluster {cluster}, looks for another node at the address of this one. If this node has lost \
+                     the data of that cluster, stop it, move its data directory away, and start it with the address of a \
+                     member to join; otherwise remove the lost member there"
+                );
+            }
+        }
+        let this = self.clone();
+        self.life.spawn(async move {
+            this.persist_doubt().await;
+            if decision == Verdict::Refuse {
+                return this.watch_claim().await;
+            }
+            P::Runtime::sleep(FOUND_TTL).await;
+            lock(&this.rejoin).found_by.take_if(|by| *by == claim);
+        });
+    }
+
+    /// Why this node serves nothing, if it has bootstrapped a cluster beside the one that it belongs to.
+    pub(crate) fn fenced_reason(&self) -> Option<String> {
+        if !self.ctx.config.begins_alone {
+            return None;
+        }
+        let state = lock(&self.rejoin);
+        state.claim().map(|claim| describe_fence(claim, &self.ctx.config.name))
+    }
+
+    /// Whether this node has not bootstrapped a cluster yet because it listens.
+    pub(crate) fn is_listening(&self) -> bool {
+        lock(&self.rejoin).listening.is_some()
+    }
+
+    /// Why this node waits to be admitted, and what to do if that takes long.
+    pub(crate) fn waiting_reason(&self) -> String {
+        match &lock(&self.rejoin).joining {
+            Some(claim) => format!(
+                "this node had no data, and {:?}, a member of cluster {}, looked for it: it waits until that cluster admits it. If that \
+                 cluster no longer exists, start this node once with an initial cluster that names only this node",
+                claim.member,
+                claim.cluster_id()
+            ),
+            None => {
+                "this node waits to be admitted to a cluster: start it with addresses to join, or add it from a member"
+                    .to_owned()
+            }
+        }
+    }
+
+    /// For a node that is to bootstrap a cluster alone: finds out first whether it belongs to one, and then asks that one for its place.
+    /// Returns whether it has got that, or stops.
+    pub(crate) async fn try_rejoin(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> bool {
+        if !self.ctx.config.begins_alone || bootstrap.promise().record().is_some() {
+            return false;
+        }
+        self.listen_and_rejoin(bootstrap).await.unwrap_or_else(|error| {
+            self.life.fail(error);
+            true
+        })
+    }
+
+    /// The record of a cluster that this node bootstraps, in doubt if it does so alone and without a list.
+    pub(crate) fn with_doubt(&self, mut record: BootstrapRecord) -> BootstrapRecord {
+        record.doubt = self.ctx.config.begins_alone.then(Doubt::default);
+        record
+    }
+
+    /// This node belongs to the cluster of `record`. If that was in doubt, ends this after hours of service, or at once if the node has a
+    /// list by now.
+    pub(crate) fn track_doubt(self: &Arc<Self>, record: &BootstrapRecord) {
+        let Some(doubt) = record.doubt.clone() else { return };
+        let this = self.clone();
+        if !self.ctx.config.begins_alone {
+            return self.life.spawn(async move { this.persist_doubt().await });
+        }
+        if doubt.claim.is_some() {
+            let this = self.clone();
+            self.life.spawn(async move { this.watch_claim().await });
+        }
+        lock(&self.rejoin).doubt = Some(doubt);
+        self.life.spawn(async move {
+            while lock(&this.rejoin).doubt.is_some() {
+                P::Runtime::sleep(HOUR).await;
+                {
+                    let mut state = lock(&this.rejoin);
+                    state.doubt = state.doubt.take().and_then(Doubt::after_an_hour);
+                }
+                this.persist_doubt().await;
+            }
+        });
+    }
+
+    /// From now on, handshakes say which members this node looks for.
+    pub(crate) fn update_wanted_peers(&self) {
+        let membership = self.ctx.consensus.members().membership();
+        let own = self.ctx.node_id();
+        let token = lock(&self.announcement).token.clone();
+        let wanted = |name: &str, contact, without: Option<NodeId>| {
+            let others = membership.members.iter().filter(|(id, _)| **id != own && Some(**id) != without);
+            let others = others.flat_map(|(_, member)| &member.peer_addrs);
+            let peer_addrs = self.ctx.config.peer_addrs.iter().chain(others).cloned().collect();
+            DialTarget { name: name.to_owned(), token: token.clone(), peer_addrs, contact }
+        };
+        let peers = self.tracker.members();
+        let contact = |id: &NodeId| peers.get(id).map_or(Contact::NotYet, PeerState::contact);
+        let others = membership.members.iter().filter(|(id, _)| **id != own);
+        let members = others.map(|(id, member)| (*id, wanted(&member.name, contact(id), Some(*id)))).collect();
+        let state = lock(&self.rejoin);
+        let removed = state.removed.iter().filter(|(_, name)| membership.members.values().all(|m| m.name != **name));
+        // It may have been removed to be used for something else: so it is not told where to ask.
+        let removed = removed.map(|(addr, name)| {
+            (addr.clone(), DialTarget { peer_addrs: Vec::new(), ..wanted(name, Contact::Lost, None) })
+        });
+        let removed = removed.collect();
+        self.ctx.identity.set_wanted(members, removed);
+    }
+
+    /// Whether this node was told of an address at which a removed member was.
+    pub(crate) fn lists_removed_peer(&self) -> bool {
+        // Before the lock: this asks consensus, and others take the two locks in this order.
+        let configured = self.tracker.configured_non_members();
+        let removed = &lock(&self.rejoin).removed;
+        configured.iter().flatten().any(|addr| removed.contains_key(addr))
+    }
+
+    /// A member was removed. If its machine starts again without data, it is to hear of this cluster.
+    pub(crate) fn remember_removed(&self, member: &Member) {
+        let mut state = lock(&self.rejoin);
+        while state.removed.len() >= REMEMBERED_MAX {
+            state.removed.pop_first();
+        }
+        state.removed.extend(member.peer_addrs.iter().map(|addr| (addr.clone(), member.name.clone())));
+    }
+
+    /// While this node refuses requests: finds out whether the cluster that looks for it still exists.
+    async fn watch_claim(&self) {
+        let mut gone_since = None;
+        loop {
+            P::Runtime::sleep(PING_INTERVAL).await;
+            let claim = lock(&self.rejoin).claim().cloned();
+            let Some(claim) = claim.filter(|claim| !claim.peer_addrs.is_empty()) else { return };
+            if self.is_cluster_gone(&claim, &mut gone_since).await {
+                if let Some(doubt) = &mut lock(&self.rejoin).doubt {
+                    doubt.claim.take_if(|now| *now == claim);
+                }
+                tracing::warn!("this node takes requests again: cluster {} no longer exists", claim.cluster_id());
+                return self.persist_doubt().await;
+            }
+        }
+    }
+
+    /// Whether the cluster of a claim has been gone for a while; `since` is when that began.
+    async fn is_cluster_gone(&self, claim: &Claim, since: &mut Option<Moment<P>>) -> bool {
+        let request = &Request::Bootstrap(self.own_announcement());
+        let responses = claim.peer_addrs.iter().map(|addr| async move {
+            let target = PeerTarget { node: None, addrs: vec![addr.clone()] };
+            match self.ctx.transport.call(&target, request, PING_INTERVAL).await {
+                Ok(Response::Bootstrap(bytes)) => {
+                    Announcement::decode(bytes).ok().map(|announced| ClusterId(announced.cluster))
+                }
+                Err(error) if error.handshake_error().is_some_and(|error| error.code == RejectCode::OtherCluster) => {
+                    Some(claim.cluster_id())
+                }
+                _ => None,
+            }
+        });
+        let now = Moment::<P>::now();
+        *since = is_gone(&join_all(responses).await).then(|| since.unwrap_or(now));
+        since.is_some_and(|since| now.saturating_duration_since(since) >= self.ctx.config.bootstrap_grace)
+    }
+
+    async fn listen_and_rejoin(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
+        loop {
+            if bootstrap.promise().claim.is_none() {
+                let (ListenResult::Join(claim) | ListenResult::Stop(claim)) = self.listen_for_claims().await else {
+                    return Ok(false);
+                };
+                // So that it asks after a restart, too: once the lost member is removed, nobody says any more where to ask.
+                self.persist_claim(bootstrap, Some(&claim)).await?;
+                if claim.peer_addrs.is_empty() {
+                    return Err(claimed_error(&claim).into());
+                }
+            }
+            if !self.join_until_gone(bootstrap).await? {
+                return Ok(true);
+            }
+            self.persist_claim(bootstrap, None).await?;
+        }
+    }
+
+    async fn persist_claim(&self, bootstrap: &mut Bootstrap, claim: Option<&Claim>) -> Result<(), StopError> {
+        let mut promise = bootstrap.promise().clone();
+        if promise.claim.as_ref() != claim {
+            promise.claim = claim.cloned();
+            self.ctx.persist(PROMISE_FILE_NAME, promise.to_file()).await?;
+            bootstrap.on_persisted(promise);
+        }
+        Ok(())
+    }
+
+    /// Asks the cluster that looks for this node to be admitted. Returns whether that cluster is gone.
+    async fn join_until_gone(self: &Arc<Self>, bootstrap: &mut Bootstrap) -> Result<bool, StopError> {
+        lock(&self.rejoin).joining.clone_from(&bootstrap.promise().claim);
+        self.await_admission();
+        tracing::warn!("{}", self.waiting_reason());
+        let (request, mut gone_since) = (self.join_request(), None);
+        while self.awaits_admission() {
+            let Some(claim) = lock(&self.rejoin).joining.clone() else { break };
+            // Its members may have moved.
+            self.persist_claim(bootstrap, Some(&claim)).await?;
+            let nodes: Vec<_> = claim.peer_addrs.iter().map(|addr| vec![addr.clone()]).collect();
+            if !self.try_join_each(&nodes, &request, Some(&(claim.member.clone(), claim.cluster_id()))).await {
+                break;
+            }
+            // Unless it is being admitted at this moment.
+            if self.is_cluster_gone(&claim, &mut gone_since).await
+                && self.awaits_admission.swap(false, Ordering::AcqRel)
+            {
+                tracing::warn!("cluster {} no longer exists: this node waits no longer for it", claim.cluster_id());
+                lock(&self.rejoin).joining = None;
+                lock(&self.announcement).waits = false;
+                self.tracker.retain_missing(|_| false);
+                return Ok(true);
+            }
+            P::Runtime::sleep(JOIN_INTERVAL).await;
+        }
+        Ok(false)
+    }
+
+    /// Listens for as long as a member that is up needs to dial this node: it does so for every ping, unless it has failed just before.
+    async fn listen_for_claims(&self) -> ListenResult {
+        let (config, rejoin) = (&self.ctx.config, &self.rejoin);
+        let round_trip = Duration::from_millis(config.timing.rpc_timeout_ms());
+        let timeout = PING_INTERVAL + Duration::from_millis(config.transport.backoff_max_ms) + round_trip;
+        lock(rejoin).listening = Some(Listening::new(timeout));
+        let mut started = Moment::<P>::now();
+        if self.wait_for_dns().await {
+            // Members need up to a round of pings, which slow look-ups stretch, to notice that DNS is back.
+            started = Moment::<P>::now() + PING_INTERVAL * 2;
+        }
+        loop {
+            P::Runtime::sleep(POLL_INTERVAL).await;
+            let after = Moment::<P>::now().saturating_duration_since(started);
+            let mut state = lock(rejoin);
+            let outcome = state.listening.as_ref().map_or(ListenResult::Nobody, |listening| listening.decide(after));
+            if outcome != ListenResult::NotYet {
+                state.listening = None;
+                return outcome;
+            }
+        }
+    }
+
+    /// Silence proves nothing while members cannot look up this node's names. So if DNS is slow or down, waits until it responds, or
+    /// until a member claims this node. Returns whether DNS was slow or down.
+    async fn wait_for_dns(&self) -> bool {
+        let addrs = &self.ctx.config.peer_addrs;
+        let lookups = join_all(addrs.iter().map(|addr| self.until_dns_responds(addr)));
+        let mut lookups = pin!(lookups);
+        if P::Runtime::timeout(DNS_SLOW_AFTER, lookups.as_mut()).await.is_ok() {
+            return false;
+        }
+        tracing::warn!(
+            "DNS is slow or down, so an existing cluster may be unable to reach this node at {}: it waits up to {} s for DNS \
+             before it bootstraps a cluster. If it is to be a cluster of its own, start it with an initial cluster that names \
+             only this node",
+            addrs.join(", "),
+            DNS_TIMEOUT.as_secs()
+        );
+        let claimed = async {
+            while !self.is_claimed_while_listening() {
+                P::Runtime::sleep(POLL_INTERVAL).await;
+            }
+        };
+        // After the timeout the node goes on without DNS.
+        let _ = P::Runtime::timeout(DNS_TIMEOUT, P::Runtime::select2(lookups, claimed)).await;
+        true
+    }
+
+    /// "No such host" is a response, too: a name may exist only once its node is ready.
+    async fn until_dns_responds(&self, addr: &str) {
+        while self.ctx.platform.net().resolve(addr).await.is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
+            P::Runtime::sleep(DNS_SLOW_AFTER).await;
+        }
+    }
+
+    fn is_claimed_while_listening(&self) -> bool {
+        let state = lock(&self.rejoin);
+        state
+            .listening
+            .as_ref()
+            .is_some_and(|listening| matches!(listening.decide(Duration::ZERO), ListenResult::Join(_)))
+    }
+
+    /// Makes it durable whether this node is certain of its cluster.
+    async fn persist_doubt(&self) {
+        loop {
+            let doubt = lock(&self.rejoin).doubt.clone();
+            let Some(mut record) = lock(&self.announcement).record.clone() else { return };
+            record.doubt.clone_from(&doubt);
+            if let Err(error) = self.ctx.persist(FILE_NAME, record.to_file()).await {
+                return self.life.fail(error);
+            }
+            // It may have changed meanwhile, and this write may have come last.
+            if lock(&self.rejoin).doubt == doubt {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: ClusterId = ClusterId(1);
+
+    fn claim(cluster: u64, member: &str) -> Claim {
+        Claim { cluster, member: member.to_owned(), peer_addrs: vec![format!("{member}:1")] }
+    }
+
+    fn in_doubt() -> RejoinState {
+        RejoinState { doubt: Some(Doubt { hours: 3, ..Doubt::default() }), ..RejoinState::default() }
+    }
+
+    #[test]
+    fn node_with_other_members_logs_a_claim_once_and_keeps_serving() {
+        let mut state = in_doubt();
+        assert_eq!(state.status(OWN, false), Some(SingleNodeState::InDoubt));
+        assert_eq!(state.status(OWN, true), Some(SingleNodeState::Settled));
+        assert!(state.apply(Verdict::Tell, &claim(7, "n2")) && !state.apply(Verdict::Tell, &claim(7, "n3")));
+        assert!(state.apply(Verdict::Refuse, &claim(7, "n2")));
+        assert_eq!(state.status(OWN, true), Some(SingleNodeState::Refusing));
+    }
+
+    #[test]
+    fn conflicting_claims_do_not_cause_flapping() {
+        let mut state = in_doubt();
+        assert!(state.apply(Verdict::Refuse, &claim(7, "n2")));
+        assert!(!state.apply(Verdict::Serve, &claim(8, "n3")), "it knows nothing about this one");
+        assert!(state.apply(Verdict::Serve, &claim(7, "n3")));
+        assert_eq!(state.doubt, in_doubt().doubt, "the hours stay");
+        assert!(!state.apply(Verdict::Refuse, &claim(7, "n2")) && state.claim().is_none());
+        // It has heard from the lost member only just before.
+        assert!(state.apply(Verdict::Refuse, &claim(7, "n3")) && state.claim().is_some());
+    }
+
+    #[test]
+    fn rejoining_node_learns_new_member_addresses() {
+        let mut state = RejoinState { joining: Some(claim(7, "old")), ..RejoinState::default() };
+        assert_eq!(state.status(ClusterId::NONE, false), Some(SingleNodeState::Blank));
+        assert!(!state.apply(Verdict::Join, &claim(8, "other")) && !state.apply(Verdict::Join, &claim(7, "new")));
+        assert_eq!(state.joining.map(|claim| claim.peer_addrs), Some(vec!["new:1".to_owned(), "old:1".to_owned()]));
+    }
+}

@@ -1,0 +1,141 @@
+//! What all parts of a node stand on: its settings, consensus, log, store and connections.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_core::disk::Disk;
+use quorate_core::wire::{LeaderHint, Reason};
+use quorate_core::{LogId, Member, NodeId};
+
+use super::{NodeConfig, StopError, Storage};
+use crate::jobs::{Jobs, lock};
+use crate::platform::{AsyncRuntime, Platform, Select2, WatchReceiver};
+use crate::raft::consensus::{Consensus, MemberConfig};
+use crate::raft::log_store::LogStore;
+use crate::raft::state_machine::StateMachineStore;
+use crate::reserve::{Reserve, replace_file_reserved};
+use crate::transport::{CertBindings, NodeNames, PeerClient, PeerServer, PeerTarget, SharedIdentity};
+
+/// See the [module](self).
+pub(crate) struct NodeContext<P: Platform> {
+    pub(crate) config: NodeConfig,
+    pub(crate) platform: P,
+    pub(crate) identity: SharedIdentity,
+    pub(crate) consensus: Consensus<P>,
+    pub(crate) log: LogStore<P>,
+    pub(crate) store: StateMachineStore<P>,
+    pub(crate) dir: DataDir<P>,
+    /// Sends requests to other nodes.
+    pub(crate) transport: PeerClient<P>,
+    /// Takes theirs.
+    pub(crate) server: Mutex<Option<PeerServer>>,
+}
+
+/// What a node holds of its data directory, besides the log and the store; nothing in memory mode.
+pub(crate) struct DataDir<P: Platform> {
+    /// Writes the small files.
+    pub(crate) jobs: Option<Jobs<P::Disk>>,
+    /// Space for what must be written on a full disk.
+    pub(crate) reserve: Option<Reserve<P::Disk>>,
+    /// Held as long as the node uses the directory.
+    pub(crate) lock: DirLock<P>,
+}
+
+/// The lock of a data directory, until it is released.
+pub(crate) type DirLock<P> = Arc<Mutex<Option<<<P as Platform>::Disk as Disk>::Lock>>>;
+
+impl<P: Platform> NodeContext<P> {
+    pub(crate) fn node_id(&self) -> NodeId {
+        self.identity.get().node_id
+    }
+
+    /// Where this node listens for peers.
+    pub(crate) fn peer_addr(&self) -> String {
+        lock(&self.server).as_ref().map_or_else(String::new, |server| server.local_addr().to_owned())
+    }
+
+    /// With TLS, binds these members to their certificates; while there are none, the nodes of the initial cluster.
+    pub(crate) fn bind_certificates(&self, members: &MemberConfig) {
+        if self.config.peer_tls.is_none() {
+            return;
+        }
+        let list = &self.config.initial_cluster.members;
+        let mut bindings = CertBindings::default();
+        for (id, member) in members.all() {
+            // The list may be newer than the membership: an operator has moved the member.
+            let moved = list.get(&member.name).into_iter().flatten().filter(|addr| !member.peer_addrs.contains(addr));
+            let addrs = member.peer_addrs.iter().chain(moved).cloned().collect();
+            bindings.members.insert(id, NodeNames { name: member.name.clone(), addrs });
+        }
+        if bindings.members.is_empty() {
+            bindings.listed =
+                list.iter().map(|(name, addrs)| NodeNames { name: name.clone(), addrs: addrs.clone() }).collect();
+        }
+        self.identity.bind(bindings);
+        if let Some(server) = &*lock(&self.server) {
+            server.check_bindings();
+        }
+    }
+
+    /// Makes a small file of the data directory durable; does nothing in memory mode.
+    pub(crate) async fn persist(&self, name: &str, bytes: Vec<u8>) -> Result<(), StopError> {
+        let Self { config, dir: DataDir { jobs, reserve, .. }, .. } = self;
+        let (Storage::Dir(dir), Some(jobs)) = (&config.storage, jobs) else { return Ok(()) };
+        let (path, reserve) = (dir.join(name), reserve.clone());
+        let persisted = jobs.run(move |disk| replace_file_reserved(disk, reserve.as_ref(), &path, &bytes)).await;
+        persisted.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(|e| StopError::Storage(e.to_string()))
+    }
+
+    pub(crate) fn leader(&self) -> Option<(NodeId, PeerTarget)> {
+        let roles = self.consensus.soft_state();
+        let id = roles.leader?;
+        let member = roles.members.get(id)?;
+        Some((id, PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() }))
+    }
+
+    pub(crate) fn other_leader(&self) -> Option<(NodeId, PeerTarget)> {
+        self.leader().filter(|(id, _)| *id != self.node_id())
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.leader_term().is_some()
+    }
+
+    /// The term in which this node leads, as far as it knows.
+    pub(crate) fn leader_term(&self) -> Option<u64> {
+        self.consensus.leader_term()
+    }
+
+    pub(crate) fn leader_hint(&self) -> Option<LeaderHint> {
+        let roles = self.consensus.soft_state();
+        let id = roles.other_leader()?;
+        let member = roles.members.get(id)?.as_ref().clone();
+        Some(LeaderHint { id, member })
+    }
+
+    pub(crate) fn member(&self, id: NodeId) -> Option<Member> {
+        self.consensus.members().get(id).map(|member| Member::clone(member))
+    }
+
+    /// A member's name and id, for messages.
+    pub(crate) fn display_name(&self, id: NodeId) -> String {
+        self.member(id).map_or_else(|| id.to_string(), |member| format!("{} ({id})", member.name))
+    }
+
+    /// Waits until this node has applied `index`.
+    pub(crate) async fn wait_applied(&self, index: LogId, timeout: Duration) -> Result<(), Reason> {
+        if self.store.applied() >= Some(index) {
+            return Ok(());
+        }
+        let mut applied = self.store.applied_watch();
+        let reached = applied.wait_until(|applied| *applied >= Some(index));
+        // Then nothing is applied any more.
+        let ended = self.consensus.watch().stopped();
+        match P::Runtime::timeout(timeout, P::Runtime::select2(reached, ended)).await {
+            Ok(Select2::First(_)) => Ok(()),
+            Ok(Select2::Second(())) => Err(Reason::Stopping),
+            Err(_) => Err(Reason::Timeout),
+        }
+    }
+}

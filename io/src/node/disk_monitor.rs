@@ -1,0 +1,119 @@
+//! Notices a disk that hangs or is full, a directory that is gone, and a store that has failed.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::disk::Disk;
+
+use super::context::NodeContext;
+use super::disk::LogCompactor;
+use super::leadership::LeaderState;
+use super::lifecycle::Lifecycle;
+use crate::jobs::lock;
+use crate::node::StopError;
+use crate::platform::{AsyncRuntime, Platform};
+
+/// Between two looks.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A disk that has not written an entry after this many looks hangs.
+const STALL_POLLS: u32 = 3;
+
+/// See the [module](self).
+pub(crate) struct DiskMonitor<P: Platform> {
+    pub(super) ctx: Arc<NodeContext<P>>,
+    pub(super) life: Arc<Lifecycle<P>>,
+    pub(super) compaction: Arc<LogCompactor<P>>,
+    pub(super) leaders: Arc<LeaderState<P>>,
+}
+
+impl<P: Platform> DiskMonitor<P> {
+    /// Hands leadership over while the disk hangs. A leader needs no disk to send heartbeats, nor to commit what the others write:
+    /// it would lead permanently, and take no more writes once too many wait for its disk.
+    pub(crate) async fn watch_disk_stall(&self) {
+        let (mut first, mut polls) = (None, 0);
+        loop {
+            P::Runtime::sleep(POLL_INTERVAL).await;
+            let before = std::mem::replace(&mut first, self.ctx.log.first_unflushed());
+            polls = if first.is_some() && first == before { polls + 1 } else { 0 };
+            if polls >= STALL_POLLS && !self.life.is_stopping() {
+                tracing::warn!(seconds = polls, "the disk of this node hangs: an entry of the log waits to be written");
+                self.leaders.step_down().await;
+            }
+        }
+    }
+
+    /// Stops the node when its directory was deleted or replaced. Its open files can still be written and synced then, but a
+    /// restart would not find them: nothing in them may be acknowledged. And when another process has taken the lock of the
+    /// directory: then nothing more may be written there.
+    pub(crate) async fn watch_directory(&self) {
+        // On the store's worker, the check would wait for commits.
+        let (Some(dir), Some(jobs)) = (self.ctx.config.storage.dir(), self.ctx.log.jobs()) else { return };
+        loop {
+            P::Runtime::sleep(POLL_INTERVAL).await;
+            let (held, path) = (self.ctx.dir.lock.clone(), dir.to_owned());
+            let check = move |disk: &P::Disk| match &*lock(&held) {
+                Some(held) if !disk.holds(&path, held)? => Ok(Some(StopError::DirectoryGone(path))),
+                Some(held) if disk.is_taken(&path, held)? => Ok(Some(StopError::LockLost(path))),
+                _ => Ok::<_, io::Error>(None),
+            };
+            match jobs.run(check).await {
+                Ok(Ok(Some(error))) if !self.life.is_stopping() => {
+                    let is_taken = matches!(error, StopError::LockLost(_));
+                    self.life.fail(error);
+                    if is_taken {
+                        self.ctx.log.fence("another process has locked the data directory");
+                        self.ctx.store.close().await;
+                    }
+                    self.ctx.consensus.shutdown().await;
+                    return;
+                }
+                // An error proves nothing: the next round checks again.
+                Ok(_) => {}
+                Err(_) => return,
+            }
+        }
+    }
+
+    /// Stops the node when its store fails, even if only a read has failed.
+    pub(crate) async fn watch_store(&self) {
+        let error = self.ctx.store.failed().await;
+        self.ctx.store.mark_corrupt().await;
+        self.life.fail(StopError::from(&error));
+        // It neither leads nor votes from here on.
+        self.ctx.consensus.shutdown().await;
+    }
+
+    /// While the disk is full: hands leadership over, and frees space.
+    pub(crate) async fn watch_full_disk(&self) {
+        let (Some(reserve), Some(jobs)) = (&self.ctx.dir.reserve, self.ctx.log.jobs()) else { return };
+        loop {
+            P::Runtime::sleep(POLL_INTERVAL).await;
+            if !reserve.is_full() && reserve.is_sparse() {
+                let checked = reserve.clone();
+                if jobs.run(move |_| checked.check_free_space()).await.is_err() {
+                    return;
+                }
+            }
+            if !reserve.is_full() {
+                continue;
+            }
+            if !self.life.is_stopping() {
+                // First, since a full disk may hang as well.
+                self.leaders.step_down().await;
+            }
+            self.compaction.purge_for_space().await;
+            self.ctx.log.release_spares();
+            let refilled = reserve.clone();
+            match jobs.run(move |_| refilled.refill()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
+                    self.life.fail(StopError::Storage(format!("cannot refill the reserve for a full disk: {error}")));
+                    self.ctx.consensus.shutdown().await;
+                    return;
+                }
+                Err(_) => return,
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! How a node asks the leader to change the members, and asks the next leader if that one dies or hangs meanwhile.
+//! [`quorate_core::membership::retry`] decides which requests can be sent again.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use quorate_core::NodeId;
+use quorate_core::membership::{find, retry};
+use quorate_core::wire::{
+    MemberAction, MemberDone, MemberErrorKind, MemberRequest, Reason, Request, Response, WriteError,
+};
+
+use super::{ChangeAttempt, MemberChangeError, MemberChanges, MemberError};
+use crate::error::Consistency;
+use crate::node::requests::RequestRetry;
+use crate::platform::{AsyncRuntime, Platform};
+use crate::raft::consensus::AttemptResult;
+use crate::store;
+use crate::transport::{CallError, PeerTarget};
+
+impl<P: Platform> MemberChanges<P> {
+    pub(crate) async fn change(&self, action: MemberAction) -> Result<NodeId, MemberError> {
+        Ok(self.submit_change(action).await?.node)
+    }
+
+    /// Lets the leader make a change, on this node or another.
+    pub(crate) async fn submit_change(&self, action: MemberAction) -> Result<MemberDone, MemberChangeError> {
+        if let Some(reason) = self.requests.unavailable_reason() {
+            return Err(WriteError::NotApplied(reason).into());
+        }
+        let mut retry = self.requests.retry()?;
+        let (action, is_retryable) = self.resolve_member_id(action, retry.left() / 2).await;
+        loop {
+            match self.attempt_change(&action, is_retryable, retry.left()).await {
+                AttemptResult::Done(done) => return Ok(done),
+                AttemptResult::Failed(MemberChangeError::Failed(WriteError::Unknown(reason))) if is_retryable => {
+                    return self.retry_unknown(&action, retry, reason).await;
+                }
+                AttemptResult::Failed(error) => return Err(error),
+                AttemptResult::Retry(reason) => retry.pause(reason).await?,
+            }
+        }
+    }
+
+    /// The same request with the id of the member that it names, and whether it can be sent again. If this node does not learn the
+    /// newest members in time, say because its disk is full, the leader gets the name, and only once.
+    async fn resolve_member_id(&self, action: MemberAction, timeout: Duration) -> (MemberAction, bool) {
+        // A name may look like an id.
+        let is_id = |who: &str| retry::id_of(who).is_some_and(|id| self.ctx.member(id).is_some());
+        let Some(who) = retry::names(&action).filter(|who| !is_id(who)) else {
+            let is_retryable = retry::is_retryable(&action);
+            return (action, is_retryable);
+        };
+        let members = self.newest_state(timeout).await;
+        match members.and_then(|state| find(&state.membership().membership, who).ok()) {
+            Some(id) => (retry::by_id(action, id), true),
+            // The leader says what is wrong with the name.
+            None => (action, false),
+        }
+    }
+
+    /// A state that has every change of the members that was made before this call.
+    async fn newest_state(&self, timeout: Duration) -> Option<store::StoreView> {
+        let read = self.reads.read(Consistency::Linearizable);
+        P::Runtime::timeout(timeout, read).await.ok()?.ok()?;
+        Some(self.ctx.store.view())
+    }
+
+    /// After an attempt whose outcome is uncertain: asks again, until the members show that it is done.
+    async fn retry_unknown(
+        &self,
+        action: &MemberAction,
+        mut retry: RequestRetry<'_, P>,
+        uncertain: Reason,
+    ) -> Result<MemberDone, MemberChangeError> {
+        let mut reason = uncertain.clone();
+        while retry.pause(reason).await.is_ok() {
+            if let Some(done) = self.check_applied(action, retry.left() / 2).await {
+                return Ok(done);
+            }
+            reason = match self.attempt_change(action, true, retry.left()).await {
+                AttemptResult::Done(done) => return Ok(done),
+                // The earlier attempt may still be under way, or may have succeeded.
+                AttemptResult::Failed(MemberChangeError::Rejected(error))
+                    if error.kind == MemberErrorKind::Conflict =>
+                {
+                    Reason::NotReady(error.text)
+                }
+                AttemptResult::Failed(MemberChangeError::Rejected(error)) => {
+                    let done = self.check_applied(action, retry.left()).await;
+                    return done.ok_or(MemberChangeError::Rejected(error));
+                }
+                AttemptResult::Failed(MemberChangeError::Failed(error)) => error.reason().clone(),
+                AttemptResult::Retry(reason) => reason,
+            };
+        }
+        Err(WriteError::Unknown(uncertain).into())
+    }
+
+    async fn check_applied(&self, action: &MemberAction, timeout: Duration) -> Option<MemberDone> {
+        let state = self.newest_state(timeout).await?;
+        let members = state.membership();
+        let node = retry::done(action, &members.membership)?;
+        Some(MemberDone { cluster: self.ctx.identity.cluster(), node, at: members.log_id? })
+    }
+
+    /// One attempt: here, if this node leads, else at the leader.
+    async fn attempt_change(&self, action: &MemberAction, is_retryable: bool, left: Duration) -> ChangeAttempt {
+        let Some((leader, target)) = self.ctx.leader() else { return AttemptResult::Retry(Reason::NoLeader) };
+        if leader == self.ctx.node_id() {
+            return self.lead_change(action, left).await;
+        }
+        self.forward_change(leader, &target, action, is_retryable, left).await
+    }
+
+    async fn forward_change(
+        &self,
+        leader: NodeId,
+        target: &PeerTarget,
+        action: &MemberAction,
+        is_retryable: bool,
+        left: Duration,
+    ) -> ChangeAttempt {
+        // The leader gets less time than this node has left, so that its answer arrives in time.
+        let deadline_ms = u64::try_from((left * 9 / 10).as_millis()).unwrap_or(u64::MAX);
+        let request = Request::Member(MemberRequest { deadline_ms, action: action.clone() });
+        let unknown = |reason| AttemptResult::Failed(WriteError::Unknown(reason).into());
+        let call = pin!(self.ctx.transport.call(target, &request, left));
+        match self.requests.await_response(leader, is_retryable, left, call).await {
+            Err(reason) => unknown(reason),
+            Ok(Ok(Response::Member(Ok(done)))) => AttemptResult::Done(done),
+            Ok(Ok(Response::Member(Err(error)))) => AttemptResult::Failed(error.into()),
+            Ok(Ok(Response::NotLeader(_))) => AttemptResult::Retry(Reason::NoLeader),
+            Ok(Ok(Response::Failed(WriteError::Unknown(reason)))) => unknown(reason),
+            Ok(Ok(Response::Failed(WriteError::NotApplied(reason)))) => AttemptResult::Retry(reason.of_peer()),
+            Ok(Ok(_)) => unknown(Reason::Invalid("an answer to another question".into())),
+            Ok(Err(CallError::NotSent(e))) => AttemptResult::Retry(Reason::Unreachable(e.to_string())),
+            Ok(Err(CallError::Unknown(e))) => unknown(Reason::Unreachable(e.to_string())),
+        }
+    }
+}

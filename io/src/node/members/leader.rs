@@ -1,0 +1,460 @@
+//! How a leader changes the membership: one change at a time, each through joint consensus, bounded by
+//! the request's deadline. A leader also completes, without being asked, changes that a crash or a deadline left half done, and
+//! promotes learners; so both survive a change of the leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use prost::Message;
+use quorate_core::bootstrap::{Announcement, DEFAULT_TOKEN};
+use quorate_core::membership::{CAUGHT_UP_ENTRIES, Change, LeaderView, MemberProgress, Proposal, Verdict, find};
+use quorate_core::wire::{
+    MemberAction, MemberDone, MemberErrorKind, MemberRequest, Reason, Request, Response, WriteError,
+};
+use quorate_core::{LogId, Member, Membership, NodeId};
+
+use super::{ChangeAttempt, MemberChangeError, MemberChanges};
+use crate::jobs::lock;
+use crate::node::leadership::ChangeOrigin;
+use crate::node::peers::PING_TIMEOUT;
+use crate::node::tracker::PeerState;
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform};
+use crate::raft::consensus::{AttemptResult, ConfChangeResult};
+use crate::transport::PeerTarget;
+
+/// How often a leader checks whether there is a change to finish or a learner to promote.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
+/// Between two checks of a change that is under way.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a node that is added may take to answer: with its announcement, and to the news that it was admitted.
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl<P: Platform> MemberChanges<P> {
+    /// Makes a change, if this node leads.
+    pub(crate) async fn lead_change(&self, action: &MemberAction, timeout: Duration) -> ChangeAttempt {
+        let deadline = Moment::<P>::now() + timeout;
+        let at = self.ctx.consensus.members().log_id();
+        let done = match action {
+            MemberAction::Transfer { to } => self.lead_transfer(to.as_deref(), deadline).await,
+            _ => {
+                let origin = match action {
+                    MemberAction::Join { .. } | MemberAction::Moved { .. } => ChangeOrigin::Node,
+                    _ => ChangeOrigin::Operator,
+                };
+                let Some(_permit) = self.leaders.change_permit(origin, deadline).await else {
+                    return AttemptResult::Failed(self.in_flight_error());
+                };
+                self.lead_members(action, deadline).await
+            }
+        };
+        match done {
+            Ok(attempt) => attempt,
+            Err(error) if matches!(error, MemberChangeError::Rejected(_)) => {
+                self.confirm_rejection(error, at, deadline).await
+            }
+            Err(error) => AttemptResult::Failed(error),
+        }
+    }
+
+    /// Finishes changes and promotes learners without a request. Runs as long as the node does.
+    pub(crate) async fn reconcile(&self) {
+        loop {
+            P::Runtime::sleep(RECONCILE_INTERVAL).await;
+            self.reconcile_once().await;
+            self.update_own_member().await;
+        }
+    }
+
+    fn in_flight_error(&self) -> MemberChangeError {
+        let why = match self.space.uncommitted_reason(Reason::Timeout) {
+            Reason::DiskFull(whose) => format!(", and waits for disk space at {whose}: free some there"),
+            _ => "; try again when it is done".to_owned(),
+        };
+        MemberChangeError::rejected(
+            MemberErrorKind::Conflict,
+            format!("another change of the membership is under way{why}"),
+        )
+    }
+
+    /// A leader that was deposed, and does not know it yet, may refuse what its successor would do; and a node that is refused
+    /// its place stops. So a leader that refuses first confirms that it still leads, and that it used the newest membership.
+    async fn confirm_rejection(
+        &self,
+        rejection: MemberChangeError,
+        at: Option<LogId>,
+        deadline: Moment<P>,
+    ) -> ChangeAttempt {
+        let left = time_left::<P>(deadline);
+        if left.is_zero() {
+            return AttemptResult::Failed(rejection);
+        }
+        match self.reads.read_index(left).await {
+            AttemptResult::Done(_) if self.ctx.consensus.members().log_id() == at => AttemptResult::Failed(rejection),
+            AttemptResult::Done(_) => AttemptResult::Retry(Reason::LeaderChanged),
+            AttemptResult::Retry(reason) => AttemptResult::Retry(reason),
+            AttemptResult::Failed(error) => AttemptResult::Failed(error.into()),
+        }
+    }
+
+    async fn lead_members(
+        &self,
+        action: &MemberAction,
+        deadline: Moment<P>,
+    ) -> Result<ChangeAttempt, MemberChangeError> {
+        let added = match action {
+            MemberAction::Add { name, peer_addrs, stays_learner } => {
+                Some(self.probe_new_member(Some(name), peer_addrs, *stays_learner).await?)
+            }
+            MemberAction::Join { id, member, .. } => Some((*id, member.clone())),
+            _ => None,
+        };
+        let cluster = self.ctx.identity.cluster();
+        // A member that has just died must not count towards a quorum, and one that is there must not be replaced.
+        let (reachable_ids, is_outdated) = match action {
+            MemberAction::Moved { .. } => (None, false),
+            MemberAction::Join { id, member, .. } => {
+                let (reachable_ids, there) =
+                    futures_util::join!(self.peers.reachable_members(), self.probe_joiner(*id, member));
+                (Some(reachable_ids), there?.cluster != 0)
+            }
+            _ => (Some(self.peers.reachable_members().await), false),
+        };
+        loop {
+            let Some(mut seen) = self.member_view() else { return Ok(AttemptResult::Retry(Reason::NoLeader)) };
+            if let Some(reachable_ids) = &reachable_ids {
+                seen.set_reachable(reachable_ids);
+            }
+            let change = change_of(action, added.as_ref(), &seen.membership)?;
+            let node = change.id();
+            let verdict = if seen.committed { seen.view().decide(change) } else { Verdict::Wait };
+            let proposal = match verdict {
+                Verdict::Refuse(error) => return Err(error.into()),
+                // `at` is there: a membership has members.
+                Verdict::Done => {
+                    return Ok(AttemptResult::Done(MemberDone { cluster, node, at: seen.at.unwrap_or_default() }));
+                }
+                // A retried join must not undo a removal: the node stops when it learns of the removal.
+                Verdict::Propose(_) if is_outdated => {
+                    let text =
+                        format!("node {node} is no member, and was admitted to a cluster after it asked to join");
+                    tracing::info!("refused an outdated request to join: {text}");
+                    return Err(MemberChangeError::rejected(MemberErrorKind::NotFound, text));
+                }
+                Verdict::Propose(proposal) => Some(proposal),
+                Verdict::Wait if seen.committed => Some(Proposal::Finish),
+                Verdict::Wait => None,
+            };
+            let finishes = matches!(proposal, Some(Proposal::Finish));
+            let proposed = match proposal {
+                Some(proposal) => self.propose_members(&proposal, seen.at, time_left::<P>(deadline)).await,
+                None => ConfChangeResult::Outdated,
+            };
+            match proposed {
+                ConfChangeResult::Committed(_) if finishes => {}
+                ConfChangeResult::Committed(at) => {
+                    if matches!(action, MemberAction::Add { .. }) {
+                        // Once here; `reconcile` tells it again until it has heard.
+                        self.send_admit(node, at).await;
+                    }
+                    return Ok(AttemptResult::Done(MemberDone { cluster, node, at }));
+                }
+                ConfChangeResult::Retry(reason) => return Ok(AttemptResult::Retry(reason)),
+                ConfChangeResult::Failed(error) => return Err(error.into()),
+                ConfChangeResult::Outdated if time_left::<P>(deadline).is_zero() => return Err(self.in_flight_error()),
+                ConfChangeResult::Outdated => P::Runtime::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// A node that asked to be admitted may be gone when the leader handles its request. Then a node that was started in its place
+    /// could not join. Returns the node's current announcement.
+    async fn probe_joiner(&self, id: NodeId, member: &Member) -> Result<Announcement, MemberChangeError> {
+        // By its address alone: it may have asked before, from another one.
+        let target = PeerTarget { node: None, addrs: member.peer_addrs.clone() };
+        let ping = Request::Bootstrap(self.cluster.own_announcement());
+        let why = match self.ctx.transport.call(&target, &ping, PING_TIMEOUT).await {
+            Ok(Response::Bootstrap(bytes)) => match Announcement::decode(bytes) {
+                Ok(announcement) if announcement.node_id == id.0 => {
+                    return self.check_token(&announcement).map(|()| announcement);
+                }
+                Ok(announcement) => format!("node {} answers there", NodeId(announcement.node_id)),
+                Err(error) => error.to_string(),
+            },
+            Ok(_) => "it answers another question".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let text = format!("the leader does not reach node {id} at {}: {why}", member.peer_addrs.join(", "));
+        Err(MemberChangeError::rejected(MemberErrorKind::Unreachable, text))
+    }
+
+    /// Refuses a node that was started with a different initial cluster token, however it asks to join.
+    fn check_token(&self, announcement: &Announcement) -> Result<(), MemberChangeError> {
+        let (own, is_initial_member) = {
+            let announcement = lock(&self.cluster.announcement);
+            (announcement.token.clone(), announcement.record.is_some())
+        };
+        // A member that was admitted without a token does not know that of its cluster.
+        let knows = is_initial_member || own != DEFAULT_TOKEN;
+        if announcement.token == own || announcement.token == DEFAULT_TOKEN || !knows {
+            return Ok(());
+        }
+        let text = format!(
+            "{:?} was started with the initial cluster token {:?}, and this cluster has {own:?}: start it with the same, if \
+             it is to be a member",
+            announcement.name, announcement.token
+        );
+        Err(MemberChangeError::rejected(MemberErrorKind::OtherToken, text))
+    }
+
+    /// `None` if this node does not lead, or is no longer a member.
+    fn member_view(&self) -> Option<MembershipView> {
+        // A member that has not answered for this long counts as gone: a follower acknowledges every heartbeat.
+        let silence_max = Duration::from_millis(2 * self.ctx.config.timing.election_timeout_max_ms());
+        let (now, full, own) = (Moment::<P>::now(), self.space.full_members(), self.ctx.node_id());
+        let progress = self.ctx.consensus.progress();
+        if !progress.replicates() {
+            return None;
+        }
+        let last = progress.last_index().map_or(0, |index| index + 1);
+        let state = |id: NodeId| {
+            let disk_full = full.contains(&id);
+            if id == own {
+                return MemberProgress { reachable: true, disk_full, behind: Some(0) };
+            }
+            let reachable = progress.last_acked(id).is_some_and(|at| now.saturating_duration_since(at) <= silence_max);
+            let behind = progress.matched(id).map(|matched| last.saturating_sub(matched + 1));
+            MemberProgress { reachable, disk_full, behind }
+        };
+        let (members, committed) = (progress.members(), progress.is_config_committed());
+        let membership = members.membership();
+        // A leader that has removed itself leads for a moment longer, and must not change the membership any more.
+        if !membership.members.contains_key(&own) {
+            return None;
+        }
+        let by_member = membership.members.keys().map(|id| (*id, state(*id))).collect();
+        Some(MembershipView { at: members.log_id(), committed, membership, progress: by_member })
+    }
+
+    async fn propose_members(&self, proposal: &Proposal, at: Option<LogId>, timeout: Duration) -> ConfChangeResult {
+        // A member that leaves has no name afterwards.
+        let description = self.describe(proposal);
+        tracing::debug!("changing the membership: {description}");
+        let proposed = self.ctx.consensus.change_members(proposal, at);
+        let changed = P::Runtime::timeout(timeout, proposed).await;
+        if let Ok(ConfChangeResult::Committed(_)) = changed {
+            tracing::info!("the membership has changed: {description}");
+        }
+        changed.unwrap_or_else(|_| {
+            ConfChangeResult::Failed(WriteError::Unknown(self.space.uncommitted_reason(Reason::Timeout)))
+        })
+    }
+
+    fn describe(&self, proposal: &Proposal) -> String {
+        let named = |id: &NodeId| self.ctx.display_name(*id);
+        let parts: Vec<_> = match proposal {
+            Proposal::Members { set, drop } => {
+                let set = set.iter().map(|(id, member)| format!("{member} ({id}) is a member"));
+                set.chain(drop.iter().map(|id| format!("{} leaves", named(id)))).collect()
+            }
+            Proposal::Voters { add, remove } => {
+                let add = add.iter().map(|id| format!("{} becomes a voter", named(id)));
+                add.chain(remove.iter().map(|id| format!("{} leaves", named(id)))).collect()
+            }
+            Proposal::Finish => vec!["completing a change that another leader had begun".to_owned()],
+        };
+        parts.join(", ")
+    }
+
+    /// Asks the node that is to be added for its identity. It must have the `name`, if there is one.
+    pub(super) async fn probe_new_member(
+        &self,
+        name: Option<&str>,
+        peer_addrs: &[String],
+        stays_learner: bool,
+    ) -> Result<(NodeId, Member), MemberChangeError> {
+        let conflict = |text: String| Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+        let target = PeerTarget { node: None, addrs: peer_addrs.to_vec() };
+        let addrs = peer_addrs.join(", ");
+        let unreachable = |why: String| {
+            let text = format!("no node that could be added answers at {addrs}: {why}; start it first");
+            MemberChangeError::rejected(MemberErrorKind::Unreachable, text)
+        };
+        if peer_addrs.iter().any(|addr| self.ctx.config.peer_addrs.contains(addr)) {
+            // It would take itself for a process on a copy of its disk.
+            return conflict(format!("{addrs} is the address of the leader itself"));
+        }
+        let request = Request::Bootstrap(Default::default());
+        let announcement = match self.ctx.transport.call(&target, &request, RPC_TIMEOUT).await {
+            Ok(Response::Bootstrap(bytes)) => Announcement::decode(bytes).map_err(|e| unreachable(e.to_string()))?,
+            Ok(_) => return Err(unreachable("it answers another question".to_owned())),
+            Err(error) => return Err(unreachable(error.to_string())),
+        };
+        let id = NodeId(announcement.node_id);
+        let name = name.unwrap_or(&announcement.name);
+        if announcement.name != name {
+            return conflict(format!("the node at {addrs} is named {:?}, not {name:?}", announcement.name));
+        }
+        if announcement.cluster == self.ctx.identity.cluster().0 {
+            return conflict(format!("{name:?} at {addrs} is a member already: {id}"));
+        }
+        if announcement.cluster != 0 {
+            return conflict(format!(
+                "{name:?} at {addrs} belongs to another cluster, {:016x}; only a node without data can be added",
+                announcement.cluster
+            ));
+        }
+        if !announcement.waits {
+            return conflict(format!(
+                "{name:?} at {addrs} is about to bootstrap a cluster of its own; start it so that it waits to be added \
+                 (join, or an initial state of existing)"
+            ));
+        }
+        self.check_token(&announcement)?;
+        let member = Member {
+            name: announcement.name,
+            peer_addrs: peer_addrs.to_vec(),
+            api_addrs: announcement.api_addrs,
+            stays_learner,
+            in_memory: announcement.in_memory,
+            replaces: None,
+            machine_version: announcement.machine_version,
+            feature_level: announcement.feature_level,
+        };
+        Ok((id, member))
+    }
+
+    /// Tells a new member that it was admitted.
+    async fn send_admit(&self, id: NodeId, at: LogId) {
+        let Some(member) = self.ctx.member(id) else { return };
+        let action = MemberAction::Admit { cluster: self.ctx.identity.cluster(), at };
+        let request = Request::Member(MemberRequest { deadline_ms: RPC_TIMEOUT.as_millis() as u64, action });
+        let target = PeerTarget { node: Some(id), addrs: member.peer_addrs };
+        let told = self.ctx.transport.call(&target, &request, RPC_TIMEOUT).await;
+        tracing::debug!(member = %id, ?told, "told a new member that it was admitted");
+    }
+
+    async fn reconcile_once(&self) {
+        let Some(seen) = self.member_view().filter(|seen| seen.committed) else { return };
+        if let Some(at) = seen.at {
+            // It has nothing of the log, so it may not know that it is a member. A voter has known it.
+            let silent = seen.progress.iter().filter(|(id, s)| s.behind.is_none() && !seen.membership.is_voter(**id));
+            let silent = silent.map(|(id, _)| *id);
+            join_all(silent.map(|id| self.send_admit(id, at))).await;
+        }
+        let timeout = self.ctx.config.request_timeout;
+        if seen.view().next_step().is_none() {
+            return;
+        }
+        let Some(_permit) = self.leaders.change_permit(ChangeOrigin::Node, Moment::<P>::now() + timeout).await else {
+            return;
+        };
+        // Looked up only now that it is this task's turn. A member that has just died must not become a voter or count as one.
+        let reachable_ids = self.peers.reachable_members().await;
+        let Some(mut seen) = self.member_view().filter(|seen| seen.committed) else { return };
+        seen.set_reachable(&reachable_ids);
+        let Some(proposal) = seen.view().next_step() else { return };
+        if let ConfChangeResult::Failed(error) = self.propose_members(&proposal, seen.at, timeout).await {
+            let change = self.describe(&proposal);
+            tracing::warn!("a change of the membership is not complete yet, this node tries again: {change}: {error}");
+        }
+    }
+
+    /// Hands leadership over, and waits until another node leads.
+    async fn lead_transfer(&self, to: Option<&str>, deadline: Moment<P>) -> Result<ChangeAttempt, MemberChangeError> {
+        // A change that is under way may remove the new leader: consensus would wait for it permanently.
+        let _permit =
+            self.leaders.change_permit(ChangeOrigin::Node, deadline).await.ok_or_else(|| self.in_flight_error())?;
+        let reachable_ids = self.peers.reachable_members().await;
+        let Some(seen) = self.member_view() else { return Ok(AttemptResult::Retry(Reason::NoLeader)) };
+        let (own, cluster, at) = (self.ctx.node_id(), self.ctx.identity.cluster(), seen.at.unwrap_or_default());
+        let next = match to {
+            Some(who) => find(&seen.membership, who)?,
+            None => {
+                let eligible =
+                    |id: &NodeId, peer: &PeerState<Moment<P>>, _| reachable_ids.contains(id) && !peer.disk_full;
+                self.leaders.pick_transferee(eligible).ok_or_else(|| {
+                    MemberChangeError::rejected(MemberErrorKind::Unreachable, "no other voter answers that could lead")
+                })?
+            }
+        };
+        if next == own {
+            return Ok(AttemptResult::Done(MemberDone { cluster, node: own, at }));
+        }
+        if !seen.membership.is_voter(next) {
+            let text = format!("{:?} is a learner: promote it first", to.unwrap_or_default());
+            return Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+        }
+        if !reachable_ids.contains(&next) {
+            let text = format!("{:?} does not answer: it cannot lead", to.unwrap_or_default());
+            return Err(MemberChangeError::rejected(MemberErrorKind::Unreachable, text));
+        }
+        let state = seen.progress.get(&next).copied().unwrap_or_default();
+        if state.disk_full && !self.space.disk_full() {
+            let text = format!("the disk of {:?} is full: it would refuse writes", to.unwrap_or_default());
+            return Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+        }
+        if state.behind.is_some_and(|entries| entries > CAUGHT_UP_ENTRIES) {
+            let text = format!("{:?} has not caught up; try again later", to.unwrap_or_default());
+            return Err(MemberChangeError::rejected(MemberErrorKind::Conflict, text));
+        }
+        self.leaders.transfer_to(next, time_left::<P>(deadline)).await;
+        let mut watch = self.ctx.consensus.watch();
+        let follows = watch.wait_until(|roles| roles.other_leader().is_some());
+        // An election may take a moment more.
+        let _ = P::Runtime::timeout(time_left::<P>(deadline).max(POLL_INTERVAL), follows).await;
+        match watch.current().other_leader() {
+            Some(node) => Ok(AttemptResult::Done(MemberDone { cluster, node, at })),
+            None => Err(WriteError::Unknown(Reason::Timeout).into()),
+        }
+    }
+}
+
+/// The membership as its leader sees it.
+struct MembershipView {
+    at: Option<LogId>,
+    committed: bool,
+    membership: Membership,
+    progress: BTreeMap<NodeId, MemberProgress>,
+}
+
+impl MembershipView {
+    fn set_reachable(&mut self, ids: &BTreeSet<NodeId>) {
+        self.progress.iter_mut().for_each(|(id, state)| state.reachable = ids.contains(id));
+    }
+
+    fn view(&self) -> LeaderView<'_> {
+        LeaderView { membership: &self.membership, seen: &self.progress }
+    }
+}
+
+fn time_left<P: Platform>(deadline: Moment<P>) -> Duration {
+    deadline.saturating_duration_since(Moment::<P>::now())
+}
+
+/// The change of this membership that an action asks for.
+fn change_of(
+    action: &MemberAction,
+    added: Option<&(NodeId, Member)>,
+    membership: &Membership,
+) -> Result<Change, MemberChangeError> {
+    Ok(match (action, added) {
+        (_, Some((id, member))) => Change::Add { id: *id, member: member.clone() },
+        (MemberAction::Remove { who, force }, _) => Change::Remove { id: find(membership, who)?, force: *force },
+        (MemberAction::Promote { who }, _) => Change::Promote { id: find(membership, who)? },
+        (MemberAction::Moved { id, name, peer_addrs, api_addrs, machine_version, feature_level }, _) => Change::Move {
+            id: *id,
+            name: name.clone(),
+            peer_addrs: peer_addrs.clone(),
+            api_addrs: api_addrs.clone(),
+            machine_version: *machine_version,
+            feature_level: *feature_level,
+        },
+        _ => {
+            return Err(MemberChangeError::rejected(
+                MemberErrorKind::Conflict,
+                "the request is not a change of the membership",
+            ));
+        }
+    })
+}

@@ -1,0 +1,163 @@
+//! A member tells the leader that it has moved, was renamed or runs another program. [`quorate_core::membership::correction`] decides what it says.
+
+use quorate_core::bootstrap::BootstrapError;
+use quorate_core::membership::correction::{Correction, correction};
+use quorate_core::wire::{LeaderHint, MemberAction, MemberRequest, Request, Response};
+use quorate_core::{ClusterId, LogId, Member, NodeId};
+
+use super::{MemberChanges, MemberError};
+use crate::node::StopError;
+use crate::platform::Platform;
+use crate::transport::{CallError, PeerTarget};
+
+impl<P: Platform> MemberChanges<P> {
+    /// Tells the leader this node's addresses, its name and the version of its state machine, if the membership has others.
+    pub(super) async fn update_own_member(&self) {
+        let config = &self.ctx.config;
+        let own = self.ctx.node_id();
+        let Some(record) = self.ctx.member(own) else { return self.announce_self().await };
+        let (actual, listens) = (self.local_member(), self.unadvertised_addr());
+        let Some(Correction { peer_addrs, is_unreached, is_renamed, is_upgraded }) =
+            correction(&record, &actual, listens.as_ref(), self.leaders.is_unreachable())
+        else {
+            return;
+        };
+        let Member { machine_version, feature_level, .. } = actual;
+        let action = moved(own, Member { peer_addrs, ..actual });
+        if self.ctx.leader().is_none() {
+            self.discover_leader(&action).await;
+            return;
+        }
+        match self.submit_change(action.clone()).await.map_err(MemberError::from) {
+            Ok(done) if is_renamed && self.is_name_taken(done.at) => {
+                let (name, known) = (config.name.clone(), record.name);
+                self.life.fail(StopError::Bootstrap(BootstrapError::NameTaken { name, known }));
+            }
+            Ok(_) if is_unreached => tracing::warn!(
+                "no leader reached this node at {}, so it has told the cluster that it also listens at {}. If it has moved, \
+                 correct its own entry in the initial cluster, or the address that it advertises to peers",
+                config.peer_addrs.join(", "),
+                listens.unwrap_or_default()
+            ),
+            Ok(_) if is_renamed => {
+                tracing::info!("the cluster now knows this node as {}, no longer as {}", config.name, record.name);
+            }
+            Ok(_) if is_upgraded => {
+                tracing::info!(
+                    "the cluster now knows that this node has version {machine_version} of the state machine, and feature \
+                     level {feature_level}"
+                );
+            }
+            Ok(_) => {
+                let addrs = config.peer_addrs.join(", ");
+                tracing::info!("the cluster now knows that this node is at {addrs}");
+            }
+            Err(error) => {
+                tracing::debug!(%error, "the cluster does not know the new addresses of this node yet");
+                // The leader that this node last heard of may no longer lead.
+                self.discover_leader(&action).await;
+            }
+        }
+    }
+
+    /// This node as it was started.
+    fn local_member(&self) -> Member {
+        let config = &self.ctx.config;
+        Member {
+            name: config.name.clone(),
+            peer_addrs: config.peer_addrs.clone(),
+            api_addrs: config.api_addrs.clone(),
+            machine_version: self.ctx.store.machine_version(),
+            feature_level: config.feature_level,
+            ..Member::default()
+        }
+    }
+
+    /// Where this node listens, if that is a single address that it does not advertise.
+    fn unadvertised_addr(&self) -> Option<String> {
+        let addr = self.ctx.peer_addr();
+        let host = addr.rsplit_once(':').map_or("", |(host, _)| host);
+        // 0.0.0.0 and [::] stand for all addresses, and cannot be dialled.
+        let is_one = host.chars().any(|c| !"0.:[]".contains(c));
+        (is_one && !self.ctx.config.peer_addrs.contains(&addr)).then_some(addr)
+    }
+
+    /// Whether another member has the name that this node was started with, in a membership at least as new as `at`.
+    fn is_name_taken(&self, at: LogId) -> bool {
+        let roles = self.ctx.consensus.soft_state();
+        roles.members.log_id() >= Some(at) && roles.others().any(|(_, other)| other.name == self.ctx.config.name)
+    }
+
+    /// A leader that does not have this node's address cannot reach it. So this node asks any peer that it can reach for the
+    /// leader, and then tells the leader, also if that became a member while this node was away. All members that this node's
+    /// log names may have been removed since: so it also asks the addresses in its configuration.
+    async fn discover_leader(&self, action: &MemberAction) {
+        let roles = self.ctx.consensus.soft_state();
+        let others = roles.others().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });
+        self.send_via_peers(self.member_request(action.clone()), others.chain(self.configured_peers())).await;
+    }
+
+    /// For a node that was admitted, and whose log does not have it as a member yet: asks the addresses in its configuration, and
+    /// the members that its log names. It may have been removed since, or the leader may not have its address.
+    async fn announce_self(&self) {
+        if self.ctx.identity.cluster() == ClusterId::NONE {
+            return;
+        }
+        let request = match self.ctx.config.peer_addrs.is_empty() {
+            // It has no address to tell.
+            true => Request::Bootstrap(self.cluster.own_announcement()),
+            false => self.member_request(moved(self.ctx.node_id(), self.local_member())),
+        };
+        let members = self.ctx.consensus.members();
+        let members = members.all().map(|(id, member)| PeerTarget { node: Some(id), addrs: member.peer_addrs.clone() });
+        self.send_via_peers(request, self.configured_peers().chain(members)).await;
+    }
+
+    /// The addresses in this node's configuration: those to join, and those of the initial cluster.
+    fn configured_peers(&self) -> impl Iterator<Item = PeerTarget> {
+        let config = &self.ctx.config;
+        config.join_peers().chain(config.listed_peers()).map(|addrs| PeerTarget { node: None, addrs })
+    }
+
+    /// Tells the leader, which these nodes may know, or stops this node if it was removed.
+    async fn send_via_peers(&self, request: Request, others: impl Iterator<Item = PeerTarget>) {
+        if self.send_to_leader(request, others).await.is_err() {
+            self.life.leave().await;
+        }
+    }
+
+    fn member_request(&self, action: MemberAction) -> Request {
+        let deadline_ms = u64::try_from(self.ctx.config.request_timeout.as_millis()).unwrap_or(u64::MAX);
+        Request::Member(MemberRequest { deadline_ms, action })
+    }
+
+    /// Asks these nodes, and the leader that they name, until one has done it; an error if this node was removed.
+    async fn send_to_leader(
+        &self,
+        request: Request,
+        others: impl Iterator<Item = PeerTarget>,
+    ) -> Result<(), CallError> {
+        let timeout = self.ctx.config.request_timeout;
+        for target in others {
+            let mut response = self.ctx.transport.call(&target, &request, timeout).await;
+            if let Ok(Response::NotLeader(Some(LeaderHint { id, member }))) = &response
+                && *id != self.ctx.node_id()
+            {
+                self.ctx.transport.add_hint(Some(*id), &member.peer_addrs);
+                let leader = PeerTarget { node: Some(*id), addrs: member.peer_addrs.clone() };
+                response = self.ctx.transport.call(&leader, &request, timeout).await;
+            }
+            match response {
+                Ok(Response::Member(_)) => return Ok(()),
+                Err(error) if error.is_removal() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn moved(id: NodeId, record: Member) -> MemberAction {
+    let Member { name, peer_addrs, api_addrs, machine_version, feature_level, .. } = record;
+    MemberAction::Moved { id, name, peer_addrs, api_addrs, machine_version, feature_level }
+}

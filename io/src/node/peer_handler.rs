@@ -1,0 +1,350 @@
+//! Handles the requests of peers: Raft's go to consensus, the others to the node.
+//!
+//! Consensus relies on correct peers. So besides the checks of the wire's decoders, a request in the name of a candidate or a leader
+//! is taken only from that node itself, and only within the cluster.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::future::ready;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::stream::{BoxStream, StreamExt, once, unfold};
+use quorate_core::copied_disk::copied;
+use quorate_core::process::Promises;
+use quorate_core::snapshot::{Manifest, ResumePoint, Trailer};
+use quorate_core::wire::{
+    AppendRequest, AppendResponse, DialTarget, FanoutQuery, HandshakeError, Hello, PullProgress, PulledPart, Reason,
+    RejectCode, Request, Response, ResponseEnvelope, SnapshotMeta, SnapshotPart, TransferLeader, VoteRequest,
+    WriteError,
+};
+use quorate_core::{ClusterId, LogId, NodeId, Vote};
+
+use super::inner::NodeInner;
+use super::leadership::contact::LeaderChangeCause;
+use super::writes::backlog::UncheckedAppends;
+use crate::jobs::lock;
+use crate::platform::{AsyncRuntime, Instant, Moment, Platform, Select2, WatchReceiver};
+use crate::raft::consensus::Consensus;
+use crate::snapshot::{SnapshotData, SnapshotReceiver};
+use crate::snapshot_transfer::TransferProgress;
+use crate::transport::{PeerIdentity, PeerService};
+
+/// See the [module](self).
+pub(crate) struct PeerHandler<P: Platform> {
+    node: Arc<NodeInner<P>>,
+    /// No votes before: a node that has restarted does not remember which leader's lease it acknowledged.
+    quiet_until: Moment<P>,
+    /// The processes with the identity of this node that have been logged.
+    logged_duplicates: Mutex<BTreeSet<u64>>,
+}
+
+fn not_ready(why: &str) -> WriteError {
+    WriteError::NotApplied(Reason::NotReady(why.to_owned()))
+}
+
+fn invalid(why: impl fmt::Display) -> WriteError {
+    WriteError::NotApplied(Reason::Invalid(why.to_string()))
+}
+
+fn storage(e: io::Error) -> WriteError {
+    match e.kind() {
+        io::ErrorKind::InvalidData => invalid(e),
+        _ => WriteError::NotApplied(Reason::Storage(e.to_string())),
+    }
+}
+
+impl<P: Platform> PeerHandler<P> {
+    /// Votes and pre-votes are answered with an error for the first `quiet`.
+    pub(crate) fn new(node: &Arc<NodeInner<P>>, quiet: Option<Duration>) -> Self {
+        let quiet_until = Moment::<P>::now() + quiet.unwrap_or_default();
+        Self { node: node.clone(), quiet_until, logged_duplicates: Mutex::default() }
+    }
+
+    /// For a request that `from` sends in the name of `vote`.
+    fn consensus_for(&self, from: &PeerIdentity, vote: &Vote) -> Result<&Consensus<P>, WriteError> {
+        let cluster = self.node.ctx.identity.cluster();
+        if cluster == ClusterId::NONE || from.cluster_id != cluster {
+            return Err(not_ready("not members of the same cluster"));
+        }
+        if vote.node != from.node_id {
+            return Err(invalid("the sender is not the candidate or leader that its request names"));
+        }
+        Ok(&self.node.ctx.consensus)
+    }
+
+    /// Not before the lease has run out that this node may have acknowledged to a leader, and not before the other members could
+    /// say that its disk is a copy or an older state.
+    fn may_vote(&self) -> bool {
+        Moment::<P>::now() >= self.quiet_until && self.node.tracker.is_disk_accepted()
+    }
+
+    async fn vote(&self, from: &PeerIdentity, request: VoteRequest, pre: bool) -> Result<Response, WriteError> {
+        let consensus = self.consensus_for(from, &request.vote)?;
+        if !pre {
+            // A candidate makes its own vote durable before it asks others for theirs.
+            let promises = Promises { term: request.vote.term, ..Promises::default() };
+            self.node.ctx.identity.known().record_promise(from.node_id, promises);
+        }
+        if !self.may_vote() {
+            return Err(not_ready("no votes so soon after the start"));
+        }
+        if request.leadership_transfer {
+            self.node.leaders.record_change_cause(LeaderChangeCause::TakenOver);
+        }
+        consensus.vote(request, pre).await.map(Response::Vote)
+    }
+
+    async fn append_one(&self, from: &PeerIdentity, mut request: AppendRequest) -> Result<Response, WriteError> {
+        let consensus = self.consensus_for(from, &request.vote)?;
+        self.node.peers.check_log_matches(&request.vote, request.ids()).map_err(invalid)?;
+        if self.node.space.strip_commands(&mut request) && request.entries.is_empty() {
+            return Ok(Response::Append(AppendResponse::DiskFull));
+        }
+        let vote = request.vote;
+        self.node.leaders.record_append(&vote);
+        let response = consensus.append(request).await?;
+        if !matches!(response, AppendResponse::HigherVote(_)) {
+            self.node.leaders.record_contact(vote.node, vote.term);
+        }
+        Ok(Response::Append(response))
+    }
+
+    async fn transfer(&self, from: &PeerIdentity, request: TransferLeader) -> Result<Response, WriteError> {
+        let consensus = self.consensus_for(from, &request.from)?;
+        self.node.leaders.record_change_cause(LeaderChangeCause::Transferred);
+        consensus.transfer(request).await.map(Response::TransferLeader)
+    }
+}
+
+/// At most this many processes with the identity of this node are logged. Each asks every second.
+const DUPLICATES_LOGGED_MAX: usize = 64;
+
+impl<P: Platform> PeerHandler<P> {
+    /// The answer to a node with the id of this one. Of two members on copies of one disk, the other members know which was there
+    /// first. Of two that belong to no cluster, one has to stop. Two that are each alone in their cluster both go on, since neither
+    /// knows whose data is needed; that keeps them from being ready (`peers/other_clusters.rs`).
+    fn reject_duplicate_id(&self, hello: &Hello) -> HandshakeError {
+        let own = self.node.ctx.identity.get();
+        if hello.process.run == own.process.run {
+            return HandshakeError::new(RejectCode::Itself, "this is the node that dials");
+        }
+        let is_uninitialized = hello.cluster_id == ClusterId::NONE;
+        if is_uninitialized && (own.cluster_id != ClusterId::NONE || own.process.run < hello.process.run) {
+            return copied(hello.process.boot_epoch);
+        }
+        let text = "this node has the same id: one of the two runs on a copy of the other's data directory";
+        let mut logged = lock(&self.logged_duplicates);
+        if logged.len() < DUPLICATES_LOGGED_MAX && logged.insert(hello.process.run) {
+            tracing::error!(node = %own.node_id, from = hello.name, "another process runs with the identity of this node");
+        }
+        HandshakeError::new(RejectCode::NotThisNode, text)
+    }
+
+    /// Receives a snapshot, or the rest of one. If this future is dropped, what has been received is kept for the next attempt.
+    async fn receive(
+        &self,
+        from: NodeId,
+        meta: &SnapshotMeta,
+        parts: &mut BoxStream<'static, SnapshotPart>,
+    ) -> Result<SnapshotData, WriteError> {
+        let store = &self.node.ctx.store;
+        let Some(cancelled) = store.partial_snapshots().register_sender(from) else {
+            return Err(not_ready("an earlier attempt has to end first"));
+        };
+        let mut receiving = store.receive(from, manifest(meta));
+        let mut progress = TransferProgress::start(format!("from node {from}"), receiving.receiver().bytes());
+        let chunks = receive_chunks(parts, receiving.receiver(), &mut progress).boxed();
+        let taken = match P::Runtime::select2(cancelled, chunks).await {
+            Select2::First(_) => Err(invalid("another attempt has begun")),
+            Select2::Second(taken) => taken,
+        };
+        match &taken {
+            Ok(_) => progress.done(),
+            Err(failure) => progress.abort(failure),
+        }
+        taken
+    }
+
+    /// The requests up to the first command that a full disk cannot take, and whether there was such a command. They come no faster than
+    /// this node [applies](super::writes::backlog) them.
+    fn until_full(
+        &self,
+        requests: BoxStream<'static, AppendRequest>,
+    ) -> (BoxStream<'static, AppendRequest>, Arc<AtomicBool>) {
+        let rejected = Arc::new(AtomicBool::new(false));
+        let start = (self.node.clone(), requests, rejected.clone(), UncheckedAppends::new());
+        let taken = unfold(start, |(node, mut requests, rejected, mut unchecked)| async move {
+            if rejected.load(Ordering::Acquire) {
+                return None;
+            }
+            let mut request = requests.next().await?;
+            if !node.writes.wait_for_capacity(&request, &mut unchecked).await {
+                return None;
+            }
+            if node.space.strip_commands(&mut request) {
+                rejected.store(true, Ordering::Release);
+                if request.entries.is_empty() {
+                    return None;
+                }
+            }
+            Some((request, (node, requests, rejected, unchecked)))
+        });
+        (taken.boxed(), rejected)
+    }
+}
+
+impl<P: Platform> PeerService for PeerHandler<P> {
+    fn admit(&self, hello: &Hello) -> Result<(), HandshakeError> {
+        if hello.node_id == self.node.ctx.node_id() {
+            return Err(self.reject_duplicate_id(hello));
+        }
+        let cluster = self.node.ctx.identity.cluster();
+        if hello.cluster_id == ClusterId::NONE {
+            return Ok(());
+        }
+        if hello.cluster_id == cluster && self.node.members.has_seen_removed(hello.node_id, hello.membership) {
+            let text = format!("cluster {cluster} has removed node {}", hello.node_id);
+            return Err(HandshakeError::new(RejectCode::Removed, text));
+        }
+        Ok(())
+    }
+
+    fn on_foreign_hello(&self, hello: &Hello, wanted: Option<&DialTarget>) {
+        self.node.cluster.handle_probe(hello, wanted);
+    }
+
+    fn on_duplicate(&self, hello: &Hello) {
+        let (node, id, process) = (self.node.clone(), hello.node_id, hello.process);
+        self.node.life.spawn(async move { node.peers.probe_known_process(id, process).await });
+    }
+
+    async fn call(&self, from: PeerIdentity, request: Request) -> ResponseEnvelope {
+        let member = from.cluster_id == self.node.ctx.identity.cluster();
+        let result = match request {
+            Request::Write(_) | Request::ReadIndex if !member => Err(not_ready("not members of the same cluster")),
+            Request::Append(request) => self.append_one(&from, request).await,
+            Request::Vote(request) => self.vote(&from, request, false).await,
+            Request::PreVote(request) => self.vote(&from, request, true).await,
+            Request::TransferLeader(request) => self.transfer(&from, request).await,
+            Request::Write(write) => Ok(self.node.writes.handle_write(write).await),
+            Request::ReadIndex => return self.node.reads.handle_read_index().await,
+            Request::Bootstrap(payload) => match FanoutQuery::in_ping(&payload) {
+                None => Ok(Response::Bootstrap(self.node.cluster.handle_bootstrap(&from, payload))),
+                Some(_) if !member || from.cluster_id == ClusterId::NONE => {
+                    Err(not_ready("not members of the same cluster"))
+                }
+                Some(query) => Ok(Response::Bootstrap(self.node.fanout.reply(query).await.into_response())),
+            },
+            Request::Member(request) => Ok(self.node.members.handle_member(&from, request).await),
+        };
+        result.unwrap_or_else(Response::Failed).into()
+    }
+
+    fn append(
+        &self,
+        from: PeerIdentity,
+        requests: BoxStream<'static, AppendRequest>,
+    ) -> BoxStream<'static, AppendResponse> {
+        let (node, cluster, peer) = (self.node.clone(), self.node.ctx.identity.cluster(), from);
+        let (requests, rejected) = self.until_full(requests);
+        let requests = requests.take_while(move |request| {
+            let member = cluster != ClusterId::NONE && peer.cluster_id == cluster;
+            let speaks_for_itself = request.vote.node == peer.node_id;
+            let is_accepted =
+                member && speaks_for_itself && node.peers.check_log_matches(&request.vote, request.ids()).is_ok();
+            // A node that is just being admitted refuses until it knows that it is a member, and the leader tries again.
+            if !is_accepted && cluster != ClusterId::NONE {
+                tracing::warn!(peer = %peer.node_id, member, speaks_for_itself, "append refused");
+            }
+            ready(is_accepted)
+        });
+        let responses = self.node.ctx.consensus.append_all(requests.boxed());
+        let last = once(async move { rejected.load(Ordering::Acquire) }).filter(|rejected| ready(*rejected));
+        responses.chain(last.map(|_| AppendResponse::DiskFull)).boxed()
+    }
+
+    fn resume_point(&self, from: &PeerIdentity, meta: &SnapshotMeta) -> Option<ResumePoint> {
+        self.node.ctx.store.partial_snapshots().resume_point(from.node_id, &manifest(meta))
+    }
+
+    async fn snapshot(
+        &self,
+        from: PeerIdentity,
+        mut parts: BoxStream<'static, SnapshotPart>,
+    ) -> Result<Vote, WriteError> {
+        let Some(SnapshotPart::Begin { vote, meta }) = parts.next().await else {
+            return Err(invalid("a snapshot without a beginning"));
+        };
+        let consensus = self.consensus_for(&from, &vote)?;
+        if self.node.space.disk_full() {
+            return Err(WriteError::NotApplied(Reason::DiskFull(self.node.space.full_member_names())));
+        }
+        self.node.peers.check_log_matches(&vote, meta.last_log_id).map_err(invalid)?;
+        let (last, log) = (meta.last_log_id, &self.node.ctx.log);
+        // This node may have installed it already, and the answer was lost. If it installed it again, consensus would forget that
+        // it has written the entries after it.
+        let has_it = || consensus.has_vote(&vote) && last.is_none_or(|last| log.contains(last));
+        let response = if has_it() {
+            vote
+        } else {
+            let snapshot = self.receive(from.node_id, &meta, &mut parts).await?;
+            // Consensus installs it after what is to be applied, and does nothing else meanwhile: this node would answer no heartbeat.
+            let mut applied = self.node.ctx.store.applied_watch();
+            let _ = applied.wait_until(|applied| log.apply_backlog(*applied).entries == 0).await;
+            if has_it() { vote } else { consensus.install(&vote, &meta, snapshot).await? }
+        };
+        // The leader relies on everything in the snapshot being durable here. Consensus does not install what this node has
+        // committed already, and then answers before the log is durable.
+        if let Some(last) = last.filter(|_| response == vote) {
+            log.wait_durable(last).await.map_err(storage)?;
+        }
+        Ok(response)
+    }
+
+    fn on_disconnect(&self, peer: NodeId) {
+        // A node that has just restarted does not vote, and does not ask for votes.
+        if self.may_vote() {
+            let node = self.node.clone();
+            self.node.life.spawn(async move { node.leaders.on_peer_disconnect(peer).await });
+        }
+    }
+
+    fn pull(
+        &self,
+        from: PeerIdentity,
+        at_least: LogId,
+        partial: Option<PullProgress>,
+    ) -> BoxStream<'static, PulledPart> {
+        self.node.ctx.serve_pull(&from, at_least, partial)
+    }
+}
+
+/// Receives everything after the beginning.
+async fn receive_chunks<P: Platform>(
+    parts: &mut BoxStream<'static, SnapshotPart>,
+    receiver: &mut SnapshotReceiver<P>,
+    progress: &mut TransferProgress<P::Runtime>,
+) -> Result<SnapshotData, WriteError> {
+    let trailer = loop {
+        match parts.next().await {
+            Some(SnapshotPart::Chunk(chunk)) => {
+                progress.add(chunk.len());
+                receiver.chunk(chunk).await.map_err(storage)?;
+            }
+            Some(SnapshotPart::End(trailer)) => break trailer,
+            Some(SnapshotPart::Begin { .. }) => return Err(invalid("a snapshot that begins twice")),
+            None => return Err(invalid("the snapshot was abandoned")),
+        }
+    };
+    progress.arrived();
+    let trailer = Trailer::decode(&trailer).map_err(invalid)?;
+    receiver.finish(trailer).await.map_err(storage)
+}
+
+fn manifest(meta: &SnapshotMeta) -> Manifest {
+    Manifest { applied: meta.last_log_id, membership: meta.last_membership.clone(), digest: meta.digest }
+}

@@ -1,0 +1,53 @@
+//! A Bloom filter of the keys of a layer. In a large store most lookups miss the layers, and each search of one is a chain of CPU cache misses.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// 256 KiB: eight bits for each of 262,144 keys. More keys only make false positives more frequent.
+const WORDS: usize = 1 << 15;
+
+/// Clones share their bits, so a key that is added to one is a false positive of the others. A layer reaches another thread only through a lock or
+/// a channel, which orders the accesses.
+#[derive(Clone)]
+pub(super) struct BloomFilter(Arc<[AtomicU64]>);
+
+impl BloomFilter {
+    pub(super) fn of<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Self {
+        let filter = Self((0..WORDS).map(|_| AtomicU64::new(0)).collect());
+        keys.for_each(|key| filter.insert(key));
+        filter
+    }
+
+    pub(super) fn insert(&self, key: &[u8]) {
+        let (word, bits) = self.bits_of(key);
+        word.fetch_or(bits, Relaxed);
+    }
+
+    pub(super) fn may_contain(&self, key: &[u8]) -> bool {
+        let (word, bits) = self.bits_of(key);
+        word.load(Relaxed) & bits == bits
+    }
+
+    /// Three bits of one word, so that a lookup reads one cache line.
+    fn bits_of(&self, key: &[u8]) -> (&AtomicU64, u64) {
+        let hash = u64::from(crc32c::crc32c(key)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let bit = |shift: u32| 1 << ((hash >> shift) % 64);
+        (&self.0[(hash >> 48) as usize % WORDS], bit(30) | bit(36) | bit(42))
+    }
+}
+
+impl fmt::Debug for BloomFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Filter")
+    }
+}
+
+#[test]
+fn bloom_filter_has_no_false_negatives_and_few_false_positives() {
+    let keys = Vec::from_iter((0..200_000).map(|n| format!("/registry/pods/{n:08}").into_bytes()));
+    let (present, absent) = keys.split_at(100_000);
+    let filter = BloomFilter::of(present.iter().map(Vec::as_slice));
+    assert!(present.iter().all(|key| filter.may_contain(key)));
+    assert!(absent.iter().filter(|key| filter.may_contain(key)).count() < 1_000);
+}

@@ -1,0 +1,183 @@
+//! Building a new generation: from a snapshot, from a backup, or by a rewrite of the current one.
+
+use std::sync::Arc;
+
+use ::redb::ReadableDatabase;
+use bytes::Bytes;
+use quorate_core::Layout;
+use quorate_core::disk::{Disk, OpenMode};
+use quorate_core::snapshot::Manifest;
+use quorate_core::state_keys::machine_key;
+use quorate_core::store_index::FileId;
+
+use super::blocks::BlockFile;
+use super::directory::{StoreDirectory, remove_if_exists};
+use super::index::{IndexRow, IndexSummary, IndexView};
+use super::redb::{IndexFile, RedbResultExt, open_database};
+use super::tail::ValueSplitter;
+use super::transaction::IndexTxn;
+use super::values::ValueAppender;
+use super::{FORMAT_2, StoreError};
+use crate::reserve::DeferrableFile;
+
+/// What [`GenerationBuilder::begin`] takes for the state with this manifest: the layout, unless some member's program reads only format 1.
+pub(crate) fn layout_for(manifest: &Manifest, layout: Layout) -> Option<Layout> {
+    (manifest.membership.membership.feature_level() >= FORMAT_2).then_some(layout)
+}
+
+/// A commit of redb reads and writes every page that its transaction has changed, and the store's worker does nothing else meanwhile. So a
+/// transaction is committed after this many times [`Thresholds::step_bytes`](super::Thresholds::step_bytes) of rows and evicted pages.
+const CHECKPOINT_STEPS: u64 = 8;
+
+/// A generation that is being filled. Dropping it removes its files. A full disk is an error here, without harm to the current store. After an
+/// error it must be dropped.
+pub(crate) struct GenerationBuilder<D: Disk> {
+    // Before the file, which it writes to. `None` after an error.
+    transaction: Option<IndexTxn>,
+    /// The bytes of all rows that were changed.
+    row_bytes: u64,
+    /// [`Self::work_bytes`] when the transaction began.
+    checkpoint_bytes: u64,
+    file: IndexFile,
+    store_dir: StoreDirectory<D>,
+    /// `None` in format 1.
+    splitter: Option<ValueSplitter>,
+    appender: ValueAppender,
+}
+
+impl<D: Disk> GenerationBuilder<D> {
+    /// Makes the index of `generation`, which must be new, or out of use. With the state machine's layout it has format 2, otherwise format 1.
+    pub(crate) fn start(
+        disk: &D,
+        store_dir: &StoreDirectory<D>,
+        generation: u64,
+        layout: Option<Layout>,
+    ) -> Result<Self, StoreError> {
+        let path = store_dir.path(generation);
+        remove_if_exists(disk, &path)?;
+        let made = Self::make(disk, store_dir, generation, layout);
+        if let Err(error) = &made {
+            store_dir.mark_if_full(error);
+            let _ = disk.remove(&path);
+        }
+        made
+    }
+
+    fn make(
+        disk: &D,
+        store_dir: &StoreDirectory<D>,
+        generation: u64,
+        layout: Option<Layout>,
+    ) -> Result<Self, StoreError> {
+        let path = store_dir.path(generation);
+        let file = disk.open(&path, OpenMode::CreateNew).map_err(|e| StoreError::io(&path, e))?;
+        let file = DeferrableFile::<D>::new(file, store_dir.reserve.clone());
+        let file = open_database(store_dir, generation, BlockFile::create(Box::new(file), generation))?;
+        file.set_obsolete(true);
+        let writing = file.backing.blocks.write_guard();
+        let summary = layout.map(|_| IndexSummary::default());
+        let transaction = IndexTxn::begin(&file, summary.as_ref(), store_dir.thresholds.bucket_rows)?;
+        drop(writing);
+        let splitter =
+            layout.map(|layout| ValueSplitter { layout, tail_bytes_min: store_dir.thresholds.tail_bytes_min });
+        let appender = ValueAppender::new(FileId::first_of(generation));
+        let transaction = Some(transaction);
+        Ok(Self {
+            transaction,
+            row_bytes: 0,
+            checkpoint_bytes: 0,
+            file,
+            store_dir: store_dir.clone(),
+            splitter,
+            appender,
+        })
+    }
+
+    /// Adds whole values.
+    pub(crate) fn add(&mut self, disk: &D, pairs: Vec<(Bytes, Bytes)>) -> Result<(), StoreError> {
+        self.change(disk, pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect())?;
+        self.checkpoint_if_due()
+    }
+
+    /// Sets keys, and removes those without a row. A row with a tail keeps it; any other may be split. The keys must be in ascending order.
+    pub(super) fn change(&mut self, disk: &D, mut rows: Vec<(Bytes, Option<IndexRow>)>) -> Result<(), StoreError> {
+        let transaction = self.transaction.as_mut().ok_or(StoreError::Stopped)?;
+        let value_bytes = transaction.value_bytes();
+        for (key, row) in &mut rows {
+            if let (Some(splitter), Some(IndexRow { head, tail: tail @ None })) = (&self.splitter, &mut *row)
+                && let Some(bytes) = splitter.split(machine_key(key).as_deref(), head)
+            {
+                *tail =
+                    Some(self.appender.append(disk, &self.store_dir, value_bytes, (&bytes, crc32c::crc32c(&bytes)))?);
+            }
+            self.row_bytes += (key.len() + row.as_ref().map_or(0, |row| row.head.len())) as u64;
+        }
+        let _writing = self.file.backing.blocks.write_guard();
+        transaction.change(&self.file, rows.iter().map(|(key, row)| (&key[..], row.as_ref())))
+    }
+
+    /// Commits the changes so far if they are many, so that no commit takes long.
+    pub(super) fn checkpoint_if_due(&mut self) -> Result<(), StoreError> {
+        if (self.work_bytes() - self.checkpoint_bytes) / CHECKPOINT_STEPS >= self.store_dir.thresholds.step_bytes {
+            let _writing = self.file.backing.blocks.write_guard();
+            self.transaction = self.transaction.take().map(|it| it.checkpoint(&self.file)).transpose()?;
+            self.checkpoint_bytes = self.work_bytes();
+        }
+        Ok(())
+    }
+
+    fn work_bytes(&self) -> u64 {
+        self.row_bytes + self.file.backing.blocks.output_bytes()
+    }
+
+    /// Makes the files durable. Their names become so when it is installed.
+    pub(crate) fn finish(self, manifest: &Manifest) -> Result<BuiltGeneration, StoreError> {
+        let Self { file, transaction, mut appender, .. } = self;
+        appender.finish()?;
+        // Without a reader, redb would free pages in a second, non-durable commit: see `Writer::write_rows`.
+        let reader = file.database().begin_read().at(&file.backing)?;
+        let writing = file.backing.blocks.write_guard();
+        let summary = transaction.ok_or(StoreError::Stopped)?.commit(&file, manifest)?;
+        drop((writing, reader));
+        Ok(BuiltGeneration {
+            file,
+            manifest: manifest.clone(),
+            summary,
+            next_file: appender.next_file(),
+            is_fresh: true,
+        })
+    }
+}
+
+/// A complete and durable generation that is not the current one yet. Dropping it removes its files.
+pub(crate) struct BuiltGeneration {
+    file: IndexFile,
+    manifest: Manifest,
+    summary: Option<IndexSummary>,
+    /// No value file of its generation has had this number or a later one.
+    pub(super) next_file: FileId,
+    /// See [`IndexView::is_fresh`].
+    pub(super) is_fresh: bool,
+}
+
+impl BuiltGeneration {
+    /// The manifest of its state.
+    pub(crate) fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// Makes it the current generation. If that fails, it is unknown until the next start which one is current.
+    pub(crate) fn install<D: Disk>(self, disk: &D, store_dir: &StoreDirectory<D>) -> Result<IndexView, StoreError> {
+        let Self { file, manifest, summary, is_fresh, .. } = self;
+        file.set_obsolete(false);
+        summary.iter().flat_map(|summary| summary.files.values()).for_each(|used| used.file.set_obsolete(false));
+        if let Err(error) = store_dir.switch(disk, file.generation) {
+            file.backing.blocks.fence();
+            return Err(error);
+        }
+        file.backing.blocks.enable_spill();
+        let mut view = IndexView::new(Arc::new(file), manifest, summary)?;
+        view.is_fresh = is_fresh;
+        Ok(view)
+    }
+}

@@ -1,0 +1,78 @@
+//! What Quorate keeps for every state machine, beside the machine's own pairs. It is applied with them, and stored as pairs with every snapshot:
+//! see [`quorate_core::state_keys`].
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use quorate_core::StoredMembership;
+use quorate_core::cluster_time::ClusterTime;
+use quorate_core::exactly_once::AppliedWrites;
+use quorate_core::state_keys as keys;
+
+use super::StoreError;
+use super::base::{ApplyState, BaseView};
+
+/// From this [feature level](quorate_core::FEATURE_LEVEL) on, all members count [restores](quorate_core::Context::restores).
+const RESTORES_LEVEL: u32 = 3;
+
+/// See the [module](self).
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct SystemState {
+    /// Which writes of clients were applied.
+    pub(super) writes: Arc<AppliedWrites>,
+    /// The cluster's time.
+    pub(crate) time: ClusterTime,
+    /// How often the state went on in a new cluster.
+    pub(crate) restores: u64,
+}
+
+fn unreadable(what: &str, row: &Bytes) -> StoreError {
+    StoreError::Refused(format!("what is known of {what} is unreadable: {row:?}"))
+}
+
+/// Whether the members of this membership count restores.
+pub(super) fn counts_restores(membership: &StoredMembership) -> bool {
+    membership.membership.feature_level() >= RESTORES_LEVEL
+}
+
+impl SystemState {
+    /// What the pairs of a base say.
+    pub(super) fn read(base: &BaseView) -> Result<Self, StoreError> {
+        let (mut writes, (from, to)) = (AppliedWrites::default(), keys::all_writes());
+        for pair in base.range(from, to) {
+            let (key, row) = pair?;
+            let restored = keys::origin(&key).and_then(|origin| writes.restore(origin, &row));
+            restored.ok_or_else(|| unreadable("applied writes", &row))?;
+        }
+        let time = match base.get(&keys::TIME)? {
+            Some(row) => ClusterTime::decode(&row).ok_or_else(|| unreadable("the cluster's time", &row))?,
+            None => ClusterTime::default(),
+        };
+        let restores = match base.get(&keys::RESTORES)? {
+            Some(row) => row.clone().try_get_u64_le().map_err(|_| unreadable("restores", &row))?,
+            None => 0,
+        };
+        Ok(Self { writes: Arc::new(writes), time, restores })
+    }
+
+    /// The same, if the state is durable up to this position. That of a backup lies before the first term of its new cluster.
+    pub(super) fn at(self, position: &ApplyState) -> Self {
+        let (term, index) = position.applied.map_or((0, 0), |last| (last.term, last.index));
+        let is_restored = term == 0 && index > 0 && counts_restores(&position.membership);
+        Self { time: self.time.in_term(term), restores: self.restores + u64::from(is_restored), ..self }
+    }
+
+    /// The pairs that are not what they were `before`.
+    pub(super) fn changes(&self, before: &Self) -> Vec<(Bytes, Option<Bytes>)> {
+        let writes = self.writes.changes(&before.writes).map(|(origin, row)| (keys::of_writes(origin), row));
+        let mut changes: Vec<_> = writes.collect();
+        if self.time != before.time {
+            changes.push((Bytes::from_static(&keys::TIME), Some(self.time.encode())));
+        }
+        if self.restores != before.restores {
+            let row = Bytes::copy_from_slice(&self.restores.to_le_bytes());
+            changes.push((Bytes::from_static(&keys::RESTORES), Some(row)));
+        }
+        changes
+    }
+}

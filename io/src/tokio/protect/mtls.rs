@@ -1,0 +1,51 @@
+//! The handshake of mutual TLS.
+
+use std::io;
+
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+
+use super::reject::{denied, linger, reject};
+use crate::tokio::stream::{PeerRead, PeerSocket, PeerWrite, tls_halves};
+use crate::tokio::tls::{Certificate, PeerTls, server_name};
+
+/// The certificate of the other end must be valid for the host of `name`, whichever address that stands for.
+pub(super) async fn dial(tls: &PeerTls, name: &str, socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
+    let name = server_name(name).map_err(|error| denied(error.to_string()))?;
+    let stream =
+        TlsConnector::from(tls.client_config()).connect(name, socket).await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => denied(
+                "it closes the connection in the TLS handshake: it stops, is busy, or is of a release without TLS",
+            ),
+            _ => tls.explained(error),
+        })?;
+    let stream = TlsStream::from(stream);
+    let certificate = certificate_of(&stream)?;
+    Ok(tls_halves(stream, certificate, tls))
+}
+
+pub(super) async fn accept(tls: &PeerTls, socket: PeerSocket) -> io::Result<(PeerRead, PeerWrite)> {
+    let mut stream = match TlsAcceptor::from(tls.server_config()).accept(socket).into_fallible().await {
+        Ok(stream) => TlsStream::from(stream),
+        Err((error, mut socket)) => {
+            linger(&mut socket).await;
+            return Err(tls.explained(error));
+        }
+    };
+    let certificate = certificate_of(&stream)?;
+    // One CA often signs for nodes and clients. Only a node's certificate can be dialled.
+    if !certificate.for_servers || certificate.names.is_empty() {
+        let why = format!(
+            "the certificate of the dialling end ({:?}) is a client's: that of a peer has the usages serverAuth and \
+             clientAuth, and names its hosts",
+            certificate.subject
+        );
+        return Err(reject(&mut stream, &why).await);
+    }
+    Ok(tls_halves(stream, certificate, tls))
+}
+
+fn certificate_of(stream: &TlsStream<PeerSocket>) -> io::Result<Certificate> {
+    let first = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let first = first.ok_or_else(|| denied("it has shown no certificate"))?;
+    Certificate::parse(first).map_err(|error| denied(format!("its certificate is {error}")))
+}

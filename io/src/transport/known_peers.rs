@@ -1,0 +1,195 @@
+//! Which process of each peer this node talks to: applies the rules of [`quorate_core::process`] to open connections.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use quorate_core::NodeId;
+use quorate_core::copied_disk::{KnownProcess, copied};
+use quorate_core::process::{Process, Promises};
+use quorate_core::wire::{HandshakeError, RejectCode};
+
+use crate::jobs::lock;
+
+/// More peers than this are remembered only while they are connected, or if they have promised anything.
+const PEERS_MAX: usize = 1000;
+
+/// What this node remembers of its peers, for as long as it runs. Clones share it.
+#[derive(Clone, Default)]
+pub struct KnownPeers(Arc<Mutex<BTreeMap<NodeId, PeerProcesses>>>);
+
+struct PeerProcesses {
+    known: KnownProcess,
+    /// Shared with every connection to or from the known process.
+    presence: Arc<()>,
+    /// The newest process that was refused.
+    rejected: Option<u64>,
+    /// Another process with the same identity; the known one has answered while it ran.
+    duplicate: Option<u64>,
+    /// The known process is being asked whether it runs.
+    is_probing: bool,
+}
+
+/// Held by a connection as long as it is open.
+#[derive(Debug)]
+pub(super) struct PresenceGuard(#[expect(dead_code, reason = "it counts")] Arc<()>);
+
+impl fmt::Debug for KnownPeers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KnownPeers").field("peers", &lock(&self.0).len()).finish_non_exhaustive()
+    }
+}
+
+impl KnownPeers {
+    /// A peer has reported which votes and entries it has durably.
+    pub fn record_promise(&self, id: NodeId, promises: Promises) {
+        if let Some(peer) = lock(&self.0).get_mut(&id) {
+            peer.known.promises = peer.known.promises.with(promises);
+        }
+    }
+
+    /// Whether a handshake with this peer has succeeded.
+    pub(crate) fn is_known(&self, id: NodeId) -> bool {
+        lock(&self.0).contains_key(&id)
+    }
+
+    /// Whether a process may speak for a peer.
+    ///
+    /// # Errors
+    /// Why not. [`RejectCode::Busy`]: the known process is still connected, and has to be asked whether it runs.
+    pub(super) fn admit(&self, id: NodeId, process: &Process) -> Result<PresenceGuard, HandshakeError> {
+        if process.run == 0 {
+            return Ok(PresenceGuard(Arc::default()));
+        }
+        let mut peers = lock(&self.0);
+        if peers.len() >= PEERS_MAX && !peers.contains_key(&id) {
+            let is_needed =
+                |peer: &PeerProcesses| Arc::strong_count(&peer.presence) > 1 || peer.known.promises.term > 0;
+            peers.retain(|_, peer| is_needed(peer));
+        }
+        let peer = peers.entry(id).or_insert_with(|| {
+            let known = KnownProcess { process: *process, promises: Promises::default() };
+            PeerProcesses { known, presence: Arc::default(), rejected: None, duplicate: None, is_probing: false }
+        });
+        peer.admit(process).inspect_err(|error| {
+            if error.is_stale_disk() && peer.rejected.replace(process.run) != Some(process.run) {
+                tracing::error!(
+                    node = %id,
+                    refusal = %error,
+                    "a process with the identity of this node is refused: it runs on a copy of the node's disk, or on an \
+                     older state of it"
+                );
+            }
+        })
+    }
+
+    /// Whether the caller is to ask the known process of a peer if it runs; `false` if another task does already.
+    pub fn start_probe(&self, id: NodeId) -> bool {
+        lock(&self.0).get_mut(&id).is_some_and(|peer| !std::mem::replace(&mut peer.is_probing, true))
+    }
+
+    /// The known process was asked, since `other` had shaken hands for the same peer.
+    pub fn finish_probe(&self, id: NodeId, other: &Process, runs: bool) {
+        if let Some(peer) = lock(&self.0).get_mut(&id) {
+            peer.is_probing = false;
+            peer.duplicate = runs.then_some(other.run).or(peer.duplicate);
+        }
+    }
+
+    /// A peer is no longer a member, and never comes back under this id.
+    pub(super) fn forget(&self, id: NodeId) {
+        lock(&self.0).remove(&id);
+    }
+}
+
+impl PeerProcesses {
+    fn admit(&mut self, process: &Process) -> Result<PresenceGuard, HandshakeError> {
+        let is_other = process.run != self.known.process.run;
+        if is_other && self.duplicate == Some(process.run) {
+            return Err(copied(process.boot_epoch));
+        }
+        if is_other && Arc::strong_count(&self.presence) > 1 {
+            let text = "another process of this node is still connected; it is being asked whether it runs";
+            return Err(HandshakeError::new(RejectCode::Busy, text));
+        }
+        self.known.admit(process)?;
+        if is_other {
+            self.presence = Arc::default();
+        }
+        // Also of the same process: it may have opened its data directory again.
+        self.known.process = *process;
+        Ok(PresenceGuard(self.presence.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: NodeId = NodeId(7);
+
+    fn start(boot_epoch: u64, run: u64) -> Process {
+        Process { boot_epoch, run, ..Process::default() }
+    }
+
+    fn code(admitted: Result<PresenceGuard, HandshakeError>) -> Option<RejectCode> {
+        admitted.err().map(|error| error.code)
+    }
+
+    #[test]
+    fn a_later_process_is_admitted_once_the_known_one_is_gone() {
+        let known = KnownPeers::default();
+        let first = known.admit(PEER, &start(1, 10)).expect("no process is known");
+        assert_eq!(code(known.admit(PEER, &start(2, 12))), Some(RejectCode::Busy));
+        drop(first);
+        let second = known.admit(PEER, &start(2, 12)).expect("the first one is gone");
+        assert_eq!(code(known.admit(PEER, &start(1, 10))), Some(RejectCode::Busy));
+        assert_eq!(code(known.admit(PEER, &start(3, 13))), Some(RejectCode::Busy));
+        assert!(known.start_probe(PEER) && !known.start_probe(PEER));
+        known.finish_probe(PEER, &start(3, 13), true);
+        assert_eq!(code(known.admit(PEER, &start(3, 13))), Some(RejectCode::Copied));
+        drop(second);
+        assert_eq!(code(known.admit(PEER, &start(3, 13))), Some(RejectCode::Copied), "it is to start again");
+        assert_eq!(code(known.admit(PEER, &start(4, 14))), None);
+    }
+
+    /// Only then is it certain that two run, and not that one disk was set back.
+    #[test]
+    fn duplicate_process_is_reported_only_after_a_successful_probe() {
+        let known = KnownPeers::default();
+        let first = known.admit(PEER, &start(2, 10)).expect("no process is known");
+        for (boot_epoch, run) in [(1, 11), (2, 12)] {
+            let other = start(boot_epoch, run);
+            assert_eq!(code(known.admit(PEER, &other)), Some(RejectCode::Busy));
+            known.finish_probe(PEER, &other, true);
+            assert_eq!(code(known.admit(PEER, &other)), Some(RejectCode::Copied));
+        }
+        drop(first);
+        for (boot_epoch, run) in [(1, 13), (2, 14)] {
+            assert_eq!(code(known.admit(PEER, &start(boot_epoch, run))), Some(RejectCode::StaleEpoch));
+        }
+    }
+
+    #[test]
+    fn promises_of_a_peer_are_remembered_across_its_restarts() {
+        let known = KnownPeers::default();
+        let acknowledged = Some((0, quorate_core::LogId::new(0, 5)));
+        drop(known.admit(PEER, &start(1, 10)).expect("no process is known"));
+        known.record_promise(PEER, Promises { acknowledged, ..Promises::default() });
+        assert_eq!(code(known.admit(PEER, &start(2, 11))), Some(RejectCode::RolledBack));
+        assert_eq!(code(known.admit(PEER, &start(1, 10))), None, "the process itself goes on");
+        assert_eq!(code(known.admit(PEER, &start(0, 0))), None, "one that takes no part does no harm");
+    }
+
+    #[test]
+    fn number_of_remembered_peers_is_bounded() {
+        let known = KnownPeers::default();
+        let held = known.admit(NodeId(0), &start(1, 1)).expect("no process is known");
+        for id in 1..5_000 {
+            drop(known.admit(NodeId(id), &start(1, 1)).expect("no process is known"));
+        }
+        assert!(lock(&known.0).len() <= PEERS_MAX + 1);
+        assert!(lock(&known.0).contains_key(&NodeId(0)));
+        drop(held);
+    }
+}

@@ -1,0 +1,116 @@
+//! Whom a command trusts, and who it is.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::HeaderValue;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate::inside::tls::ClientTls;
+use tokio::sync::OnceCell;
+use tokio::time::sleep;
+
+use super::secret::Secret;
+
+/// A key and its certificate are replaced one after the other. In between they do not match.
+const RELOAD_RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// What the user has said. No file is read before a request needs it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Credentials {
+    /// Without it, the CAs of the system: those in `SSL_CERT_FILE`, or at the usual places.
+    pub(crate) cacert: Option<PathBuf>,
+    pub(crate) certificate: Option<CertFiles>,
+    pub(crate) auth: Option<AuthMethod>,
+}
+
+/// The files of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CertFiles {
+    pub(crate) cert: PathBuf,
+    pub(crate) key: PathBuf,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AuthMethod {
+    /// It goes with every request, so nothing ends however long a command runs.
+    Password { user: String, password: PasswordSource },
+    /// The file is read for every request, so that another process can replace a token that has ended.
+    Token(PathBuf),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum PasswordSource {
+    File(PathBuf),
+    Literal(Secret),
+    Prompt,
+}
+
+impl PasswordSource {
+    pub(crate) async fn read(&self, user: &str) -> Result<Secret, String> {
+        match self {
+            Self::File(path) => Secret::read("password", path).await,
+            Self::Literal(password) => Ok(password.clone()),
+            Self::Prompt => Secret::prompt(&format!("Password of {user}")).await?.ok_or_else(|| {
+                format!("the user {user} needs a password, and there is no terminal to ask at; add --password-file")
+            }),
+        }
+    }
+}
+
+/// [`Credentials`], and what was read of them. All connections of a command share one, so that it asks for a password once.
+#[derive(Debug, Default)]
+pub(crate) struct ClientAuth {
+    pub(super) credentials: Credentials,
+    tls: OnceCell<Result<ClientTls, String>>,
+    authorization: OnceCell<Result<HeaderValue, String>>,
+}
+
+impl ClientAuth {
+    pub(crate) fn new(credentials: Credentials) -> Arc<Self> {
+        Arc::new(Self { credentials, ..Self::default() })
+    }
+
+    /// It follows the changes of its files, so a long command survives a renewal.
+    pub(super) async fn tls(&self, protocol: &[u8]) -> Result<&ClientTls, String> {
+        let Credentials { cacert, certificate, .. } = &self.credentials;
+        let own = certificate.as_ref().map(|pair| (pair.cert.as_path(), pair.key.as_path()));
+        let of_system = || std::env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()).map(PathBuf::from);
+        let cacert = cacert.clone().or_else(of_system);
+        let attempt = || ClientTls::load(cacert.as_deref(), own, &[protocol]).map_err(|error| error.to_string());
+        let load = || async {
+            if let Ok(tls) = attempt() {
+                return Ok(tls);
+            }
+            sleep(RELOAD_RETRY_DELAY).await;
+            attempt()
+        };
+        self.tls.get_or_init(load).await.as_ref().map_err(String::clone)
+    }
+
+    /// The header `Authorization`, if there is a login.
+    pub(super) async fn authorization(&self) -> Result<Option<HeaderValue>, String> {
+        let Some(auth) = &self.credentials.auth else { return Ok(None) };
+        match auth {
+            AuthMethod::Token(path) if path.is_file() => auth.header().await.map(Some),
+            // A pipe can be read only once.
+            _ => self.authorization.get_or_init(|| auth.header()).await.clone().map(Some),
+        }
+    }
+}
+
+impl AuthMethod {
+    async fn header(&self) -> Result<HeaderValue, String> {
+        let text = match self {
+            Self::Password { user, password } => {
+                format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.read(user).await?.text())))
+            }
+            Self::Token(path) => format!("Bearer {}", Secret::read("token", path).await?.text().trim()),
+        };
+        let invalid = |_| "the file of --token-file has no token; `quorate auth login` writes one".to_owned();
+        let mut header = HeaderValue::try_from(text).map_err(invalid)?;
+        header.set_sensitive(true);
+        Ok(header)
+    }
+}

@@ -1,0 +1,67 @@
+//! Failures that mean the same for every command: it is not let in. Each has its way out in its line.
+
+use super::error::{AdminError, code};
+use crate::client::{ClientError, RestResponse};
+
+const WHOAMI_HINT: &str = "`quorate auth whoami` shows your rights";
+
+impl AdminError {
+    /// For an answer that demands a login, or a right.
+    pub(crate) fn from_auth_failure(response: &RestResponse) -> Option<Self> {
+        let (code, advice) = match response.kind().as_str() {
+            "unauthenticated" => {
+                (code::UNAUTHENTICATED, "log in with --user and its password, --token-file, or --cert")
+            }
+            "too-many-logins" => (code::UNAUTHENTICATED, "check the password, and try again later"),
+            "forbidden" => (code::FORBIDDEN, WHOAMI_HINT),
+            _ => return None,
+        };
+        Some(Self::denied(&response.detail(), advice, code))
+    }
+
+    /// For a watch that a node has ended with these words, because its right is gone.
+    pub(crate) fn permission_revoked(detail: &str) -> Self {
+        Self::denied(&format!("the watch has ended: {detail}"), WHOAMI_HINT, code::FORBIDDEN)
+    }
+
+    /// The node's own advice names headers and routes, so ours takes its place.
+    fn denied(detail: &str, advice: &str, code: u8) -> Self {
+        let end = [": send ", "; GET "].into_iter().filter_map(|start| detail.find(start)).min();
+        Self::new(format!("{}; {advice}", &detail[..end.unwrap_or(detail.len())])).with_code(code)
+    }
+
+    /// For a request that was not made because of TLS, or because a file with credentials cannot be read.
+    pub(crate) fn from_credentials(error: &ClientError) -> Option<Self> {
+        match error {
+            ClientError::Tls(..) => Some(Self::new(error).with_code(code::TLS)),
+            ClientError::Credentials(_) => Some(Self::new(error).with_code(code::USAGE)),
+            _ => None,
+        }
+    }
+}
+
+/// An error of a public type, which has no room for an exit code, with the exit code of a denial if it is one.
+#[derive(Debug)]
+pub(crate) struct WithExitCode<E> {
+    pub(crate) error: E,
+    code: u8,
+}
+
+impl<E> WithExitCode<E> {
+    /// The line of `failure` in the variant that `wrap` makes.
+    pub(crate) fn of(failure: &AdminError, wrap: impl FnOnce(String) -> E) -> Self {
+        Self { error: wrap(failure.to_string()), code: failure.exit_code() }
+    }
+}
+
+impl<E> From<E> for WithExitCode<E> {
+    fn from(error: E) -> Self {
+        Self { error, code: code::FAILED }
+    }
+}
+
+impl<E: std::fmt::Display> From<WithExitCode<E>> for AdminError {
+    fn from(WithExitCode { error, code }: WithExitCode<E>) -> Self {
+        Self::new(error).with_code(code)
+    }
+}

@@ -1,0 +1,142 @@
+//! The flags with which a command trusts a node, and says who it is.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use clap::Args;
+use quorate_kv::auth::ROOT;
+
+use crate::client::{AuthMethod, CertFiles, Credentials, PasswordSource, Secret};
+
+/// It has no flag: other users of a host can read its command lines.
+pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct AuthFlags {
+    /// Directory of `quorate tls init`: trust its ca.pem, and show the certificate of --user, or of root, if it has that
+    #[arg(long, env = "QUORATE_TLS_DIR", value_name = "DIR", help_heading = HEADING)]
+    tls_dir: Option<PathBuf>,
+    /// The CAs that may have signed the certificates of the nodes [default: those of the system]
+    #[arg(long, env = "QUORATE_CACERT", value_name = "FILE", help_heading = HEADING)]
+    cacert: Option<PathBuf>,
+    /// A client certificate; without --user and --token-file, its common name is the user
+    #[arg(long, env = "QUORATE_CERT", value_name = "FILE", requires = "cert_key", help_heading = HEADING)]
+    cert: Option<PathBuf>,
+    /// The private key of --cert
+    #[arg(long = "key", alias = "key-file", env = "QUORATE_KEY", value_name = "FILE", requires = "cert")]
+    #[arg(help_heading = HEADING)]
+    cert_key: Option<PathBuf>,
+    /// Log in as this user; the password is that of --password-file or QUORATE_PASSWORD, or is asked for
+    #[arg(long, env = "QUORATE_USER", value_name = "NAME", value_parser = UserNameParser, help_heading = HEADING)]
+    user: Option<String>,
+    /// A file whose first line is the password of --user; - is the standard input
+    #[arg(long, env = "QUORATE_PASSWORD_FILE", value_name = "FILE", help_heading = HEADING)]
+    password_file: Option<PathBuf>,
+    /// A file with a token of `quorate auth login`; it is used if there is no --user
+    #[arg(long, env = "QUORATE_TOKEN_FILE", value_name = "FILE", help_heading = HEADING)]
+    token_file: Option<PathBuf>,
+}
+
+const HEADING: &str = "TLS and login";
+
+/// Reads the name of a user. The error for etcdctl's `NAME:PASSWORD` does not repeat it.
+#[derive(Clone)]
+pub(crate) struct UserNameParser;
+
+impl clap::builder::TypedValueParser for UserNameParser {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        _: &clap::Command,
+        _: Option<&clap::Arg>,
+        name: &std::ffi::OsStr,
+    ) -> Result<String, clap::Error> {
+        let why = match name.to_str() {
+            Some(name) if name.contains(':') => {
+                "the name of a user has no colon; a password does not belong on a command line: use --password-file"
+            }
+            Some(name) if !name.is_empty() => return Ok(name.to_owned()),
+            _ => "the name of a user must be text, and not empty",
+        };
+        Err(clap::Error::raw(clap::error::ErrorKind::ValueValidation, why))
+    }
+}
+
+impl AuthFlags {
+    pub(crate) fn credentials(&self) -> Credentials {
+        let given = self.cert.clone().zip(self.cert_key.clone()).map(|(cert, key)| CertFiles { cert, key });
+        let in_dir = |name: &str| Some(cert_files_in(self.tls_dir.as_ref()?, name)).filter(|pair| pair.cert.exists());
+        let of_user = in_dir(self.user.as_deref().unwrap_or(ROOT)).filter(|_| given.is_none());
+        let auth = match (&self.user, self.password()) {
+            (Some(_), PasswordSource::Prompt) if of_user.is_some() => None,
+            (Some(user), password) => Some(AuthMethod::Password { user: user.clone(), password }),
+            (None, _) => self.token_file.clone().map(AuthMethod::Token),
+        };
+        // In the environment of a node, which may have no other certificate than its own.
+        let of_node = || in_dir(&env::var("QUORATE_NAME").ok()?);
+        Credentials {
+            cacert: self.cacert.clone().or_else(|| Some(self.tls_dir.as_ref()?.join(CA_FILE))),
+            certificate: given.or(of_user).or_else(of_node),
+            auth,
+        }
+    }
+
+    pub(crate) fn password(&self) -> PasswordSource {
+        let given = || Secret::from_env(PASSWORD_VARIABLE).map(PasswordSource::Literal);
+        self.password_file.clone().map(PasswordSource::File).or_else(given).unwrap_or(PasswordSource::Prompt)
+    }
+
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    pub(crate) fn token_file(&self) -> Option<&Path> {
+        self.token_file.as_deref()
+    }
+
+    /// The same flags for TLS, and no password or token.
+    #[must_use]
+    pub(crate) fn tls_only(self) -> Self {
+        let Credentials { cacert, certificate, .. } = self.credentials();
+        let (cert, cert_key) = certificate.map(|pair| (pair.cert, pair.key)).unzip();
+        Self { tls_dir: None, cacert, cert, cert_key, user: None, password_file: None, token_file: None }
+    }
+
+    /// Lets a `quorate` that this command starts reach the cluster in the same way. It gets the names of files, and no password.
+    pub(crate) fn export_to(&self, command: &mut Command) {
+        command.env_remove(PASSWORD_VARIABLE).envs(self.user.iter().map(|user| ("QUORATE_USER", user)));
+        for (variable, path) in [
+            ("QUORATE_TLS_DIR", &self.tls_dir),
+            ("QUORATE_CACERT", &self.cacert),
+            ("QUORATE_CERT", &self.cert),
+            ("QUORATE_KEY", &self.cert_key),
+            ("QUORATE_PASSWORD_FILE", &self.password_file),
+            ("QUORATE_TOKEN_FILE", &self.token_file),
+        ] {
+            // The command may change its directory. A pipe has been read already.
+            let reusable = path.as_ref().filter(|path| path.is_file() || path.is_dir());
+            match reusable.and_then(|path| std::path::absolute(path).ok()) {
+                Some(path) => command.env(variable, path),
+                None => command.env_remove(variable),
+            };
+        }
+    }
+}
+
+/// The CAs in a directory of `quorate tls init`.
+pub(crate) const CA_FILE: &str = "ca.pem";
+
+/// The files of a node or a user in such a directory.
+pub(crate) fn cert_files_in(dir: &Path, name: &str) -> CertFiles {
+    CertFiles { cert: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}-key.pem")) }
+}
+
+/// How to reach the node in whose environment this command runs, if its variables give it a certificate.
+pub(super) fn local_node_credentials() -> Option<Credentials> {
+    let path = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let pair = CertFiles { cert: path("QUORATE_CERT_FILE")?, key: path("QUORATE_KEY_FILE")? };
+    let is_required = env::var("QUORATE_CLIENT_CERT_AUTH").is_ok_and(|set| !["", "0", "false"].contains(&set.as_str()));
+    Some(Credentials { cacert: path("QUORATE_TRUSTED_CA_FILE"), certificate: is_required.then_some(pair), auth: None })
+}

@@ -1,0 +1,213 @@
+//! Sends a request to the nodes of a cluster, one after another, until one of them serves it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind::{ConnectionAborted, TimedOut};
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep_until};
+
+use super::error::{AdminError, code};
+use crate::client::{self, ClientError, Endpoint, Endpoints, RestRequest, RestResponse};
+
+/// How long a node has to answer before the next one is asked, too. Its answer still counts, so that a slow cluster gets its time.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The pause after a failure, once there were as many as nodes. It doubles each time.
+const BACKOFF_MIN: Duration = Duration::from_millis(25);
+const BACKOFF_MAX: Duration = Duration::from_millis(400);
+
+pub(crate) const OUTCOME_UNKNOWN: &str = "the change may have been made, or may still be made";
+
+/// The nodes that a command knows. It stays with the one that has answered last.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterClient {
+    nodes: Vec<Endpoint>,
+    current: usize,
+    timeout: Duration,
+}
+
+/// What has gone wrong with a request so far.
+#[derive(Default)]
+struct FailedAttempts {
+    /// The last failure at each node, by its place in the list.
+    lines: BTreeMap<usize, String>,
+    /// Whether some node has taken a connection.
+    is_running: bool,
+    may_be_applied: bool,
+    /// Whether some connection has ended without an answer, and whether some node has answered.
+    has_hung_up: bool,
+    has_responded: bool,
+    /// Whether TLS has failed at some node, and whether some node has put off the login.
+    has_tls_error: bool,
+    is_throttled: bool,
+    count: usize,
+}
+
+impl ClusterClient {
+    pub(crate) fn new(api: &Endpoints, timeout: Duration) -> Self {
+        Self { nodes: api.addresses().to_vec(), current: 0, timeout }
+    }
+
+    /// The same nodes, with at most this time for each request.
+    #[must_use]
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout: timeout.min(self.timeout), ..self }
+    }
+
+    /// Goes on with the node that has answered a copy of this.
+    pub(crate) fn adopt_node(&mut self, copy: &Self) {
+        self.current = copy.current;
+    }
+
+    pub(crate) fn nodes(&self) -> &[Endpoint] {
+        &self.nodes
+    }
+
+    /// The node that has answered last, and is asked first.
+    pub(crate) fn node(&self) -> &Endpoint {
+        &self.nodes[self.current]
+    }
+
+    pub(crate) fn next_node(&mut self) {
+        self.current = (self.current + 1) % self.nodes.len();
+    }
+
+    /// The successful answer to a GET.
+    pub(crate) async fn get(&mut self, target: &str) -> Result<RestResponse, AdminError> {
+        self.call(&RestRequest::get(target)).await
+    }
+
+    /// The answer, if it is a success. The exit code of the error says which kind of refusal it was.
+    pub(crate) async fn call(&mut self, request: &RestRequest) -> Result<RestResponse, AdminError> {
+        let response = self.send(request).await?;
+        if response.is_success() { Ok(response) } else { Err(AdminError::from(&response)) }
+    }
+
+    /// The first answer that another node would give, too: a success or a refusal.
+    pub(crate) async fn send(&mut self, request: &RestRequest) -> Result<RestResponse, AdminError> {
+        request.authorization(self.node()).await.map_err(|error| AdminError::new(error).with_code(code::USAGE))?;
+        let (deadline, count) = (Instant::now() + self.timeout, self.nodes.len());
+        let (mut in_flight, mut pending) = (FuturesUnordered::new(), BTreeSet::new());
+        let (mut failures, mut next, mut due) = (FailedAttempts::default(), self.current, Instant::now());
+        loop {
+            let free = (next..next + count).map(|at| at % count).find(|at| !pending.contains(at));
+            tokio::select! {
+                biased;
+                Some((at, result)) = in_flight.next() => {
+                    pending.remove(&at);
+                    // A full disk or quota mostly stays so until somebody acts.
+                    let is_final = |status| status < 500 || status == 507 && pending.is_empty() && !failures.may_be_applied;
+                    let result: Result<RestResponse, ClientError> = result;
+                    match result {
+                        Ok(response) if is_final(response.status) && !response.is_throttled() => {
+                            self.current = at;
+                            // That this attempt is not let in says nothing about an earlier one.
+                            let is_ambiguous = request.is_write() && (failures.may_be_applied || !pending.is_empty());
+                            return match AdminError::from_auth_failure(&response).filter(|_| is_ambiguous) {
+                                Some(denial) => Err(AdminError::new(format!("{denial}; {OUTCOME_UNKNOWN}")).with_code(code::UNKNOWN)),
+                                None => Ok(response),
+                            };
+                        }
+                        Err(error @ ClientError::InvalidRequest(_)) => return Err(AdminError::new(error)),
+                        Err(error @ ClientError::Credentials(_)) if !failures.may_be_applied && pending.is_empty() => {
+                            return Err(AdminError::new(error).with_code(code::USAGE));
+                        }
+                        failed => failures.add(at, &self.nodes[at], failed),
+                    }
+                    // A wrong address is told at once.
+                    if failures.lines.len() == count && !failures.is_running {
+                        break;
+                    }
+                    due = Instant::now() + failures.backoff(count);
+                }
+                () = sleep_until(due), if free.is_some() && due < deadline => {
+                    let at = free.expect("the branch has this condition");
+                    let (node, left) = (self.nodes[at].clone(), deadline.saturating_duration_since(Instant::now()));
+                    in_flight.push(async move { (at, client::send(&node, request, left).await) });
+                    pending.insert(at);
+                    (next, due) = (at + 1, Instant::now() + HEDGE_DELAY.min(self.timeout / 3));
+                }
+                else => break,
+            }
+        }
+        Err(failures.into_error(request))
+    }
+
+    /// The JSON of an answer of [`Self::node`].
+    pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, AdminError> {
+        serde_json::from_slice(json).map_err(|error| self.bad_response(error))
+    }
+
+    pub(crate) fn bad_response(&self, why: impl std::fmt::Display) -> AdminError {
+        AdminError::new(format!("this version of quorate does not understand the answer of {}: {why}", self.node()))
+    }
+}
+
+impl FailedAttempts {
+    fn backoff(&self, nodes: usize) -> Duration {
+        let Some(doublings) = self.count.checked_sub(nodes) else { return Duration::ZERO };
+        // Clients that failed together do not come back together.
+        BACKOFF_MAX.min(BACKOFF_MIN * (1_u32 << doublings.min(8))).mul_f64(0.5 + rand::random::<f64>())
+    }
+
+    fn add(&mut self, at: usize, node: &Endpoint, failed: Result<RestResponse, ClientError>) {
+        self.count += 1;
+        let is_sent =
+            !matches!(failed, Err(ClientError::Connect(..) | ClientError::Tls(..) | ClientError::Credentials(_)));
+        self.is_running |= is_sent
+            || matches!(&failed, Err(ClientError::Connect(_, why)) if matches!(why.kind(), TimedOut | ConnectionAborted));
+        self.may_be_applied |=
+            failed.as_ref().map_or(is_sent, |response| !response.is_not_applied() && !response.is_throttled());
+        self.has_tls_error |= matches!(failed, Err(ClientError::Tls(..)));
+        self.is_throttled |= failed.as_ref().is_ok_and(RestResponse::is_throttled);
+        self.has_hung_up |= matches!(failed, Err(ClientError::Disconnected(..)));
+        self.has_responded |= failed.is_ok();
+        match failed {
+            Ok(response) => drop(self.lines.insert(at, format!("{node}: {}", response.detail()))),
+            // What a node has said before tells more than that the time is over.
+            Err(error @ ClientError::Timeout(..)) => drop(self.lines.entry(at).or_insert(error.to_string())),
+            Err(error) => drop(self.lines.insert(at, error.to_string())),
+        }
+    }
+
+    fn into_error(self, request: &RestRequest) -> AdminError {
+        if self.has_tls_error && !self.is_running {
+            // Mostly all nodes fail for one reason, which is long.
+            let mut lines: Vec<_> = self.lines.into_values().collect();
+            lines.dedup_by_key(|line| line.split_once(": ").map(|(_, why)| why.to_owned()));
+            return AdminError::new(lines.join("; ")).with_code(code::TLS);
+        }
+        let (code, advice) = match (self.is_running, request.is_write()) {
+            (false, _) => (code::UNAVAILABLE, "set --api to the API of a running node"),
+            (true, true) if self.may_be_applied => (code::UNKNOWN, OUTCOME_UNKNOWN),
+            _ if self.is_throttled => (code::UNAVAILABLE, "check the password, and try again later"),
+            (true, true) => (code::UNAVAILABLE, "nothing was changed; `quorate status` tells more"),
+            (true, false) => (code::UNAVAILABLE, "`quorate status` tells more"),
+        };
+        let hint = (self.has_hung_up && !self.has_responded).then(|| client::PEER_PORT_HINT.to_owned());
+        let parts: Vec<_> = self.lines.into_values().chain(hint).chain([advice.to_owned()]).collect();
+        AdminError::new(parts.join("; ")).with_code(code)
+    }
+}
+
+impl From<&RestResponse> for AdminError {
+    fn from(response: &RestResponse) -> Self {
+        if let Some(denial) = Self::from_auth_failure(response) {
+            return denial;
+        }
+        let code = match response.kind().as_str() {
+            "key-not-found" | "lease-not-found" | "member-not-found" => code::NOT_FOUND,
+            "precondition-failed" | "locked" => code::CONFLICT,
+            "compacted" => code::COMPACTED,
+            "disk-full" => return Self::no_space(response.detail()),
+            // The node's own words name a header.
+            "future-revision" => {
+                return Self::new("the store has not reached this revision; `quorate status` shows the current one");
+            }
+            "" => return Self::new(format!("the answer ({}) is not that of a node; check --api", response.status)),
+            _ => code::FAILED,
+        };
+        Self::new(response.detail()).with_code(code)
+    }
+}

@@ -1,0 +1,20 @@
+//! What all commands share: their flags, the way to the cluster, their output, and how they fail.
+
+mod auth_error;
+mod auth_flags;
+mod cluster;
+mod console;
+mod error;
+mod flags;
+mod progress;
+mod table;
+
+pub(crate) use self::auth_error::WithExitCode;
+pub(crate) use self::auth_flags::{AuthFlags, CA_FILE, PASSWORD_VARIABLE, UserNameParser, cert_files_in};
+pub(crate) use self::cluster::{ClusterClient, OUTCOME_UNKNOWN};
+pub(crate) use self::console::{Colour, Console, eprint_line};
+pub use self::error::AdminError;
+pub(crate) use self::error::{CmdResult, SignalPolicy, code};
+pub(crate) use self::flags::{ApiFlag, ClientArgs, OutputFormat, duration};
+pub(crate) use self::progress::{ProgressLine, bytes_progress, pluralize};
+pub(crate) use self::table::table;

@@ -1,0 +1,26 @@
+//! Tells in the log how far a node that joins has got. The transfer of a snapshot has lines of its own.
+
+use std::time::Duration;
+
+use quorate::Node;
+
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Ends when the node votes, or serves as a learner. One that gets there quickly logs nothing.
+pub(super) async fn log_progress(node: Node) {
+    let mut logged = None;
+    loop {
+        tokio::time::sleep(LOG_INTERVAL).await;
+        let (cluster, metrics) = (node.cluster(), node.metrics());
+        let own = cluster.nodes.iter().find(|member| member.id == cluster.node_id);
+        let (applied, received) = (metrics.applied_index, metrics.last_index);
+        let is_caught_up = applied >= metrics.committed_index && node.health().ready.is_ok();
+        if own.is_some_and(|own| own.voter || own.member.stays_learner && is_caught_up) {
+            return logged.map_or((), |_| tracing::info!(applied, "this node has joined, and has caught up"));
+        }
+        if applied > logged.unwrap_or(0) {
+            tracing::info!(applied, received, "this node is catching up with the log of the cluster");
+            logged = Some(applied);
+        }
+    }
+}

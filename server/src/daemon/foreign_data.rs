@@ -1,0 +1,37 @@
+//! Recognises the data directories of other systems. An empty store beside their files would look as if all data were lost.
+
+use std::fs;
+use std::path::Path;
+
+use quorate::inside::has_data;
+use quorate::{StartError, Storage};
+
+const IMPORT_ADVICE: &str = "start etcd on it again, copy its keys with `quorate import FILE --from URL`, and let \
+                      `quorate restore FILE` make a new data directory";
+const REWRITE_ADVICE: &str =
+    "start with an empty directory, and write the keys again through the API (`quorate import` reads only etcd's data)";
+
+/// Refuses a directory with the data of another system, unless it has that of a node, too. The start reports one that cannot be read.
+pub(super) fn check(storage: &Storage) -> Result<(), StartError> {
+    let Storage::Dir(dir) = storage else { return Ok(()) };
+    if has_data(dir).unwrap_or(true) {
+        return Ok(());
+    }
+    let (system, advice) = if dir.join("member").is_dir() {
+        ("etcd (member/)", IMPORT_ADVICE)
+    } else if dir.join("raft.db").exists() {
+        ("hashicorp/raft, as hraftd and raftstarter write it (raft.db)", REWRITE_ADVICE)
+    } else if has_wal(dir) || has_wal(&dir.join("wal")) {
+        ("etcd's Raft library, as raftexample writes it (*.wal)", REWRITE_ADVICE)
+    } else {
+        return Ok(());
+    };
+    Err(StartError::Config(format!(
+        "{} has the data of {system}, which Quorate cannot run on. Nothing was changed. To move over, {advice}",
+        dir.display()
+    )))
+}
+
+fn has_wal(dir: &Path) -> bool {
+    fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| entry.path().extension() == Some("wal".as_ref()))
+}

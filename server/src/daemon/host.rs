@@ -1,0 +1,95 @@
+//! The clock, the disk and the certificates of this machine.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::SystemTime;
+
+use quorate::Storage;
+use quorate::inside::tls::{self, Certificate, TlsStatus};
+
+use crate::config::{Security, ServerConfig};
+use crate::http::AcceptorTls;
+use crate::service::{CertValidity, HostInfo, VolumeSpace};
+
+/// The unit of a file's blocks, whatever the file system has.
+const BLOCK_BYTES: u64 = 512;
+/// The log and the store have a folder each. What is deeper is not the node's.
+const DEPTH_MAX: u32 = 2;
+
+/// The machine of a node that keeps its data there.
+pub(super) struct LocalHost {
+    storage: Storage,
+    security: Security,
+    tls: Option<AcceptorTls>,
+}
+
+impl LocalHost {
+    pub(super) fn new(config: &ServerConfig, tls: Option<AcceptorTls>) -> Self {
+        Self { storage: config.storage.clone(), security: config.security.clone(), tls }
+    }
+}
+
+impl HostInfo for LocalHost {
+    fn now_s(&self) -> u64 {
+        SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+    }
+
+    fn disk_space(&self) -> Option<VolumeSpace> {
+        let Storage::Dir(dir) = &self.storage else { return None };
+        // Some network file systems say that they have no blocks.
+        let system = rustix::fs::statvfs(dir).ok().filter(|system| system.f_blocks > 0)?;
+        Some(VolumeSpace {
+            free_bytes: system.f_bavail.saturating_mul(system.f_frsize),
+            total_bytes: system.f_blocks.saturating_mul(system.f_frsize),
+            data_bytes: disk_usage(dir, DEPTH_MAX),
+        })
+    }
+
+    fn certificates(&self) -> Vec<CertValidity> {
+        let clients = self.tls.as_ref().map(|tls| ("client", tls.files.loaded()));
+        let peers = self.security.peer_tls.as_ref().map(|files| {
+            let read = |path| Certificate::read(path).unwrap_or_default();
+            let certificate = read(&files.cert).into_iter().next();
+            let trusted = files.trusted_ca.as_deref().map(read).unwrap_or_default();
+            (
+                "peer",
+                TlsStatus { certificate, trusted, problem: tls::check(files).err().map(|error| error.to_string()) },
+            )
+        });
+        clients.into_iter().chain(peers).flat_map(|(kind, loaded)| validities(kind, loaded)).collect()
+    }
+
+    fn has_peer_tls(&self) -> bool {
+        self.security.dials_with_tls()
+    }
+}
+
+/// Of the own certificate, and of one CA: that which has signed it, else that which lasts longest.
+fn validities(
+    kind: &str,
+    TlsStatus { certificate, trusted, problem }: TlsStatus,
+) -> impl Iterator<Item = CertValidity> + use<> {
+    let issuer = certificate.as_ref().map(|own| &own.issuer);
+    let ca = trusted.iter().max_by_key(|ca| (Some(&ca.subject) == issuer, ca.not_after));
+    let validity = |kind: String, certificate: &Certificate, problem| CertValidity {
+        kind,
+        subject: certificate.subject.clone(),
+        from_s: u64::try_from(certificate.not_before).unwrap_or(0),
+        until_s: u64::try_from(certificate.not_after).unwrap_or(0),
+        problem,
+    };
+    let own = certificate.as_ref().map(|own| validity(kind.to_owned(), own, problem));
+    own.into_iter().chain(ca.map(|ca| validity(format!("{kind}-ca"), ca, None)))
+}
+
+/// Files come and go meanwhile: one that cannot be read counts as nothing.
+fn disk_usage(dir: &Path, depth: u32) -> u64 {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let bytes = entries.map(|entry| match entry.metadata() {
+        Ok(found) if found.is_dir() && depth > 0 => disk_usage(&entry.path(), depth - 1),
+        Ok(found) => found.blocks() * BLOCK_BYTES,
+        Err(_) => 0,
+    });
+    bytes.sum()
+}

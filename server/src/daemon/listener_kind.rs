@@ -1,0 +1,89 @@
+//! What is served at an address.
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use tower::ServiceExt;
+
+use crate::address::Address;
+use crate::config::{Dialect, FlagNames, ServerConfig};
+use crate::origin::MetricsListener;
+use crate::rest::problem::{Kind, Problem};
+use crate::rest::response::uncached;
+
+/// See the [module](self).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ListenerKind {
+    /// The REST API and etcd's.
+    Api,
+    /// The same without gRPC.
+    Http,
+    /// `/metrics` and the probes. Such an address is often open to more hosts than the API.
+    Metrics,
+    Dialect(Dialect),
+}
+
+impl ListenerKind {
+    /// Every address for clients, those of the API first, and whether it has TLS.
+    pub(super) fn all(config: &ServerConfig) -> Vec<(&Address, Self, bool)> {
+        let api = config.api_listen().iter().map(|address| (address, Self::Api));
+        let http = config.etcd.iter().flat_map(|etcd| &etcd.http_listen).map(|address| (address, Self::Http));
+        let front = config.dialect.iter().map(|front| (&front.listen, Self::Dialect(front.dialect)));
+        let all =
+            api.chain(http).chain(front).map(|(address, kind)| (address, kind, config.security.has_tls_at(address)));
+        all.chain(config.metrics_listen.iter().map(|url| (&url.address, Self::Metrics, url.is_https()))).collect()
+    }
+
+    /// For the log.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Api => "quorate",
+            Self::Http => "quorate, without gRPC",
+            Self::Metrics => "only metrics and probes",
+            Self::Dialect(dialect) => dialect.name(),
+        }
+    }
+
+    /// The flag or variable that sets the address.
+    pub(super) fn setting(self, config: &ServerConfig) -> &'static str {
+        match self {
+            Self::Api if config.etcd.is_none() => FlagNames::of(None).clients,
+            Self::Api | Self::Dialect(_) => config.flag_names().clients,
+            Self::Http => "--listen-client-http-urls",
+            Self::Metrics if config.etcd.is_none() => "--metrics-addr",
+            Self::Metrics => "--listen-metrics-urls",
+        }
+    }
+
+    /// That part of `api` which is served here.
+    pub(super) fn restrict(self, api: Router, config: &ServerConfig) -> Router {
+        let has_gateway = config.etcd.as_ref().is_none_or(|etcd| etcd.has_gateway);
+        if self == Self::Api && has_gateway {
+            return api;
+        }
+        Router::new().fallback(move |mut request: Request| async move {
+            if self == Self::Metrics {
+                request.extensions_mut().insert(MetricsListener);
+            }
+            match self.reject_reason(&request, has_gateway) {
+                None => api.oneshot(request).await.into_response(),
+                Some(why) => uncached(Problem::new(Kind::NotFound, why).into_response()),
+            }
+        })
+    }
+
+    fn reject_reason(self, request: &Request, has_gateway: bool) -> Option<&'static str> {
+        let first = request.uri().path().split('/').nth(1).unwrap_or_default();
+        let is_grpc =
+            request.headers().get(CONTENT_TYPE).is_some_and(|is| is.as_bytes().starts_with(b"application/grpc"));
+        match self {
+            Self::Metrics if !matches!(first, "metrics" | "health" | "healthz" | "livez" | "readyz") => {
+                Some("this address has only /metrics, /health, /livez and /readyz; use the address of the API")
+            }
+            Self::Http if is_grpc => Some("this address has no gRPC; use one of --listen-client-urls"),
+            _ if !has_gateway && first.starts_with("v3") => Some("this node has --enable-grpc-gateway=false; use gRPC"),
+            _ => None,
+        }
+    }
+}

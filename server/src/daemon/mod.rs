@@ -1,0 +1,263 @@
+//! The process of a node: listeners, the node, and an orderly stop.
+
+mod catch_up;
+mod foreign_data;
+mod host;
+mod listener;
+mod listener_kind;
+mod ready;
+mod servers;
+mod startup_log;
+mod startup_router;
+mod systemd;
+mod tls;
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate::inside::Platform;
+use quorate::inside::tokio::TokioPlatform;
+use quorate::{Node, StartError, StopError};
+use quorate_kv::Limits;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::host::LocalHost;
+use self::listener::ClientListener;
+use self::listener_kind::ListenerKind;
+use self::servers::Servers;
+use self::startup_log::log_startup;
+use self::systemd::Systemd;
+use crate::address::Address;
+use crate::config::{FlagNames, ServerConfig};
+use crate::http::{AcceptorTls, AuthRequired, HostPolicy, HttpServer};
+use crate::logging::AuditLog;
+use crate::memory::MemoryShares;
+use crate::metrics::{CountingKv, MetricsExporter, RouteSet};
+use crate::request_log::RequestLog;
+use crate::rest::{dialect, router, with_metrics};
+use crate::service::Store;
+use crate::signals::ShutdownSignals;
+
+/// Longest time of an orderly stop. A supervisor may kill the process after half a minute.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(19);
+
+/// Why the server ended without being asked to, or not in an orderly way. Each error is one line.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// An address of the API is in use, or does not belong to this host.
+    #[error("cannot listen at {address}: {error}; {}", listen_advice(error, setting))]
+    Bind {
+        /// The address.
+        address: Address,
+        /// What the operating system says.
+        error: io::Error,
+        /// The flag or variable that sets the address.
+        setting: &'static str,
+    },
+    /// The operating system does not let the process handle signals.
+    #[error("cannot handle signals: {0}")]
+    Signals(io::Error),
+    /// A second signal came while the server was stopping.
+    #[error("stopped at once by a second {0}: requests under way were aborted; all acknowledged writes are durable")]
+    Hurried(&'static str),
+    /// The node did not start.
+    #[error("cannot start: {error}{}", advice(error, settings))]
+    Start {
+        /// Why.
+        error: StartError,
+        /// The flags or variables that set its addresses and its directory.
+        settings: FlagNames,
+    },
+    /// The node stopped itself, or could not stop in an orderly way.
+    #[error("the node failed: {0}")]
+    Node(StopError),
+}
+
+impl ServeError {
+    /// The process's exit code: 1, or the exit code of the node's error. (2 is a usage error.)
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::Bind { .. } | Self::Signals(_) | Self::Hurried(_) => 1,
+            Self::Start { error, .. } => error.exit_code(),
+            Self::Node(error) => error.exit_code(),
+        }
+    }
+}
+
+/// Serves until SIGINT or SIGTERM, or until the node stops by itself (it failed, or was removed from the cluster).
+///
+/// Sockets are bound before the node starts, so that a port in use is reported before anything is changed. The start takes long
+/// if the node has to get its state from others; probes then find it live and not ready. On a signal the server accepts no more
+/// connections, transfers the leadership, answers the clients that are connected (for ten seconds at most), and stops the node,
+/// which flushes its log. All this takes 19 seconds at most. A second signal stops the process at once.
+///
+/// # Errors
+/// See [`ServeError`].
+// In a box, so that the future is compiled with this crate, and not once more with the program.
+pub fn serve(config: &ServerConfig) -> Pin<Box<dyn Future<Output = Result<(), ServeError>> + '_>> {
+    Box::pin(async move {
+        match run(config).await {
+            // etcd ends with 0 then, so that its units do not start it again.
+            Err(ServeError::Node(why @ StopError::Removed(_))) if config.etcd.is_some() => {
+                tracing::warn!(%why, "the member has been permanently removed from the cluster");
+                Ok(())
+            }
+            ended => ended,
+        }
+    })
+}
+
+async fn run(config: &ServerConfig) -> Result<(), ServeError> {
+    let request_log = RequestLog::new(&config.name, config.slow_threshold);
+    let authentication = AuthRequired::default();
+    let hosts = HostPolicy::new(config.own_hosts(), config.allowed_hosts.clone(), authentication.clone());
+    let mut options = config.options;
+    options.budgets.memory_bytes = config.memory_limit();
+    let http = HttpServer::new(hosts, request_log.clone(), MemoryShares::of(options.budgets.memory_bytes));
+    let mut ticker = JoinSet::new();
+    ticker.spawn(http.clone().run_ticker());
+    let settings = config.flag_names();
+    foreign_data::check(&config.storage).map_err(|error| ServeError::Start { error, settings })?;
+    let tls = tls::load(config).map_err(|error| ServeError::Start { error, settings })?;
+    let audit = config.audit_log.as_deref().map(AuditLog::open).transpose();
+    let audit = audit.map_err(|why| ServeError::Start { error: StartError::Config(why), settings })?;
+    let listeners = bind_all(config, tls.as_ref()).await?;
+    let mut signals = ShutdownSignals::listen().map_err(ServeError::Signals)?;
+    log_startup(config);
+    let mut servers = Servers::start(&http, listeners);
+    let machine = Arc::new(CountingKv::default());
+    let starting = Node::start(config.node_config(&servers.api_addresses()), machine.clone());
+    let started = tokio::select! {
+        biased;
+        node = starting => Some(node),
+        // The start may wait for other nodes of the cluster.
+        name = signals.recv() => {
+            tracing::info!(signal = name, "stopped before the node had started");
+            None
+        }
+    };
+    let node = match started {
+        Some(Ok(node)) => node,
+        not_started => {
+            let failed = not_started.and_then(Result::err).map(|error| ServeError::Start { error, settings });
+            servers.stop();
+            tokio::select! {
+                biased;
+                _ = signals.recv_second() => {}
+                () = servers.stopped() => {}
+            }
+            return failed.map_or(Ok(()), Err);
+        }
+    };
+    let store = Store::with_options(node.clone(), options);
+    store.set_observer(request_log);
+    store.set_host(LocalHost::new(config, tls));
+    audit.iter().for_each(|audit| store.set_auditor(audit.auditor()));
+    let source = store.clone();
+    authentication.set_source(move || source.requires_authentication());
+    start_serving(&mut servers, config, store, machine);
+
+    let ended = tokio::select! {
+        biased;
+        name = signals.recv() => {
+            tracing::info!(signal = name, "stopping");
+            Ok(())
+        }
+        stopped = node.stopped() => stopped,
+    };
+    Systemd::notify_stopping();
+    servers.stop();
+    let late = ended.clone().and(Err(StopError::Storage("the disk does not answer".to_owned())));
+    let stopped = timeout(SHUTDOWN_TIMEOUT, async {
+        // This comes first: a slow client must not keep a leader that takes no requests. Until the last client has its answer, this
+        // node goes on, and forwards writes to the next leader.
+        node.resign().await;
+        servers.stopped().await;
+        stop_node(&node, ended).await
+    });
+    tokio::select! {
+        biased;
+        name = signals.recv_second() => Err(ServeError::Hurried(name)),
+        stopped = stopped => stopped.unwrap_or(late).map_err(ServeError::Node),
+    }
+}
+
+/// Lets clients in to a node that has started.
+fn start_serving(servers: &mut Servers, config: &ServerConfig, store: Store<TokioPlatform>, machine: Arc<CountingKv>) {
+    let (node, limits) = (store.node().clone(), Limits::default());
+    if let Some(root) = config.root_password.clone() {
+        servers.run(store.bootstrap_root(root));
+    }
+    servers.run(store.clone().run_leader_tasks());
+    servers.run(store.clone().sample_revisions());
+    servers.run(catch_up::log_progress(node.clone()));
+    let metrics = MetricsExporter::new(store.clone(), Some(machine));
+    let api = with_metrics(router(store.clone(), limits), &metrics);
+    servers.open(|kind| match kind {
+        ListenerKind::Dialect(name) => {
+            dialect::router(name, store.clone(), limits).layer(metrics.layer(RouteSet::Dialect))
+        }
+        kind => kind.restrict(api.clone(), config),
+    });
+    if config.etcd.is_some() {
+        servers.run(ready::notify_as_etcd(store, servers.api_urls()));
+    } else if let Some(systemd) = Systemd::find() {
+        servers.run(ready::notify_systemd(systemd, node, ready::bootstraps_with_peers(config)));
+    }
+    if let Some((address, request)) = config.dialect.as_ref().and_then(|listener| listener.join.clone()) {
+        servers.run(dialect::request_join(address, request));
+    }
+}
+
+/// Stops the node. If it had failed before, that error is returned, since it says more than an error of the stop.
+async fn stop_node<P: Platform>(node: &Node<P>, ended: Result<(), StopError>) -> Result<(), StopError> {
+    let stopped = node.stop().await;
+    ended.and(stopped)?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Listens at every address for clients.
+async fn bind_all(config: &ServerConfig, tls: Option<&AcceptorTls>) -> Result<Vec<ClientListener>, ServeError> {
+    let mut listeners = Vec::new();
+    for (address, kind, has_tls) in ListenerKind::all(config) {
+        let failed = |error| ServeError::Bind { address: address.clone(), error, setting: kind.setting(config) };
+        listeners.push(ClientListener::bind(address, kind, tls.filter(|_| has_tls).cloned()).await.map_err(failed)?);
+    }
+    Ok(listeners)
+}
+
+/// What to do about the error. The library that reports it does not know the flags of the server.
+fn advice(error: &StartError, FlagNames { peers, data, .. }: &FlagNames) -> String {
+    match error {
+        StartError::Listen { error, .. } => format!("; {}", listen_advice(error, peers)),
+        StartError::Locked(_) => format!("; stop that process, or set {data}"),
+        StartError::Io { error, .. } => match error.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                format!(
+                    "; let this user write there (with chown -R, if another user has run or restored the node), or set {data} \
+                     if that is not the node's directory"
+                )
+            }
+            io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
+                format!("; part of that path is not a directory, or is a broken link: repair the path, or set {data}")
+            }
+            _ => format!("; check that file and its file system, or set {data} to a directory on another file system"),
+        },
+        _ => String::new(),
+    }
+}
+
+/// What to do if the process cannot listen at an address.
+fn listen_advice(error: &io::Error, setting: &str) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => format!("stop the process that listens there, or set {setting}"),
+        io::ErrorKind::PermissionDenied => {
+            format!("this user may not listen at a port below 1024: set {setting} to a higher port")
+        }
+        _ => format!("set {setting} to an address of this host, or to :port for all its addresses"),
+    }
+}

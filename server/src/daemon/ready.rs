@@ -1,0 +1,76 @@
+//! Tells those who wait for the node that it is ready: systemd, and scripts that read etcd's log.
+
+use std::time::Duration;
+
+use quorate::inside::Platform;
+use quorate::{ClusterId, Consistency, InitialState, Node};
+use tokio::time::{Instant, sleep};
+
+use super::systemd::{Systemd, status};
+use crate::config::{ETCD_VERSION, ServerConfig};
+use crate::service::Store;
+use crate::url::Url;
+
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The same, after the start is over.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A node without data has found the cluster of its list by then, if there is one.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// As in etcd, a node is ready when it is a member, has a leader, and has caught up. The words of the lines are etcd's.
+pub(super) async fn notify_as_etcd<P: Platform>(store: Store<P>, urls: Vec<Url>) {
+    while store.node().health().ready.is_err() || store.view(Consistency::Linearizable).await.is_err() {
+        sleep(STARTUP_POLL_INTERVAL).await;
+    }
+    tracing::info!("published local member to cluster through raft");
+    tracing::info!(version = ETCD_VERSION, "enabled capabilities for version");
+    tracing::info!("ready to serve client requests");
+    for url in urls {
+        match url.is_https() {
+            true => tracing::info!(address = %url.address, "serving client traffic securely"),
+            false => {
+                tracing::info!(address = %url.address, "serving client traffic insecurely; this is strongly discouraged!")
+            }
+        }
+    }
+    if let Some(systemd) = Systemd::find()
+        && systemd.notify("READY=1").await
+    {
+        tracing::info!("successfully notified init daemon");
+    }
+}
+
+/// Whether the node, if it has no data, bootstraps a cluster together with others.
+pub(super) fn bootstraps_with_peers(config: &ServerConfig) -> bool {
+    config.initial_cluster_state == InitialState::New
+        && config.initial_cluster.iter().any(|(name, _)| *name != config.name)
+}
+
+/// Tells systemd when the start is over, and at every change what `/readyz` says.
+///
+/// The start of a member is over when it has caught up: only then may a rolling restart stop the next one. The start of a node that waits
+/// to bootstrap a cluster is over without that. No quorum counts on it, and whoever has started it may start the next node only afterwards.
+pub(super) async fn notify_systemd<P: Platform>(systemd: Systemd, node: Node<P>, has_peers: bool) {
+    let start = Instant::now();
+    let (mut has_started, mut has_caught_up, mut sent) = (false, false, String::new());
+    loop {
+        let mut ready = node.health().ready;
+        if ready.is_ok() && !has_caught_up {
+            has_caught_up = node.read(Consistency::Linearizable).await.is_ok();
+            ready = has_caught_up.then_some(()).ok_or_else(|| "this node has not caught up yet".to_owned());
+        }
+        let waits_for_others =
+            has_peers && node.cluster_id() == ClusterId::NONE && start.elapsed() >= DISCOVERY_TIMEOUT;
+        let starts_now = !has_started && (ready.is_ok() || waits_for_others);
+        let line = status(&ready.map_or_else(|why| format!("not ready: {why}"), |()| "ready".to_owned()));
+        if starts_now || line != sent {
+            let message = if starts_now { format!("READY=1\n{line}") } else { line.clone() };
+            if !systemd.notify(&message).await {
+                return;
+            }
+            sent = line;
+        }
+        has_started |= starts_now;
+        sleep(if has_started { POLL_INTERVAL } else { STARTUP_POLL_INTERVAL }).await;
+    }
+}

@@ -1,0 +1,70 @@
+//! The first lines of a node's log: its name, and where its data is.
+
+use std::path::{Path, absolute};
+
+use quorate::Storage;
+use quorate::inside::has_data;
+
+use super::listener_kind::ListenerKind;
+use crate::address::Address;
+use crate::config::{IgnoredSetting, ServerConfig};
+
+/// Logs which node starts, and whether its data directory has data. An operator who starts it in the wrong directory, or with
+/// a wrong flag, sees that it begins without data.
+pub(crate) fn log_startup(config: &ServerConfig) {
+    let version = env!("CARGO_PKG_VERSION");
+    let memory_limit_mib = config.memory_limit() >> 20;
+    match &config.storage {
+        Storage::Dir(dir) => {
+            let data = match has_data(dir) {
+                Ok(true) => "from an earlier start",
+                Ok(false) => "new: this node begins with nothing",
+                Err(_) => "cannot be read",
+            };
+            tracing::info!(version, name = config.name, data_dir = %absolute_path(dir), data, memory_limit_mib, "starting");
+        }
+        Storage::Memory => {
+            tracing::info!(
+                version,
+                name = config.name,
+                data_dir = "none: all is in memory",
+                memory_limit_mib,
+                "starting"
+            )
+        }
+    }
+    if let Some(dir) = config.unused_dir.as_deref().filter(|dir| has_data(dir).unwrap_or(false)) {
+        tracing::warn!(
+            data_dir = %absolute_path(dir),
+            "--store memory: this node does not use the data in this directory, and loses its own data when it stops. If you \
+             did not mean this, stop the node, and start it without --store and QUORATE_STORE"
+        );
+    }
+    for IgnoredSetting { setting, why } in &config.ignored {
+        tracing::warn!("{setting} has no effect: {why}");
+    }
+    let is_exposed = |(address, kind, has_tls): &(&Address, ListenerKind, bool)| {
+        !has_tls && *kind != ListenerKind::Metrics && !address.is_loopback()
+    };
+    let exposed: Vec<_> =
+        ListenerKind::all(config).into_iter().filter(is_exposed).map(|(at, ..)| at.to_string()).collect();
+    if !exposed.is_empty() {
+        tracing::warn!(
+            addresses = exposed.join(","),
+            "NO TLS FOR CLIENTS beyond loopback: whoever is on that network can read and change all that they send, passwords \
+             included. Make certificates with `quorate tls init`, and set --tls-dir"
+        );
+    }
+    if let Some(address) = config.advertised_loopback() {
+        tracing::warn!(
+            %address,
+            "this node listens on every interface, but it reports a loopback address to its peers, which no other host can \
+             dial: set {} if nodes on other hosts are to join",
+            config.flag_names().advertised
+        );
+    }
+}
+
+fn absolute_path(dir: &Path) -> String {
+    absolute(dir).unwrap_or_else(|_| dir.to_owned()).display().to_string()
+}

@@ -1,0 +1,43 @@
+//! Loads the TLS of the addresses for clients.
+
+use std::fs::{DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+
+use quorate::inside::tls::ServerTls;
+use quorate::{StartError, TlsFiles};
+
+use crate::config::ServerConfig;
+use crate::http::AcceptorTls;
+
+const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
+
+/// `None` if the node has no certificate for clients.
+pub(super) fn load(config: &ServerConfig) -> Result<Option<AcceptorTls>, StartError> {
+    let Some(tls) = &config.security.clients else { return Ok(None) };
+    if tls.is_self_signed && !tls.files.cert.exists() {
+        self_sign(&tls.files, config.own_hosts()).map_err(|error| {
+            let file = tls.files.cert.display();
+            StartError::Config(format!("--auto-tls cannot make {file}: {error}; check --data-dir, or give --cert-file"))
+        })?;
+    }
+    let files = ServerTls::load_with(&tls.files, tls.certificates, &ALPN, tls.policy.clone());
+    let files = files.map_err(|error| StartError::Config(format!("TLS for clients: {error}")))?;
+    Ok(Some(AcceptorTls { files, allowed_hosts: tls.allowed_hosts.as_slice().into(), cn_is_user: tls.cn_is_user }))
+}
+
+/// Makes a certificate that no CA has signed. It is written last, so that it is never there without its key.
+fn self_sign(files: &TlsFiles, hosts: Vec<String>) -> io::Result<()> {
+    let hosts = hosts.iter().map(|host| host.trim_matches(['[', ']'])).chain(["localhost", "127.0.0.1"]);
+    let made =
+        rcgen::generate_simple_self_signed(Vec::from_iter(hosts.map(str::to_owned))).map_err(io::Error::other)?;
+    for (path, text) in [(&files.key, made.signing_key.serialize_pem()), (&files.cert, made.cert.pem())] {
+        path.parent().map_or(Ok(()), |dir| DirBuilder::new().recursive(true).mode(0o700).create(dir))?;
+        let new = path.with_extension("new");
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        std::fs::rename(new, path)?;
+    }
+    Ok(())
+}

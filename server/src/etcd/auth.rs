@@ -1,0 +1,139 @@
+//! The service `Auth`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate::Bytes;
+use quorate::inside::Platform;
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::auth::{Access, AuthCommand, Permission, ROOT, RolePermission, UserRole};
+
+use super::messages::{
+    AuthStatusResponse, AuthenticateResponse, Empty, HeaderOnly, Name, NameAndPassword, RoleGetResponse,
+    RoleGrantPermissionRequest, RoleName, RoleNames, RoleRevokePermissionRequest, UserAddRequest,
+    UserChangePasswordRequest, UserGrantRoleRequest, UserNames, UserRevokeRoleRequest,
+};
+use super::routes::GrpcRoutes;
+use crate::service::{Authz, Error, NewPassword, RootCheck, Store};
+
+const ADMIN: Authz = Authz::Root(RootCheck::Service);
+
+pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+    let routes = routes
+        .service("etcdserverpb.Auth")
+        .unary("AuthStatus", &["auth/status"], Authz::Public, |store, Empty {}| async move {
+            let (header, login) = store.auth_status().await?;
+            // etcd counts from 1.
+            Ok(AuthStatusResponse {
+                header: Some(header),
+                enabled: login.is_required,
+                auth_revision: login.revision + 1,
+            })
+        })
+        .unary(
+            "Authenticate",
+            &["auth/authenticate"],
+            Authz::Public,
+            |store, NameAndPassword { name, password }| async move {
+                let token = store.login(&name, &password).await?;
+                Ok(AuthenticateResponse { header: Some(store.current_header().await?), token })
+            },
+        )
+        .unary("AuthEnable", &["auth/enable"], ADMIN, |store, Empty {}| async move {
+            Ok(header_only(store.set_auth_enabled(true).await?.0))
+        })
+        .unary("AuthDisable", &["auth/disable"], ADMIN, |store, Empty {}| async move {
+            Ok(header_only(store.set_auth_enabled(false).await?.0))
+        });
+    add_roles(add_users(routes))
+}
+
+fn add_users<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+    routes
+        .unary(
+            "UserAdd",
+            &["auth/user/add"],
+            ADMIN,
+            |store, UserAddRequest { name, password, options, hashed }| async move {
+                let has_none = options.is_some_and(|options| options.no_password);
+                store
+                    .add_user(name, if has_none { NewPassword::None } else { new_password(password, &hashed) })
+                    .await
+                    .map(header_only)
+            },
+        )
+        .unary("UserChangePassword", &["auth/user/changepw"], ADMIN, change_password)
+        .unary("UserGet", &["auth/user/get"], Authz::Permission, |store, Name { name }| async move {
+            store.user(&name).await.map(|(header, user)| RoleNames { header: Some(header), roles: user.roles })
+        })
+        .unary("UserList", &["auth/user/list"], ADMIN, |store, Empty {}| async move {
+            store.users().await.map(|(header, users)| UserNames { header: Some(header), users: names(users) })
+        })
+        .unary("UserDelete", &["auth/user/delete"], ADMIN, |store, Name { name }| {
+            edit(store, AuthCommand::DeleteUser(name))
+        })
+        .unary("UserGrantRole", &["auth/user/grant"], ADMIN, |store, UserGrantRoleRequest { user, role }| {
+            edit(store, AuthCommand::GrantRole(UserRole { user, role }))
+        })
+        .unary("UserRevokeRole", &["auth/user/revoke"], ADMIN, |store, UserRevokeRoleRequest { name, role }| {
+            edit(store, AuthCommand::RevokeRole(UserRole { user: name, role }))
+        })
+}
+
+fn add_roles<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+    routes
+        .unary("RoleAdd", &["auth/role/add"], ADMIN, |store, Name { name }| edit(store, AuthCommand::AddRole(name)))
+        .unary("RoleGet", &["auth/role/get"], Authz::Permission, |store, RoleName { role: name }| async move {
+            let (header, role) = store.role(&name).await?;
+            let all = Permission { access: Access::ReadWrite.into(), key: Bytes::new(), range_end: "\0".into() };
+            Ok(RoleGetResponse { header: Some(header), perm: if name == ROOT { vec![all] } else { role.permissions } })
+        })
+        .unary("RoleList", &["auth/role/list"], ADMIN, |store, Empty {}| async move {
+            store.roles().await.map(|(header, roles)| RoleNames { header: Some(header), roles: names(roles) })
+        })
+        .unary("RoleDelete", &["auth/role/delete"], ADMIN, |store, RoleName { role }| {
+            edit(store, AuthCommand::DeleteRole(role))
+        })
+        .unary(
+            "RoleGrantPermission",
+            &["auth/role/grant"],
+            ADMIN,
+            |store, RoleGrantPermissionRequest { name, perm }| {
+                edit(store, AuthCommand::GrantPermission(RolePermission { role: name, permission: perm }))
+            },
+        )
+        .unary("RoleRevokePermission", &["auth/role/revoke"], ADMIN, |store, request| {
+            let RoleRevokePermissionRequest { role, key, range_end } = request;
+            let permission = Some(Permission { key, range_end, ..Permission::default() });
+            edit(store, AuthCommand::RevokePermission(RolePermission { role, permission }))
+        })
+}
+
+async fn change_password<P: Platform>(
+    store: Store<P>,
+    request: UserChangePasswordRequest,
+) -> Result<HeaderOnly, Error> {
+    store.set_password(request.name, new_password(request.password, &request.hashed)).await.map(header_only)
+}
+
+async fn edit<P: Platform>(store: Store<P>, edit: AuthCommand) -> Result<HeaderOnly, Error> {
+    store.edit_auth(edit).await.map(header_only)
+}
+
+/// A hash is in base64. Nobody logs in with an empty password.
+fn new_password(plain: String, hashed: &str) -> NewPassword {
+    match (plain.is_empty(), hashed.is_empty()) {
+        (false, _) => NewPassword::Plain(plain),
+        (true, true) => NewPassword::None,
+        (true, false) => {
+            NewPassword::Hashed(String::from_utf8_lossy(&STANDARD.decode(hashed).unwrap_or_default()).into())
+        }
+    }
+}
+
+fn names<T>(named: Vec<(String, T)>) -> Vec<String> {
+    named.into_iter().map(|(name, _)| name).collect()
+}
+
+fn header_only(header: ResponseHeader) -> HeaderOnly {
+    HeaderOnly { header: Some(header) }
+}

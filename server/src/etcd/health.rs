@@ -1,0 +1,71 @@
+//! The service `grpc.health.v1.Health`, and etcd's `GET /health`. Neither lets the history begin.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use futures_util::stream;
+use openraft_rt::AsyncRuntime;
+use quorate::Consistency;
+use quorate::inside::Platform;
+use serde_json::json;
+
+use super::gateway;
+use super::messages::{HealthRequest, HealthResponse};
+use super::routes::GrpcRoutes;
+use crate::service::{Authz, ServiceError, Store};
+
+const SERVING: i32 = 1;
+const NOT_SERVING: i32 = 2;
+const SERVICE_UNKNOWN: i32 = 3;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+    routes
+        .service("grpc.health.v1.Health")
+        .unary("Check", &[], Authz::Public, |store, HealthRequest { service }| async move {
+            match serving_status(&store, &service) {
+                SERVICE_UNKNOWN => Err(ServiceError::UnknownService.into()),
+                status => Ok(HealthResponse { status }),
+            }
+        })
+        .server_streaming("Watch", &[], Authz::Public, |store, HealthRequest { service }| {
+            stream::unfold((store, service, None), |(store, service, sent)| async move {
+                while sent == Some(serving_status(&store, &service)) {
+                    P::Runtime::sleep(POLL_INTERVAL).await;
+                }
+                let status = serving_status(&store, &service);
+                Some((Ok(HealthResponse { status }), (store, service, Some(status))))
+            })
+        })
+}
+
+fn serving_status<P: Platform>(store: &Store<P>, service: &str) -> i32 {
+    match service {
+        "" if store.node().health().live.is_ok() => SERVING,
+        "" => NOT_SERVING,
+        _ => SERVICE_UNKNOWN,
+    }
+}
+
+/// `GET /health?serializable=true&exclude=NOSPACE`
+pub(super) async fn get<P: Platform>(State(store): State<Store<P>>, uri: Uri) -> Response {
+    let (status, health, reason) = match check(&store, uri.query().unwrap_or_default()).await {
+        Ok(()) => (StatusCode::OK, "true", String::new()),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
+    };
+    gateway::json(status, json!({ "health": health, "reason": reason }).to_string().into())
+}
+
+async fn check<P: Platform>(store: &Store<P>, query: &str) -> Result<(), String> {
+    let has = |name: &str, value: &str| query.split('&').any(|pair| pair.split_once('=') == Some((name, value)));
+    let consistency = if has("serializable", "true") { Consistency::Stale } else { Consistency::Linearizable };
+    if consistency == Consistency::Linearizable && !store.node().has_leader() {
+        return Err("RAFT NO LEADER".to_owned());
+    }
+    let view = store.node().read(consistency).await.map_err(|error| format!("RANGE ERROR:{error}"))?;
+    let alarms = store.alarms(&view).map_err(|error| format!("ALARM ERROR:{error}"))?;
+    let raised = alarms.into_iter().find(|alarm| !has("exclude", alarm.name()));
+    raised.map_or(Ok(()), |alarm| Err(format!("ALARM {}", alarm.name())))
+}

@@ -1,0 +1,92 @@
+//! etcd's v3 API, over gRPC and as JSON: thin over [the service](crate::service).
+//!
+//! ```text
+//! /etcdserverpb.KV/Put ─► protobuf ─┐
+//!                                   ├─► method ─► kv, watch, lease, cluster, maintenance, election, auth, health ─► Store
+//! /v3/kv/put ───────────► gateway ──┘
+//! ```
+
+mod auth;
+mod cluster;
+mod election;
+#[cfg(test)]
+mod fuzz;
+pub(crate) mod gateway;
+mod health;
+mod kv;
+mod lease;
+mod maintenance;
+pub(crate) mod messages;
+mod method;
+mod protobuf;
+mod routes;
+mod snapshot;
+mod status;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+use axum::Router;
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::get;
+use quorate::Node;
+use quorate::inside::Platform;
+
+use self::routes::GrpcRoutes;
+pub(crate) use self::status::panicked;
+use crate::config::ETCD_VERSION;
+use crate::service::{Budgets, Store};
+
+const STORAGE_VERSION: &str = "3.6.0";
+
+/// The services of etcd's v3 API, and their JSON gateway, over `node`, whose state machine is [`quorate_kv::Kv`]. [`app`](crate::app)
+/// has them, too. Every request is an HTTP POST, so the router can be called without a socket:
+///
+/// ```
+/// use axum::body::Body;
+/// use axum::http::Request;
+/// use quorate::{Node, NodeConfig};
+/// use quorate_kv::Kv;
+/// use tower::ServiceExt;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let etcd = quorate_server::etcd(Node::start(NodeConfig::in_memory("n1"), Kv).await?);
+/// // A message is a byte that says that it is not compressed, its length, and its bytes: this one is empty.
+/// let status = Request::post("/etcdserverpb.Maintenance/Status").header("content-type", "application/grpc");
+/// let answer = etcd.oneshot(status.body(Body::from(vec![0; 5]))?).await?;
+/// assert_eq!(answer.headers()["content-type"], "application/grpc");
+/// # Ok(())
+/// # }
+/// ```
+pub fn etcd<P: Platform>(node: Node<P>) -> Router {
+    routes(Store::new(node))
+}
+
+/// As [`etcd`], with other budgets.
+#[doc(hidden)]
+pub fn etcd_with_budgets<P: Platform>(node: Node<P>, budgets: Budgets) -> Router {
+    routes(Store::with_budgets(node, budgets))
+}
+
+/// Adds the nodes for which etcd's `MemberAdd` has reserved an id, whenever `node` leads, until it stops. A program that serves [`etcd`] or
+/// [`app`](crate::app) by itself runs this beside them on every node.
+pub async fn admit_reserved<P: Platform>(node: Node<P>) {
+    Store::new(node).run_leader_tasks().await;
+}
+
+pub(crate) fn routes<P: Platform>(store: Store<P>) -> Router {
+    let services =
+        [kv::add, watch::add, lease::add, cluster::add, maintenance::add, election::add, auth::add, health::add];
+    let router = services.into_iter().fold(GrpcRoutes::new(store.clone()), |routes, add| add(routes)).finish();
+    // Without a state axum would make a route of each handler anew for every request.
+    router.route("/health", get(health::get::<P>).with_state(store)).route("/version", get(version)).with_state(())
+}
+
+/// Programs such as kubeadm ask for it before they use the other interfaces.
+async fn version() -> Response {
+    let versions =
+        format!(r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{STORAGE_VERSION}","storage":"{STORAGE_VERSION}"}}"#);
+    gateway::json(StatusCode::OK, versions.into())
+}

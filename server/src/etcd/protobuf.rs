@@ -1,0 +1,145 @@
+//! Serves a method over gRPC. tonic reads the requests. It does not write the answers: it would keep a buffer for the longest one as long as a
+//! stream lasts.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::Response;
+use bytes::{Buf, Bytes};
+use futures_util::{StreamExt, TryStreamExt};
+use hyper::body::Frame;
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
+use tonic::{Code, Status, Streaming};
+
+use super::method::{CallHead, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, UnaryResponse, WireFormat};
+
+/// Answers that are ready are sent together, up to about so many bytes.
+const BATCH_BYTES: usize = 32 << 10;
+/// Longer than what a watch reads at once. A shorter message that waited behind others would not be counted.
+const UNBATCHED_BYTES: usize = 4 << 20;
+/// What a call has for its requests at first. Most are short.
+const BUFFER_BYTES: usize = 512;
+
+pub(super) async fn serve(method: Arc<GrpcMethod>, request: Request) -> Response {
+    call(&method, request).await.unwrap_or_else(Status::into_http)
+}
+
+/// The answer to a method that is not there. Clients try some.
+pub(super) async fn unknown(request: Request) -> Response {
+    Status::unimplemented(format!("unknown method {}", request.uri().path())).into_http()
+}
+
+async fn call(method: &GrpcMethod, request: Request) -> Result<Response, Status> {
+    if request.headers().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
+        return Err(Status::unimplemented("grpc: requests cannot be compressed"));
+    }
+    let (head, body) = request.into_parts();
+    let head = CallHead::of(&head, WireFormat::Protobuf);
+    let mut requests = Streaming::new_request(RawDecoder, body, None, Some(method.bytes_max)).map_err(to_go_status);
+    Ok(match &method.handler {
+        MethodHandler::Unary(call) => {
+            let request = async move {
+                match (requests.try_next().await?, requests.try_next().await?) {
+                    (Some(request), None) => Ok(request),
+                    _ => Err(Status::internal("grpc: this method takes exactly one request")),
+                }
+            };
+            match call(head, Box::pin(request)).await? {
+                UnaryResponse::Whole(payload) => payload.respond(|only| respond(Some(only), None)),
+                UnaryResponse::Chunked(parts, demand) => {
+                    let mut response = respond(None, Some(parts));
+                    response.extensions_mut().insert(demand);
+                    response
+                }
+            }
+        }
+        MethodHandler::Streaming(call) => respond(None, Some(call(head, requests.boxed()).await?)),
+    })
+}
+
+fn respond(unbatched: Option<Bytes>, messages: Option<MessageStream<Bytes>>) -> Response {
+    let mut response = Response::new(Body::new(GrpcBody { unbatched, messages, end: Some(Ok(())) }));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
+}
+
+/// tonic has another code for a message that is too long.
+fn to_go_status(status: Status) -> Status {
+    match status.code() {
+        Code::OutOfRange => {
+            Status::resource_exhausted(format!("grpc: received message larger than max: {}", status.message()))
+        }
+        _ => status,
+    }
+}
+
+/// The body of a response: messages, then the status as trailers.
+struct GrpcBody {
+    /// The next message, which is sent without a copy.
+    unbatched: Option<Bytes>,
+    /// `None` after their end.
+    messages: Option<MessageStream<Bytes>>,
+    /// `None` once it was sent.
+    end: Option<Result<(), Status>>,
+}
+
+impl HttpBody for GrpcBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let this = self.get_mut();
+        let mut batch = Vec::new();
+        while this.unbatched.is_none()
+            && batch.len() < BATCH_BYTES
+            && let Some(Poll::Ready(next)) = this.messages.as_mut().map(|messages| messages.poll_next_unpin(cx))
+        {
+            match next {
+                // It keeps its reservation until it is sent.
+                Some(Ok(long)) if long.len() >= UNBATCHED_BYTES => this.unbatched = Some(long),
+                Some(Ok(first)) if batch.is_empty() && first.len() >= BATCH_BYTES => this.unbatched = Some(first),
+                Some(Ok(short)) => batch.extend_from_slice(&short),
+                Some(Err(status)) => (this.messages, this.end) = (None, Some(Err(status))),
+                None => this.messages = None,
+            }
+        }
+        if let Some(ready) = (!batch.is_empty()).then(|| batch.into()).or_else(|| this.unbatched.take()) {
+            return Poll::Ready(Some(Ok(Frame::data(ready))));
+        }
+        if this.messages.is_some() {
+            return Poll::Pending;
+        }
+        Poll::Ready(this.end.take().map(|end| Ok(Frame::trailers(trailers(end)))))
+    }
+}
+
+fn trailers(end: Result<(), Status>) -> HeaderMap {
+    let mut trailers = HeaderMap::with_capacity(1);
+    match end {
+        Ok(()) => drop(trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"))),
+        // The code is added first, and cannot fail.
+        Err(status) => drop(status.add_header(&mut trailers)),
+    }
+    trailers
+}
+
+/// One decoder for all methods, so that tonic is compiled once.
+struct RawDecoder;
+
+impl Decoder for RawDecoder {
+    type Item = EncodedRequest;
+    type Error = Status;
+
+    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<EncodedRequest>, Status> {
+        Ok(Some(EncodedRequest::Protobuf(bytes.copy_to_bytes(bytes.remaining()))))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}

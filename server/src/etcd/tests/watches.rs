@@ -1,0 +1,268 @@
+//! Watches with budgets so small that a few keys make a large revision, and a few revisions a long history.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::{join, join_all};
+use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse};
+use quorate_kv::{Command, Document, KEY_BYTES_MAX};
+
+use super::limits::{key, put_all, start_small};
+use super::*;
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// The revision and the key of an event.
+type Change = (i64, Bytes);
+
+/// The keys from `first` to before `end`.
+fn watcher(first: usize, end: usize, start_revision: i64) -> WatchCreate {
+    WatchCreate { key: key(first), range_end: key(end), start_revision, ..WatchCreate::default() }
+}
+
+async fn open(app: &Router, watchers: &[WatchCreate], wants_progress: bool) -> impl AsyncFnMut() -> WatchResponse {
+    let progress = wants_progress.then_some(WatchKind::Progress(WatchProgress {}));
+    let mut next = watch(app, watchers.iter().cloned().map(WatchKind::Create).chain(progress).collect()).await;
+    async move || tokio::time::timeout(DEADLINE, next()).await.expect("a response")
+}
+
+/// What the watchers of one stream have received.
+#[derive(Default)]
+struct Received {
+    changes: BTreeMap<i64, Vec<Change>>,
+    fragments: BTreeMap<i64, usize>,
+    /// The watcher whose last response was a fragment.
+    unfinished: Option<i64>,
+}
+
+impl Received {
+    fn add(&mut self, response: WatchResponse) {
+        let WatchResponse { header, watch_id: id, fragment, events, canceled, cancel_reason, .. } = response;
+        assert!(!canceled, "{cancel_reason}");
+        assert!(self.unfinished.is_none_or(|other| other == id), "a response between two fragments");
+        let new = Vec::from_iter(events.into_iter().filter_map(|event| event.kv).map(|kv| (kv.mod_revision, kv.key)));
+        let changes = self.changes.entry(id).or_default();
+        if let (None, Some(last), Some(first)) = (self.unfinished, changes.last(), new.first()) {
+            assert!(last.0 < first.0, "revision {} is split without a fragment", first.0);
+        }
+        assert!(new.iter().all(|change| change.0 <= revision(header)));
+        changes.extend(new);
+        *self.fragments.entry(id).or_default() += usize::from(fragment);
+        self.unfinished = fragment.then_some(id);
+    }
+
+    fn of(&self, id: usize) -> &[Change] {
+        self.changes.get(&(id as i64)).map_or(&[], Vec::as_slice)
+    }
+
+    fn has_as_many(&self, expected: &[Vec<Change>]) -> bool {
+        self.unfinished.is_none() && expected.iter().enumerate().all(|(id, all)| self.of(id).len() >= all.len())
+    }
+}
+
+fn changes_for(watcher: &WatchCreate, history: &[Change]) -> Vec<Change> {
+    let keys = &watcher.key..&watcher.range_end;
+    history.iter().filter(|(at, key)| *at >= watcher.start_revision && keys.contains(&key)).cloned().collect()
+}
+
+#[tokio::test]
+async fn a_large_revision_comes_in_contiguous_fragments_or_in_one_response() {
+    let app = start_small().await;
+    let watchers = [(0, 100, true), (0, 100, false), (10, 90, true), (50, 51, true), (0, 60, true)]
+        .map(|(first, end, fragment)| WatchCreate { fragment, prev_kv: first == 0, ..watcher(first, end, 2) });
+    let mut live = open(&app, &watchers, false).await;
+    for _ in &watchers {
+        assert!(live().await.created);
+    }
+    put_all(&app, 0..100, 10).await;
+    let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
+    let _: DeleteRangeResponse = call(&app, "KV/DeleteRange", delete).await.expect("they are deleted");
+    put_all(&app, [50], 10).await;
+    let large = [2, 3].into_iter().flat_map(|at| (0..100).map(move |number| (at, key(number))));
+    let history = Vec::from_iter(large.chain([(4, key(50))]));
+    let expected = watchers.each_ref().map(|watcher| changes_for(watcher, &history));
+
+    for mut next in [live, open(&app, &watchers, false).await] {
+        let mut received = Received::default();
+        while !received.has_as_many(&expected) {
+            received.add(next().await);
+        }
+        assert_eq!([0, 1, 2, 3, 4].map(|id| received.of(id).to_vec()), expected);
+        assert_eq!([0, 1, 2, 3, 4].map(|id| received.fragments[&id] > 0), [true, false, true, false, true]);
+    }
+}
+
+#[tokio::test]
+async fn only_the_watchers_of_a_large_delete_wait_for_its_sweep() {
+    let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
+    node.ready().await.expect("it leads");
+    let store = Store::with_options(node, StoreOptions::default());
+    let app = routes(store.clone());
+    put_all(&app, 0..100, 1).await;
+    // Two keys in each step.
+    let settings = quorate_kv::Settings::default().with_work_max(quorate::Work { rows: 64, bytes: 1 << 20 });
+    store.configure(settings).await.expect("it is set");
+    let watchers = [watcher(0, 200, 3), watcher(98, 99, 3), watcher(100, 200, 3)];
+    let (mut live, mut received) = (open(&app, &watchers, false).await, Received::default());
+    for _ in &watchers {
+        assert!(live().await.created);
+    }
+    let delete = DeleteRangeRequest { key: key(0), range_end: key(100), prev_kv: false };
+    let done: DeleteRangeResponse = call(&app, "KV/DeleteRange", delete).await.expect("they are deleted");
+    assert_eq!(done.deleted, 100);
+    put_all(&app, [98], 1).await;
+    put_all(&app, [150], 1).await;
+    let mut resumed = open(&app, &watchers, true).await;
+
+    let history = Vec::from_iter((0..100).map(|number| (3, key(number))).chain([(4, key(98)), (5, key(150))]));
+    let expected = watchers.each_ref().map(|watcher| changes_for(watcher, &history));
+    received.add(live().await);
+    assert_eq!((received.of(2), received.of(0)), (&expected[2][..], &[][..]));
+    while !received.has_as_many(&expected) {
+        received.add(live().await);
+    }
+    let mut later = Received::default();
+    while let Some(response) = Some(resumed().await).filter(|response| response.watch_id >= 0) {
+        later.add(response);
+    }
+    for (id, expected) in expected.iter().enumerate() {
+        assert_eq!((received.of(id), later.of(id)), (&expected[..], &expected[..]), "watcher {id}");
+    }
+}
+
+#[tokio::test]
+async fn oversized_revision_cancels_only_watchers_without_fragments() {
+    let app = start_small().await;
+    put_all(&app, 0..10, 100_000).await;
+    let watchers = [watcher(0, 10, 2), WatchCreate { fragment: true, ..watcher(0, 10, 2) }];
+    let (mut next, mut received, mut ended) = (open(&app, &watchers, false).await, Received::default(), None);
+    while ended.is_none() || received.of(1).len() < 10 {
+        match next().await {
+            response if response.canceled => ended = Some(response),
+            response => received.add(response),
+        }
+    }
+    let ended = ended.expect("the loop waits for it");
+    assert!(ended.watch_id == 0 && ended.cancel_reason.contains("the response exceeds"), "{ended:?}");
+    assert!(received.of(0).is_empty());
+}
+
+#[tokio::test]
+async fn many_resuming_watchers_get_exact_events_and_no_early_progress() {
+    const HISTORY_END: i64 = 40;
+    const LAST: i64 = 60;
+    let app = start_small().await;
+    // From one key to all 40 in a revision.
+    let numbers =
+        |at: i64| (0..40).filter(move |number| (number + at as usize).is_multiple_of([1, 3, 40, 7][at as usize % 4]));
+    let history = Vec::from_iter((2..=LAST).flat_map(|at| numbers(at).map(move |number| (at, key(number)))));
+    let write = async |revisions: std::ops::RangeInclusive<i64>| {
+        for at in revisions {
+            put_all(&app, numbers(at), 1).await;
+        }
+    };
+    write(2..=HISTORY_END).await;
+
+    let client = async |client: usize| {
+        let watchers = Vec::from_iter((client * 8..client * 8 + 8).map(|number| {
+            let (first, start_revision) = (number * 7 % 30, 2 + (number as i64 * 11) % (HISTORY_END - 1));
+            WatchCreate { fragment: number % 2 == 0, ..watcher(first, first + [1, 4, 40][number % 3], start_revision) }
+        }));
+        let expected = Vec::from_iter(watchers.iter().map(|watcher| changes_for(watcher, &history)));
+        let (mut next, mut received, mut has_progress) =
+            (open(&app, &watchers, true).await, Received::default(), false);
+        while !has_progress || !received.has_as_many(&expected) {
+            let response = next().await;
+            if response.watch_id == -1 && !response.canceled {
+                let up_to = revision(response.header);
+                assert!(up_to >= HISTORY_END);
+                for (id, all) in expected.iter().enumerate() {
+                    assert_eq!(received.of(id), &all[..all.partition_point(|change| change.0 <= up_to)], "at {up_to}");
+                }
+                has_progress = true;
+            }
+            received.add(response);
+        }
+        for (id, all) in expected.iter().enumerate() {
+            assert_eq!(received.of(id), all, "{:?}", watchers[id]);
+        }
+    };
+    join(join_all((0..8).map(&client)), write(HISTORY_END + 1..=LAST)).await;
+}
+
+#[tokio::test]
+async fn a_watch_from_a_revision_without_events_is_cancelled_and_the_next_revision_is_whole() {
+    // Commands begin no history, so their revisions have no events.
+    for commands in [0, 1, 2] {
+        let node = Node::start(NodeConfig::in_memory("n1"), Kv).await.expect("it starts");
+        node.ready().await.expect("it leads");
+        let document = Document::parse(&"1".into()).expect("JSON");
+        for _ in 0..commands {
+            let put = Command::Put { key: key(0), document: document.clone(), condition: None };
+            node.write(put.encode()).await.expect("it is written");
+        }
+        let app = routes(Store::new(node));
+        let first_response = async |start_revision| {
+            let watchers = [watcher(0, 9, start_revision)];
+            let mut next = open(&app, &watchers, false).await;
+            assert!(next().await.created);
+            let response = next().await;
+            (response.compact_revision, response.events.len())
+        };
+        put_all(&app, 0..2, 1).await;
+        let begins = commands.max(1);
+        assert_eq!(first_response(begins).await, if commands == 0 { (0, 2) } else { (begins + 1, 0) });
+        assert_eq!(first_response(begins + 1).await, (0, 2));
+
+        let compact = CompactionRequest { revision: begins + 1, physical: true };
+        let _: HeaderOnly = call(&app, "KV/Compact", compact).await.expect("it compacts");
+        assert_eq!(first_response(begins).await, (begins + 1, 0));
+        assert_eq!(first_response(begins + 1).await, (0, 2), "a compaction keeps the events of its revision");
+    }
+}
+
+#[tokio::test]
+async fn oversized_watch_key_is_rejected_and_the_stream_stays_open() {
+    let app = start().await;
+    let lens = [(KEY_BYTES_MAX + 1, 0), (1, KEY_BYTES_MAX + 2), (KEY_BYTES_MAX, 0), (KEY_BYTES_MAX, KEY_BYTES_MAX + 1)];
+    let long = |len| Bytes::from(vec![b'a'; len]);
+    let watchers = lens.map(|(key, end)| WatchCreate { key: long(key), range_end: long(end), ..Default::default() });
+    let mut next = open(&app, &watchers, false).await;
+    for is_rejected in [true, true, false, false] {
+        let WatchResponse { created, canceled, cancel_reason, .. } = next().await;
+        assert_eq!((created, canceled, cancel_reason.contains("key is too long")), (true, is_rejected, is_rejected));
+    }
+}
+
+#[tokio::test]
+async fn stream_may_use_half_of_the_free_watcher_memory() {
+    const REQUESTED: usize = 200;
+    let app = start_small().await;
+    let short = vec![watcher(0, 1, 0); REQUESTED];
+    let long = vec![WatchCreate { key: vec![b'a'; KEY_BYTES_MAX].into(), ..WatchCreate::default() }; REQUESTED];
+    let (mut first, mut second) = (open(&app, &short, false).await, open(&app, &short, false).await);
+    // A watcher counts as 1,280 bytes, and the first two of a stream as nothing.
+    assert_eq!(
+        (count_admitted(&mut first, REQUESTED).await, count_admitted(&mut second, REQUESTED).await),
+        (2 + 141, 2 + 71)
+    );
+    put_all(&app, [0], 1).await;
+    assert_eq!(second().await.events.len(), 1, "the admitted ones are served");
+    drop((first, second));
+    // With the longest key it counts as 5 KiB.
+    let freed = async {
+        while count_admitted(&mut open(&app, &long, false).await, REQUESTED).await != 2 + 36 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, freed).await.expect("the memory of closed streams is free again");
+}
+
+async fn count_admitted(next: &mut impl AsyncFnMut() -> WatchResponse, requested: usize) -> usize {
+    let mut admitted = 0;
+    for _ in 0..requested {
+        let response = next().await;
+        assert!(response.created && response.canceled == response.cancel_reason.contains("too many watchers"));
+        admitted += usize::from(!response.canceled);
+    }
+    admitted
+}

@@ -1,0 +1,134 @@
+//! The places for connections, and who loses one when there are too few.
+//!
+//! An address may have all places that nobody else needs. When they are taken, each newcomer displaces a connection of the address that
+//! has most. It does not wait for that one to leave, but takes a spare place: otherwise the system's queue would fill with the connections
+//! of one address, and keep out all others.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::connection::{CloseMode, ConnState};
+use super::memory_budget::GlobalBudget;
+use super::per_ip::IpTable;
+
+/// Most places for connections that were asked to leave, and have not yet.
+const SPARE_MAX: usize = 64;
+/// How long they may take if those places are taken, too.
+const EVICTION_TIMEOUT: Duration = Duration::from_millis(20);
+/// One search through all connections finds this part of them to displace.
+const EVICTION_BATCH_DIVISOR: usize = 128;
+
+/// The number of the listener, and the number of the connection, which grows.
+type ConnKey = (u64, u64);
+
+/// See the [module](self).
+#[derive(Debug)]
+pub(super) struct ConnectionLimit {
+    capacity: usize,
+    /// The spare ones, too.
+    free: Arc<Semaphore>,
+    /// The sum of all accounts.
+    pub(super) budget: Arc<GlobalBudget>,
+    connections: Mutex<BTreeMap<ConnKey, Arc<ConnState>>>,
+    /// Those that the last search has found, the next one last.
+    eviction_queue: Mutex<Vec<ConnKey>>,
+    per_ip: IpTable,
+    last_id: AtomicU64,
+}
+
+impl ConnectionLimit {
+    pub(super) fn new(capacity: usize, budget: GlobalBudget) -> Arc<Self> {
+        Arc::new(Self {
+            capacity,
+            free: Arc::new(Semaphore::new(capacity + (capacity / 8).clamp(1, SPARE_MAX))),
+            budget: Arc::new(budget),
+            connections: Mutex::default(),
+            eviction_queue: Mutex::default(),
+            per_ip: IpTable::default(),
+            last_id: AtomicU64::default(),
+        })
+    }
+
+    /// A place for a connection. Only requests that the node itself is working on can delay it, so a probe always gets one.
+    pub(super) async fn acquire(self: &Arc<Self>, listener: u64, address: SocketAddr) -> ConnectionPermit {
+        if self.connections().len() >= self.capacity {
+            self.evict_one();
+        }
+        let permit = loop {
+            if let Ok(permit) = timeout(EVICTION_TIMEOUT, self.free.clone().acquire_owned()).await {
+                break permit.expect("the semaphore is never closed");
+            }
+            self.connections().values().for_each(|connection| connection.force_evict());
+            self.evict_one();
+        };
+        let connection = Arc::new(ConnState::new(self.budget.clone(), self.per_ip.add(address.ip())));
+        let key = (listener, self.next_id());
+        self.connections().insert(key, connection.clone());
+        ConnectionPermit { limit: self.clone(), key, address, connection, _permit: permit }
+    }
+
+    /// Called once a second.
+    pub(super) fn tick(&self) {
+        self.connections().values().for_each(|connection| connection.tick());
+        lock(&self.eviction_queue).clear();
+    }
+
+    pub(super) fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Relaxed)
+    }
+
+    pub(super) fn connections(&self) -> MutexGuard<'_, BTreeMap<ConnKey, Arc<ConnState>>> {
+        lock(&self.connections)
+    }
+
+    /// Asks one connection to leave: of the address that has most, the one that is most [idle](ConnState::idleness).
+    fn evict_one(&self) {
+        let (connections, mut next) = (self.connections(), lock(&self.eviction_queue));
+        let stays = |connection: &ConnState| connection.close_mode() < CloseMode::Graceful;
+        next.retain(|key| connections.get(key).is_some_and(|connection| stays(connection)));
+        if next.is_empty() {
+            let staying = connections.iter().filter(|(_, one)| stays(one));
+            let mut ranks: Vec<_> =
+                staying.map(|(key, one)| (Reverse((one.per_ip().connections(), one.idleness())), *key)).collect();
+            let found = ranks.len() / EVICTION_BATCH_DIVISOR + 1;
+            if found < ranks.len() {
+                ranks.select_nth_unstable(found);
+                ranks.truncate(found);
+            }
+            ranks.sort_unstable();
+            next.extend(ranks.into_iter().rev().map(|(_, key)| key));
+        }
+        if let Some(connection) = next.pop().and_then(|key| connections.get(&key)) {
+            connection.evict();
+        }
+    }
+}
+
+/// The place of a connection, as long as the connection lasts.
+#[derive(Debug)]
+pub(super) struct ConnectionPermit {
+    limit: Arc<ConnectionLimit>,
+    key: ConnKey,
+    pub(super) address: SocketAddr,
+    pub(super) connection: Arc<ConnState>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        self.limit.connections().remove(&self.key);
+        self.limit.per_ip.remove(self.address.ip());
+        self.connection.release();
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,210 @@
+//! The socket as `h2` sees it. A connection works in turns: it reads a limited amount, and writes all that is ready at once.
+//!
+//! By itself, `h2` reads as long as there is something before it shows the first request, and makes a system call for nearly every answer.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::authority::AuthorityRewriter;
+use super::frames::FrameScanner;
+use crate::http::socket::ClientSocket;
+use crate::request_log::ConnectionCounters;
+
+/// After so many bytes or frames, nothing more is read in a turn. `h2` keeps room for as many frames as ever waited in it.
+const READ_BYTES_MAX: usize = 32 << 10;
+const READ_FRAMES_MAX: usize = 128;
+/// While responses wait for the client, it earns a frame with every so many bytes that it takes, and can save so many. So renewals, pings and
+/// cancellations are read, and a client that takes nothing causes no more responses: even refusals need memory.
+const BYTES_PER_FRAME: usize = 256;
+const CREDIT_FRAMES_MAX: usize = 512;
+/// So many bytes are written without waiting for the end of the turn.
+const WRITE_BUFFER_BYTES: usize = 48 << 10;
+
+/// Only the task of the connection takes the lock, itself and through `h2`.
+#[derive(Debug)]
+pub(super) struct BatchedIo(Mutex<BatchedIoState>);
+
+#[derive(Debug)]
+struct BatchedIoState {
+    socket: ClientSocket,
+    stats: Arc<ConnectionCounters>,
+    /// `None` once the client is known not to need it.
+    rewriter: Option<AuthorityRewriter>,
+    write_buf: Vec<u8>,
+    /// Bytes that were read in this turn, and the frames that still may be.
+    read: usize,
+    frames_left: usize,
+    credit_bytes: usize,
+    frames: FrameScanner,
+    /// What has arrived behind the last frame that could be read.
+    read_ahead: Bytes,
+    has_received: bool,
+}
+
+impl BatchedIo {
+    pub(super) fn new(socket: ClientSocket, stats: Arc<ConnectionCounters>) -> Self {
+        Self(Mutex::new(BatchedIoState {
+            socket,
+            stats,
+            rewriter: Some(AuthorityRewriter::new()),
+            write_buf: Vec::new(),
+            read: 0,
+            frames_left: READ_FRAMES_MAX,
+            credit_bytes: CREDIT_FRAMES_MAX * BYTES_PER_FRAME,
+            frames: FrameScanner::new(),
+            read_ahead: Bytes::new(),
+            has_received: false,
+        }))
+    }
+
+    pub(super) fn start_batch(&self) {
+        let mut state = self.state();
+        (state.read, state.frames_left) = (0, READ_FRAMES_MAX);
+    }
+
+    pub(super) fn frames_in_batch(&self) -> usize {
+        READ_FRAMES_MAX - self.state().frames_left
+    }
+
+    /// Writes what was gathered.
+    pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.state();
+        let was_full = state.write_buf.len() >= WRITE_BUFFER_BYTES;
+        let sent = state.poll_write_below(1, cx);
+        if was_full && state.write_buf.len() < WRITE_BUFFER_BYTES {
+            // `h2` may be waiting for this room.
+            cx.waker().wake_by_ref();
+        }
+        ready!(sent)?;
+        Pin::new(&mut state.socket).poll_flush(cx)
+    }
+
+    pub(super) fn has_buffered(&self) -> bool {
+        !self.state().write_buf.is_empty()
+    }
+
+    /// Whether the client has sent anything since the last call.
+    pub(super) fn take_received(&self) -> bool {
+        std::mem::take(&mut self.state().has_received)
+    }
+
+    fn state(&self) -> MutexGuard<'_, BatchedIoState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl BatchedIoState {
+    fn poll_receive(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.rewriter.take_if(|rewriter| rewriter.is_done());
+        let Some(rewriter) = &mut self.rewriter else { return Pin::new(&mut self.socket).poll_read(cx, buf) };
+        while !rewriter.read_into(buf) {
+            let mut arrived = [0; 4096];
+            let mut arrived = ReadBuf::new(&mut arrived);
+            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut arrived))?;
+            if arrived.filled().is_empty() {
+                break;
+            }
+            rewriter.push(arrived.filled());
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Reads up to the start of the first frame that is not `allowed`, which must be one at least.
+    fn poll_frames(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+        allowed: &mut usize,
+    ) -> Poll<io::Result<()>> {
+        if !self.read_ahead.is_empty() {
+            let passed = self.frames.scan(&self.read_ahead[..self.read_ahead.len().min(buf.remaining())], allowed);
+            buf.put_slice(&self.read_ahead[..passed]);
+            self.read_ahead.advance(passed);
+            return Poll::Ready(Ok(()));
+        }
+        let before = buf.filled().len();
+        ready!(self.poll_receive(cx, buf))?;
+        let end = before + self.frames.scan(&buf.filled()[before..], allowed);
+        self.read_ahead = Bytes::copy_from_slice(&buf.filled()[end..]);
+        buf.set_filled(end);
+        Poll::Ready(Ok(()))
+    }
+
+    /// Writes until fewer than so many bytes are left.
+    fn poll_write_below(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.write_buf.len() >= bytes {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.write_buf))? {
+                0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
+                written => {
+                    self.stats.record_bytes(self.write_buf.drain(..written).len());
+                    self.credit_bytes = (self.credit_bytes + written).min(CREDIT_FRAMES_MAX * BYTES_PER_FRAME);
+                }
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncRead for &BatchedIo {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.state();
+        let is_blocked = state.poll_write_below(WRITE_BUFFER_BYTES, cx)?.is_pending();
+        if state.read >= READ_BYTES_MAX || state.frames_left == 0 {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let allowed =
+            if is_blocked { state.frames_left.min(state.credit_bytes / BYTES_PER_FRAME) } else { state.frames_left };
+        if allowed == 0 {
+            return Poll::Pending;
+        }
+        let (before, mut left) = (buf.filled().len(), allowed);
+        ready!(state.poll_frames(cx, buf, &mut left))?;
+        state.frames_left -= allowed - left;
+        state.credit_bytes -= if is_blocked { (allowed - left) * BYTES_PER_FRAME } else { 0 };
+        state.read += buf.filled().len() - before;
+        state.stats.record_bytes(buf.filled().len() - before);
+        state.has_received = true;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for &BatchedIo {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut state = self.state();
+        ready!(state.poll_write_below(WRITE_BUFFER_BYTES, cx))?;
+        let before = state.write_buf.len();
+        for buf in bufs {
+            let free_bytes = WRITE_BUFFER_BYTES - state.write_buf.len();
+            state.write_buf.extend_from_slice(&buf[..buf.len().min(free_bytes)]);
+        }
+        Poll::Ready(Ok(state.write_buf.len() - before))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// The end of the turn does it.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(cx))?;
+        Pin::new(&mut self.state().socket).poll_shutdown(cx)
+    }
+}

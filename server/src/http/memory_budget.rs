@@ -1,0 +1,208 @@
+//! The memory of clients: for each connection, for each address, and for all.
+//!
+//! Each [`BudgetKind`] has its own limit, so that long listings make no write fail. An address gets two thirds of what the others leave: one that
+//! is alone gets the limit, and there is always something left for the next. One connection gets half of the limit at most, and a little even
+//! beyond that, until its address or all together have much more: a modest client is served whatever a few others do.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use crate::memory::MemoryShares;
+
+/// A message of this size is not counted: the price of its stream includes it.
+pub(super) const SMALL_BYTES: usize = 4 << 10;
+/// What a connection may hold for each use even if the node has nothing left.
+const GUARANTEED_BYTES: usize = 128 << 10;
+/// A larger message counts as this much, and as no more than one connection gets. Otherwise it would exclude all others while it is read.
+const CHARGE_BYTES_MAX: usize = 32 << 20;
+
+/// What memory is held for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum BudgetKind {
+    /// Open streams, with their heads.
+    Streams,
+    /// Messages that arrive, or are worked on.
+    Requests,
+    /// Messages that the client has not taken yet.
+    Responses,
+    /// Heads, bodies and answers of HTTP/1.1, where a connection holds one at a time.
+    Http1,
+}
+
+/// What all connections hold, and the limits.
+#[derive(Debug)]
+pub(super) struct GlobalBudget {
+    pub(super) used: UsedBytes,
+    /// For one address, by use. All together may have twice as much; for answers, three times.
+    bytes_max: [usize; 4],
+}
+
+impl GlobalBudget {
+    /// More memory would only let slow clients hold more.
+    const BYTES_MAX: [usize; 4] = [512 << 20, 128 << 20, 256 << 20, 64 << 20];
+    /// The largest page of the REST API must fit.
+    const HTTP1_BYTES_MIN: usize = 8 << 20;
+
+    pub(super) fn new(shares: MemoryShares) -> Self {
+        let parts = [
+            shares.streams / 2,
+            shares.requests / 2,
+            shares.responses / 3,
+            (shares.http1 / 2).max(Self::HTTP1_BYTES_MIN),
+        ];
+        Self { used: UsedBytes::default(), bytes_max: std::array::from_fn(|at| parts[at].min(Self::BYTES_MAX[at])) }
+    }
+
+    pub(super) fn bytes_max(&self, kind: BudgetKind) -> usize {
+        self.bytes_max[kind as usize]
+    }
+}
+
+#[cfg(test)]
+impl Default for GlobalBudget {
+    fn default() -> Self {
+        Self { used: UsedBytes::default(), bytes_max: Self::BYTES_MAX }
+    }
+}
+
+/// An address that holds no more than this for [`BudgetKind::Http1`] has twice the limit. So it takes about fifty others to keep it out, not five.
+const GUARANTEED_PER_IP_BYTES: usize = 2 << 20;
+
+/// Bytes for each use. Threads that claim at the same moment may each pass a limit by one claim.
+#[derive(Debug, Default)]
+pub(super) struct UsedBytes([AtomicUsize; 4]);
+
+impl UsedBytes {
+    pub(super) fn bytes(&self, kind: BudgetKind) -> usize {
+        self.0[kind as usize].load(Relaxed)
+    }
+}
+
+/// What one connection holds.
+#[derive(Debug)]
+pub(super) struct MemoryBudget {
+    own: UsedBytes,
+    per_ip: Arc<UsedBytes>,
+    global: Arc<GlobalBudget>,
+}
+
+impl MemoryBudget {
+    pub(super) fn new(global: Arc<GlobalBudget>, per_ip: Arc<UsedBytes>) -> Arc<Self> {
+        Arc::new(Self { own: UsedBytes::default(), per_ip, global })
+    }
+
+    /// Whether the connection may hold this much more.
+    pub(super) fn has_capacity(&self, kind: BudgetKind, bytes: usize) -> bool {
+        self.is_within(kind, bytes, self.global.bytes_max(kind))
+    }
+
+    /// `None` if there is no room.
+    pub(super) fn try_charge(self: &Arc<Self>, kind: BudgetKind, bytes: usize) -> Option<Charge> {
+        self.has_capacity(kind, bytes).then(|| self.charge(kind, bytes))
+    }
+
+    /// For a piece of an endless stream, which a refusal would end: twice the usual limits hold.
+    pub(super) fn overcommit(self: &Arc<Self>, kind: BudgetKind, bytes: usize) -> Option<Charge> {
+        self.is_within(kind, bytes, 2 * self.global.bytes_max(kind)).then(|| self.charge(kind, bytes))
+    }
+
+    /// Takes so many more bytes for [`BudgetKind::Http1`], if all of them fit. They count until [`MemoryBudget::release`].
+    pub(super) fn reserve(&self, bytes: usize) -> bool {
+        let is_modest = self.per_ip.bytes(BudgetKind::Http1).saturating_add(bytes) <= GUARANTEED_PER_IP_BYTES;
+        let bytes_max = self.global.bytes_max(BudgetKind::Http1) * if is_modest { 2 } else { 1 };
+        let fits = self.load(BudgetKind::Http1).saturating_add(bytes) <= bytes_max;
+        if fits {
+            self.add(BudgetKind::Http1, bytes);
+        }
+        fits
+    }
+
+    pub(super) fn reserved(&self) -> usize {
+        self.own.bytes(BudgetKind::Http1)
+    }
+
+    pub(super) fn release(&self) {
+        // It is nearly always 0.
+        if let bytes @ 1.. = self.reserved() {
+            self.subtract(BudgetKind::Http1, bytes);
+        }
+    }
+
+    /// What counts against the limit for this address: its own bytes, and two thirds of those of the others.
+    fn load(&self, kind: BudgetKind) -> usize {
+        (self.per_ip.bytes(kind) + 2 * self.global.used.bytes(kind)) / 3
+    }
+
+    fn add(&self, kind: BudgetKind, bytes: usize) {
+        for used in [&self.own, &self.per_ip, &self.global.used] {
+            used.0[kind as usize].fetch_add(bytes, Relaxed);
+        }
+    }
+
+    fn subtract(&self, kind: BudgetKind, bytes: usize) {
+        for used in [&self.own, &self.per_ip, &self.global.used] {
+            used.0[kind as usize].fetch_sub(bytes, Relaxed);
+        }
+    }
+
+    fn is_within(&self, kind: BudgetKind, bytes: usize, bytes_max: usize) -> bool {
+        let own = self.own.bytes(kind);
+        let is_guaranteed = || {
+            let usual = self.global.bytes_max(kind);
+            self.per_ip.bytes(kind) < usual + usual / 4 && self.global.used.bytes(kind) < 2 * usual
+        };
+        (own.saturating_add(bytes) <= GUARANTEED_BYTES && is_guaranteed())
+            || (own < bytes_max / 2 && self.load(kind) < bytes_max)
+    }
+
+    fn charge(self: &Arc<Self>, kind: BudgetKind, bytes: usize) -> Charge {
+        let bytes = bytes.min(CHARGE_BYTES_MAX).min(self.global.bytes_max(kind) / 2);
+        self.add(kind, bytes);
+        Charge { budget: self.clone(), kind, bytes }
+    }
+}
+
+/// Bytes that count until this is dropped.
+#[derive(Debug)]
+pub(super) struct Charge {
+    budget: Arc<MemoryBudget>,
+    kind: BudgetKind,
+    bytes: usize,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.budget.subtract(self.kind, self.bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_gets_at_most_half_and_a_guaranteed_minimum() {
+        let (global, address) = (Arc::new(GlobalBudget::default()), Arc::new(UsedBytes::default()));
+        let [a, b, c] = [(); 3].map(|()| MemoryBudget::new(global.clone(), address.clone()));
+        let fill = |one: &Arc<MemoryBudget>, bytes| {
+            Vec::from_iter(std::iter::from_fn(|| one.try_charge(BudgetKind::Responses, bytes)))
+        };
+        let charges = [fill(&a, 1 << 20), fill(&b, 32 << 20), fill(&c, 1 << 20), fill(&c, 64 << 10)];
+        assert_eq!(charges.each_ref().map(Vec::len), [128, 4, 0, 2]);
+        assert!(
+            a.has_capacity(BudgetKind::Requests, 1 << 20) && a.overcommit(BudgetKind::Responses, 1 << 20).is_some()
+        );
+        drop(charges);
+        assert_eq!(global.used.bytes(BudgetKind::Responses), 0);
+    }
+
+    #[test]
+    fn ip_gets_two_thirds_of_the_remainder_and_a_guaranteed_minimum() {
+        let global = Arc::new(GlobalBudget::default());
+        let budgets = [(); 8].map(|()| MemoryBudget::new(global.clone(), Arc::default()));
+        let mib = budgets.each_ref().map(|budget| (0..100).take_while(|_| budget.reserve(1 << 20)).count());
+        assert_eq!(mib, [64, 21, 7, 2, 2, 2, 2, 2]);
+        budgets.iter().for_each(|budget| budget.release());
+        assert_eq!(global.used.bytes(BudgetKind::Http1), 0);
+    }
+}

@@ -1,0 +1,83 @@
+//! What all connections from one address have in common.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Semaphore;
+
+use super::memory_budget::UsedBytes;
+use crate::origin::network_of;
+
+/// So many handshakes of an address may be under way whatever the others do.
+const HANDSHAKES_PER_IP: usize = 8;
+/// So many of them may stand in the common queue for the processor.
+const CPU_PERMITS_PER_IP: usize = 2;
+
+/// See the [module](self).
+#[derive(Debug)]
+pub(super) struct IpState {
+    connections: AtomicUsize,
+    /// The sum of their accounts.
+    pub(super) used: Arc<UsedBytes>,
+    pub(super) handshakes: Semaphore,
+    pub(super) cpu_permits: Semaphore,
+}
+
+impl Default for IpState {
+    fn default() -> Self {
+        Self {
+            connections: AtomicUsize::default(),
+            used: Arc::default(),
+            handshakes: Semaphore::new(HANDSHAKES_PER_IP),
+            cpu_permits: Semaphore::new(CPU_PERMITS_PER_IP),
+        }
+    }
+}
+
+impl IpState {
+    pub(super) fn connections(&self) -> usize {
+        self.connections.load(Relaxed)
+    }
+}
+
+/// The addresses that have a connection.
+#[derive(Debug, Default)]
+pub(super) struct IpTable(Mutex<BTreeMap<IpAddr, Arc<IpState>>>);
+
+impl IpTable {
+    /// Counts a connection, until [`IpTable::remove`].
+    pub(super) fn add(&self, address: IpAddr) -> Arc<IpState> {
+        let mut all = self.all();
+        let source = all.entry(network_of(address)).or_default();
+        source.connections.fetch_add(1, Relaxed);
+        source.clone()
+    }
+
+    pub(super) fn remove(&self, address: IpAddr) {
+        let (mut all, network) = (self.all(), network_of(address));
+        if all.get(&network).is_some_and(|source| source.connections.fetch_sub(1, Relaxed) == 1) {
+            all.remove(&network);
+        }
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Arc<IpState>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ip_state_is_shared_per_host_and_dropped_with_last_connection() {
+        let sources = IpTable::default();
+        let addresses = ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "2001:db8::1", "2001:db8::2:1", "2001:db8:0:1::1"];
+        let addresses = addresses.map(|address| address.parse().expect(address));
+        assert_eq!(addresses.map(|address| sources.add(address).connections()), [1, 2, 1, 1, 2, 1]);
+        addresses.into_iter().for_each(|address| sources.remove(address));
+        assert!(sources.all().is_empty());
+    }
+}

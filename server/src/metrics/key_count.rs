@@ -1,0 +1,131 @@
+//! How many keys and leases there are. Counting leases takes a pass over them, and so does counting keys in store format 1.
+//!
+//! A small store is counted for each scrape. A large one is counted in the background, seldom, and scrapes show the last result.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use openraft_rt::{AsyncRuntime, Instant};
+use quorate::inside::{Moment, Platform};
+use quorate::{Consistency, LogId, Node, StateRef, View};
+use quorate_kv::api::RangeRequest;
+
+use super::page::MetricsPage;
+
+/// A store is small if a pass takes no longer than this; or if it has no more keys and leases than that, however busy the machine was.
+const SMALL_DURATION_MAX: Duration = Duration::from_millis(5);
+const SMALL_COUNT_MAX: u64 = 100;
+/// After a pass over a large store there is none for so many times as long as it took: counting gets 0.2% of a core.
+const COOLDOWN_FACTOR: u32 = 500;
+/// So long a scrape waits for the pass over a store that is not known to be large.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// See the [module](self). Clones are the same.
+#[derive(Clone)]
+pub(super) struct KeyCounter<P: Platform> {
+    node: Node<P>,
+    state: Arc<Mutex<KeyCounterState<P>>>,
+}
+
+struct KeyCounterState<P: Platform> {
+    /// The last pass, and when it ended.
+    last: Option<(CountSample, Moment<P>)>,
+    is_counting: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct CountSample {
+    keys: u64,
+    leases: u64,
+    /// The last entry of the state that was counted.
+    applied: Option<LogId>,
+    took: Duration,
+}
+
+impl<P: Platform> KeyCounter<P> {
+    pub(super) fn new(node: Node<P>) -> Self {
+        Self { node, state: Arc::new(Mutex::new(KeyCounterState { last: None, is_counting: false })) }
+    }
+
+    /// Begins a pass if one is due, and waits for a short one.
+    pub(super) async fn refresh(&self) {
+        let Ok(view) = self.node.read(Consistency::Stale).await else { return };
+        let may_be_small = {
+            let mut state = self.lock();
+            if state.is_counting || state.last.is_some_and(|(last, at)| !last.is_stale(view.applied(), at.elapsed())) {
+                return;
+            }
+            state.is_counting = true;
+            state.last.is_none_or(|(last, _)| last.is_small())
+        };
+        // In a task, so that it ends also if the client goes away.
+        let counting = P::Runtime::spawn(self.clone().count(view));
+        if may_be_small {
+            drop(P::Runtime::timeout(SCRAPE_TIMEOUT, counting).await);
+        }
+    }
+
+    pub(super) fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        let Some((last, _)) = self.lock().last else { return Ok(()) };
+        page.gauge(&["quorate_keys", "etcd_debugging_mvcc_keys_total"], "Keys, when last counted.", last.keys)?;
+        page.gauge(&["quorate_leases"], "Leases, when last counted.", last.leases)
+    }
+
+    async fn count(self, view: View) {
+        let applied = view.applied();
+        let sample = self.node.query(&view, move |state| CountSample::measure::<P>(state, applied)).await;
+        let mut state = self.lock();
+        state.is_counting = false;
+        // A node that cannot read its state stops, and says why.
+        if let Ok(Some(sample)) = sample {
+            state.last = Some((sample, Moment::<P>::now()));
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, KeyCounterState<P>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl CountSample {
+    fn measure<P: Platform>(state: &dyn StateRef, applied: Option<LogId>) -> Option<Self> {
+        let started = Moment::<P>::now();
+        let all =
+            RangeRequest { key: "\0".into(), range_end: "\0".into(), count_only: true, ..RangeRequest::default() };
+        let keys = quorate_kv::range(state, &all).ok()?.count.unsigned_abs();
+        let mut leases = 0;
+        quorate_kv::each_lease(state, 0, &mut |_| {
+            leases += 1;
+            true
+        });
+        Some(Self { keys, leases, applied, took: started.elapsed() })
+    }
+
+    fn is_small(&self) -> bool {
+        self.took <= SMALL_DURATION_MAX || self.keys + self.leases <= SMALL_COUNT_MAX
+    }
+
+    /// Whether a state that has `applied` this entry is counted again, at this `age` of the pass.
+    fn is_stale(&self, applied: Option<LogId>, age: Duration) -> bool {
+        applied != self.applied && (self.is_small() || age >= self.took.saturating_mul(COOLDOWN_FACTOR))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_store_is_recounted_and_a_large_one_only_after_a_cooldown() {
+        let (second, changed) = (Duration::from_secs(1), Some(LogId::default()));
+        let large = CountSample { keys: 5_000_000, leases: 0, applied: None, took: second };
+        assert!(!large.is_stale(changed, second * 499));
+        assert!(large.is_stale(changed, second * 500));
+        assert!(!large.is_stale(None, Duration::MAX));
+        for small in [CountSample { keys: SMALL_COUNT_MAX, ..large }, CountSample { took: SMALL_DURATION_MAX, ..large }]
+        {
+            assert!(small.is_stale(changed, Duration::ZERO));
+        }
+    }
+}

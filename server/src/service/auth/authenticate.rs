@@ -1,0 +1,177 @@
+//! From a token, a password or a certificate to the user.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate::inside::Platform;
+use quorate::{Consistency, View};
+use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Proof, User};
+
+use super::AuthView;
+use super::token::AuthToken;
+use crate::service::{Error, ServiceError, Store};
+
+/// What a request brings to show who sends it. It has no `Debug`.
+pub(crate) enum Credentials {
+    Token(String),
+    Password { name: String, password: String },
+}
+
+/// A user whose password is right, and the time of the cluster.
+struct VerifiedUser {
+    user: User,
+    now: Duration,
+}
+
+impl Credentials {
+    /// etcd's clients send a token as `token`, or as `authorization` without a scheme.
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
+        let value = headers.get(header::AUTHORIZATION).or_else(|| headers.get("token"))?;
+        let text = String::from_utf8_lossy(value.as_bytes());
+        let (scheme, rest) = text.split_once(' ').map_or(("", text.trim()), |(scheme, rest)| (scheme, rest.trim()));
+        let basic = scheme.eq_ignore_ascii_case("basic").then(|| String::from_utf8(STANDARD.decode(rest).ok()?).ok());
+        Some(match basic.flatten().as_ref().and_then(|pair| pair.split_once(':')) {
+            Some((name, password)) => Self::Password { name: name.to_owned(), password: password.to_owned() },
+            None if rest.is_empty() => return None,
+            None => Self::Token(rest.to_owned()),
+        })
+    }
+}
+
+impl<P: Platform> Store<P> {
+    /// A token for the user who has this password.
+    pub(crate) async fn login(&self, name: &str, password: &str) -> Result<String, Error> {
+        let AuthView { view, is_confirmed } = self.auth_view().await?;
+        if !is_auth_enabled(&view)? {
+            return Err(if is_confirmed { ServiceError::AuthNotEnabled.into() } else { unconfirmed_error() });
+        }
+        let VerifiedUser { user, now } = self.verify_password(name, password, view).await?;
+        let token = AuthToken { name: name.to_owned(), revision: user.secret_revision, issued: now };
+        let text = token.signed(&user.secret, self.node.cluster_id());
+        self.auth.sessions.add(self.auth.sessions.key(&[&text]), user_caller(name, Proof::Token(token.revision)));
+        self.audit(Some(name), "login", "", None);
+        Ok(text)
+    }
+
+    pub(super) fn by_certificate(&self) -> Option<Arc<Caller>> {
+        Some(user_caller(self.context.origin.certificate_name.as_ref()?, Proof::Certificate(())))
+    }
+
+    /// A store that requires no login ignores what is wrong: a proxy may pass on credentials of its own.
+    pub(super) async fn authenticate(&mut self, credentials: Credentials) -> Result<Option<Arc<Caller>>, Error> {
+        let (name, password) = match credentials {
+            Credentials::Token(text) => return self.by_token(&text).await,
+            Credentials::Password { name, password } => (name, password),
+        };
+        let Ok(mut view) = self.node.read(Consistency::Stale).await else { return Ok(self.ignore_credentials(false)) };
+        if !is_auth_enabled(&view)? {
+            let newest = self.auth_view().await?;
+            if !is_auth_enabled(&newest.view)? {
+                return Ok(self.ignore_credentials(newest.is_confirmed));
+            }
+            view = newest.view;
+        }
+        match self.verify_password(&name, &password, view).await {
+            Ok(VerifiedUser { user, .. }) => Ok(Some(user_caller(&name, Proof::Password(user.password_revision)))),
+            Err(Error::Service(ServiceError::AuthNotEnabled)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn ignore_credentials(&mut self, is_confirmed: bool) -> Option<Arc<Caller>> {
+        self.context.is_unconfirmed = !is_confirmed;
+        None
+    }
+
+    async fn by_token(&mut self, text: &str) -> Result<Option<Arc<Caller>>, Error> {
+        let key = self.auth.sessions.key(&[text]);
+        if let Some(caller) = self.auth.sessions.find(&key) {
+            return Ok(Some(caller));
+        }
+        let Ok(AuthView { view, is_confirmed }) = self.auth_view().await else {
+            return Ok(self.ignore_credentials(false));
+        };
+        let is_signed = |token: &AuthToken| {
+            let user = view.query(|state| User::read(state, &token.name)).ok().flatten();
+            user.is_some_and(|user| AuthToken::verify(text, &user.secret, self.node.cluster_id()))
+        };
+        let is_unexpired = |token: &AuthToken| view.now().saturating_sub(token.issued) < self.options.token_ttl;
+        let Some(token) = AuthToken::parse(text).filter(is_unexpired).filter(is_signed) else {
+            return match is_auth_enabled(&view)? {
+                false => Ok(self.ignore_credentials(is_confirmed)),
+                true => Err(if is_confirmed { PermissionError::Revoked.into() } else { unconfirmed_error() }),
+            };
+        };
+        let caller = user_caller(&token.name, Proof::Token(token.revision));
+        // Without the leader, the time of the cluster is not known.
+        if is_confirmed {
+            self.auth.sessions.add(key, caller.clone());
+        }
+        Ok(Some(caller))
+    }
+
+    /// A password that was right at this node before is not hashed again, if the user still has it in `view`.
+    async fn verify_password(&self, name: &str, password: &str, view: View) -> Result<VerifiedUser, Error> {
+        let (sessions, throttle, address) = (&self.auth.sessions, &self.auth.throttle, self.context.origin.address);
+        let key = sessions.key(&[name, password]);
+        let verified = |view: &View, user| VerifiedUser { user, now: view.now() };
+        let cached = |view: &View| {
+            let (caller, user) = (sessions.find(&key)?, view.query(|state| User::read(state, name)).ok()??);
+            matches!(*caller, Caller::User { proof: Proof::Password(at), .. } if at == user.password_revision)
+                .then(|| verified(view, user))
+        };
+        // Under a brake even a right password waits: a quick answer would tell a guesser that it is right.
+        if throttle.is_free(address, name)
+            && let Some(verified) = cached(&view)
+        {
+            return Ok(verified);
+        }
+        drop(view);
+        let mut attempt = throttle.start(address, name).await?;
+        // Those that have waited for the first check go on at once. If each held the brake for a round trip, the queue might never end.
+        if let Some(verified) = cached(&self.node.read(Consistency::Stale).await?) {
+            attempt.succeed();
+            return Ok(verified);
+        }
+        let AuthView { view, is_confirmed } = self.auth_view().await?;
+        if !is_auth_enabled(&view)? {
+            attempt.succeed();
+            return Err(if is_confirmed { ServiceError::AuthNotEnabled.into() } else { unconfirmed_error() });
+        }
+        if let Some(verified) = cached(&view) {
+            attempt.succeed();
+            return Ok(verified);
+        }
+        let found = view.query(|state| User::read(state, name))?.map(|user| verified(&view, user));
+        drop(view);
+        attempt.acquire_address().await?;
+        let hash = found.as_ref().map_or("", |found| &found.user.password_hash);
+        let is_correct = self.auth.hasher.verify::<P>(password, hash).await?;
+        let Some(verified) = found.filter(|_| is_correct) else {
+            self.audit(Some(name), "login", "", Some("wrong name or password"));
+            attempt.fail().await;
+            return Err(if is_confirmed { ServiceError::WrongPassword.into() } else { unconfirmed_error() });
+        };
+        sessions.add(key, user_caller(name, Proof::Password(verified.user.password_revision)));
+        attempt.succeed();
+        self.audit(Some(name), "password accepted", "", None);
+        Ok(verified)
+    }
+}
+
+fn user_caller(name: &str, proof: Proof) -> Arc<Caller> {
+    Arc::new(Caller::User { name: name.to_owned(), proof })
+}
+
+fn is_auth_enabled(view: &View) -> Result<bool, Error> {
+    Ok(view.query(|state| AuthStatus::read(state).is_required)?)
+}
+
+pub(super) fn unconfirmed_error() -> Error {
+    let why = "this node does not accept the login, and cannot ask a leader whether it is newer than what it knows; check it, or \
+               try another node";
+    Error::NotReady(why.to_owned())
+}

@@ -1,0 +1,213 @@
+//! Slows down those who guess passwords. Nobody is locked out: a brake holds one address, and only for a moment after each failure.
+//!
+//! There is one for each name at an address, and one for the address. Each lets one attempt through at a time. An attempt counts as failed unless
+//! it is excused, so it does not help to hang up.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use openraft_rt::{AsyncRuntime, Instant};
+use quorate::inside::{Moment, Platform};
+use quorate_kv::auth::NAME_BYTES_MAX;
+
+use crate::origin::network_of;
+use crate::service::ServiceError;
+
+/// So many failures cost no time: for one name, and for all names at an address.
+const FREE_FAILURES_PER_NAME: u32 = 2;
+const FREE_FAILURES_PER_IP: u32 = 20;
+/// The pause after the next failure. It doubles with each further one.
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Failures are forgotten after so long without one.
+const FAILURE_TTL: Duration = Duration::from_secs(60);
+/// An attempt is refused if it has waited so long, or if so many wait already.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+const WAITERS_MAX: usize = 1024;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const ENTRIES_MAX: usize = 10_000;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct ThrottleKey {
+    address: Option<IpAddr>,
+    name: Option<Vec<u8>>,
+}
+
+struct ThrottleEntry<P: Platform> {
+    failures: u32,
+    open_at: Moment<P>,
+    is_held: bool,
+    /// The attempts that have it, or wait for it.
+    attempts: usize,
+}
+
+/// See the [module](self).
+pub(super) struct LoginThrottle<P: Platform>(Mutex<BTreeMap<ThrottleKey, ThrottleEntry<P>>>);
+
+impl<P: Platform> Default for LoginThrottle<P> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<P: Platform> LoginThrottle<P> {
+    /// Whether an attempt would not have to wait.
+    pub(super) fn is_free(&self, address: Option<IpAddr>, name: &str) -> bool {
+        let all = self.lock();
+        all.is_empty() || all.get(&ThrottleKey::of(address, name)).is_none_or(ThrottleEntry::is_free)
+    }
+
+    /// Waits until this name may be tried from this address.
+    pub(super) async fn start(&self, address: Option<IpAddr>, name: &str) -> Result<LoginAttempt<'_, P>, ServiceError> {
+        Ok(LoginAttempt { by_name: self.acquire(ThrottleKey::of(address, name)).await?, by_address: None })
+    }
+
+    async fn acquire(&self, key: ThrottleKey) -> Result<LoginPermit<'_, P>, ServiceError> {
+        let (mut permit, started) = (self.enqueue(key)?, Moment::<P>::now());
+        while !permit.try_acquire() {
+            if started.elapsed() > WAIT_TIMEOUT {
+                return Err(ServiceError::TooManyLogins);
+            }
+            P::Runtime::sleep(POLL_INTERVAL).await;
+        }
+        Ok(permit)
+    }
+
+    fn enqueue(&self, key: ThrottleKey) -> Result<LoginPermit<'_, P>, ServiceError> {
+        let (now, mut all) = (Moment::<P>::now(), self.lock());
+        if all.len() >= ENTRIES_MAX {
+            // Those of names go first: one address can make many.
+            all.retain(|key, entry| entry.attempts > 0 || (key.name.is_none() && now < entry.open_at + FAILURE_TTL));
+        }
+        let entry =
+            all.entry(key.clone()).or_insert(ThrottleEntry { failures: 0, open_at: now, is_held: false, attempts: 0 });
+        if entry.attempts >= WAITERS_MAX {
+            return Err(ServiceError::TooManyLogins);
+        }
+        entry.attempts += 1;
+        if now >= entry.open_at + FAILURE_TTL {
+            entry.failures = 0;
+        }
+        Ok(LoginPermit { throttle: self, key, is_held: false, has_succeeded: false })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ThrottleKey, ThrottleEntry<P>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ThrottleKey {
+    fn of(address: Option<IpAddr>, name: &str) -> Self {
+        Self { address: address.map(network_of), name: Some(name.bytes().take(NAME_BYTES_MAX).collect()) }
+    }
+
+    fn backoff(&self, failures: u32) -> Duration {
+        let free = if self.name.is_some() { FREE_FAILURES_PER_NAME } else { FREE_FAILURES_PER_IP };
+        failures
+            .checked_sub(free + 1)
+            .map_or(Duration::ZERO, |more| (BACKOFF_MIN * (1 << more.min(8))).min(BACKOFF_MAX))
+    }
+}
+
+impl<P: Platform> ThrottleEntry<P> {
+    fn is_free(&self) -> bool {
+        !self.is_held && self.open_at <= Moment::<P>::now()
+    }
+}
+
+/// One check of a password.
+pub(super) struct LoginAttempt<'a, P: Platform> {
+    by_name: LoginPermit<'a, P>,
+    by_address: Option<LoginPermit<'a, P>>,
+}
+
+impl<P: Platform> LoginAttempt<'_, P> {
+    /// Before the password is hashed.
+    pub(super) async fn acquire_address(&mut self) -> Result<(), ServiceError> {
+        let LoginPermit { throttle, key, .. } = &self.by_name;
+        self.by_address = Some(throttle.acquire(ThrottleKey { address: key.address, name: None }).await?);
+        Ok(())
+    }
+
+    /// It was no wrong guess.
+    pub(super) fn succeed(mut self) {
+        self.by_address.iter_mut().chain([&mut self.by_name]).for_each(|permit| permit.has_succeeded = true);
+    }
+
+    /// Returns a little after the brakes have opened again. So a client that repeats a wrong password lets the others at its address go first.
+    pub(super) async fn fail(self) {
+        let (throttle, permits) = (self.by_name.throttle, self.by_address.iter().chain([&self.by_name]));
+        let keys: Vec<_> = permits.map(|permit| permit.key.clone()).collect();
+        drop(self);
+        let open_at = keys.iter().filter_map(|key| Some(throttle.lock().get(key)?.open_at)).max();
+        if let Some(open_at) = open_at.filter(|open_at| *open_at > Moment::<P>::now()) {
+            P::Runtime::sleep_until(open_at + POLL_INTERVAL * 2).await;
+        }
+    }
+}
+
+/// An attempt at one brake.
+struct LoginPermit<'a, P: Platform> {
+    throttle: &'a LoginThrottle<P>,
+    key: ThrottleKey,
+    is_held: bool,
+    has_succeeded: bool,
+}
+
+impl<P: Platform> LoginPermit<'_, P> {
+    fn try_acquire(&mut self) -> bool {
+        if let Some(entry) = self.throttle.lock().get_mut(&self.key).filter(|entry| entry.is_free()) {
+            (entry.is_held, self.is_held) = (true, true);
+        }
+        self.is_held
+    }
+}
+
+impl<P: Platform> Drop for LoginPermit<'_, P> {
+    fn drop(&mut self) {
+        let mut all = self.throttle.lock();
+        let Some(entry) = all.get_mut(&self.key) else { return };
+        entry.attempts -= 1;
+        entry.is_held &= !self.is_held;
+        if self.is_held && !self.has_succeeded {
+            entry.failures = entry.failures.saturating_add(1);
+            entry.open_at = Moment::<P>::now() + self.key.backoff(entry.failures);
+        }
+        if entry.attempts == 0 && entry.failures == 0 {
+            all.remove(&self.key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate::inside::tokio::TokioPlatform;
+
+    use super::*;
+
+    /// How long it takes until a name may be hashed at 10.0.0.`host`. The attempt fails: its client hangs up.
+    async fn guess(throttle: &LoginThrottle<TokioPlatform>, host: u8, name: &str) -> u128 {
+        let started = tokio::time::Instant::now();
+        let mut attempt = throttle.start(Some([10, 0, 0, host].into()), name).await.expect("nobody else waits");
+        attempt.acquire_address().await.expect("nobody else waits");
+        started.elapsed().as_millis()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_logins_back_off_per_address_and_expire() {
+        let (throttle, mut waits_ms) = (LoginThrottle::default(), Vec::new());
+        for _ in 0..8 {
+            waits_ms.push(guess(&throttle, 1, "root").await);
+        }
+        assert_eq!(waits_ms, [0, 0, 0, 250, 500, 1000, 2000, 2000]);
+        assert_eq!((guess(&throttle, 2, "root").await, guess(&throttle, 1, "ann").await), (0, 0));
+        for name in 0..=FREE_FAILURES_PER_IP {
+            assert_eq!(guess(&throttle, 3, &name.to_string()).await, 0);
+        }
+        assert_eq!(guess(&throttle, 3, "one more").await, 250);
+        tokio::time::sleep(FAILURE_TTL + BACKOFF_MAX).await;
+        assert_eq!((guess(&throttle, 1, "root").await, guess(&throttle, 1, "root").await), (0, 0));
+    }
+}

@@ -1,0 +1,182 @@
+//! Who calls, and whether he may. The rules are in [`quorate_kv::auth`].
+//!
+//! ```text
+//! face ─► Store::admit(right, credentials) ─► a Store for this caller ─► writes: signed, judged in apply
+//!           sessions ◄─ tokens, passwords ◄─ brakes                      reads: judged by their own view
+//! ```
+//!
+//! Every route names the [`Authz`] that it needs, and its handler gets no store but the one that `admit` returns. A store that has admitted
+//! nobody is anonymous.
+
+mod audit;
+mod authenticate;
+mod authorize;
+mod login_throttle;
+mod password;
+mod sessions;
+mod token;
+mod users;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Bytes, Consistency, View, Written};
+use quorate_kv::KeyRange;
+use quorate_kv::auth::{AuthStatus, Caller, PermissionError, Permissions};
+
+pub(crate) use self::audit::{AuditEvent, Auditor};
+pub(crate) use self::authenticate::Credentials;
+pub(crate) use self::authorize::{Authz, RootCheck};
+pub(crate) use self::password::NewPassword;
+pub(crate) use self::users::RootPassword;
+
+use self::login_throttle::LoginThrottle;
+use self::password::PasswordPool;
+use self::sessions::SessionCache;
+use super::{Error, Store};
+use crate::origin::ClientOrigin;
+
+/// So long a node waits for the leader's word on the rights, before it goes by its own.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a store keeps about logins.
+pub(super) struct Authenticator<P: Platform> {
+    /// Whether a login was required at the last look. It only saves work: no refusal depends on it.
+    is_enabled: AtomicBool,
+    /// Whether this node is still to give root a password. Until then the store may be open to all.
+    awaits_root: AtomicBool,
+    sessions: SessionCache<P>,
+    throttle: LoginThrottle<P>,
+    hasher: PasswordPool,
+    auditor: OnceLock<Box<dyn Auditor>>,
+}
+
+impl<P: Platform> Authenticator<P> {
+    pub(super) fn new(token_ttl: Duration) -> Self {
+        let (is_enabled, awaits_root, throttle, hasher, auditor) = Default::default();
+        Self { is_enabled, awaits_root, sessions: SessionCache::new(token_ttl), throttle, hasher, auditor }
+    }
+}
+
+/// For whom a store works.
+#[derive(Clone, Default)]
+pub(super) struct CallerContext {
+    caller: Option<Arc<Caller>>,
+    origin: ClientOrigin,
+    /// Whether credentials were ignored for a state that no leader had confirmed.
+    is_unconfirmed: bool,
+}
+
+/// A view to judge by.
+struct AuthView {
+    view: View,
+    /// Whether the leader has said that there is no newer one.
+    is_confirmed: bool,
+}
+
+impl<P: Platform> Store<P> {
+    /// The same store, for what this node does by itself.
+    pub(crate) fn as_node(&self) -> Self {
+        self.with_context(CallerContext { caller: Some(Arc::new(Caller::Node)), ..CallerContext::default() })
+    }
+
+    fn with_context(&self, context: CallerContext) -> Self {
+        Self { shared: self.shared.clone(), context }
+    }
+
+    pub(crate) fn caller(&self) -> &Caller {
+        const ANONYMOUS: &Caller = &Caller::Anonymous;
+        self.context.caller.as_deref().unwrap_or(ANONYMOUS)
+    }
+
+    /// What the caller may do in this state.
+    pub(crate) fn permissions(&self, view: &View) -> Result<Permissions, Error> {
+        let permissions = view.query(|state| Permissions::of(state, self.caller()))?;
+        self.set_auth_hint(permissions.as_ref().map_or(true, Permissions::is_auth_enabled));
+        permissions.map_err(|why| self.permission_error(why))
+    }
+
+    /// Credentials that this node has not looked at may well be right.
+    fn permission_error(&self, why: PermissionError) -> Error {
+        if self.context.is_unconfirmed { authenticate::unconfirmed_error() } else { why.into() }
+    }
+
+    /// A state in which the caller may read these keys. It may have no history.
+    pub(crate) async fn read_keys(&self, consistency: Consistency, range: &KeyRange) -> Result<View, Error> {
+        let view = self.read_timed(consistency).await?;
+        self.permissions(&view)?.read(range)?;
+        Ok(view)
+    }
+
+    /// A state in which the caller is root.
+    pub(super) async fn read_as_root(&self, consistency: Consistency) -> Result<View, Error> {
+        let view = self.node.read(consistency).await?;
+        self.permissions(&view)?.root()?;
+        Ok(view)
+    }
+
+    /// A question to other members in the name of the caller, if the store asks for that.
+    pub(super) fn signed(&self, query: Bytes) -> Bytes {
+        if self.auth_enabled_hint() { self.caller().sign(query) } else { query }
+    }
+
+    /// Has a command committed in the name of the caller. It is signed only if the store asks: older programs know no signature.
+    pub(super) async fn write(&self, command: Bytes) -> Result<Written, Error> {
+        let mut signs = self.auth_enabled_hint();
+        loop {
+            let written =
+                self.write_timed(if signs { self.caller().sign(command.clone()) } else { command.clone() }).await?;
+            let Some(error) = PermissionError::from_response(&written.response) else { return Ok(written) };
+            self.set_auth_hint(true);
+            if signs || *self.caller() == Caller::Anonymous {
+                return Err(self.permission_error(error));
+            }
+            signs = true;
+        }
+    }
+
+    /// Whether this node's current state requires authentication; `false` if it cannot be read. A stale read never waits.
+    pub(crate) fn requires_authentication(&self) -> bool {
+        let Some(Ok(view)) = self.node.read(Consistency::Stale).now_or_never() else { return false };
+        view.query(|state| AuthStatus::read(state).is_required).unwrap_or(false)
+    }
+
+    /// Whether a login was required at the last look.
+    pub(super) fn auth_enabled_hint(&self) -> bool {
+        self.auth.is_enabled.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_auth_hint(&self, is_enabled: bool) {
+        // All threads read this at each request.
+        if self.auth_enabled_hint() != is_enabled {
+            self.auth.is_enabled.store(is_enabled, Ordering::Relaxed);
+        }
+    }
+
+    /// Judges by a state that may be old, but refuses only by the newest one: a right may have been given at another node a moment ago.
+    pub(super) async fn check_permission(
+        &self,
+        view: &View,
+        check: impl Fn(Permissions) -> Result<(), PermissionError>,
+    ) -> Result<(), Error> {
+        let check_in = |view: &View| Ok(check(self.permissions(view)?)?);
+        match check_in(view) {
+            Err(Error::Permission(_)) => check_in(&Box::pin(self.auth_view()).await?.view),
+            result => result,
+        }
+    }
+
+    /// An operator must get in when there is no quorum.
+    async fn auth_view(&self) -> Result<AuthView, Error> {
+        if self.node.has_leader()
+            && let Ok(Ok(view)) = P::Runtime::timeout(CONFIRM_TIMEOUT, self.read_timed(Consistency::Linearizable)).await
+        {
+            return Ok(AuthView { view, is_confirmed: true });
+        }
+        Ok(AuthView { view: self.node.read(Consistency::Stale).await?, is_confirmed: false })
+    }
+}

@@ -1,0 +1,89 @@
+//! Passwords become hashes of argon2id before they are proposed, so no log, snapshot or peer has one.
+
+use argon2::password_hash::phc::PasswordHash;
+use argon2::password_hash::{PasswordHasher, PasswordVerifier};
+use argon2::{Argon2, Params};
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use rand::Rng;
+
+use crate::service::limiter::WorkLimiter;
+use crate::service::{Error, ServiceError};
+
+/// Each hash takes a thread, and 19 MiB.
+const RUNNING_MAX: usize = 2;
+/// The most that a hash which a client brings may ask of each login.
+const MEMORY_KIB_MAX: u32 = 64 << 10;
+const PASSES_MAX: u32 = 10;
+const SALT_BYTES: usize = 16;
+
+/// What a user shall log in with. It has no `Debug`.
+pub(crate) enum NewPassword {
+    /// Only with a certificate.
+    None,
+    Plain(String),
+    /// A PHC string.
+    Hashed(String),
+}
+
+/// Lets few hashes run at a time.
+pub(super) struct PasswordPool(WorkLimiter);
+
+impl Default for PasswordPool {
+    fn default() -> Self {
+        Self(WorkLimiter::new(RUNNING_MAX))
+    }
+}
+
+impl PasswordPool {
+    /// What is stored.
+    pub(super) async fn hash<P: Platform>(&self, password: NewPassword) -> Result<String, Error> {
+        let plain = match password {
+            NewPassword::None => return Ok(String::new()),
+            NewPassword::Hashed(hash) if is_within_limits(&hash) => return Ok(hash),
+            NewPassword::Hashed(_) => return Err(ServiceError::BadHash.into()),
+            NewPassword::Plain(plain) => plain,
+        };
+        let salt = random::<P, SALT_BYTES>();
+        let hash = self.run::<P, _>(move || hash(&plain, &salt)).await?;
+        hash.ok_or_else(|| Error::Internal("the password could not be hashed".to_owned()))
+    }
+
+    /// Without a hash it takes as long: so the time does not tell which users there are.
+    pub(super) async fn verify<P: Platform>(&self, password: &str, stored: &str) -> Result<bool, Error> {
+        let (password, stored) = (password.to_owned(), stored.to_owned());
+        self.run::<P, _>(move || match PasswordHash::new(&stored) {
+            Ok(stored) => Argon2::default().verify_password(password.as_bytes(), &stored).is_ok(),
+            Err(_) => {
+                std::hint::black_box(hash(&password, &[0; SALT_BYTES]));
+                false
+            }
+        })
+        .await
+    }
+
+    async fn run<P: Platform, T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        let permit = self.0.acquire::<P>().await;
+        let done = P::Runtime::spawn_blocking(move || (work(), permit)).await;
+        done.map(|(result, _)| result).map_err(|error| Error::Internal(format!("a hash ended by itself: {error}")))
+    }
+}
+
+/// In production the runtime's generator is fit for keys.
+pub(super) fn random<P: Platform, const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    P::Runtime::thread_rng().fill_bytes(&mut bytes);
+    bytes
+}
+
+fn hash(password: &str, salt: &[u8]) -> Option<String> {
+    let hash: PasswordHash = Argon2::default().hash_password_with_salt(password.as_bytes(), salt).ok()?;
+    Some(hash.to_string())
+}
+
+fn is_within_limits(hash: &str) -> bool {
+    let parsed =
+        PasswordHash::new(hash).ok().filter(|parsed| parsed.algorithm.as_str() == "argon2id" && parsed.hash.is_some());
+    let params = parsed.and_then(|parsed| Params::try_from(&parsed).ok());
+    params.is_some_and(|params| params.m_cost() <= MEMORY_KIB_MAX && params.t_cost() <= PASSES_MAX)
+}

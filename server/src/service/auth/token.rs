@@ -1,0 +1,76 @@
+//! A token says who its user is, and when he logged in. It is signed with a secret of that user, so every node can check it, and none stores it.
+//!
+//! ```text
+//! q1.<name in base64>.<revision of the secret>.<time of the cluster in ms>.<HMAC-SHA-256 of the cluster's id and all that, in base64>
+//! ```
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use quorate_core::ClusterId;
+use ring::hmac;
+
+/// See the [module](self).
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct AuthToken {
+    pub(super) name: String,
+    pub(super) revision: u64,
+    pub(super) issued: Duration,
+}
+
+impl AuthToken {
+    pub(super) fn signed(&self, secret: &[u8], cluster: ClusterId) -> String {
+        let claim = format!("q1.{}.{}.{}", BASE64.encode(&self.name), self.revision, self.issued.as_millis());
+        format!("{claim}.{}", BASE64.encode(hmac::sign(&key(secret), &message(cluster, &claim))))
+    }
+
+    /// What a text claims. That says nothing before it is [verified](Self::verify).
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.strip_prefix("q1.")?.split('.');
+        let name = String::from_utf8(BASE64.decode(parts.next()?).ok()?).ok()?;
+        Some(Self {
+            name,
+            revision: parts.next()?.parse().ok()?,
+            issued: Duration::from_millis(parts.next()?.parse().ok()?),
+        })
+    }
+
+    pub(super) fn verify(text: &str, secret: &[u8], cluster: ClusterId) -> bool {
+        let Some((claim, signature)) = text.rsplit_once('.').filter(|_| !secret.is_empty()) else { return false };
+        BASE64
+            .decode(signature)
+            .is_ok_and(|signature| hmac::verify(&key(secret), &message(cluster, claim), &signature).is_ok())
+    }
+}
+
+fn key(secret: &[u8]) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, secret)
+}
+
+/// A restored backup is another cluster, and has forgotten what ended a token later.
+fn message(cluster: ClusterId, claim: &str) -> Vec<u8> {
+    [&cluster.0.to_be_bytes(), claim.as_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_verifies_only_unmodified_and_in_its_own_cluster() {
+        let token = AuthToken { name: "a.b".to_owned(), revision: 7, issued: Duration::from_secs(9) };
+        let text = token.signed(b"secret", ClusterId(1));
+        assert_eq!(AuthToken::parse(&text), Some(token));
+        assert!(AuthToken::verify(&text, b"secret", ClusterId(1)));
+        assert!(
+            !AuthToken::verify(&text, b"other", ClusterId(1)) && !AuthToken::verify(&text, b"secret", ClusterId(2))
+        );
+        for at in 0..text.len() {
+            let other = if &text[at..=at] == "1" { "2" } else { "1" };
+            for changed in [&[&text[..at], other, &text[at + 1..]].concat(), &text[..at]] {
+                assert!(!AuthToken::verify(changed, b"secret", ClusterId(1)), "{changed}");
+            }
+        }
+    }
+}

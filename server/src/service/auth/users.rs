@@ -1,0 +1,241 @@
+//! Shows and changes users and roles.
+
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Bytes, Consistency};
+use quorate_core::StateRef;
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::auth::{
+    self, AuthAdminError, AuthCommand, AuthResponse, AuthStatus, Password, PermissionError, Permissions, ROOT, Role,
+    RolePermission, User,
+};
+
+use super::password::{NewPassword, random};
+use crate::percent;
+use crate::service::{Error, ServiceError, Store};
+
+const SECRET_BYTES: usize = 32;
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The password of root that a node is started with. `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct RootPassword {
+    pub(crate) password: String,
+    /// Whether it also holds for a cluster that has users.
+    pub(crate) resets: bool,
+}
+
+impl<P: Platform> Store<P> {
+    /// Whether a login is required. Everybody may know that.
+    pub(crate) async fn auth_status(&self) -> Result<(ResponseHeader, AuthStatus), Error> {
+        let view = self.auth_view().await?.view;
+        Ok((self.header_of(&view)?, view.query(|state| AuthStatus::read(state))?))
+    }
+
+    pub(crate) async fn users(&self) -> Result<(ResponseHeader, Vec<(String, User)>), Error> {
+        self.list_as_root(|state| User::all(state)).await
+    }
+
+    pub(crate) async fn user(&self, name: &str) -> Result<(ResponseHeader, User), Error> {
+        self.read_checked(
+            |permissions| permissions.user(name),
+            |state| User::read(state, name).ok_or(AuthAdminError::UserNotFound),
+        )
+        .await
+    }
+
+    /// The caller, as far as this node knows; `None` if no login is required.
+    pub(crate) async fn current_user(&self) -> Result<Option<(&str, User)>, Error> {
+        let view = self.auth_view().await?.view;
+        let is_enabled = self.permissions(&view)?.is_auth_enabled();
+        let Some(name) = self.caller().name().filter(|_| is_enabled) else { return Ok(None) };
+        Ok(view.query(|state| User::read(state, name))?.map(|user| (name, user)))
+    }
+
+    pub(crate) async fn roles(&self) -> Result<(ResponseHeader, Vec<(String, Role)>), Error> {
+        self.list_as_root(|state| Role::all(state)).await
+    }
+
+    pub(crate) async fn role(&self, name: &str) -> Result<(ResponseHeader, Role), Error> {
+        self.read_checked(
+            |permissions| permissions.role(name),
+            |state| Role::read(state, name).ok_or(AuthAdminError::RoleNotFound),
+        )
+        .await
+    }
+
+    async fn list_as_root<T: Send + 'static>(
+        &self,
+        read: fn(&dyn StateRef) -> T,
+    ) -> Result<(ResponseHeader, T), Error> {
+        let view = self.read_timed(Consistency::Linearizable).await?;
+        self.permissions(&view)?.root()?;
+        Ok((self.header_of(&view)?, self.query(&view, read).await?))
+    }
+
+    async fn read_checked<T>(
+        &self,
+        check: impl FnOnce(&Permissions) -> Result<(), PermissionError>,
+        read: impl FnOnce(&dyn StateRef) -> Result<T, AuthAdminError>,
+    ) -> Result<(ResponseHeader, T), Error> {
+        let view = self.read_timed(Consistency::Linearizable).await?;
+        check(&self.permissions(&view)?)?;
+        Ok((self.header_of(&view)?, view.query(read)??))
+    }
+
+    /// Switches the login on or off. It is not switched on if root could not get in afterwards.
+    pub(crate) async fn set_auth_enabled(&self, is_required: bool) -> Result<(ResponseHeader, AuthStatus), Error> {
+        let read = |state: &dyn StateRef| Ok((AuthStatus::read(state), User::read(state, ROOT)));
+        let (header, (login, root)) = self.read_checked(Permissions::root, read).await?;
+        if login.is_required == is_required {
+            return Ok((header, login));
+        }
+        let has_certificate = self.context.origin.certificate_name.as_deref() == Some(ROOT);
+        if is_required && !has_certificate && root.is_some_and(|root| root.password_hash.is_empty()) {
+            return Err(ServiceError::RootCannotLogIn.into());
+        }
+        let edited = self.commit_edit(AuthCommand::Require(is_required)).await?;
+        Ok((self.header(edited.revision), edited.login))
+    }
+
+    pub(crate) async fn add_user(&self, name: String, password: NewPassword) -> Result<ResponseHeader, Error> {
+        self.check_early("user add", &name, Permissions::root).await?;
+        self.edit_auth(AuthCommand::AddUser(self.secrets(name, password).await?)).await
+    }
+
+    pub(crate) async fn set_password(&self, name: String, password: NewPassword) -> Result<ResponseHeader, Error> {
+        self.check_early("user passwd", &name, |permissions| permissions.password_of(&name)).await?;
+        self.edit_auth(AuthCommand::SetPassword(self.secrets(name, password).await?)).await
+    }
+
+    /// Who may not, shall not make the node hash.
+    async fn check_early(
+        &self,
+        action: &str,
+        name: &str,
+        check: impl FnOnce(&Permissions) -> Result<(), PermissionError>,
+    ) -> Result<(), Error> {
+        let checked = self.read_checked(check, |_| Ok(())).await;
+        if let Err(error @ Error::Permission(PermissionError::NotPermitted)) = &checked {
+            self.audit(self.caller().name(), action, name, Some(&error.to_string()));
+        }
+        checked.map(drop)
+    }
+
+    pub(crate) async fn revoke_tokens(&self, name: String) -> Result<ResponseHeader, Error> {
+        self.edit_auth(AuthCommand::EndTokens(self.secrets(name, NewPassword::None).await?)).await
+    }
+
+    /// For the edits that have no function of their own.
+    pub(crate) async fn edit_auth(&self, edit: AuthCommand) -> Result<ResponseHeader, Error> {
+        Ok(self.header(self.commit_edit(edit).await?.revision))
+    }
+
+    /// Admits nobody until the result has given root this password.
+    pub(crate) fn bootstrap_root(&self, root: RootPassword) -> impl Future<Output = ()> + use<P> {
+        self.auth.awaits_root.store(true, Ordering::Release);
+        self.as_node().retry_root_setup(root)
+    }
+
+    async fn retry_root_setup(self, root: RootPassword) {
+        if root.resets {
+            tracing::warn!("--reset-root-password needs a quorum, and no client is served here until then");
+        }
+        let mut logged = None;
+        while let Err(error) = self.set_up_root(&root).await {
+            if matches!(error, Error::NotReady(_)) && logged.as_ref() != Some(&error) {
+                tracing::warn!("the user root cannot be made yet, and no client is served until then: {error}");
+                logged = Some(error);
+            }
+            P::Runtime::sleep(RETRY_INTERVAL).await;
+        }
+        self.auth.awaits_root.store(false, Ordering::Release);
+    }
+
+    async fn set_up_root(&self, RootPassword { password, resets }: &RootPassword) -> Result<(), Error> {
+        let mut login = self.node.read(Consistency::Stale).await?.query(|state| AuthStatus::read(state))?;
+        if *resets || login.revision == 0 {
+            login = self.node.read(Consistency::Linearizable).await?.query(|state| AuthStatus::read(state))?;
+        }
+        if *resets || login.revision == 0 {
+            self.check_version(auth::VERSION).await?;
+            let secrets = self.secrets(ROOT.to_owned(), NewPassword::Plain(password.clone())).await?;
+            let edited = self
+                .commit_edit(if *resets {
+                    AuthCommand::ResetRoot(secrets)
+                } else {
+                    AuthCommand::BeginWithRoot(secrets)
+                })
+                .await?;
+            if edited.has_changed {
+                tracing::info!("root has the password of --root-password-file, and clients must log in");
+            }
+            login = edited.login;
+        }
+        if *resets {
+            tracing::warn!("--reset-root-password acts at every start, and ends the tokens of root: remove it now");
+        } else if !login.is_required {
+            tracing::warn!(
+                "this cluster has had users, so --root-password-file does nothing, and NO LOGIN IS REQUIRED: run `quorate auth enable`"
+            );
+        }
+        Ok(())
+    }
+
+    async fn secrets(&self, name: String, password: NewPassword) -> Result<Password, Error> {
+        let hash = self.auth.hasher.hash::<P>(password).await?;
+        Ok(Password { name, hash, secret: Bytes::copy_from_slice(&random::<P, SECRET_BYTES>()) })
+    }
+
+    async fn commit_edit(&self, edit: AuthCommand) -> Result<AuthResponse, Error> {
+        let (action, subject) = describe(&edit);
+        let edited = async {
+            self.check_version(auth::VERSION).await?;
+            let written = self.write(edit.into_command()).await?;
+            let edited = AuthResponse::from_response(&written.response)?.accepted()?;
+            self.set_auth_hint(edited.login.is_required);
+            // The next request of this client finds the change at this node, also if it reads stale.
+            drop(self.wait_for_own_write(written.log_id.index).await);
+            Ok(edited)
+        };
+        self.start_audit(action, &subject).finish_with(edited).await
+    }
+}
+
+impl fmt::Debug for RootPassword {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RootPassword").field("resets", &self.resets).finish_non_exhaustive()
+    }
+}
+
+/// For the audit log.
+fn describe(edit: &AuthCommand) -> (&'static str, String) {
+    let range = |RolePermission { role, permission }: &RolePermission| {
+        let permission = permission.clone().unwrap_or_default();
+        format!("{role} key={} range_end={}", percent::encode(&permission.key), percent::encode(&permission.range_end))
+    };
+    match edit {
+        AuthCommand::Require(true) => ("auth enable", String::new()),
+        AuthCommand::Require(false) => ("auth disable", String::new()),
+        AuthCommand::AddUser(user) => ("user add", user.name.clone()),
+        AuthCommand::DeleteUser(name) => ("user delete", name.clone()),
+        AuthCommand::SetPassword(user) => ("user passwd", user.name.clone()),
+        AuthCommand::EndTokens(user) => ("user logout", user.name.clone()),
+        AuthCommand::GrantRole(pair) => ("user grant", format!("{} role={}", pair.user, pair.role)),
+        AuthCommand::RevokeRole(pair) => ("user revoke", format!("{} role={}", pair.user, pair.role)),
+        AuthCommand::AddRole(name) => ("role add", name.clone()),
+        AuthCommand::DeleteRole(name) => ("role delete", name.clone()),
+        AuthCommand::GrantPermission(grant) => {
+            let access = format!("{:?}", grant.permission.clone().unwrap_or_default().access()).to_lowercase();
+            ("role grant", format!("{} access={access}", range(grant)))
+        }
+        AuthCommand::RevokePermission(grant) => ("role revoke", range(grant)),
+        AuthCommand::BeginWithRoot(_) => ("root begin", String::new()),
+        AuthCommand::ResetRoot(_) => ("root reset", String::new()),
+        _ => ("other edit", String::new()),
+    }
+}

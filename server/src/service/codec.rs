@@ -1,0 +1,100 @@
+//! Decodes large requests and encodes large responses: on a thread, and in memory that is reserved for that.
+
+use std::time::Duration;
+
+use axum::response::Response;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Bytes, Reason};
+
+use super::{Error, Store};
+use crate::memory::{PoolPressure, Reserved};
+
+/// A request that takes no more than this when it is decoded needs no reservation: the price of its stream includes that.
+const UNRESERVED_BYTES: usize = 8 << 10;
+/// A request that takes more is decoded on a thread, and a response with a larger reservation is encoded on one.
+const INLINE_BYTES: usize = 1 << 20;
+/// The result of a short scan has no reservation. It is encoded at once: while it waited for a thread, nothing would count its memory.
+const UNRESERVED_INLINE_BYTES: usize = 8 << 20;
+/// So long a request waits for memory.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// About the memory that the objects and lists of a JSON text take when it is parsed, beside its strings.
+pub(crate) fn json_structure_bytes(text: &[u8]) -> usize {
+    let count = |mark: u8| text.iter().filter(|byte| **byte == mark).count();
+    768 * count(b'{') + 160 * count(b'[') + 96 * count(b',')
+}
+
+impl<P: Platform> Store<P> {
+    /// Decodes a request that takes about so many bytes then.
+    pub(crate) async fn decode<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        decode: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<Reserved<T>, Error> {
+        if bytes <= UNRESERVED_BYTES {
+            return Ok(decode().into());
+        }
+        if bytes > self.decoding.bytes() {
+            return Err(Error::RequestTooComplex { bytes, bytes_max: self.decoding.bytes() });
+        }
+        let memory = Box::pin(P::Runtime::timeout(MEMORY_TIMEOUT, self.decoding.reserve(bytes))).await;
+        let memory = Some(memory.map_err(|_| Error::NotApplied(Reason::Overloaded))?);
+        if bytes <= INLINE_BYTES {
+            return Ok(Reserved { value: decode(), memory });
+        }
+        let decoded = P::Runtime::spawn_blocking(move || Reserved { value: decode(), memory }).await;
+        decoded.map_err(|error| Error::NotApplied(Reason::Failed(format!("the request could not be decoded: {error}"))))
+    }
+}
+
+/// An encoded response.
+pub(crate) struct EncodedResponse {
+    pub(crate) bytes: Bytes,
+    /// `None` if no memory is reserved for it.
+    demand: Option<PoolPressure>,
+}
+
+impl EncodedResponse {
+    /// Encodes a value of about `len` bytes. `encode` gets an empty buffer.
+    pub(crate) async fn encode<P: Platform, T: Send + 'static>(
+        Reserved { value, memory }: Reserved<T>,
+        len: impl FnOnce(&T) -> usize,
+        encode: impl FnOnce(&T, Vec<u8>) -> Vec<u8> + Send + 'static,
+    ) -> Result<Self, Error> {
+        let is_inline = memory
+            .as_ref()
+            .map_or_else(|| len(&value) <= UNRESERVED_INLINE_BYTES, |memory| memory.bytes() <= INLINE_BYTES);
+        let encode = move || match memory {
+            None => Self { bytes: encode(&value, Vec::new()).into(), demand: None },
+            Some(mut memory) => {
+                // A buffer that grows would be in memory twice. What is not written of this one takes none.
+                let bytes = encode(&value, Vec::with_capacity(memory.bytes() / 5 * 3));
+                drop(value);
+                memory.shrink(bytes.len());
+                let demand = Some(memory.pressure());
+                Self { bytes: Bytes::from_owner(Reserved { value: bytes, memory: Some(memory) }), demand }
+            }
+        };
+        if is_inline {
+            return Ok(encode());
+        }
+        let encoded = P::Runtime::spawn_blocking(encode).await;
+        encoded.map_err(|error| Error::Internal(format!("the response could not be encoded: {error}")))
+    }
+
+    /// The response that `respond` makes of the bytes.
+    pub(crate) fn respond(self, respond: impl FnOnce(Bytes) -> Response) -> Response {
+        let mut response = respond(self.bytes);
+        if let Some(demand) = self.demand {
+            response.extensions_mut().insert(demand);
+        }
+        response
+    }
+}
+
+impl AsRef<[u8]> for Reserved<Vec<u8>> {
+    fn as_ref(&self) -> &[u8] {
+        &self.value
+    }
+}

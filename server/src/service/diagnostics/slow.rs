@@ -1,0 +1,72 @@
+//! The slow requests of all members. A follower knows only how long it waited for the leader, so the leader adds what it waited for.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate::inside::Platform;
+use serde::{Deserialize, Serialize};
+
+use super::observer::{FanoutResult, LeaderPhases, RequestObserver, SlowRequest};
+use super::phase::{PhaseTime, RequestPhase};
+use crate::service::Store;
+
+const SLOW_TOPIC: &str = "slow";
+
+/// What one member knows.
+#[derive(Deserialize, Serialize)]
+struct MemberSlowLog {
+    requests: Vec<SlowRequest>,
+    /// The parts of writes that were forwarded to it, by their index in the log.
+    forwarded: Vec<(u64, Vec<PhaseTime>)>,
+}
+
+impl<P: Platform> Store<P> {
+    pub(super) fn register_slow_log(&self) {
+        self.register_root_query(SLOW_TOPIC, |store: Self, (): ()| async move {
+            let forwarded = store.node.slow_forwarded().writes().into_iter();
+            MemberSlowLog {
+                requests: store.observer().map(RequestObserver::slow_requests).unwrap_or_default(),
+                forwarded: forwarded
+                    .map(|(index, times)| (index, PhaseTime::list(RequestPhase::of_write(times))))
+                    .collect(),
+            }
+        });
+    }
+
+    /// From this time on a request to this node is slow; zero if none is.
+    pub(crate) fn slow_threshold(&self) -> Duration {
+        self.observer().map_or(Duration::ZERO, RequestObserver::slow_threshold)
+    }
+
+    /// The newest first.
+    pub(crate) async fn slow_requests(&self) -> FanoutResult<SlowRequest> {
+        let (mut all, mut forwarded) = (FanoutResult { items: Vec::new(), missing: Vec::new() }, BTreeMap::new());
+        for member in self.fan_out::<MemberSlowLog>(SLOW_TOPIC, ()).await {
+            let Ok(slow) = member.result else {
+                all.missing.push(member.name);
+                continue;
+            };
+            all.items.extend(slow.requests);
+            let at_leader = |(index, parts)| (index, LeaderPhases { node: member.name.clone(), parts });
+            forwarded.extend(slow.forwarded.into_iter().map(at_leader));
+        }
+        for slow in &mut all.items {
+            slow.at_leader = slow.log_index.and_then(|index| forwarded.remove(&index));
+            if let Some(more) = slow.at_leader.as_ref().and_then(|leader| leader.explain(slow.total_ms)) {
+                slow.why = format!("{}; {more}", slow.why);
+            }
+        }
+        all.items.sort_by(|a, b| b.time.cmp(&a.time));
+        all
+    }
+}
+
+impl LeaderPhases {
+    fn explain(&self, total_ms: f64) -> Option<String> {
+        let (node, longest) = (&self.node, self.parts.first()?);
+        Some(match self.parts.iter().map(|part| part.ms).sum::<f64>() {
+            ms if ms < total_ms / 2.0 => format!("it was at the leader {node} for only {ms:.0} ms"),
+            _ => format!("at the leader {node} it waited {:.0} ms {}", longest.ms, longest.description()),
+        })
+    }
+}

@@ -1,0 +1,142 @@
+//! Writes and reads that tell the [witness](RequestObserver) how long they took, also if their client gives up. Without a witness no clock is read.
+
+use std::time::Duration;
+
+use openraft_rt::Instant;
+use quorate::inside::{Moment, Platform, Stopwatch};
+use quorate::{Bytes, Consistency, ReadError, View, WriteError, Written};
+use quorate_kv::api::{Request, Response, TxnRequest, TxnResponse};
+use quorate_kv::{self as kv, Action, Done, Outcome};
+
+use super::observer::{RequestObserver, WriteEffect};
+use super::phase::RequestPhase;
+use crate::service::Store;
+
+impl<P: Platform> Store<P> {
+    /// As [`Node::write`](quorate::Node::write).
+    pub(crate) async fn write_timed(&self, command: Bytes) -> Result<Written, WriteError> {
+        let timer = self.timer(RequestPhase::Writes);
+        let stopwatch = timer.running.map_or_else(Stopwatch::default, |(_, started)| Stopwatch::since(started));
+        let mut write = TimedWrite { store: self, stopwatch, timer };
+        self.node.write_timed(command, &mut write.stopwatch).await
+    }
+
+    /// As [`Node::read`](quorate::Node::read).
+    pub(crate) async fn read_timed(&self, consistency: Consistency) -> Result<View, ReadError> {
+        let _timer = (consistency == Consistency::Linearizable).then(|| self.timer(RequestPhase::ReadIndex));
+        self.node.read(consistency).await
+    }
+
+    /// A write is taken apart if it alone takes this long, since that needs a lock.
+    pub(super) fn breakdown_threshold(&self) -> Option<Duration> {
+        Some(self.observer()?.slow_threshold() / 4).filter(|from| !from.is_zero())
+    }
+
+    /// The time until the result is dropped counts for this part.
+    pub(crate) fn timer(&self, phase: RequestPhase) -> PhaseTimer<'_, P> {
+        PhaseTimer { phase, running: self.observer().map(|observer| (observer, Moment::<P>::now())) }
+    }
+
+    /// Says which key the request is about. Only the first one counts.
+    pub(crate) fn record_key(&self, key: &[u8]) {
+        if let Some(observer) = self.observer() {
+            observer.record_key(key);
+        }
+    }
+
+    /// Says which key a transaction is about.
+    pub(crate) fn record_txn_key(&self, txn: &TxnRequest) {
+        match txn.success.iter().chain(&txn.failure).find_map(|op| op.request.as_ref()) {
+            Some(Request::Range(range)) => self.record_key(&range.key),
+            Some(Request::Put(put)) => self.record_key(&put.key),
+            Some(Request::DeleteRange(delete)) => self.record_key(&delete.key),
+            Some(Request::Txn(inner)) => self.record_txn_key(inner),
+            None => {}
+        }
+    }
+
+    /// Says what a command about a key has done.
+    pub(crate) fn record_command(&self, key: &[u8], response: &kv::Response) {
+        let Some(observer) = self.observer() else { return };
+        let changes = matches!(response.outcome, Outcome::Put { .. } | Outcome::Delete { deleted: true });
+        observer.record_write(changes.then_some(WriteEffect::Modified { revision: response.revision, key }));
+    }
+
+    /// Says what an action has done. The store was at `revision` after it.
+    pub(crate) fn record_action(&self, action: &Action, revision: u64, done: Option<&Done>) {
+        let Some(observer) = self.observer() else { return };
+        observer.record_write(match (action, done) {
+            (Action::Txn(request), Some(Done::Txn(response))) => {
+                first_changed(request, response).map(|key| WriteEffect::Modified { revision, key })
+            }
+            (Action::Txn(request), Some(Done::Unanswered { succeeded })) => {
+                certainly_changed(request, *succeeded).map(|key| WriteEffect::Modified { revision, key })
+            }
+            (Action::Put(put), Some(Done::Put { .. })) => Some(WriteEffect::Modified { revision, key: &put.key }),
+            (Action::Revoke { id }, Some(_)) => Some(WriteEffect::Revoked { revision, lease: *id }),
+            _ => None,
+        });
+    }
+}
+
+/// `None` if the transaction has changed nothing: then its revision is that of another write.
+fn first_changed<'a>(request: &'a TxnRequest, response: &TxnResponse) -> Option<&'a [u8]> {
+    let ops = if response.succeeded { &request.success } else { &request.failure };
+    ops.iter().zip(&response.responses).find_map(|(op, done)| match (op.request.as_ref()?, done.response.as_ref()?) {
+        (Request::Put(put), _) => Some(&put.key[..]),
+        (Request::DeleteRange(delete), Response::DeleteRange(done)) if done.deleted > 0 => Some(&delete.key[..]),
+        (Request::Txn(inner), Response::Txn(done)) => first_changed(inner, done),
+        _ => None,
+    })
+}
+
+/// The same without a response. A delete that is alone must have found keys, or the response would not be too large.
+fn certainly_changed(request: &TxnRequest, succeeded: bool) -> Option<&[u8]> {
+    let ops = if succeeded { &request.success } else { &request.failure };
+    ops.iter().find_map(|op| match op.request.as_ref()? {
+        Request::Put(put) => Some(&put.key[..]),
+        Request::DeleteRange(delete) if ops.len() == 1 => Some(&delete.key[..]),
+        _ => None,
+    })
+}
+
+/// See [`Store::timer`].
+pub(crate) struct PhaseTimer<'a, P: Platform> {
+    phase: RequestPhase,
+    running: Option<(&'a dyn RequestObserver, Moment<P>)>,
+}
+
+impl<'a, P: Platform> PhaseTimer<'a, P> {
+    fn stop(&mut self) -> Option<(&'a dyn RequestObserver, Duration)> {
+        self.running.take().map(|(observer, started)| (observer, started.elapsed()))
+    }
+}
+
+impl<P: Platform> Drop for PhaseTimer<'_, P> {
+    fn drop(&mut self) {
+        if let Some((observer, time)) = self.stop() {
+            observer.record_phase(self.phase, time);
+        }
+    }
+}
+
+struct TimedWrite<'a, P: Platform> {
+    store: &'a Store<P>,
+    stopwatch: Stopwatch<P>,
+    timer: PhaseTimer<'a, P>,
+}
+
+impl<P: Platform> Drop for TimedWrite<'_, P> {
+    fn drop(&mut self) {
+        let Some((observer, time)) = self.timer.stop() else { return };
+        if self.store.breakdown_threshold().is_none_or(|from| time < from) {
+            return observer.record_phase(RequestPhase::Writes, time);
+        }
+        for (phase, time) in RequestPhase::of_write(self.store.node.write_times(&self.stopwatch)) {
+            observer.record_phase(phase, time);
+        }
+        if let Some(index) = self.stopwatch.forwarded_index() {
+            observer.record_forwarded(index);
+        }
+    }
+}

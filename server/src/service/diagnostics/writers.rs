@@ -1,0 +1,124 @@
+//! Who has made a revision, or why nobody knows.
+
+use quorate::inside::Platform;
+use quorate::{Consistency, StateRef};
+use quorate_kv::LastChange;
+use serde::{Deserialize, Serialize};
+
+use super::observer::{RevisionWriter, WRITERS_MAX};
+use crate::service::{Error, Store};
+
+const WRITERS_TOPIC: &str = "writers";
+
+/// The answer for some revisions. Each of them is in `writers` or in `unknown`.
+#[derive(Default, Serialize)]
+pub(crate) struct WritersResponse {
+    writers: Vec<RevisionWriter>,
+    unknown: Vec<UnknownWriter>,
+    missing: Vec<String>,
+}
+
+/// A revision whose writer nobody knows.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct UnknownWriter {
+    pub(crate) revision: u64,
+    pub(crate) why: String,
+}
+
+/// What one member knows.
+#[derive(Deserialize, Serialize)]
+struct MemberWriters {
+    /// Its process may have missed the revisions up to this one. `None` if it remembers no writers.
+    begins_after: Option<u64>,
+    writers: Vec<RevisionWriter>,
+}
+
+/// What all members know.
+#[derive(Default)]
+struct ClusterWriters {
+    responses: Vec<(String, MemberWriters)>,
+    missing: Vec<String>,
+}
+
+impl<P: Platform> Store<P> {
+    pub(super) fn register_writers(&self) {
+        self.register_root_query(WRITERS_TOPIC, |store: Self, revisions: Vec<u64>| async move {
+            let begins_after = store.observer().map(|_| store.diagnostics.samples.first().unwrap_or(u64::MAX));
+            let writers = store.observer().map(|observer| observer.writers(&revisions)).unwrap_or_default();
+            MemberWriters { begins_after, writers }
+        });
+    }
+
+    /// `None` if the key is not there, and the history does not have its deletion.
+    pub(crate) async fn last_change(&self, key: &[u8], read: Consistency) -> Result<Option<LastChange>, Error> {
+        Ok(self.read_as_root(read).await?.query(|state| quorate_kv::last_change(state, key))?)
+    }
+
+    pub(crate) async fn writers(&self, revisions: &[u64], read: Consistency) -> Result<WritersResponse, Error> {
+        let requested = revisions.to_vec();
+        let (current, leases) =
+            self.query(&self.read_as_root(read).await?, move |state| leases_deleted(state, &requested)).await?;
+        let mut cluster = ClusterWriters::default();
+        for member in self.fan_out::<MemberWriters>(WRITERS_TOPIC, revisions).await {
+            match member.result {
+                Ok(known) => cluster.responses.push((member.name, known)),
+                Err(_) => cluster.missing.push(member.name),
+            }
+        }
+        let mut found = WritersResponse::default();
+        for (&revision, lease) in revisions.iter().zip(&leases) {
+            match cluster.writer(revision, lease.as_deref()) {
+                Some(writer) => found.writers.push(writer.clone()),
+                None => found
+                    .unknown
+                    .push(UnknownWriter { revision, why: cluster.why_unknown(revision, current, lease.as_deref()) }),
+            }
+        }
+        Ok(WritersResponse { missing: cluster.missing, ..found })
+    }
+}
+
+/// The current revision, and for each of these the lease whose end may have made it.
+fn leases_deleted(state: &dyn StateRef, revisions: &[u64]) -> (u64, Vec<Option<String>>) {
+    let lease = |revision: &u64| quorate_kv::lease_deleted_at(state, *revision).map(|id| format!("{id:016x}"));
+    (quorate_kv::revision(state), revisions.iter().map(lease).collect())
+}
+
+impl ClusterWriters {
+    /// A revocation counts only if the revision has deleted a key of that lease. A repeated request is answered with the revision of the
+    /// first one, so the earliest counts.
+    fn writer(&self, revision: u64, lease: Option<&str>) -> Option<&RevisionWriter> {
+        let all = self.responses.iter().flat_map(|(_, known)| &known.writers);
+        all.filter(|writer| {
+            writer.revision == revision && (writer.revoked.is_none() || writer.revoked.as_deref() == lease)
+        })
+        .min_by_key(|writer| (writer.revoked.is_some(), &writer.time))
+    }
+
+    fn why_unknown(&self, revision: u64, current: u64, lease: Option<&str>) -> String {
+        if revision > current {
+            return format!("the store has no such revision: it is at {current}");
+        }
+        let names = |is: &dyn Fn(Option<u64>) -> bool| -> Vec<String> {
+            self.responses.iter().filter(|(_, known)| is(known.begins_after)).map(|(name, _)| name.clone()).collect()
+        };
+        let gaps = [
+            (self.missing.clone(), "does not answer"),
+            (names(&|begins| begins.is_some_and(|after| revision <= after)), "has started since"),
+            (names(&|begins| begins.is_none()), "does not remember writers"),
+        ];
+        let gaps = gaps.into_iter().filter(|(names, _)| !names.is_empty());
+        let mut reasons: Vec<_> =
+            gaps.map(|(names, why)| format!("it came through a node that {why} ({})", names.join(", "))).collect();
+        if current - revision >= WRITERS_MAX as u64 {
+            reasons.push(format!("it is too old: nodes remember the last {WRITERS_MAX} revisions"));
+        }
+        if let Some(lease) = lease {
+            reasons.insert(0, format!("the lease {lease} has expired"));
+        }
+        if reasons.is_empty() {
+            return "its client got no answer, or it came through a node that is no longer a member".to_owned();
+        }
+        reasons.join(", or ")
+    }
+}

@@ -1,0 +1,98 @@
+//! Writes that a client may send again. See [`quorate_kv::Once`].
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate::{Bytes, Reason};
+use quorate_kv::auth::Caller;
+use quorate_kv::{Answer, CachedResponse, Done, IdempotentResponse};
+use sha2::{Digest, Sha256};
+
+use super::error::{Error, IdempotencyError};
+
+/// So much of a hash is kept.
+const HASH_BYTES: usize = 16;
+
+/// The name that a client gave its request, if it gave one. It covers one write of the store. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Idempotency(Option<Arc<IdempotencyKey>>);
+
+#[derive(Debug)]
+struct IdempotencyKey {
+    key: Bytes,
+    fingerprint: Bytes,
+    is_replayed: AtomicBool,
+}
+
+impl Idempotency {
+    /// Two requests with one `key` are the same if all of their `parts` are.
+    pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
+        Self(Some(Arc::new(IdempotencyKey {
+            key: hash([key]),
+            fingerprint: hash(parts),
+            is_replayed: AtomicBool::new(false),
+        })))
+    }
+
+    /// A number that is the same for all repeats of the request, and differs from that of any other.
+    pub(super) fn request_id(&self, caller: &Caller) -> Option<u64> {
+        let inner = self.0.as_ref()?;
+        hash([&inner.key_of(caller)[..], &inner.fingerprint]).first_chunk().copied().map(u64::from_be_bytes)
+    }
+
+    /// The key of its receipt.
+    pub(super) fn key(&self, caller: &Caller) -> Option<Bytes> {
+        self.0.as_ref().map(|inner| inner.key_of(caller))
+    }
+
+    pub(crate) fn has_key(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether the write got the answer of an earlier copy.
+    pub(crate) fn is_replayed(&self) -> bool {
+        self.0.as_ref().is_some_and(|inner| inner.is_replayed.load(Ordering::Relaxed))
+    }
+
+    /// What to propose for a command or an action.
+    pub(super) fn wrap(&self, write: Bytes, choice: i64, caller: &Caller) -> Bytes {
+        let Some(inner) = &self.0 else { return write };
+        let key = inner.key_of(caller);
+        quorate_kv::IdempotentCommand { key, fingerprint: inner.fingerprint.clone(), choice, write }.into_command()
+    }
+
+    /// The answer and the choice of the first copy, from the machine's response to this one.
+    pub(super) fn unwrap_reply(&self, response: Bytes, choice: i64) -> Result<(Bytes, i64), Error> {
+        let Some(inner) = &self.0 else { return Ok((response, choice)) };
+        match IdempotentResponse::from_response(&response)? {
+            IdempotentResponse::First(response) => Ok((response, choice)),
+            IdempotentResponse::Reused(()) => Err(IdempotencyError::KeyReused.into()),
+            IdempotentResponse::Full(()) => Err(Error::NotApplied(Reason::Overloaded)),
+            IdempotentResponse::Repeated(CachedResponse { choice, answer: response, is_cut }) => {
+                inner.is_replayed.store(true, Ordering::Relaxed);
+                if !is_cut {
+                    return Ok((response, choice));
+                }
+                let Answer { revision, outcome } = Answer::decode(&response)?;
+                let succeeded = if let Ok(Done::Txn(txn)) = outcome { Some(txn.succeeded) } else { None };
+                Err(IdempotencyError::ResponseDropped { revision, succeeded }.into())
+            }
+        }
+    }
+}
+
+impl IdempotencyKey {
+    /// Each user has names of his own.
+    fn key_of(&self, caller: &Caller) -> Bytes {
+        caller.name().map_or_else(|| self.key.clone(), |user| hash([&self.key, user.as_bytes()]))
+    }
+}
+
+fn hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Bytes {
+    let mut hash = Sha256::new();
+    for part in parts {
+        hash.update((part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    Bytes::copy_from_slice(&hash.finalize()[..HASH_BYTES])
+}

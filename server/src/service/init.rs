@@ -1,0 +1,169 @@
+//! What comes before the first answer of a process: the store is that of this cluster, has its first settings, and this node knows its public id.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, Reason, View};
+use quorate_kv::{Action, Retention, Settings};
+
+use super::{Error, Idempotency, InitialSettings, MemberTable, RequestPhase, ServiceError, Store};
+
+/// So long a stale read waits for a write that this node has answered.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl<P: Platform> Store<P> {
+    /// The state, once its history is that of this cluster. So it has a revision: 0 means "now" to clients.
+    pub(crate) async fn view(&self, consistency: Consistency) -> Result<View, Error> {
+        let responded = self.last_write_index.load(Ordering::Acquire);
+        let mut view = self.read_timed(consistency).await?;
+        if view.applied().is_some_and(|applied| applied.index < responded) {
+            drop(view);
+            Box::pin(self.wait_for_own_write(responded)).await?;
+            view = self.read_timed(consistency).await?;
+        }
+        if self.is_initialized() || self.load_identity(&view)? {
+            return Ok(view);
+        }
+        Box::pin(self.initialize()).await?;
+        Ok(self.read_timed(consistency).await?)
+    }
+
+    /// A follower passes on the leader's answer before it has applied the write. A member of etcd has applied it, and clients rely on that: a new
+    /// watch must not tell them of their last write. A node that was cut off in between goes on without it.
+    pub(super) async fn wait_for_own_write(&self, index: u64) -> Result<(), Error> {
+        let _timer = self.timer(RequestPhase::ReadIndex);
+        let mut applied = self.node.applied();
+        let reached = async {
+            while applied.changed().await.ok_or(Error::NotApplied(Reason::Stopping))?.index < index {}
+            Ok(())
+        };
+        P::Runtime::timeout(APPLY_TIMEOUT, reached).await.unwrap_or_else(|_| {
+            let _ = self.last_write_index.compare_exchange(index, 0, Ordering::AcqRel, Ordering::Acquire);
+            Ok(())
+        })
+    }
+
+    /// Refuses a request if this node is a learner in etcd's sense. Clients then ask another one.
+    pub(crate) async fn check_not_learner(&self) -> Result<(), Error> {
+        if !self.is_initialized() || self.is_etcd_learner.load(Ordering::Acquire) {
+            self.load_identity(&Box::pin(self.view(Consistency::Stale)).await?)?;
+        }
+        if self.is_etcd_learner.load(Ordering::Acquire) { Err(ServiceError::Learner.into()) } else { Ok(()) }
+    }
+
+    /// Before something is written that is no [`Action`]: a history that was that of another cluster becomes one of this cluster. So its revisions go on
+    /// above all that clients can remember.
+    pub(crate) async fn adopt_history(&self) -> Result<(), Error> {
+        if self.is_history_adopted.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let mut view = self.node.read(Consistency::Stale).await?;
+        if view.applied().is_none() {
+            view = self.read_timed(Consistency::Linearizable).await?;
+        }
+        // A history that begins later is one of this cluster.
+        if view.query(|state| quorate_kv::keeps_history(state))? && !self.is_own_cluster(&view)? {
+            Box::pin(self.initialize()).await?;
+        }
+        self.is_history_adopted.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    pub(super) fn is_initialized(&self) -> bool {
+        self.public_id.load(Ordering::Acquire) != 0
+    }
+
+    /// Says whose store this is, if it does not know that yet: after a restore it is that of another cluster.
+    pub(super) async fn initialize(&self) -> Result<(), Error> {
+        let view = self.read_timed(Consistency::Linearizable).await?;
+        if self.load_identity(&view)? {
+            return Ok(());
+        }
+        for action in self.volume_action(&view).await?.into_iter().chain(self.init_actions(&view)?) {
+            // The client's own request is not applied, whatever becomes of this one.
+            self.as_node().propose(&action, &Idempotency::default(), 0).await.map_err(Error::before_write)?;
+        }
+        match self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
+            true => Ok(()),
+            false => Err(Error::NotApplied(Reason::NotReady("this node is no member of the cluster".to_owned()))),
+        }
+    }
+
+    /// A history that is about to begin gets a limit that fits the volume, unless flags give it one.
+    async fn volume_action(&self, view: &View) -> Result<Option<Action>, Error> {
+        let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
+        if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
+            return Ok(None);
+        }
+        let store = self.clone();
+        let space = P::Runtime::spawn_blocking(move || store.host()?.disk_space()).await.ok().flatten();
+        // Others may have filled most of a shared volume.
+        Ok(space.map(|space| Action::NoteVolume {
+            bytes: space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)),
+        }))
+    }
+
+    /// Takes this node's id and role from a state, if that is complete. Returns whether it is.
+    pub(super) fn load_identity(&self, view: &View) -> Result<bool, Error> {
+        let own = self.node.node_id();
+        if !view.membership().members.contains_key(&own) || !self.init_actions(view)?.is_empty() {
+            return Ok(false);
+        }
+        let table = MemberTable::of(view)?;
+        self.is_etcd_learner.store(table.is_etcd_learner(own), Ordering::Release);
+        if self.public_id.swap(table.public_id(own), Ordering::AcqRel) == 0 {
+            self.warn_if_flags_differ(view)?;
+        }
+        Ok(true)
+    }
+
+    fn is_own_cluster(&self, view: &View) -> Result<bool, Error> {
+        let cluster = self.node.cluster_id().0;
+        Ok(view.query(|state| quorate_kv::cluster(state) == Some(cluster))?)
+    }
+
+    /// What has to be proposed.
+    fn init_actions(&self, view: &View) -> Result<Vec<Action>, Error> {
+        let mut actions = Vec::new();
+        if !self.is_own_cluster(view)? {
+            actions.push(Action::Begin { cluster: self.node.cluster_id().0 });
+        }
+        let Some(first) = self.options.initial else { return Ok(actions) };
+        let configure = Action::Configure(first.settings());
+        let (settings, retention) = stored_settings(view)?;
+        if settings.is_none() && view.membership().machine_version() >= configure.version() {
+            let is_default = retention == Retention::default() || !view.query(|state| Retention::is_set(state))?;
+            actions.extend(is_default.then_some(Action::Retain(first.retention)));
+            actions.push(configure);
+        }
+        Ok(actions)
+    }
+
+    /// With etcd, a restart with another flag changes these.
+    fn warn_if_flags_differ(&self, view: &View) -> Result<(), Error> {
+        if let (Some(first), (Some(settings), retention)) = (self.options.initial, stored_settings(view)?)
+            && (settings, retention) != (first.settings().with_work_max(settings.work_max), first.retention)
+        {
+            tracing::warn!(
+                quota_bytes = settings.quota_bytes,
+                txn_ops_max = settings.txn_ops_max,
+                keep_seconds = retention.seconds,
+                "the cluster has these settings, and this node's flags have others: flags only give the first ones. Change them \
+                 with PUT /cluster/limits and PUT /cluster/history"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl InitialSettings {
+    fn settings(self) -> Settings {
+        Settings::new(self.quota_bytes, self.txn_ops_max)
+    }
+}
+
+fn stored_settings(view: &View) -> Result<(Option<Settings>, Retention), Error> {
+    Ok(view.query(|state| (quorate_kv::usage(state).settings, Retention::read(state)))?)
+}

@@ -1,0 +1,150 @@
+//! Leases.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Bytes, Consistency, StateRef, Work};
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::{Action, Done, Lease, Reserve};
+use rand::Rng;
+
+use super::scans::ScanConsumer;
+use super::{Error, Idempotency, Store};
+use crate::memory::Reserved;
+
+/// What an id or a key in a list takes in memory, beside the key's bytes.
+const ITEM_BYTES: usize = 64;
+
+/// A lease in a list.
+pub(crate) struct LeaseSummary {
+    pub(crate) id: i64,
+    pub(crate) ttl_s: i64,
+    pub(crate) remaining: Duration,
+}
+
+/// A lease as clients see it.
+pub(crate) struct LeaseDetails {
+    pub(crate) header: ResponseHeader,
+    /// The lease, and how long it still lives; `None` if there is no such lease.
+    pub(crate) lease: Option<(Lease, Duration)>,
+    pub(crate) keys: Vec<Bytes>,
+}
+
+impl<P: Platform> Store<P> {
+    /// Makes a lease with this id, or with a new one if it is 0. Returns its id and time to live.
+    pub(crate) async fn grant(&self, id: i64, ttl_s: i64) -> Result<(ResponseHeader, i64, i64), Error> {
+        self.grant_idempotent(id, ttl_s, &Idempotency::default()).await
+    }
+
+    pub(crate) async fn grant_idempotent(
+        &self,
+        id: i64,
+        ttl_s: i64,
+        idempotency: &Idempotency,
+    ) -> Result<(ResponseHeader, i64, i64), Error> {
+        let id = if id == 0 { Self::new_lease_id() } else { id };
+        match self.execute_idempotent(&Action::Grant { id, ttl_s }, idempotency, id).await? {
+            (header, Done::Ttls(ttls), id) => Ok((header, id, ttls.first().copied().unwrap_or_default())),
+            _ => Err(Error::unexpected_response()),
+        }
+    }
+
+    /// Two leases get the same id once in a very long time: then the second one is refused, and nothing else happens.
+    pub(super) fn new_lease_id() -> i64 {
+        (P::Runtime::thread_rng().next_u64() >> 1).max(1).cast_signed()
+    }
+
+    /// Renews leases, and returns the time to live of each; 0 if there is no such lease.
+    pub(crate) async fn renew(&self, ids: Vec<i64>) -> Result<(ResponseHeader, Vec<i64>), Error> {
+        self.renew_idempotent(ids, &Idempotency::default()).await
+    }
+
+    pub(crate) async fn renew_idempotent(
+        &self,
+        ids: Vec<i64>,
+        idempotency: &Idempotency,
+    ) -> Result<(ResponseHeader, Vec<i64>), Error> {
+        if self.auth_enabled_hint() && self.node.machine_version() < quorate_kv::BOUNDED {
+            Box::pin(self.check_renewal(ids.clone())).await?;
+        }
+        match self.execute_idempotent(&Action::Renew { ids }, idempotency, 0).await? {
+            (header, Done::Ttls(ttls), _) => Ok((header, ttls)),
+            _ => Err(Error::unexpected_response()),
+        }
+    }
+
+    pub(crate) async fn revoke(&self, id: i64) -> Result<ResponseHeader, Error> {
+        self.revoke_idempotent(id, &Idempotency::default()).await
+    }
+
+    pub(crate) async fn revoke_idempotent(&self, id: i64, idempotency: &Idempotency) -> Result<ResponseHeader, Error> {
+        Ok(self.execute_idempotent(&Action::Revoke { id }, idempotency, 0).await?.0)
+    }
+
+    /// Earlier versions of the machine let every user renew every lease.
+    async fn check_renewal(&self, ids: Vec<i64>) -> Result<(), Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        let (permissions, ids) = (self.permissions(&view)?, BTreeSet::from_iter(ids));
+        Ok(self.query(&view, move |state| ids.iter().try_for_each(|id| permissions.write_lease(state, *id))).await??)
+    }
+
+    pub(crate) async fn time_to_live(&self, id: i64, with_keys: bool) -> Result<Reserved<LeaseDetails>, Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        let (now, permissions, header) = (view.now(), self.permissions(&view)?, self.header_of(&view)?);
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            let (mut keys, mut bytes) = (Vec::new(), 0);
+            if with_keys {
+                permissions.read_lease(state, id)?;
+                quorate_kv::each_attached(state, id, &[], &mut |key| {
+                    // REST may write three characters for a byte.
+                    bytes += ITEM_BYTES + 2 * key.len();
+                    keys.push(key);
+                    reserve(bytes)
+                });
+            }
+            let lease = quorate_kv::lease(state, id).map(|lease| (lease, lease.expires.saturating_sub(now)));
+            Ok(LeaseDetails { header, lease, keys })
+        };
+        self.query_reserving(ScanConsumer::Request, Work::default(), &view, read).await
+    }
+
+    /// All leases. As in etcd, the caller must be permitted to read the keys of all.
+    pub(crate) async fn leases(&self) -> Result<Reserved<(ResponseHeader, Vec<i64>)>, Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        let (permissions, header) = (self.permissions(&view)?, self.header_of(&view)?);
+        let read = move |state: &dyn StateRef, reserve: Reserve<'_>| {
+            let (mut ids, mut permitted) = (Vec::new(), Ok(()));
+            quorate_kv::each_lease(state, 0, &mut |id| {
+                permitted = permissions.read_lease(state, id);
+                ids.push(id);
+                permitted.is_ok() && reserve(ids.len() * ITEM_BYTES)
+            });
+            Ok(permitted.map(|()| (header, ids))?)
+        };
+        self.query_reserving(ScanConsumer::Request, Work::default(), &view, read).await
+    }
+
+    /// The first leases after an id, which is compared without a sign, of those whose keys the caller may read. Also whether there are more.
+    pub(crate) async fn leases_after(&self, after: i64, limit: usize) -> Result<(Vec<LeaseSummary>, bool), Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        let (now, permissions) = (view.now(), self.permissions(&view)?);
+        let read = move |state: &dyn StateRef| {
+            let mut leases = Vec::new();
+            quorate_kv::each_lease(state, after, &mut |id| {
+                let lease = permissions.read_lease(state, id).ok().and_then(|()| quorate_kv::lease(state, id));
+                leases.extend(lease.map(|lease| LeaseSummary {
+                    id,
+                    ttl_s: lease.ttl_s,
+                    remaining: lease.expires.saturating_sub(now),
+                }));
+                leases.len() <= limit
+            });
+            let more = leases.len() > limit;
+            leases.truncate(limit);
+            (leases, more)
+        };
+        Ok(self.query(&view, read).await?)
+    }
+}

@@ -1,0 +1,110 @@
+//! A limit for how many requests do one kind of work at a time. The others wait in line.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+
+/// Who waits also looks by itself: the one that was woken may be a watch that is not polled, because its client takes nothing.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// See the module. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct WorkLimiter(Arc<Mutex<LimiterState>>);
+
+#[derive(Default)]
+struct LimiterState {
+    running_max: usize,
+    running: usize,
+    last_ticket: u64,
+    waiting: BTreeMap<u64, Waker>,
+}
+
+impl WorkLimiter {
+    pub(super) fn new(running_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(LimiterState { running_max, ..LimiterState::default() })))
+    }
+
+    pub(super) async fn acquire<P: Platform>(&self) -> WorkPermit {
+        let mut permit = self.enqueue();
+        while !permit.is_held {
+            let _ = P::Runtime::timeout(POLL_INTERVAL, poll_fn(|cx| permit.poll_acquire(cx))).await;
+        }
+        permit
+    }
+
+    fn enqueue(&self) -> WorkPermit {
+        let mut state = self.lock();
+        let is_held = state.running < state.running_max;
+        state.running += usize::from(is_held);
+        state.last_ticket += 1;
+        WorkPermit { limiter: self.clone(), ticket: state.last_ticket, is_held }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, LimiterState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A place in the line, and then the turn.
+pub(super) struct WorkPermit {
+    limiter: WorkLimiter,
+    ticket: u64,
+    is_held: bool,
+}
+
+impl WorkPermit {
+    fn poll_acquire(&mut self, cx: &Context<'_>) -> Poll<()> {
+        let mut state = self.limiter.lock();
+        if state.running >= state.running_max {
+            state.waiting.insert(self.ticket, cx.waker().clone());
+            return Poll::Pending;
+        }
+        state.waiting.remove(&self.ticket);
+        state.running += 1;
+        self.is_held = true;
+        Poll::Ready(())
+    }
+}
+
+impl Drop for WorkPermit {
+    fn drop(&mut self) {
+        let mut state = self.limiter.lock();
+        state.waiting.remove(&self.ticket);
+        state.running -= usize::from(self.is_held);
+        if state.running < state.running_max
+            && let Some((_, next)) = state.waiting.pop_first()
+        {
+            drop(state);
+            next.wake();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RUNNING_MAX: usize = 32;
+
+    #[test]
+    fn released_permit_goes_to_the_first_remaining_waiter() {
+        let (limiter, cx) = (WorkLimiter::new(RUNNING_MAX), Context::from_waker(Waker::noop()));
+        let mut running = Vec::from_iter((0..RUNNING_MAX).map(|_| limiter.enqueue()));
+        let mut waiting = [(); 3].map(|()| limiter.enqueue());
+        assert!(
+            running.iter().all(|permit| permit.is_held)
+                && waiting.iter_mut().all(|permit| permit.poll_acquire(&cx).is_pending())
+        );
+        let [first, mut second, mut third] = waiting;
+        drop((running.pop(), first));
+        assert_eq!(Vec::from_iter(limiter.lock().waiting.keys()), [&third.ticket], "the others were woken");
+        assert!(second.poll_acquire(&cx).is_ready() && third.poll_acquire(&cx).is_pending());
+        drop((running, second, third));
+        assert_eq!(limiter.lock().running, 0);
+    }
+}

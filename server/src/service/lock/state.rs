@@ -1,0 +1,68 @@
+//! Who holds a lock, and who waits for it.
+
+use quorate::Bytes;
+use quorate_core::StateRef;
+use quorate_kv::api::{KeyValue, RangeRequest};
+use quorate_kv::{KEY_BYTES_MAX, Scan};
+
+/// So much is read at once.
+const PAGE_ITEMS_MAX: usize = 64;
+const PAGE_BYTES_MAX: usize = 64 << 10;
+
+/// The queue of a lock at one revision.
+#[derive(Default)]
+pub(crate) struct LockState {
+    pub(crate) revision: u64,
+    pub(crate) holder: Option<KeyValue>,
+    pub(crate) waiting: u64,
+    /// The place that was asked for, and the one before it.
+    pub(super) own: Option<KeyValue>,
+    pub(super) predecessor: Option<KeyValue>,
+}
+
+impl LockState {
+    /// `token` says which place is the own one.
+    pub(super) fn read(state: &dyn StateRef, name: &[u8], token: i64) -> Self {
+        let mut lock = Self { revision: quorate_kv::revision(state), ..Self::default() };
+        each_lock_key(state, &[name, b"/"].concat(), |entry| {
+            let created = entry.create_revision;
+            lock.waiting += u64::from(lock.holder.is_some());
+            if lock.holder.as_ref().is_none_or(|holder| created < holder.create_revision) {
+                lock.holder = Some(entry.clone());
+            }
+            if created == token {
+                lock.own = Some(entry);
+            } else if created < token && lock.predecessor.as_ref().is_none_or(|before| before.create_revision < created)
+            {
+                lock.predecessor = Some(entry);
+            }
+        });
+        lock
+    }
+}
+
+/// A place is a key that has a lease, and a hexadecimal number after the prefix. So the lock `a` does not wait for the lock `a/b`, or for the
+/// document `a/1`.
+fn each_lock_key(state: &dyn StateRef, prefix: &[u8], mut each: impl FnMut(KeyValue)) {
+    let is_number = |rest: &[u8]| rest.strip_prefix(b"-").unwrap_or(rest).iter().all(u8::is_ascii_hexdigit);
+    let mut after: Option<Vec<u8>> = None;
+    loop {
+        let scan = Scan { prefix, after: after.as_deref(), items_max: PAGE_ITEMS_MAX, bytes_max: PAGE_BYTES_MAX };
+        let page = quorate_kv::list(state, scan);
+        let keys = page.items.iter().map(|item| &item.key).filter(|key| is_number(&key[prefix.len()..]));
+        keys.filter_map(|key| leased(state, key)).for_each(&mut each);
+        let Some(last) = page.items.last().filter(|_| page.more) else { return };
+        let mut last = last.key.to_vec();
+        if let Some(slash) = last[prefix.len()..].iter().position(|byte| *byte == b'/') {
+            // The greatest key below that longer name.
+            last.truncate(prefix.len() + slash + 1);
+            last.resize(KEY_BYTES_MAX, u8::MAX);
+        }
+        after = Some(last);
+    }
+}
+
+fn leased(state: &dyn StateRef, key: &Bytes) -> Option<KeyValue> {
+    let found = quorate_kv::range(state, &RangeRequest { key: key.clone(), ..RangeRequest::default() });
+    found.ok()?.kvs.pop().filter(|kv| kv.lease != 0)
+}

@@ -1,0 +1,26 @@
+//! Work that must end even if its caller has gone.
+
+use std::marker::PhantomData;
+
+use futures_util::future::BoxFuture;
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+
+/// Runs `work` in the task of the request, where the node knows who writes. If this future is dropped, it goes on in a task of its own.
+pub(super) async fn uncancellable<P: Platform, T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    let mut guard = SpawnOnDrop::<P, T>(None, PhantomData);
+    let done = guard.0.insert(Box::pin(work)).await;
+    guard.0 = None;
+    done
+}
+
+struct SpawnOnDrop<P: Platform, T: Send + 'static>(Option<BoxFuture<'static, T>>, PhantomData<fn() -> P>);
+
+impl<P: Platform, T: Send + 'static> Drop for SpawnOnDrop<P, T> {
+    fn drop(&mut self) {
+        // Work that has panicked cannot go on.
+        if let Some(work) = self.0.take().filter(|_| !std::thread::panicking()) {
+            drop(P::Runtime::spawn(work));
+        }
+    }
+}

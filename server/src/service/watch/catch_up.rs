@@ -1,0 +1,148 @@
+//! The past of watchers that begin at an earlier revision.
+//!
+//! A short past is read as it is, and that of few keys is found by going back from each key. All other watchers share passes over the history: one
+//! that comes while a pass is under way joins it if it is still ahead of it, and else the next one.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, MeteredState, StateRef, View, Work};
+use quorate_kv::Revision;
+
+use super::mailbox::ChangeRun;
+use super::matcher::Matcher;
+use super::subscription::{Subscription, WatchSpec, WatcherKey};
+use crate::service::{Error, Store};
+
+/// So long a pass waits while the state cannot be read.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A watcher, and the revisions of its past.
+type CatchUp = (Arc<Subscription>, RangeInclusive<u64>);
+
+/// The watchers that the task of the passes has not taken yet; `None` while there is no such task.
+#[derive(Default)]
+pub(super) struct CatchUpQueue(Mutex<Option<Vec<CatchUp>>>);
+
+impl CatchUpQueue {
+    fn lock(&self) -> MutexGuard<'_, Option<Vec<CatchUp>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<P: Platform> Store<P> {
+    /// The runs of a watcher from its first revision to that of the view, if they are quick to find.
+    pub(super) async fn find_history(&self, view: &View, watcher: WatchSpec) -> Result<Option<Vec<ChangeRun>>, Error> {
+        let budgets = self.options.budgets;
+        let brief = Work { rows: budgets.step.rows / 3, bytes: budgets.step.bytes / 3 };
+        // To join a pass costs next to nothing.
+        let limit = if self.hub().catch_up.lock().is_some() { brief } else { budgets.batch() };
+        let find = move |state: &dyn StateRef| {
+            short_history(state, watcher.next, brief).or_else(|| history_of_keys(state, &watcher, limit))
+        };
+        let found = self.query(view, find).await?;
+        // A client may create thousands of watchers at once.
+        P::yield_now().await;
+        Ok(found)
+    }
+
+    /// Has a pass deliver the past of a watcher.
+    pub(super) fn start_catch_up(&self, subscription: Arc<Subscription>, revisions: RangeInclusive<u64>) {
+        let mut arrived = self.hub().catch_up.lock();
+        let starts = arrived.is_none();
+        arrived.get_or_insert_default().push((subscription, revisions));
+        drop(arrived);
+        if starts {
+            drop(P::Runtime::spawn(run(self.clone())));
+        }
+    }
+}
+
+fn short_history(state: &dyn StateRef, from: u64, limit: Work) -> Option<Vec<ChangeRun>> {
+    let (end, metered) = (Revision { main: quorate_kv::revision(state) + 1, sub: 0 }, MeteredState::new(state, limit));
+    if end.main.saturating_sub(from) > limit.rows {
+        return None;
+    }
+    quorate_kv::each_change(&metered, Revision { main: from, sub: 0 }, &mut |_, _, _| true).ok()?;
+    (!metered.is_exhausted()).then(|| vec![ChangeRun::between(from, end)])
+}
+
+fn history_of_keys(state: &dyn StateRef, watcher: &WatchSpec, limit: Work) -> Option<Vec<ChangeRun>> {
+    let metered = MeteredState::new(state, limit);
+    let changes = quorate_kv::changes_of(&metered, &watcher.range, watcher.next);
+    let is_complete = !metered.is_exhausted() && watcher.first_pending_delete(state, watcher.next).is_none();
+    is_complete.then(|| changes.into_iter().map(ChangeRun::at).collect())
+}
+
+/// The task of the passes. It makes one step at a time, on a thread.
+async fn run<P: Platform>(store: Store<P>) {
+    let (hub, limit, mut scan) = (store.hub(), store.options().budgets.batch(), CatchUpScan::default());
+    while !hub.is_stopped() {
+        let arrived = {
+            let mut arrived = hub.catch_up.lock();
+            if scan.is_idle() && arrived.as_ref().is_none_or(Vec::is_empty) {
+                return *arrived = None;
+            }
+            arrived.replace(Vec::new()).unwrap_or_default()
+        };
+        let view = store.node().read(Consistency::Stale).await;
+        let step = move || {
+            scan.admit(arrived);
+            (view.is_ok_and(|view| scan.step(&view, limit)), scan)
+        };
+        let Ok((has_read, stepped)) = P::Runtime::spawn_blocking(step).await else { break };
+        scan = stepped;
+        if has_read { P::yield_now().await } else { P::Runtime::sleep(RETRY_INTERVAL).await }
+    }
+    *hub.catch_up.lock() = None;
+}
+
+#[derive(Default)]
+struct CatchUpScan {
+    matcher: Matcher,
+    /// The watchers of this pass, by the last revision of their past.
+    ends: BTreeSet<(u64, WatcherKey)>,
+    /// Those of the next one.
+    waiting: Vec<CatchUp>,
+}
+
+impl CatchUpScan {
+    fn is_idle(&self) -> bool {
+        self.matcher.is_empty() && self.waiting.is_empty()
+    }
+
+    fn admit(&mut self, mut arrived: Vec<CatchUp>) {
+        self.ends.retain(|(_, key)| self.matcher.keep_if_open(*key));
+        self.waiting.retain(|(subscription, _)| subscription.is_open());
+        if self.matcher.is_empty() {
+            arrived.append(&mut self.waiting);
+            self.matcher = Matcher::default();
+            self.matcher.skip_to(arrived.iter().map(|(_, revisions)| *revisions.start()).min().unwrap_or_default());
+        }
+        for (subscription, revisions) in arrived {
+            if (Revision { main: *revisions.start(), sub: 0 }) < self.matcher.position() {
+                self.waiting.push((subscription, revisions));
+            } else {
+                self.ends.insert((*revisions.end(), subscription.key));
+                self.matcher.add(subscription, revisions);
+            }
+        }
+    }
+
+    /// Returns whether the state could be read.
+    fn step(&mut self, view: &View, limit: Work) -> bool {
+        if view.query(|state| self.matcher.advance(state, limit, None)).is_err() {
+            return false;
+        }
+        let up_to = self.matcher.deliver(true);
+        while let Some((end, key)) = self.ends.first().copied().filter(|(end, _)| Some(*end) <= up_to) {
+            self.ends.pop_first();
+            self.matcher.remove(key).inspect(|subscription| subscription.mailbox.finish_catch_up(key.serial, end));
+        }
+        true
+    }
+}

@@ -1,0 +1,32 @@
+//! Nothing is served after the change that took its right, nor before the one that gave it. A read of an old state may be judged by the rights of that
+//! state: its revision says how old they can be.
+
+use super::exchange::{AuthResult, Exchange};
+use super::model::AuthModel;
+use super::model::Certainty::Possibly;
+use super::moment::Moment;
+use super::request::{Access, Request};
+use crate::etcd::request::Span;
+use crate::history::Violation;
+
+/// The property.
+pub const NEEDS_PERMISSION: &str = "nothing is served without its right";
+
+/// # Errors
+/// The first request that was served without.
+pub fn check(permissions: &AuthModel<'_>, exchanges: &[Exchange]) -> Result<(), Violation> {
+    let wrong = exchanges.iter().find(|exchange| exchange.answer.is_served() && !is_allowed(permissions, exchange));
+    wrong.map_or(Ok(()), |exchange| Err(exchange.violates(NEEDS_PERMISSION, "no order of the changes allows that")))
+}
+
+fn is_allowed(permissions: &AuthModel<'_>, exchange: &Exchange) -> bool {
+    let (at, credential, mut needs) = (Moment::of(exchange), &exchange.credential, exchange.request.needs());
+    if let AuthResult::Attached(keys) = &exchange.answer {
+        needs.extend(keys.iter().map(|key| (Access::Read, Span::key(key))));
+    }
+    match exchange.request {
+        Request::LogIn => permissions.is_valid(Possibly, at, credential),
+        Request::Change(_) if !permissions.is_root(Possibly, at, credential) => permissions.is_auth_off(Possibly, at),
+        _ => permissions.authorizes(Possibly, at, credential, &needs),
+    }
+}

@@ -1,0 +1,27 @@
+//! The log is carried out by a model, and every command must have been answered as the model answers it.
+
+use super::Logged;
+use super::store::Store;
+use crate::history::Violation;
+use crate::log_order::{FOLLOWS, LogPosition};
+
+/// Carries out the log with the `ticks` in between, and returns the store that it makes.
+///
+/// # Errors
+/// The first command that was answered otherwise.
+pub fn check(log: &[Logged], ticks: &[LogPosition]) -> Result<Store, Violation> {
+    let (mut store, mut ticks) = (Store::default(), ticks.iter().peekable());
+    for entry in log {
+        while let Some(tick) = ticks.next_if(|tick| tick.index < entry.at.index) {
+            store.expire(tick.time);
+        }
+        let expected = store.apply(&entry.command, entry.at.time);
+        if expected != entry.response {
+            let (command, at, response) = (&entry.command, entry.at, &entry.response);
+            let explanation = format!("{command} at {at} was answered {response:?}, and the model says {expected:?}");
+            return Err(Violation::new(FOLLOWS, explanation, []));
+        }
+    }
+    ticks.for_each(|tick| store.expire(tick.time));
+    Ok(store)
+}

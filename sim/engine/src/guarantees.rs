@@ -1,0 +1,66 @@
+//! What clients are promised beyond safety: that they are served in runs of [maintenance](Maintenance), and that time is not fast.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_check::cluster_time::{self, Write};
+use quorate_check::history::{Operation, Violation};
+use quorate_core::config::CLOCK_DRIFT_PER_MILLE;
+
+use crate::client::OpHistory;
+use crate::plan::{FaultKind, Maintenance, Plan};
+use crate::property::{ALL_WRITES_COMPLETE, SERVES_WITH_A_QUORUM};
+use crate::subject::{Applied, OpStatus, Subject};
+
+/// Judges what clients were answered.
+pub(crate) fn check<S: Subject>(plan: &Plan, history: &OpHistory<S>) -> Result<(), Violation> {
+    let first = |wanted: OpStatus, from_ns| {
+        // Client 0 only checks whether the cluster has healed.
+        let clients = history.iter().enumerate().filter(|(_, operation)| operation.client != 0);
+        let mut late = clients.filter(|(_, operation)| operation.invoke_ns >= from_ns);
+        late.find(|(_, operation)| S::fate(&operation.outcome) == wanted).map(|(index, _)| index)
+    };
+    let found = match plan.maintenance() {
+        Some(Maintenance::OneByOne) => {
+            let text = "the client never learned what became of this write, although nothing went wrong";
+            first(OpStatus::Unknown, 0).map(|index| (ALL_WRITES_COMPLETE, text, index))
+        }
+        Some(Maintenance::OneMissing { from_ms }) => {
+            let from_ns = from_ms * 1_000_000;
+            let text = "this was refused, although a quorum was there all the time, and nothing went wrong";
+            let refused = first(OpStatus::NotApplied, from_ns).or_else(|| first(OpStatus::Unknown, from_ns));
+            refused.map(|index| (SERVES_WITH_A_QUORUM, text, index))
+        }
+        Some(Maintenance::AllAtOnce | Maintenance::SlowCommand) | None => None,
+    };
+    found.map_or(Ok(()), |(property, text, index)| Err(Violation::new(property, text.to_owned(), [index])))
+}
+
+/// Checks the cluster's time at writes that were answered: each with its operation, and its index in the log.
+pub(crate) fn check_time<S: Subject>(
+    plan: &Plan,
+    history: &OpHistory<S>,
+    written: &[(usize, u64)],
+    log: &Applied,
+) -> Result<(), Violation> {
+    let write = |&(operation, index): &(usize, u64)| {
+        let at = log.commands.binary_search_by_key(&index, |command| command.at.index).ok()?;
+        let &Operation { invoke_ns, complete_ns, .. } = history.get(operation)?;
+        let write = Write { operation, invoke_ns, complete_ns: complete_ns?, time: log.commands[at].time };
+        Some((index, write))
+    };
+    let mut writes: Vec<(u64, Write)> = written.iter().filter_map(write).collect();
+    writes.sort_unstable_by_key(|(index, _)| *index);
+    let writes: Vec<Write> = writes.into_iter().map(|(_, write)| write).collect();
+    // A clock that steps forward counts for as long as a leader stays confirmed, which is ten heartbeats.
+    let lasts_ms = 10 * plan.setup.heartbeat_ms;
+    // Of clocks that step together, only that of the leader counts.
+    let mut ahead: BTreeMap<u64, u64> = BTreeMap::new();
+    for fault in &plan.faults {
+        if let FaultKind::ClockStep(_, ms) = fault.kind {
+            let most = ahead.entry(fault.at_ms).or_default();
+            *most = ms.min(lasts_ms).max(*most);
+        }
+    }
+    cluster_time::check(&writes, CLOCK_DRIFT_PER_MILLE, Duration::from_millis(1 + ahead.values().sum::<u64>()))
+}

@@ -1,0 +1,48 @@
+//! The users, roles and keys of a run. They are few, so that changes and requests meet.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate_check::auth::exchange::Credential;
+use quorate_check::auth::request::ROOT;
+use quorate_check::etcd::request::Span;
+
+/// Each user with the role that it has at first.
+pub(super) const USERS: [(&str, &str); 2] = [("ann", "red"), ("bob", "blue")];
+pub(super) const PASSWORDS: [&str; 2] = ["one", "two"];
+pub(super) const KEYS: [&str; 4] = ["a", "b/0", "b/1", "c"];
+pub(super) const LEASES: [i64; 2] = [1, 2];
+pub(super) const ADMIN: Credential = Credential::Password(ROOT, PASSWORDS[0]);
+
+/// The hashes of the passwords, with argon2's smallest parameters: a usual one takes as long as a run.
+const HASHES: [&str; 2] = [
+    "$argon2id$v=19$m=8,t=1,p=1$c2ltdWxhdGVkLXNhbHQtMQ$8SB3FyHmO/g3rRtiGDaYk0/rRII7oJc4j1r1Zq45vPY",
+    "$argon2id$v=19$m=8,t=1,p=1$c2ltdWxhdGVkLXNhbHQtMQ$L3rmP/y1kY4i90q0CeAASvOblHXAdd1xHsFNw9gDo00",
+];
+
+pub(super) fn hash(password: &str) -> &'static str {
+    HASHES[usize::from(password != PASSWORDS[0])]
+}
+
+/// The keys from this one on.
+pub(super) fn keys_from(first: &str) -> Span {
+    Span { first: first.to_owned(), end: "\0".to_owned() }
+}
+
+/// What a role can have permissions for. Some ranges are covered only by two of them together.
+pub(super) fn ranges_of(role: &str) -> [Span; 3] {
+    match role == USERS[0].1 {
+        true => [Span::key("a"), Span::prefix("b/"), Span::key("c")],
+        false => [Span { first: "a".to_owned(), end: "b/1".to_owned() }, keys_from("b/1"), Span::key("b/0")],
+    }
+}
+
+/// The value of the header `Authorization`.
+pub(super) fn authorization(credential: &Credential) -> Option<String> {
+    match credential {
+        Credential::Nobody => None,
+        Credential::Password(user, password) => {
+            Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
+        }
+        Credential::Token(token) => Some(format!("Bearer {token}")),
+    }
+}

@@ -1,0 +1,163 @@
+//! A real cluster that requires a login: from its first request on, at every node, without a quorum, and after the password of root is lost.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use e2e::http::{self, Response};
+use e2e::{Cluster, DEADLINE, Signal, eventually};
+use serde_json::{Value, json};
+
+const FIRST: &str = "the first password";
+const SECOND: &str = "the second password";
+
+fn file(cluster: &Cluster, name: &str) -> PathBuf {
+    cluster.directory().path().join(name)
+}
+
+fn start(cluster: &mut Cluster, index: usize, password: &str, flags: &[&str]) {
+    let path = file(cluster, &format!("password-{index}"));
+    fs::write(&path, format!("{password}\r\n")).expect("it can be written");
+    let mut command = cluster.command(index);
+    command.arg("--root-password-file").arg(path).arg("--audit-log").arg(file(cluster, &format!("audit-{index}")));
+    command.args(flags);
+    cluster.nodes[index].start(command);
+}
+
+/// Tries again while the node cannot answer.
+fn send(cluster: &Cluster, index: usize, authorization: &str, request: &str, body: &str) -> Response {
+    let (method, target) = request.split_once(' ').expect("a method and a target");
+    let bytes =
+        http::with_header(&http::request(method, target, Some(body.as_bytes())), ("authorization", authorization));
+    eventually(request, DEADLINE, || {
+        match http::Client::new(cluster.nodes[index].api_port, DEADLINE).exchange(&bytes) {
+            Ok(response) if response.status < 500 => Ok(response),
+            other => Err(format!("{other:?}")),
+        }
+    })
+}
+
+fn basic(password: &str) -> String {
+    format!("Basic {}", STANDARD.encode(format!("root:{password}")))
+}
+
+fn bearer(cluster: &Cluster, index: usize, password: &str) -> String {
+    let response =
+        send(cluster, index, "", "POST /auth/login", &json!({ "name": "root", "password": password }).to_string());
+    format!("Bearer {}", response.json()["token"].as_str().unwrap_or_else(|| panic!("{}", response.text())))
+}
+
+#[test]
+fn root_authenticates_at_bootstrap_without_quorum_and_after_a_reset() {
+    let mut cluster = Cluster::new("users", 3);
+    (0..3).for_each(|index| start(&mut cluster, index, FIRST, &[]));
+    (0..3).for_each(|index| assert_eq!(send(&cluster, index, "", "PUT /kv/a", "0").status, 401));
+    let token = bearer(&cluster, 0, FIRST);
+    (0..3).for_each(|index| assert_eq!(send(&cluster, index, &token, "PUT /kv/a", "1").status, 200));
+
+    cluster.nodes.iter_mut().for_each(e2e::Node::kill);
+    start(&mut cluster, 0, SECOND, &[]);
+    assert_eq!(send(&cluster, 0, &basic(FIRST), "GET /cluster/health", "").json()["verdict"], "down");
+    assert_eq!(send(&cluster, 0, "", "GET /cluster/snapshot?consistency=stale", "").status, 401);
+    start(&mut cluster, 1, SECOND, &[]);
+    assert_eq!(
+        send(&cluster, 1, &token, "GET /kv/a", "").text(),
+        "1",
+        "a restart changes no password, and ends no token"
+    );
+
+    start(&mut cluster, 2, SECOND, &["--reset-root-password"]);
+    assert_eq!(send(&cluster, 2, &basic(SECOND), "GET /kv/a", "").text(), "1");
+    for old in [token, basic(FIRST)] {
+        assert_eq!(send(&cluster, 0, &old, "GET /kv/a", "").status, 401);
+    }
+}
+
+#[test]
+fn node_that_missed_auth_enable_leaks_no_peer_data_to_anonymous_clients() {
+    let mut cluster = Cluster::started("missed-login", 3);
+    cluster.nodes[2].kill();
+    for (request, body) in [
+        ("POST /auth/users", json!({ "name": "root", "password": FIRST })),
+        ("PUT /auth/users/root/roles/root", json!({})),
+        ("PUT /auth", json!({ "enabled": true })),
+    ] {
+        assert!(send(&cluster, 0, "", request, &body.to_string()).status < 300, "{request}");
+    }
+    assert_eq!(send(&cluster, 0, &basic(FIRST), "GET /cluster/clients", "").json()["missing"], json!(["n3"]));
+    // Only n2 has the whole log, and it never gets to lead.
+    cluster.nodes.iter_mut().take(2).for_each(|node| assert!(node.stop(Signal::TERM).success()));
+    let mut follower = cluster.command(1);
+    follower.args(["--election-timeout-min-ms=50000", "--election-timeout-max-ms=75000"]);
+    cluster.nodes[1].start(follower);
+    assert_eq!(send(&cluster, 1, "", "GET /cluster/clients", "").status, 401);
+    cluster.start(2);
+    eventually("n3 reaches n2", DEADLINE, || {
+        let nodes = send(&cluster, 2, "", "GET /cluster/nodes", "");
+        let is_reached = |node: &Value| node["name"] == "n2" && node["status"] != "unreachable";
+        let is_over =
+            nodes.status == 401 || nodes.json()["nodes"].as_array().is_some_and(|all| all.iter().any(is_reached));
+        if is_over { Ok(()) } else { Err(nodes.text().to_owned()) }
+    });
+    let entries = send(&cluster, 2, "", "GET /cluster/clients", "");
+    assert!(entries.status == 401 || entries.json()["missing"] == json!(["n1", "n2"]), "{}", entries.text());
+}
+
+#[test]
+fn audit_log_records_actions_and_no_file_has_a_secret() {
+    let mut cluster = Cluster::new("audit", 1);
+    start(&mut cluster, 0, FIRST, &["--log-level=trace"]);
+    assert_eq!(send(&cluster, 0, &basic(SECOND), "GET /kv/a", "").status, 401);
+    let token = bearer(&cluster, 0, FIRST);
+    let ann = format!("Basic {}", STANDARD.encode(format!("ann:{SECOND}")));
+    for (who, request, body, status) in [
+        (&token, "POST /auth/users", json!({ "name": "ann", "password": SECOND }), 201),
+        (&token, "POST /v3/auth/user/add", json!({ "name": "ann", "password": SECOND }), 400),
+        (&token, "PUT /kv/a", json!(1), 200),
+        (&token, "PUT /cluster/limits", json!({ "txn_ops_max": 9 }), 200),
+        (&token, "POST /v3/kv/compaction", json!({ "revision": 1 }), 200),
+        (&ann, "PUT /auth/users/root/password", json!({ "password": SECOND }), 403),
+        (&ann, "GET /cluster/snapshot", json!({}), 403),
+    ] {
+        assert_eq!(send(&cluster, 0, who, request, &body.to_string()).status, status, "{request}");
+    }
+    assert!(cluster.nodes[0].stop(Signal::TERM).success());
+
+    let audit = file(&cluster, "audit-0");
+    assert_eq!(fs::metadata(&audit).expect("it is there").permissions().mode() & 0o777, 0o600);
+    let lines = fs::read_to_string(audit).expect("it is text");
+    let entries = lines.lines().map(|line| {
+        let line: Value = serde_json::from_str(line).expect(line);
+        assert!(line["time"].is_string() && (line["address"] == "127.0.0.1") != (line["by_node"] == true), "{line}");
+        let text = |field: &str| line[field].as_str().unwrap_or("-").to_owned();
+        format!("{}: {} ({}) {}", text("user"), text("action"), text("subject"), line["ok"])
+    });
+    let expected = [
+        "-: root begin (-) true",
+        "root: login (-) false",
+        "root: password accepted (-) true",
+        "root: login (-) true",
+        "root: user add (ann) true",
+        "root: user add (ann) false",
+        r#"root: PUT /cluster/limits ({"txn_ops_max":9}) true"#,
+        r#"root: etcdserverpb.KV/Compact ({"revision":"1"}) true"#,
+        "ann: password accepted (-) true",
+        "ann: user passwd (root) false",
+        "ann: GET /cluster/snapshot (-) false",
+    ];
+    assert_eq!(Vec::from_iter(entries), expected);
+
+    let mut open = vec![cluster.directory().path().to_owned()];
+    while let Some(path) = open.pop() {
+        if path.is_dir() {
+            open.extend(path.read_dir().expect("it can be read").map(|entry| entry.expect("it can be read").path()));
+        } else if !path.ends_with("password-0") && !path.ends_with("reserve") {
+            let text = String::from_utf8_lossy(&fs::read(&path).expect("it can be read")).into_owned();
+            for secret in [FIRST, SECOND, &token[7..], &ann[6..]] {
+                assert!(!text.contains(secret), "{} has {secret:?}", path.display());
+            }
+        }
+    }
+}

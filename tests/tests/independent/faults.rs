@@ -1,0 +1,115 @@
+//! What happens to the nodes while the clients work.
+
+use std::time::{Duration, Instant};
+
+use e2e::{Signal, pause};
+
+use super::backup::Backup;
+use super::nodes::{INITIAL, ProxiedCluster};
+use super::random::Rng;
+
+/// More of them would only make the test slower.
+const BACKUPS_MAX: usize = 3;
+
+/// Causes one fault after the other until `end`. All members run and are ready afterwards. Returns what it did, and the backups
+/// that it made in between.
+pub fn inject_faults(
+    nodes: &mut ProxiedCluster,
+    rng: &mut Rng,
+    clock: Instant,
+    end: Duration,
+) -> (Vec<String>, Vec<Backup>) {
+    let (mut log, mut backups) = (Vec::new(), Vec::new());
+    while clock.elapsed() < end {
+        let at = clock.elapsed().as_millis();
+        // Each round has one or two faults, so that the second one meets a cluster that is not well.
+        let of_leader = rng.one_in(2);
+        let leader = nodes.leader().filter(|_| of_leader);
+        let mut what = fault(nodes, rng, leader);
+        wait(rng, 700);
+        if rng.one_in(3) {
+            what = format!("{what}, then {}", fault(nodes, rng, None));
+            wait(rng, 700);
+        }
+        for index in nodes.running() {
+            nodes.nodes[index].process().signal(Signal::CONT);
+        }
+        nodes.recover();
+        if rng.one_in(3) {
+            what = format!("{what}, then {}", change_members(nodes, rng));
+        }
+        if backups.len() < BACKUPS_MAX && rng.one_in(3) {
+            let file = nodes.directory.path().join(format!("{at}.backup"));
+            backups.extend(Backup::take(&nodes.nodes[*rng.pick(&nodes.running())], file, clock));
+        }
+        log.push(format!("{at} ms: {what}"));
+        wait(rng, 500);
+    }
+    (log, backups)
+}
+
+fn wait(rng: &mut Rng, milliseconds: u64) {
+    pause(Duration::from_millis(rng.below(milliseconds)));
+}
+
+/// One fault, which lasts until the end of the round. It is the leader's, or that of any member.
+fn fault(nodes: &mut ProxiedCluster, rng: &mut Rng, leader: Option<usize>) -> String {
+    let running = nodes.running();
+    if running.is_empty() {
+        return "nothing".to_owned();
+    }
+    let one = leader.unwrap_or_else(|| *rng.pick(&running));
+    let other = *rng.pick(&running);
+    match rng.below(10) {
+        0..3 => {
+            nodes.kill(one);
+            format!("kill {one}")
+        }
+        3 => {
+            running.iter().for_each(|index| nodes.kill(*index));
+            "kill all".to_owned()
+        }
+        4 => {
+            // A process that is paused does not stop.
+            running.iter().for_each(|index| nodes.nodes[*index].process().signal(Signal::CONT));
+            nodes.stop(one);
+            format!("stop {one}")
+        }
+        5 => {
+            nodes.nodes[one].process().signal(Signal::STOP);
+            format!("pause {one}")
+        }
+        6 | 7 => {
+            nodes.network.isolate(one);
+            format!("isolate {one}")
+        }
+        8 => {
+            (0..nodes.nodes.len()).for_each(|index| nodes.network.cut(index, one));
+            format!("{one} hears nobody")
+        }
+        _ => {
+            nodes.network.cut(one, other);
+            format!("{other} does not hear {one}")
+        }
+    }
+}
+
+/// Removes a member, or adds a node. There are never fewer members than at the beginning. In half of the cases the leader dies
+/// at the same time.
+fn change_members(nodes: &mut ProxiedCluster, rng: &mut Rng) -> String {
+    let (members, others): (Vec<_>, Vec<_>) = (0..nodes.nodes.len()).partition(|index| nodes.members[*index]);
+    let restarts = rng.one_in(2);
+    let leader = nodes.leader().filter(|_| restarts);
+    let also = leader.map_or(String::new(), |leader| format!(" and restart {leader}"));
+    if !others.is_empty() && (members.len() <= INITIAL || rng.one_in(2)) {
+        let one = *rng.pick(&others);
+        nodes.add(one, leader);
+        return format!("add {one}{also}");
+    }
+    let one = *rng.pick(&members);
+    if let Some(leader) = leader {
+        nodes.restart(leader);
+    }
+    nodes.remove(one);
+    format!("remove {one}{also}")
+}

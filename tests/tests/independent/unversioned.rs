@@ -1,0 +1,38 @@
+//! Checks reads whose answers have no revision: those of other systems' interfaces.
+//!
+//! They are linearizable, too. So there is a moment between the beginning and the end of the read at which the key had this
+//! value. There is none if the value was written only later, or was replaced before.
+
+use super::check::WritesByRevision;
+use super::history::{KeyLabel, Operation, Write, WriteOutcome};
+
+pub fn check_unversioned(history: &[Operation], writers: &WritesByRevision<'_>) -> Result<(), String> {
+    let is_open = |write: &Write| matches!(write.outcome, WriteOutcome::Unknown | WriteOutcome::Acknowledged);
+    let is_placed = |one: &Operation| writers.values().any(|writer| std::ptr::eq(*writer, one));
+    let open = history.iter().filter(|one| one.write.as_ref().is_some_and(is_open) && !is_placed(one));
+    let open: Vec<_> = open.map(|one| (None, one)).collect();
+    for operation in history {
+        let Some(read) = &operation.unversioned else { continue };
+        let same_key = |one: &&Operation| one.write.as_ref().is_some_and(|write| write.key == read.key);
+        let is_source = |write: &Write| write.value == read.value;
+        // Every write that may have made what was read, with its revision if that is known.
+        let placed = writers.iter().map(|(revision, writer)| (Some(*revision), *writer));
+        let sources = placed
+            .chain(open.iter().copied())
+            .filter(|(_, one)| same_key(one) && one.write.as_ref().is_some_and(is_source));
+        let is_possible = |revision: Option<u64>| {
+            let replaced =
+                revision.and_then(|revision| writers.range(revision + 1..).map(|(_, one)| *one).find(same_key));
+            let certain =
+                |one: &&Operation| one.write.as_ref().is_some_and(|write| write.outcome != WriteOutcome::Unknown);
+            replaced.filter(certain).is_none_or(|replaced| replaced.ended >= operation.started)
+        };
+        let started_empty = read.value.is_none() && is_possible(Some(0));
+        let mut sources = sources.filter(|(_, source)| source.started <= operation.ended);
+        if !started_empty && !sources.any(|(revision, _)| is_possible(revision)) {
+            let (key, value) = (KeyLabel(&read.key), read.value.as_deref().unwrap_or("nothing"));
+            return Err(format!("{} saw {key} = {value}, but it was not so at that time", operation.name));
+        }
+    }
+    Ok(())
+}
