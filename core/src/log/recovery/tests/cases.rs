@@ -13,7 +13,7 @@ fn every_combination_of_facts_has_the_documented_verdict() {
                 for any_valid in [false, true] {
                     let (label, verdict) = case(position, reaches_end, tail, any_valid);
                     let start = format!("//! | {label} | {position:?}").to_lowercase();
-                    let mut rows = include_str!("../../recovery.rs").lines().map(str::to_lowercase);
+                    let mut rows = include_str!("../mod.rs").lines().map(str::to_lowercase);
                     let row = rows.find(|row| row.starts_with(&start)).expect("every case is documented");
                     assert!(row.contains(&format!("| {verdict:?} |").to_lowercase()), "{verdict:?}: {row}");
                 }
