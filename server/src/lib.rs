@@ -18,41 +18,30 @@
 //! # Ok::<(), quorate_server::ConfigError>(())
 //! ```
 
-mod address;
+mod api;
 mod cli;
 mod client;
-mod comma_list;
-mod commands;
 mod config;
 mod daemon;
-mod etcd;
 mod http;
-pub mod logging;
-mod memory;
-mod metrics;
-mod origin;
-mod percent;
-mod request_log;
-mod rest;
-mod run;
+mod observability;
 mod service;
-mod signals;
-mod terminal;
-mod units;
-mod url;
+mod util;
 
-pub use address::{Address, AddressError};
+pub use api::etcd::{admit_reserved, etcd, etcd_with_budgets};
+pub use api::rest::dialect;
+pub use api::{app, app_with_budgets, problem};
+pub use cli::commands::admin::ready;
+pub use cli::commands::backup::{BackupError, back_up, restore_from};
+pub use cli::commands::bench::{Bench, BenchError};
+pub use cli::commands::request::Request;
+pub use cli::common::AdminError;
+pub use cli::run::main;
 pub use cli::{Command, warn_of_unknown_variables};
 pub use client::Endpoints;
-pub use commands::admin::ready;
-pub use commands::backup::{BackupError, back_up, restore_from};
-pub use commands::bench::{Bench, BenchError};
-pub use commands::common::AdminError;
-pub use commands::request::Request;
 pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
+pub use daemon::signals::{interrupted, interrupted_again};
 pub use daemon::{ServeError, serve};
-pub use etcd::{admit_reserved, etcd, etcd_with_budgets};
-pub use rest::{app, app_with_budgets, dialect, problem};
-pub use run::main;
+pub use observability::logging as telemetry;
 pub use service::Budgets;
-pub use signals::{interrupted, interrupted_again};
+pub use util::address::{Address, AddressError};

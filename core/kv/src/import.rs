@@ -6,9 +6,11 @@ use bytes::Bytes;
 use quorate_core::{Context, LogId};
 
 use crate::api::KeyValue;
-use crate::record::{Record, Revision, SkipLinks};
-use crate::rows::{RECORD, RevisionCounter, row};
-use crate::{KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER, expiry, lease, state};
+use crate::lease::expiry;
+use crate::mvcc::record::{Record, Revision, SkipLinks};
+use crate::mvcc::state;
+use crate::rows::{RECORD, RevisionCounter, reattach, row};
+use crate::{KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER};
 
 /// So many bytes of a key an error shows.
 const QUOTED_BYTES: usize = 80;
@@ -94,7 +96,7 @@ impl Import {
         };
         let mut rows = BTreeMap::new();
         quorate_core::StateMut::put_value(&mut rows, row(RECORD, &kv.key).into(), record.encode());
-        lease::reattach(&mut rows, &kv.key, 0, kv.lease);
+        reattach(&mut rows, &kv.key, 0, kv.lease);
         Ok(rows)
     }
 

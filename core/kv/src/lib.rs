@@ -53,94 +53,76 @@
 pub mod api;
 pub mod auth;
 mod backup;
-mod budget;
 mod command;
-mod compaction;
-mod condition;
-mod contents;
-mod count;
-mod cursor;
 mod document;
 mod error;
-mod events;
-mod expiry;
-mod history;
 mod idempotency;
 mod import;
 #[doc(hidden)]
 pub mod json;
 mod key_range;
 mod key_range_set;
-mod last_change;
-mod layout;
 mod lease;
-mod legacy;
-mod listing;
 mod members;
-mod plan;
-mod prefix_usage;
-mod put;
+mod mvcc;
 mod quota;
-mod range;
-mod range_stream;
-mod range_tombstone;
 mod read;
-mod record;
-mod retention;
 mod rows;
-mod state;
 mod stats;
-mod sweep;
 #[cfg(test)]
 mod tests;
 mod txn;
-mod versions;
-mod visible;
-mod write;
 
+use crate::lease::expiry;
+use crate::mvcc::compaction;
+use crate::mvcc::history;
+use crate::mvcc::layout;
+use crate::mvcc::sweep;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 pub use backup::LastBackup;
-pub use budget::txn_work;
+pub use command::condition::Condition;
+pub use command::legacy::{Command, Malformed, Outcome, Response};
+pub use command::put::Put;
 pub use command::{Action, Answer, Done};
-pub use condition::Condition;
-pub use contents::Contents;
-pub use count::RemainingCount;
 pub use document::{DEPTH_MAX, Document, NotJson};
 pub use error::KvError;
-pub use events::{Events, UnreadEvent, changes_of, compacted, each_change, events, events_in, first_event_revision};
 pub use idempotency::{CachedResponse, IdempotentCommand, IdempotentResponse};
 pub use import::{Import, NotImported};
 pub use key_range::KeyRange;
-pub use last_change::{LastChange, last_change, lease_deleted_at};
 pub use lease::{Lease, TTL_S_MAX, TTL_S_MIN, attached, each_attached, each_lease, lease, leases};
-pub use legacy::{Command, Malformed, Outcome, Response};
-pub use listing::{ListPage, Listing};
 pub use members::{Alarm, MemberRegistry, MemberSlot};
-pub use prefix_usage::{PrefixUsage, UsageByPrefix, prefix_usage};
-pub use put::Put;
+pub use mvcc::count::RemainingCount;
+pub use mvcc::events::{
+    Events, UnreadEvent, changes_of, compacted, each_change, events, events_in, first_event_revision,
+};
+pub use mvcc::last_change::{LastChange, last_change, lease_deleted_at};
+pub use mvcc::listing::{ListPage, Listing};
+pub use mvcc::range::{Reserve, range, range_page, range_within};
+pub use mvcc::range_stream::{MeasuredRange, RangeStream};
+pub use mvcc::range_tombstone::{PendingDelete, pending_deletes};
+pub use mvcc::record::Revision;
+pub use mvcc::retention::{Retention, compacted_for_size};
+pub use mvcc::state::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
+pub use mvcc::versions::{StoredValue, Versions, stored, value_len, versions};
 pub use quota::Settings;
-pub use range::{Reserve, range, range_page, range_within};
-pub use range_stream::{MeasuredRange, RangeStream};
-pub use range_tombstone::{PendingDelete, pending_deletes};
 pub use read::{KeyValue, Page, Scan, get, list};
-pub use record::Revision;
-pub use retention::{Retention, compacted_for_size};
 pub use rows::{is_row_of_key, revision};
-pub use state::{SKIPPED_BY_NEW_CLUSTER, cluster, keeps_history, last_compaction};
+pub use stats::contents::Contents;
+pub use stats::prefix_usage::{PrefixUsage, UsageByPrefix, prefix_usage};
 pub use stats::{Usage, check_readable, hash, uncounted_bytes, usage};
+pub use txn::budget::txn_work;
 pub use txn::{read_short_txn, read_short_txn_within, read_txn, read_txn_within};
-pub use versions::{StoredValue, Versions, stored, value_len, versions};
 
-use compaction::Trigger;
+use mvcc::compaction::Trigger;
+use mvcc::record::{Record, SkipLinks};
+use mvcc::retention::limit_history;
+use mvcc::state::HistoryState;
+use mvcc::write::{NewValue, WriteTxn};
 use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef, Value};
-use record::{Record, SkipLinks};
-use retention::limit_history;
 use rows::RevisionCounter;
-use state::HistoryState;
-use write::{NewValue, WriteTxn};
 
 /// The longest key, in bytes. This is part of the format, and the same on every replica: [`Kv`] refuses longer keys, and the
 /// empty one. Even if every byte is percent-encoded, such a key fits into the 64 KiB that HTTP servers allow for a request line.

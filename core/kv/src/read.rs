@@ -6,10 +6,11 @@ use bytes::Bytes;
 
 use quorate_core::StateRef;
 
-use crate::record::Record;
+use crate::Document;
+use crate::mvcc::history;
+use crate::mvcc::record::Record;
+use crate::mvcc::visible::Visible;
 use crate::rows::{RECORD, after_prefix, row};
-use crate::visible::Visible;
-use crate::{Document, history};
 
 /// A key with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -26,6 +26,19 @@ pub(crate) fn attached_row(lease: i64, key: &[u8]) -> Vec<u8> {
     [&[ATTACHED][..], &lease.to_be_bytes(), key].concat()
 }
 
+/// A key was attached to one lease, and now is to another; 0 is none.
+pub(crate) fn reattach(state: &mut dyn StateMut, key: &[u8], from: i64, to: i64) {
+    if from == to {
+        return;
+    }
+    if from != 0 {
+        state.delete(&attached_row(from, key));
+    }
+    if to != 0 {
+        state.put(attached_row(to, key).into(), Bytes::new());
+    }
+}
+
 /// The lease of a row that attaches a key.
 pub(crate) fn lease_of(row: &[u8]) -> Option<i64> {
     row.strip_prefix(&[ATTACHED])?.try_get_i64().ok()

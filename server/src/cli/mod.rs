@@ -2,27 +2,25 @@
 //!
 //! A long flag may be written with one dash, as Go programs do: `-name n1` is `--name n1`.
 
-mod auth;
-mod dialect;
-mod environment;
-mod go;
-mod node;
-mod parser;
-mod security;
+pub(crate) mod commands;
+pub(crate) mod common;
+pub(crate) mod run;
 
+use crate::config::dialect;
+use crate::config::flags::environment;
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-use self::node::{DialectName, NodeArgs};
-use self::parser::{normalize_flag, normalize_flags, parse};
+use self::commands::backup_rotation::BackupRotation;
+use self::commands::bench::Bench;
+use self::commands::request::{AdminCmd, Request};
+use self::common::{ApiFlag, PASSWORD_VARIABLE};
 use crate::client::Endpoints;
-use crate::commands::backup_rotation::BackupRotation;
-use crate::commands::bench::Bench;
-use crate::commands::common::{ApiFlag, PASSWORD_VARIABLE};
-use crate::commands::request::{AdminCmd, Request};
+use crate::config::flags::node::{DialectName, NodeArgs};
+use crate::config::flags::parser::{normalize_flag, normalize_flags, parse};
 use crate::config::{ConfigError, ServerConfig};
 
 /// What the program can do besides running a node.

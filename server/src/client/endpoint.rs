@@ -14,8 +14,8 @@ use tokio_rustls::TlsConnector;
 use super::auth::ClientAuth;
 use super::error::ClientError;
 use super::handshake;
-use crate::address::Address;
-use crate::url::Url;
+use crate::util::address::Address;
+use crate::util::url::Url;
 
 /// A connection, with or without TLS.
 pub(crate) trait ClientIo: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -127,8 +127,8 @@ impl fmt::Display for Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::address::AddressError;
     use crate::client::Credentials;
+    use crate::util::address::AddressError;
 
     #[test]
     fn tls_follows_the_scheme_or_else_the_tls_files() {

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use crate::address::Address;
+use crate::util::address::Address;
 
 /// Only after `Disconnected`, `Timeout` and `Sink` may the request have been carried out.
 #[derive(Debug, thiserror::Error)]

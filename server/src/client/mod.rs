@@ -25,8 +25,8 @@ pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::ClientError;
 pub(crate) use self::grpc::GrpcChannel;
 pub(crate) use self::secret::Secret;
-use crate::address::Address;
-pub(crate) use crate::url::Url;
+use crate::util::address::Address;
+pub(crate) use crate::util::url::Url;
 
 /// How long to wait for an answer: longer than a node takes for any request except a snapshot.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-use crate::address::Address;
+use crate::util::address::Address;
 
 /// Another system whose flags and REST API a node can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

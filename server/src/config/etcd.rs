@@ -1,6 +1,6 @@
 //! What only a node with etcd's flags has.
 
-use crate::address::Address;
+use crate::util::address::Address;
 
 /// The release of etcd whose behaviour is matched. Clients and scripts test it.
 pub(crate) const ETCD_VERSION: &str = "3.6.16";

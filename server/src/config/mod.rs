@@ -1,7 +1,9 @@
 //! The configuration of the server.
 
+pub(crate) mod dialect;
 mod dialect_settings;
 mod etcd;
+pub(crate) mod flags;
 mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +19,10 @@ pub(crate) use self::dialect_settings::DialectListener;
 pub use self::dialect_settings::{Dialect, FlagNames};
 pub(crate) use self::etcd::{ETCD_VERSION, EtcdConfig, REQUEST_BYTES_MAX};
 pub(crate) use self::security::{ListenerTls, Security};
-use crate::address::Address;
-use crate::memory;
+use crate::service::memory;
 use crate::service::{RootPassword, StoreOptions};
-use crate::url::Url;
+use crate::util::address::Address;
+use crate::util::url::Url;
 
 /// A command is not this much longer than the request that it is made of.
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate::inside::tls::{ClientCerts, TlsPolicy};
 use quorate::{PeerMode, PeerToken, TlsFiles};
 
-use crate::address::Address;
+use crate::util::address::Address;
 
 /// See the [module](self).
 #[derive(Clone, Debug, Default)]

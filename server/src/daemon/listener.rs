@@ -5,8 +5,8 @@ use std::io;
 use tokio::net::TcpListener;
 
 use super::listener_kind::ListenerKind;
-use crate::address::Address;
 use crate::http::AcceptorTls;
+use crate::util::address::Address;
 
 /// A socket that is bound, and what is served there.
 #[derive(Debug)]

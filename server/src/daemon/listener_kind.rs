@@ -6,11 +6,11 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use tower::ServiceExt;
 
-use crate::address::Address;
+use crate::api::problem::{Kind, Problem};
+use crate::api::rest::response::uncached;
 use crate::config::{Dialect, FlagNames, ServerConfig};
-use crate::origin::MetricsListener;
-use crate::rest::problem::{Kind, Problem};
-use crate::rest::response::uncached;
+use crate::service::origin::MetricsListener;
+use crate::util::address::Address;
 
 /// See the [module](self).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::systemd::{Systemd, status};
 use crate::config::{ETCD_VERSION, ServerConfig};
 use crate::service::Store;
-use crate::url::Url;
+use crate::util::url::Url;
 
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The same, after the start is over.

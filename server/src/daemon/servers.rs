@@ -9,9 +9,9 @@ use tokio::task::JoinSet;
 use super::listener::ClientListener;
 use super::listener_kind::ListenerKind;
 use super::startup_router::{RouterCell, startup_router};
-use crate::address::Address;
 use crate::http::HttpServer;
-use crate::url::Url;
+use crate::util::address::Address;
+use crate::util::url::Url;
 
 /// See the [module](self).
 #[derive(Debug)]

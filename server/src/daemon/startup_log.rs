@@ -6,8 +6,8 @@ use quorate::Storage;
 use quorate::inside::has_data;
 
 use super::listener_kind::ListenerKind;
-use crate::address::Address;
 use crate::config::{IgnoredSetting, ServerConfig};
+use crate::util::address::Address;
 
 /// Logs which node starts, and whether its data directory has data. An operator who starts it in the wrong directory, or with
 /// a wrong flag, sees that it begins without data.

@@ -11,9 +11,9 @@ use tokio::sync::SetOnce;
 use tower::ServiceExt;
 use tower::util::MapResponseLayer;
 
+use crate::api::problem::{Kind, Outcome, Problem};
+use crate::api::rest::response::uncached;
 use crate::http::CallInfo;
-use crate::rest::problem::{Kind, Outcome, Problem};
-use crate::rest::response::uncached;
 
 /// How long a request waits for the node to start.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);

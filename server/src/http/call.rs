@@ -12,9 +12,9 @@ use hyper::body::Frame;
 use tonic::Status;
 use tower::Service;
 
-use crate::etcd::{gateway, panicked};
-use crate::rest::problem::{BodyReadError, Kind, Outcome, Problem};
-use crate::rest::watch::WatchFormat;
+use crate::api::etcd::{gateway, panicked};
+use crate::api::problem::{BodyReadError, Kind, Outcome, Problem};
+use crate::api::watch_format::WatchFormat;
 
 const RESPONSE_DROPPED: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
                       read again later, or at another node";

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use super::memory_budget::{GlobalBudget, MemoryBudget};
 use super::per_ip::IpState;
 use super::socket::ClientSocket;
-use crate::request_log::ConnectionCounters;
+use crate::observability::request_log::ConnectionCounters;
 
 /// Memory that a request and its answer may use without the budget: about as much as the buffers of each connection.
 const UNMETERED_BYTES: usize = 16 << 10;

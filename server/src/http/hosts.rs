@@ -16,8 +16,8 @@ use axum::http::{HeaderMap, HeaderName, Method, Request, Version, header};
 use quorate::inside::tls::ServerTls;
 
 use super::malformed::check_host;
-use crate::origin::ClientOrigin;
-use crate::rest::problem::{Kind, Problem};
+use crate::api::problem::{Kind, Problem};
+use crate::service::origin::ClientOrigin;
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 

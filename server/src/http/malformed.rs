@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use tokio::io::AsyncWriteExt;
 
 use super::connection::TrackedSocket;
-use crate::rest::problem::{Kind, Outcome, Problem, ProblemType};
+use crate::api::problem::{Kind, Outcome, Problem, ProblemType};
 
 /// Longest head of a request, and most bytes of a body that are read at once.
 pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use crate::memory::MemoryShares;
+use crate::service::memory::MemoryShares;
 
 /// A message of this size is not counted: the price of its stream includes it.
 pub(super) const SMALL_BYTES: usize = 4 << 10;

@@ -15,7 +15,7 @@ use tonic::Status;
 use super::call::{ApiKind, CallInfo};
 use super::framing::MessageFraming;
 use super::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
-use crate::rest::problem::BodyReadError;
+use crate::api::problem::BodyReadError;
 
 /// In this time a message must be complete, or [`PROGRESS_BYTES`] more of it must arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);

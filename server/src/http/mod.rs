@@ -61,9 +61,9 @@ pub(crate) use self::hosts::{AuthRequired, HostPolicy};
 use self::malformed::BUFFER_BYTES_MAX;
 use self::memory_budget::GlobalBudget;
 use self::socket::ClientSocket;
-use crate::memory::MemoryShares;
-use crate::origin::ClientOrigin;
-use crate::request_log::{RequestLog, TrackedConnection};
+use crate::observability::request_log::{RequestLog, TrackedConnection};
+use crate::service::memory::MemoryShares;
+use crate::service::origin::ClientOrigin;
 
 /// Most clients at a time, even if the process may open more files.
 const CONNECTIONS_MAX: u64 = 10_000;

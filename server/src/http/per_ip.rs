@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 
 use super::memory_budget::UsedBytes;
-use crate::origin::network_of;
+use crate::service::origin::network_of;
 
 /// So many handshakes of an address may be under way whatever the others do.
 const HANDSHAKES_PER_IP: usize = 8;

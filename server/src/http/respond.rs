@@ -19,9 +19,9 @@ use super::connection::{CloseMode, ConnPhase, ConnState};
 use super::hosts::HostPolicy;
 use super::memory_budget::{BudgetKind, Charge, SMALL_BYTES};
 use super::metered::{MeteredBody, SharedCharge};
-use crate::memory::PoolPressure;
-use crate::request_log::body_arrived;
-use crate::rest::problem::BodyReadError;
+use crate::api::problem::BodyReadError;
+use crate::observability::request_log::body_arrived;
+use crate::service::memory::PoolPressure;
 
 /// Returns the answer of the router, or an error if a browser may not send the request, or if too much memory is in use.
 pub(super) async fn respond(

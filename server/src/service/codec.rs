@@ -7,8 +7,8 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Bytes, Reason};
 
+use super::memory::{PoolPressure, Reserved};
 use super::{Error, Store};
-use crate::memory::{PoolPressure, Reserved};
 
 /// A request that takes no more than this when it is decoded needs no reservation: the price of its stream includes that.
 const UNRESERVED_BYTES: usize = 8 << 10;

@@ -10,9 +10,9 @@ use quorate_kv::api::ResponseHeader;
 use quorate_kv::{Action, Done, Lease, Reserve};
 use rand::Rng;
 
-use super::scans::ScanConsumer;
+use super::kv::scans::ScanConsumer;
+use super::memory::Reserved;
 use super::{Error, Idempotency, Store};
-use crate::memory::Reserved;
 
 /// What an id or a key in a list takes in memory, beside the key's bytes.
 const ITEM_BYTES: usize = 64;

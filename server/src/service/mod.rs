@@ -6,34 +6,26 @@
 //! …    ─┘          watch  ─► events of this node's state
 //! ```
 
-mod alarms;
 mod auth;
-mod backup;
+pub(crate) mod cluster;
 mod codec;
 mod diagnostics;
 mod error;
-mod fanout;
 mod health;
-mod history;
 mod host;
 mod idempotency;
 mod init;
-mod keys;
-mod leader_tasks;
+pub(crate) mod kv;
 mod lease;
 mod limiter;
 mod lock;
-mod members;
+pub(crate) mod memory;
 mod options;
-mod page_counts;
-mod queue;
-mod range;
-mod scans;
-mod sizes;
-mod txn;
+pub(crate) mod origin;
 mod uncancellable;
 mod watch;
 
+use crate::service::kv::range;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -49,6 +41,8 @@ use quorate_kv::{Action, Answer, Done, Settings, Usage};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::auth::{AuditEvent, Auditor, Authz, Credentials, NewPassword, RootCheck, RootPassword};
+pub(crate) use self::cluster::members::{MemberInfo, MemberTable};
+pub(crate) use self::cluster::sizes::StoreSizes;
 pub(crate) use self::codec::{EncodedResponse, json_structure_bytes};
 pub(crate) use self::diagnostics::{
     CLIENTS_WINDOW, ClientRates, PhaseTime, RequestObserver, RequestPhase, RevisionWriter, SlowRequest, UnknownWriter,
@@ -56,28 +50,26 @@ pub(crate) use self::diagnostics::{
 };
 pub(crate) use self::error::{Error, IdempotencyError, ServiceError};
 pub(crate) use self::health::{BackupStatus, ClusterHealth, HealthStatus, MemberHealth, Safety};
-pub(crate) use self::history::HistoryStatus;
 pub(crate) use self::host::{CertValidity, HostInfo, VolumeSpace};
 pub(crate) use self::idempotency::Idempotency;
+pub(crate) use self::kv::history::HistoryStatus;
+pub(crate) use self::kv::range::RangeOutput;
 pub(crate) use self::lease::{LeaseDetails, LeaseSummary};
+pub(crate) use self::lock::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
 pub(crate) use self::lock::{LockLease, LockOutcome, LockRequest};
-pub(crate) use self::members::{MemberInfo, MemberTable};
 pub use self::options::Budgets;
 pub(crate) use self::options::{InitialSettings, StoreOptions};
-pub(crate) use self::queue::{ElectionObserver, LOCK_TTL_S, LockKey};
-pub(crate) use self::range::RangeOutput;
-pub(crate) use self::sizes::StoreSizes;
 pub(crate) use self::watch::{
     EventFeed, EventFilter, FeedCursor, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
 
 use self::auth::{Authenticator, CallerContext};
 use self::diagnostics::Diagnostics;
+use self::kv::page_counts::PageCounts;
+use self::kv::scans::ScanLimits;
 use self::limiter::WorkLimiter;
-use self::page_counts::PageCounts;
-use self::scans::ScanLimits;
+use self::memory::{MemoryPool, MemoryShares};
 use self::watch::WatchHub;
-use crate::memory::{MemoryPool, MemoryShares};
 
 /// The store of a node, for one caller: see [`auth`]. Every request clones it.
 #[derive(Clone)]

@@ -1,4 +1,4 @@
-//! `/openapi.json` describes what the router serves, no more and no less. Its parts are in `server/src/rest/openapi`.
+//! `/openapi.json` describes what the router serves, no more and no less. Its parts are in `server/src/api/rest/openapi`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -37,7 +37,7 @@ fn assert_same(what: &str, served: &BTreeSet<String>, described: &BTreeSet<Strin
     let (missing, extra) = (Vec::from_iter(served - described), Vec::from_iter(described - served));
     assert!(
         missing.is_empty() && extra.is_empty(),
-        "{what}: in server/src/rest/openapi add {missing:#?} and remove {extra:#?}"
+        "{what}: in server/src/api/rest/openapi add {missing:#?} and remove {extra:#?}"
     );
 }
 
@@ -106,7 +106,7 @@ fn problems_in(folder: &Path, found: &mut BTreeSet<String>) {
 async fn types_of_problems_are_those_in_the_code() {
     let document = document(&Server::start().await).await;
     let mut served = BTreeSet::new();
-    problems_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/rest"), &mut served);
+    problems_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api"), &mut served);
     let paths = document["paths"].to_string();
     let row = |(name, example): (&String, &Value)| {
         // An operation cannot have the problem that it does not exist.

@@ -31,11 +31,11 @@ const SIMULATED: &[&str] = &["core", "io/src", "sim/check/src", "sim/engine/src"
 const OS_BINDING: &[&str] = &["io/src/tokio"];
 
 /// Where the real clock may be read: the binding, and the sweep and its progress line, which are outside of every run.
-const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep.rs", "sim/src/sweep"];
+const CLOCK: &[&str] = &["io/src/tokio", "sim/src/sweep"];
 /// Where `static` is allowed: in the binding, for the clock and the meter of a run (each run has its own thread), and for the allocator of
 /// the simulator's programs.
 const STATICS: &[&str] =
-    &["io/src/tokio", "sim/engine/src/platform/clock.rs", "sim/engine/src/platform/meter.rs", "sim/src/memory.rs"];
+    &["io/src/tokio", "sim/engine/src/platform/clock.rs", "sim/engine/src/platform/meter.rs", "sim/src/allocator.rs"];
 
 const RULES: &[Rule] = &[
     Rule {

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::authority::AuthorityRewriter;
 use super::frames::FrameScanner;
 use crate::http::socket::ClientSocket;
-use crate::request_log::ConnectionCounters;
+use crate::observability::request_log::ConnectionCounters;
 
 /// After so many bytes or frames, nothing more is read in a turn. `h2` keeps room for as many frames as ever waited in it.
 const READ_BYTES_MAX: usize = 32 << 10;

@@ -18,12 +18,12 @@ use tokio::time::{sleep, timeout};
 
 use super::recv_body::{BodyCollectors, RecvBody};
 use super::stream::{H2Stream, SendChunk};
+use crate::api::problem::BodyReadError;
 use crate::http::call::ApiKind;
 use crate::http::memory_budget::{BudgetKind, Charge, SMALL_BYTES};
 use crate::http::metered::{MeteredBody, SharedCharge};
-use crate::memory::PoolPressure;
-use crate::request_log::RequestTrace;
-use crate::rest::problem::BodyReadError;
+use crate::observability::request_log::RequestTrace;
+use crate::service::memory::PoolPressure;
 
 /// A client that takes less than [`PROGRESS_BYTES`] of an answer in this time has stalled. The stream is reset if memory is short, or
 /// if the connection is to end.

@@ -32,9 +32,9 @@ use super::connection::{CloseMode, ConnState};
 use super::hosts::HostPolicy;
 use super::socket::ClientSocket;
 use super::{BUFFER_BYTES_MAX, DRAIN_TIMEOUT};
-use crate::origin::ClientOrigin;
-use crate::request_log::TrackedConnection;
-use crate::rest::problem::BodyReadError;
+use crate::api::problem::BodyReadError;
+use crate::observability::request_log::TrackedConnection;
+use crate::service::origin::ClientOrigin;
 
 /// What clients are told. Memory sets a lower limit, at which a client gets an error; at this one it would wait without a word.
 const STREAMS_MAX: u32 = 20_000;

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use h2::RecvStream;
 use hyper::body::{Frame, SizeHint};
 
+use crate::api::problem::BodyReadError;
 use crate::http::call::CallInfo;
 use crate::http::memory_budget::{BudgetKind, Charge, MemoryBudget, SMALL_BYTES};
-use crate::request_log::body_arrived;
-use crate::rest::problem::BodyReadError;
+use crate::observability::request_log::body_arrived;
 
 /// `h2` ends a connection on which four times as many small frames wait.
 pub(super) const COLLECT_INTERVAL_FRAMES: usize = 2_048;

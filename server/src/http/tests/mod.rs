@@ -20,7 +20,7 @@ use super::connection::ConnPhase;
 use super::memory_budget::BudgetKind;
 use super::per_ip::IpState;
 use super::*;
-use crate::rest::body::read_body;
+use crate::api::rest::body::read_body;
 
 const LARGE: usize = 32 << 20;
 
@@ -70,7 +70,7 @@ async fn serving_with(capacity: usize, router: Router) -> TestServer {
     let clients = HttpServer::with_limit(
         ConnectionLimit::new(capacity, GlobalBudget::default()),
         HostPolicy::default(),
-        crate::request_log::RequestLog::new("n1", Duration::ZERO),
+        crate::observability::request_log::RequestLog::new("n1", Duration::ZERO),
     );
     let (stop, stopping) = oneshot::channel();
     let serving = clients.clone().serve(listener, None, false, move || router.clone(), async { drop(stopping.await) });

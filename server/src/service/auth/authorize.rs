@@ -11,7 +11,7 @@ use quorate_kv::auth::PermissionError;
 use super::CallerContext;
 use super::authenticate::Credentials;
 use super::token::AuthToken;
-use crate::origin::ClientOrigin;
+use crate::service::origin::ClientOrigin;
 use crate::service::{Error, Store};
 
 /// So long a request waits for the first user.

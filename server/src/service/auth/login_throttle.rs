@@ -12,8 +12,8 @@ use openraft_rt::{AsyncRuntime, Instant};
 use quorate::inside::{Moment, Platform};
 use quorate_kv::auth::NAME_BYTES_MAX;
 
-use crate::origin::network_of;
 use crate::service::ServiceError;
+use crate::service::origin::network_of;
 
 /// So many failures cost no time: for one name, and for all names at an address.
 const FREE_FAILURES_PER_NAME: u32 = 2;

@@ -37,8 +37,8 @@ pub(crate) use self::users::RootPassword;
 use self::login_throttle::LoginThrottle;
 use self::password::PasswordPool;
 use self::sessions::SessionCache;
+use super::origin::ClientOrigin;
 use super::{Error, Store};
-use crate::origin::ClientOrigin;
 
 /// So long a node waits for the leader's word on the rights, before it goes by its own.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);

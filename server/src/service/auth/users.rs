@@ -15,8 +15,8 @@ use quorate_kv::auth::{
 };
 
 use super::password::{NewPassword, random};
-use crate::percent;
 use crate::service::{Error, ServiceError, Store};
+use crate::util::percent;
 
 const SECRET_BYTES: usize = 32;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

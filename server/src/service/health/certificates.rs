@@ -3,7 +3,7 @@
 use super::facts::ClusterFacts;
 use super::response::{CertificateStatus, HealthFinding, HealthStatus};
 use crate::service::host::CertValidity;
-use crate::units::{age, date};
+use crate::util::units::{age, date};
 
 const DAY_S: u64 = 86_400;
 /// A verdict, from so many seconds before the end on. A certificate that lives briefly, and is renewed by a machine, gets it only in the last

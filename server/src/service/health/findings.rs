@@ -9,7 +9,7 @@ use super::certificates;
 use super::facts::{ClusterFacts, MemberFacts, is_in_other_cluster, names};
 use super::response::HealthFinding;
 use super::response::HealthStatus::{self, AtRisk, Degraded, Down, Healthy};
-use crate::units::bytes;
+use crate::util::units::bytes;
 
 /// From so many percent of the quota on.
 const QUOTA_THRESHOLDS: [(u64, HealthStatus); 3] = [(100, Down), (95, AtRisk), (80, Degraded)];

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::{ClusterFacts, MemberFacts, OLDER_VERSION};
 use crate::service::Store;
-use crate::service::fanout::MemberResponse;
+use crate::service::cluster::fanout::MemberResponse;
 use crate::service::host::{CertValidity, VolumeSpace};
 
 pub(super) const TOPIC: &str = "health";

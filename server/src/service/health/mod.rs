@@ -25,8 +25,8 @@ use self::gather::TOPIC;
 use self::response::{DiskStatus, QuotaStatus};
 use super::Store;
 use super::host::{CertValidity, VolumeSpace};
-use crate::units;
-use crate::url::with_scheme;
+use crate::util::units;
+use crate::util::url::with_scheme;
 
 impl<P: Platform> Store<P> {
     /// From now on this node tells the others how it is.

@@ -1,9 +1,10 @@
 //! Locks for clients that keep no session: they may wait for a limited time, bring no lease, and repeat a request at another node. The keys are
-//! those of the [queue](super::queue), so these clients and etcd's exclude each other.
+//! those of the [queue](self::queue), so these clients and etcd's exclude each other.
 //!
 //! Several requests can be about one place: a repeat may arrive before the first node notices that its client has left. So each request writes the
 //! key, and removes it only if it was the last one to write it and no other can have been told that it holds the lock.
 
+pub(crate) mod queue;
 mod state;
 
 use std::time::Duration;
@@ -18,7 +19,7 @@ use quorate_kv::api::{Compare, CompareTarget, KeyValue, Operand, PutRequest, Req
 
 pub(crate) use self::state::LockState;
 
-use super::queue::{LockKey, first_key_range, range_results, txn};
+use self::queue::{LockKey, first_key_range, range_results, txn};
 use super::uncancellable::uncancellable;
 use super::{Error, Idempotency, Store};
 

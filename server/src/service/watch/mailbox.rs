@@ -7,7 +7,7 @@ use std::task::Waker;
 
 use quorate_kv::Revision;
 
-use crate::memory::Reservation;
+use crate::service::memory::Reservation;
 
 /// So many runs a watcher has at most, and so many the price of a watcher includes. If there is no room for another, the last one grows.
 const RUNS_MAX: usize = 4_096;

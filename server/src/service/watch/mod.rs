@@ -41,9 +41,9 @@ pub(crate) use self::subscription::{EventFilter, WatchSpec};
 use self::batch::{EventBatch, revision_of};
 use self::mailbox::{ChangeRun, Mailbox, until};
 use self::subscription::{Subscription, WatcherKey};
-use super::scans::ScanConsumer;
+use super::kv::scans::ScanConsumer;
+use super::memory::{Reservation, Reserved};
 use super::{Error, ServiceError, Store};
-use crate::memory::{Reservation, Reserved};
 
 /// So many watchers a client gets even if the memory for watchers is used up: the price of its stream includes them.
 const WATCHERS_FREE: usize = 2;

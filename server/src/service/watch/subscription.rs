@@ -7,7 +7,7 @@ use quorate_kv::api::EventType;
 use quorate_kv::{KEY_BYTES_MAX, KeyRange, KvError};
 
 use super::mailbox::Mailbox;
-use crate::memory::Reservation;
+use crate::service::memory::Reservation;
 
 /// What a watcher takes in memory beside its keys.
 const WATCHER_BYTES: usize = 1 << 10;

@@ -20,8 +20,8 @@ use super::catch_up::CatchUpQueue;
 use super::mailbox::Mailbox;
 use super::matcher::Matcher;
 use super::subscription::{Subscription, WatcherKey};
-use crate::memory::MemoryPool;
 use crate::service::Store;
+use crate::service::memory::MemoryPool;
 
 const CACHE_BYTES_MAX: usize = 16 << 20;
 /// Most states that the task holds while it is behind. Each can keep layers of the store in memory.

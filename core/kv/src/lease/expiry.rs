@@ -1,0 +1,147 @@
+//! The life of a lease: it is granted, renewed, and revoked, or expires.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+
+use quorate_core::{Context, StateMut, StateRef, Work};
+
+use crate::lease::{DEADLINE, LEASE, Lease, TTL_S_MAX, TTL_S_MIN, deadline_of, deadline_row, id_row, lease, write};
+use crate::mvcc::write::WriteTxn;
+use crate::rows::{RevisionCounter, after_prefix, attached_row, nanos};
+use crate::{BOUNDED, KvError};
+
+/// The row with the time of the last deadline that was looked at, in ns.
+const LAST_DEADLINE: &[u8] = b"mlooked";
+/// The row with a time before which there is no deadline, in ns. A state remembers for a while what was removed from it, so to find the first
+/// deadline would mean to pass over those of all leases that were revoked.
+const NEXT: &[u8] = b"mnext";
+/// The time in that row if there is no deadline at all.
+const NEVER: Duration = Duration::from_nanos(u64::MAX);
+
+/// So many leases, and so many of their keys, are looked at in one call at most: other commands wait meanwhile.
+const DUE_MAX: usize = 1_000;
+
+/// Makes a lease. Returns its time to live.
+pub(crate) fn grant(state: &mut dyn StateMut, context: &Context, id: i64, ttl_s: i64) -> Result<i64, KvError> {
+    if ttl_s > TTL_S_MAX {
+        return Err(KvError::TtlTooLarge);
+    }
+    if id == 0 || lease(state, id).is_some() {
+        return Err(KvError::LeaseExists);
+    }
+    let ttl_s = ttl_s.max(TTL_S_MIN);
+    let expires = context.time + Duration::from_secs(ttl_s.unsigned_abs());
+    let is_bounded = context.version >= BOUNDED;
+    write(state, id, Lease { ttl_s, expires }, is_bounded.then_some(expires));
+    state.put(deadline_row(expires, id), Bytes::new());
+    if time_in(state, NEXT).map_or(is_bounded, |next| expires < next) {
+        let next = next_deadline(state).map_or(expires, |next| next.min(expires));
+        put_time(state, NEXT, next);
+    }
+    Ok(ttl_s)
+}
+
+/// Renews a lease. Returns its time to live; `None` if there is no such lease.
+pub(crate) fn renew(state: &mut dyn StateMut, now: Duration, id: i64) -> Option<i64> {
+    let Lease { ttl_s, .. } = lease(state, id)?;
+    let deadline = deadline_of(state, id);
+    write(state, id, Lease { ttl_s, expires: now + Duration::from_secs(ttl_s.unsigned_abs()) }, deadline);
+    Some(ttl_s)
+}
+
+/// Ends a lease, and deletes its keys in one revision. `step` is the [size of a step](crate::mvcc::sweep::step_size).
+pub(crate) fn revoke(state: &mut dyn StateMut, id: i64, step: Work) -> Result<(), KvError> {
+    lease(state, id).ok_or(KvError::LeaseNotFound)?;
+    // The deadline row of a lease from an earlier version stays until its time.
+    if let Some(deadline) = deadline_of(state, id) {
+        state.delete(&deadline_row(deadline, id));
+    }
+    end(state, id, step);
+    Ok(())
+}
+
+/// Returns the number of its keys, or of the rows that it has visited if those are more.
+fn end(state: &mut dyn StateMut, id: i64, step: Work) -> usize {
+    let (current, first) = (RevisionCounter::read(state).unwrap_or_default(), attached_row(id, &[]));
+    let mut writer = WriteTxn::within(state, current, step);
+    let keys = writer.delete_rows(&first[..]..&after_prefix(&first));
+    let visited = step.rows - writer.rows_left();
+    state.delete(&id_row(LEASE, id));
+    keys.max(visited) as usize
+}
+
+/// When a lease has to be looked at.
+pub(crate) fn next_deadline(state: &(impl StateRef + ?Sized)) -> Option<Duration> {
+    match time_in(state, NEXT) {
+        Some(next) => (next != NEVER).then_some(next),
+        None => deadlines(state, 1).first().map(|(time, _)| *time),
+    }
+}
+
+/// The first deadlines, each with its lease.
+fn deadlines(state: &(impl StateRef + ?Sized), max: usize) -> Vec<(Duration, i64)> {
+    let mut found = Vec::new();
+    let first = deadline_row(time_in(state, LAST_DEADLINE).unwrap_or_default(), i64::MIN);
+    state.range(Bound::Included(&first[..9]), Bound::Excluded(&[DEADLINE + 1]), &mut |row, _| {
+        let (time, id) = row.get(1..).and_then(|row| row.split_at_checked(8)).unwrap_or_default();
+        if let (Ok(time), Ok(id)) = (time.try_into(), id.try_into()) {
+            found.push((Duration::from_nanos(u64::from_be_bytes(time)), i64::from_be_bytes(id)));
+        }
+        found.len() < max
+    });
+    found
+}
+
+fn time_in(state: &(impl StateRef + ?Sized), row: &[u8]) -> Option<Duration> {
+    state.get(row)?.try_get_u64_le().ok().map(Duration::from_nanos)
+}
+
+fn put_time(state: &mut dyn StateMut, row: &'static [u8], time: Duration) {
+    state.put(Bytes::from_static(row), Bytes::copy_from_slice(&nanos(time).to_le_bytes()));
+}
+
+/// Ends leases that nobody has renewed in time, in the order in which they expire.
+pub(crate) fn expire(state: &mut dyn StateMut, context: &Context, step: Work) {
+    let (now, next) = (context.time, time_in(state, NEXT));
+    if next.is_some_and(|next| next > now) {
+        return;
+    }
+    let first = deadlines(state, DUE_MAX);
+    let is_all = first.len() < DUE_MAX;
+    let mut due: BTreeSet<_> = first.into_iter().take_while(|(time, _)| *time <= now).collect();
+    let (mut done, mut last) = (0, None);
+    while done < DUE_MAX
+        && let Some((time, id)) = due.pop_first()
+    {
+        state.delete(&deadline_row(time, id));
+        (done, last) = (done + 1, Some(time));
+        match lease(state, id) {
+            None => {}
+            // It is the row of an earlier lease with the same id.
+            Some(_) if deadline_of(state, id).is_some_and(|deadline| deadline != time) => {}
+            // It was renewed since.
+            Some(lease) if lease.expires > time => {
+                let next = (lease.expires, id);
+                state.put(deadline_row(lease.expires, id), Bytes::new());
+                if context.version >= BOUNDED {
+                    write(state, id, lease, Some(lease.expires));
+                }
+                // That time may have come, too. What lies behind those that were found has to wait for those in between.
+                if lease.expires <= now && (is_all || due.last().is_some_and(|last| next < *last)) {
+                    due.insert(next);
+                }
+            }
+            Some(_) => done += end(state, id, step),
+        }
+    }
+    if let Some(last) = last {
+        put_time(state, LAST_DEADLINE, last);
+    }
+    if next.is_some() {
+        let next = deadlines(state, 1).first().map_or(NEVER, |(time, _)| *time);
+        put_time(state, NEXT, next);
+    }
+}

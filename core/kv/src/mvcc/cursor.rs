@@ -1,0 +1,113 @@
+//! Walks over the keys of a range in their order, also over those that are deleted now, and holds only a few at a time.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use quorate_core::{StateRef, Value};
+
+use super::history::{Previous, TOMBSTONE};
+use super::record::{Record, Tombstone};
+use super::visible::Visible;
+use crate::KeyRange;
+use crate::rows::{RECORD, after_prefix, row};
+
+/// See the module.
+pub(crate) struct KeyCursor {
+    records: RowReader,
+    /// A key that is there now has no tombstone.
+    deleted: RowReader,
+}
+
+impl KeyCursor {
+    /// Over the keys from `from` to before `end`, or to the last one. For a reader `at` an earlier revision these include deleted keys. `expected`
+    /// says how many will be taken, as far as that is known.
+    pub(crate) fn new(from: &[u8], end: Option<&[u8]>, at: Option<u64>, expected: usize) -> Self {
+        let rows = |kind, is_read| RowReader {
+            kind,
+            at,
+            ahead: VecDeque::new(),
+            from: row(kind, from),
+            end: end.map_or_else(|| vec![kind + 1], |end| row(kind, end)),
+            is_read,
+            batch: expected.clamp(1, RowReader::BATCH_MAX),
+        };
+        Self { records: rows(RECORD, false), deleted: rows(TOMBSTONE, at.is_none()) }
+    }
+
+    /// Over the keys of a range that is not a single key, for a reader at an earlier revision.
+    pub(crate) fn of(range: &KeyRange, at: u64, expected: usize) -> Self {
+        let end = if let KeyRange::Between(_, end) = range { Some(&end[..]) } else { None };
+        Self::new(range.first(), end, Some(at), expected)
+    }
+
+    /// The next key, and what its last change has left.
+    pub(crate) fn next(&mut self, state: &(impl StateRef + ?Sized)) -> Option<(Bytes, Previous)> {
+        let is_deleted = match (self.records.peek(state), self.deleted.peek(state)) {
+            (Some(record), Some(deleted)) => deleted < record,
+            (record, _) => record.is_none(),
+        };
+        let (row, value) = if is_deleted { &mut self.deleted } else { &mut self.records }.ahead.pop_front()?;
+        let now = match is_deleted {
+            true => Tombstone::decode(value).map(Previous::Deleted),
+            false => Record::decode(value).map(Previous::Record),
+        };
+        Some((row.slice(1..), now.unwrap_or(Previous::Nothing)))
+    }
+
+    /// Passes all keys with this prefix, and those before them.
+    pub(crate) fn skip(&mut self, prefix: &[u8]) {
+        self.records.skip(prefix);
+        self.deleted.skip(prefix);
+    }
+}
+
+/// The rows of one kind that are not passed yet. They are read some at a time, since a state has no iterators.
+struct RowReader {
+    kind: u8,
+    at: Option<u64>,
+    ahead: VecDeque<(Bytes, Value)>,
+    /// The least row that is not read yet.
+    from: Vec<u8>,
+    end: Vec<u8>,
+    is_read: bool,
+    /// How many to read next: few after a large group, since the next one may be large, too.
+    batch: usize,
+}
+
+impl RowReader {
+    const BATCH_MAX: usize = 1_024;
+    const BATCH_BYTES_MAX: usize = 256 << 10;
+
+    /// The next key.
+    fn peek(&mut self, state: &(impl StateRef + ?Sized)) -> Option<&[u8]> {
+        if self.ahead.is_empty() && !self.is_read {
+            let mut bytes = 0;
+            self.is_read = true;
+            let mut add = |row: &Bytes, value: Value| {
+                bytes += row.len() + value.len();
+                self.ahead.push_back((row.clone(), value));
+                self.is_read = self.ahead.len() < self.batch && bytes < Self::BATCH_BYTES_MAX;
+                self.is_read
+            };
+            let (visible, rows) = (Visible::at(state, self.at), &self.from[..]..&self.end[..]);
+            if self.kind == RECORD {
+                visible.each_record(rows, &mut add)
+            } else {
+                visible.each_row(rows, &mut add)
+            }
+            self.from = [&self.ahead.back()?.0[..], &[0]].concat();
+            self.batch = (2 * self.batch).min(Self::BATCH_MAX);
+        }
+        self.ahead.front().map(|(row, _)| &row[1..])
+    }
+
+    fn skip(&mut self, prefix: &[u8]) {
+        let end = after_prefix(&row(self.kind, prefix));
+        while self.ahead.front().is_some_and(|(row, _)| row[..] < end[..]) {
+            self.ahead.pop_front();
+        }
+        if self.from < end {
+            (self.from, self.batch) = (end, 1);
+        }
+    }
+}

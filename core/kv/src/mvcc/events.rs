@@ -1,0 +1,195 @@
+//! The changes of the store as events, for watches.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_core::{MeteredState, StateRef, Value, Work};
+
+use super::history::{self, HistoryEntry, Previous, TOMBSTONE, change_row, revision_of};
+use super::range_tombstone::pending_deletes;
+use super::record::{Record, Revision, Tombstone};
+use super::state;
+use crate::api::{Event, EventType, KeyValue};
+use crate::rows::{RECORD, revision};
+use crate::{KeyRange, KvError};
+
+/// The events of some revisions, in their order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Events {
+    /// Every one has its revision in `kv.mod_revision`.
+    pub events: Vec<Event>,
+    /// The last revision whose events are all here: go on after it.
+    pub upto: u64,
+}
+
+/// The events from a revision on. They end with a whole revision, soon after they have more than `bytes_max` bytes. Every event has what the
+/// key was before, unless its history is gone. They also end before a [pending delete](crate::PendingDelete): ask again after the next change of
+/// the state.
+///
+/// # Errors
+/// [`KvError::Compacted`]: the history does not go back to that revision.
+pub fn events(state: &(impl StateRef + ?Sized), from: u64, bytes_max: usize) -> Result<Events, KvError> {
+    let complete = pending_deletes(state, from).first().map_or(revision(state), |pending| pending.revision - 1);
+    let (mut found, mut bytes, mut last) = (Events { events: Vec::new(), upto: complete }, 0, 0);
+    each_change(state, Revision { main: from, sub: 0 }, &mut |at, _, _| {
+        let begins_revision = std::mem::replace(&mut last, at.main) < at.main;
+        if at.main > complete || (bytes > bytes_max && begins_revision) {
+            found.upto = complete.min(at.main - 1);
+            return false;
+        }
+        found.events.extend(event_at(state, at).inspect(|event| bytes += event.encoded_len()));
+        true
+    })?;
+    Ok(found)
+}
+
+/// As [`events`], for somebody who looks at these keys only: if all their events fit into `bytes_max`, those of other keys are not read.
+/// Otherwise there are also events of other keys.
+///
+/// # Errors
+/// As [`events`].
+pub fn events_in(
+    state: &(impl StateRef + ?Sized),
+    range: &KeyRange,
+    from: u64,
+    bytes_max: usize,
+) -> Result<Events, KvError> {
+    let metered = MeteredState::new(state, Work { bytes: bytes_max as u64, ..Work::UNLIMITED });
+    let changes = changes_of(&metered, range, from);
+    if from < compacted(state) || metered.is_exhausted() || !pending_deletes(state, from).is_empty() {
+        return events(state, from, bytes_max);
+    }
+    let events = changes.into_iter().filter_map(|at| event_at(state, at)).collect();
+    Ok(Events { events, upto: revision(state).max(from.saturating_sub(1)) })
+}
+
+/// The oldest revision at which the store can be read.
+pub fn compacted(state: &(impl StateRef + ?Sized)) -> u64 {
+    state::compacted(state, revision(state))
+}
+
+/// The first revision from which no event is missing. A compaction keeps the events of its revision, but the revision at which a store began to
+/// keep its history has none. Only a store that was empty then has lost nothing: to find that out may take a pass over all keys.
+pub fn first_event_revision(state: &(impl StateRef + ?Sized)) -> u64 {
+    let compacted_at = compacted(state);
+    let is_pending =
+        || pending_deletes(state, compacted_at).first().is_some_and(|pending| pending.revision == compacted_at);
+    if HistoryEntry::first_of(state, compacted_at).is_some() || is_pending() {
+        return compacted_at;
+    }
+    let mut was_empty = compacted_at <= 1;
+    each_key(state, &KeyRange::From(Bytes::new()), &mut |now| {
+        was_empty = was_empty && history::record_as_of(state, 1, now).is_none();
+        was_empty
+    });
+    if was_empty { compacted_at } else { compacted_at + 1 }
+}
+
+/// Calls `each` for the changes from a place on, with the key and the kind of each, until it returns `false`. Those of a
+/// [pending delete](crate::PendingDelete) may be missing.
+///
+/// # Errors
+/// [`KvError::Compacted`]: the history does not go back to that place.
+pub fn each_change(
+    state: &(impl StateRef + ?Sized),
+    from: Revision,
+    each: &mut dyn FnMut(Revision, &Bytes, EventType) -> bool,
+) -> Result<(), KvError> {
+    if from.main < compacted(state) {
+        return Err(KvError::Compacted);
+    }
+    state.range_values(Bound::Included(&change_row(from)), Bound::Unbounded, &mut |row, value| {
+        let Some((at, change)) = revision_of(row).zip(HistoryEntry::decode(value)) else { return true };
+        each(at, &change.key, if change.deletes { EventType::Delete } else { EventType::Put })
+    });
+    Ok(())
+}
+
+/// The changes of some keys from a revision on, in their order. It goes back from what each key is now, so the changes of other keys cost
+/// nothing. The store must be readable at that revision. Those of a [pending delete](crate::PendingDelete) may be missing.
+pub fn changes_of(state: &(impl StateRef + ?Sized), range: &KeyRange, from: u64) -> Vec<Revision> {
+    let mut changes = Vec::new();
+    each_key(state, range, &mut |mut known| {
+        loop {
+            let at = match known {
+                Previous::Record(Record { at, .. }) | Previous::Deleted(Tombstone { at, .. }) if at.main >= from => at,
+                _ => return true,
+            };
+            // The revision at which a store began to keep a history has no rows.
+            let Some(change) = state.get_value(&change_row(at)).and_then(HistoryEntry::decode) else { return true };
+            changes.push(at);
+            known = change.before;
+        }
+    });
+    changes.sort_unstable();
+    changes
+}
+
+/// An event whose values are not read yet.
+#[derive(Debug)]
+pub struct UnreadEvent {
+    key: Bytes,
+    revision: u64,
+    /// `None` if it deleted the key.
+    record: Option<Record>,
+    previous: Option<Record>,
+}
+
+impl UnreadEvent {
+    /// The event of a change; `None` if the history does not have it. `later` may name the next change of the same key, which makes it cheaper.
+    pub fn at(state: &(impl StateRef + ?Sized), at: Revision, later: Option<Revision>, prev_kv: bool) -> Option<Self> {
+        let HistoryEntry { key, deletes, before } = HistoryEntry::decode(state.get_value(&change_row(at))?)?;
+        // A copy, so that the previous value is kept only for those who want it.
+        let key = Bytes::copy_from_slice(&key);
+        let previous = match before {
+            Previous::Record(record) if prev_kv => Some(record),
+            _ => None,
+        };
+        let known = || later.map_or_else(|| history::latest(state, &key), |later| history::replaced_at(state, later));
+        let record = if deletes { None } else { Some(history::record_as_of(state, at.main, known())?) };
+        Some(Self { key, revision: at.main, record, previous })
+    }
+
+    /// The length of the keys and values of the event.
+    pub fn bytes(&self) -> usize {
+        let previous = self.previous.as_ref().map_or(0, |record| self.key.len() + record.value.len());
+        previous + self.key.len() + self.record.as_ref().map_or(0, |record| record.value.len())
+    }
+
+    /// Reads the values of several events, which is faster than one after the other.
+    pub fn read_all(events: Vec<Self>) -> impl Iterator<Item = Event> {
+        // New values are mostly in memory, and would hide that old ones are not.
+        Value::prefetch(events.iter().filter_map(|event| event.previous.as_ref()).map(|record| &record.value));
+        Value::prefetch(events.iter().filter_map(|event| event.record.as_ref()).map(|record| &record.value));
+        events.into_iter().map(Self::read)
+    }
+
+    fn read(self) -> Event {
+        let Self { key, revision, record, previous } = self;
+        let prev_kv = previous.map(|record| record.into_kv(key.clone()));
+        let (kind, kv) = match record {
+            Some(record) => (EventType::Put, record.into_kv(key)),
+            None => (EventType::Delete, KeyValue { key, mod_revision: revision.cast_signed(), ..KeyValue::default() }),
+        };
+        Event { r#type: kind.into(), kv: Some(kv), prev_kv }
+    }
+}
+
+fn event_at(state: &(impl StateRef + ?Sized), at: Revision) -> Option<Event> {
+    UnreadEvent::at(state, at, None, true).map(UnreadEvent::read)
+}
+
+/// Calls `each` with what the last change has left of every key that has a record or a tombstone, until it returns `false`.
+pub(crate) fn each_key(state: &(impl StateRef + ?Sized), range: &KeyRange, each: &mut dyn FnMut(Previous) -> bool) {
+    let mut is_wanted = true;
+    range.scan(state, RECORD, &mut |_, now| {
+        is_wanted = each(Record::decode(now).map_or(Previous::Nothing, Previous::Record));
+        is_wanted
+    });
+    if is_wanted {
+        range.scan(state, TOMBSTONE, &mut |_, now| {
+            each(Tombstone::decode(now).map_or(Previous::Nothing, Previous::Deleted))
+        });
+    }
+}

@@ -1,0 +1,185 @@
+//! The history of the store: what each change replaced, in the order of the changes.
+//!
+//! ```text
+//! ff revision | place    the key, and what the change replaced. Both numbers are big-endian, so that the rows are in their order
+//! 'd' key                of a deleted key: the tombstone
+//! ```
+//!
+//! The current record of a key has the place of the change that wrote it. The row of that change has the record before it, and so on. So an old
+//! value is found by going back from the current one; the [trail](super::record::SkipLinks) of a key that is changed often shortens the way.
+//! This order costs no random write: new rows are the last ones, but for those of a [sweep](super::sweep), and compaction removes the first ones. No row of the store comes after
+//! them, because a B-tree fills its pages only if it grows at its very end; elsewhere they would stay half empty.
+
+use std::ops::Bound::Included;
+
+use bytes::{BufMut, Bytes};
+
+use quorate_core::{StateMut, StateRef, Value};
+
+use super::record::{Record, Revision, Tombstone};
+use super::visible::Visible;
+use crate::quota::weight;
+use crate::rows::{RECORD, RevisionCounter, reattach, row};
+
+pub(crate) const CHANGE: u8 = 0xff;
+pub(crate) const TOMBSTONE: u8 = b'd';
+
+/// What a change replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Previous {
+    /// The key was not there, as far as the history goes back.
+    Nothing,
+    /// The key was there.
+    Record(Record),
+    /// The key had been deleted.
+    Deleted(Tombstone),
+}
+
+/// A row of the history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HistoryEntry {
+    pub(crate) key: Bytes,
+    /// Whether it deleted the key.
+    pub(crate) deletes: bool,
+    pub(crate) before: Previous,
+}
+
+impl HistoryEntry {
+    /// That of the value that it replaced.
+    pub(crate) fn weight(&self) -> u64 {
+        if let Previous::Record(record) = &self.before { weight(&self.key, &record.value) } else { 0 }
+    }
+
+    /// Adds it to the history, and writes the counter. The order of all writes is part of the replicas' digest.
+    pub(crate) fn write(&self, state: &mut dyn StateMut, counter: &mut RevisionCounter, at: Revision) {
+        let (row, change) = (change_row(at), self.encode());
+        counter.written += (row.len() + change.len()) as u64;
+        counter.revision = counter.revision.max(at.main);
+        counter.write(state);
+        state.put_value(row.to_vec().into(), change);
+    }
+
+    /// The first one that the history has of a revision.
+    pub(crate) fn first_of(state: &(impl StateRef + ?Sized), revision: u64) -> Option<Self> {
+        let ([first, last], mut found) = ([0, u32::MAX].map(|sub| change_row(Revision { main: revision, sub })), None);
+        state.range_values(Included(&first), Included(&last), &mut |_, row| {
+            found = Self::decode(row);
+            false
+        });
+        found
+    }
+
+    /// The row shares the value that was replaced.
+    fn encode(&self) -> Value {
+        let (kind, before_len) = match &self.before {
+            Previous::Nothing => (0, 0),
+            Previous::Deleted(tombstone) => (1, tombstone.encoded_len()),
+            Previous::Record(record) => (if self.deletes { 3 } else { 2 }, record.header_len()),
+        };
+        let mut bytes = Vec::with_capacity(5 + self.key.len() + before_len);
+        bytes.put_u8(kind);
+        bytes.put_u32_le(self.key.len() as u32);
+        bytes.put_slice(&self.key);
+        match &self.before {
+            Previous::Nothing => {}
+            Previous::Deleted(tombstone) => tombstone.append_to(&mut bytes),
+            Previous::Record(record) => {
+                record.append_header(&mut bytes);
+                return record.value.prefixed(&bytes);
+            }
+        }
+        Bytes::from(bytes).into()
+    }
+
+    pub(crate) fn decode(mut bytes: Value) -> Option<Self> {
+        let [kind] = bytes.take()?;
+        let key_len = u32::from_le_bytes(bytes.take()?) as usize;
+        let key = bytes.split_to(key_len)?;
+        let before = match kind {
+            0 => Previous::Nothing,
+            1 => Previous::Deleted(Tombstone::decode(bytes)?),
+            2 | 3 => Previous::Record(Record::decode(bytes)?),
+            _ => return None,
+        };
+        Some(Self { key, deletes: kind == 3, before })
+    }
+}
+
+pub(crate) fn change_row(at: Revision) -> [u8; 13] {
+    let mut row = [CHANGE; 13];
+    row[1..9].copy_from_slice(&at.main.to_be_bytes());
+    row[9..].copy_from_slice(&at.sub.to_be_bytes());
+    row
+}
+
+pub(crate) fn revision_of(row: &[u8]) -> Option<Revision> {
+    let (revision, sub) = row.get(1..)?.split_at_checked(8)?;
+    Some(Revision {
+        main: u64::from_be_bytes(revision.try_into().ok()?),
+        sub: u32::from_be_bytes(sub.try_into().ok()?),
+    })
+}
+
+/// Replaces a record by a tombstone, and adds that change to the history.
+pub(crate) fn write_delete(
+    state: &mut dyn StateMut,
+    counter: &mut RevisionCounter,
+    at: Revision,
+    key: &Bytes,
+    old: Record,
+) {
+    state.delete(&row(RECORD, key));
+    state.put(row(TOMBSTONE, key).into(), Tombstone { at, links: old.links.next(old.at) }.encode());
+    reattach(state, key, old.lease, 0);
+    HistoryEntry { key: key.clone(), deletes: true, before: Previous::Record(old) }.write(state, counter, at);
+}
+
+/// The record of a key, now.
+pub(crate) fn current(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
+    stored_record(state, key).filter(|record| Visible::now(state).is_visible(key, record))
+}
+
+/// The record that a key had at a revision at which the store can be read.
+pub(crate) fn record_at(state: &(impl StateRef + ?Sized), key: &[u8], revision: u64) -> Option<Record> {
+    let record = record_as_of(state, revision, latest(state, key));
+    record.filter(|record| Visible::at(state, Some(revision)).is_visible(key, record))
+}
+
+/// The record of a key, also if a range tombstone covers it.
+pub(crate) fn stored_record(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Record> {
+    Record::decode(state.get_value(&row(RECORD, key))?)
+}
+
+/// The tombstone of a key that was deleted.
+pub(crate) fn tombstone(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<Tombstone> {
+    Tombstone::decode(state.get_value(&row(TOMBSTONE, key))?)
+}
+
+/// What the last change of a key in the history has left.
+pub(crate) fn latest(state: &(impl StateRef + ?Sized), key: &[u8]) -> Previous {
+    let deleted = || tombstone(state, key).map_or(Previous::Nothing, Previous::Deleted);
+    stored_record(state, key).map_or_else(deleted, Previous::Record)
+}
+
+/// What a change replaced. Every change after a revision that can be read has its row.
+pub(crate) fn replaced_at(state: &(impl StateRef + ?Sized), at: Revision) -> Previous {
+    state.get_value(&change_row(at)).and_then(HistoryEntry::decode).map_or(Previous::Nothing, |change| change.before)
+}
+
+/// What the last change of a key up to a revision has left, from what it has now. The store must be readable at that revision.
+pub(crate) fn last_change(state: &(impl StateRef + ?Sized), revision: u64, now: Previous) -> Previous {
+    let mut known = now;
+    loop {
+        let (at, links) = match &known {
+            Previous::Record(record) if record.at.main > revision => (record.at, record.links),
+            Previous::Deleted(tombstone) if tombstone.at.main > revision => (tombstone.at, tombstone.links),
+            _ => return known,
+        };
+        known = replaced_at(state, links.back_to(revision).unwrap_or(at));
+    }
+}
+
+/// The record that a key had at a revision at which the store can be read, from what it has now.
+pub(crate) fn record_as_of(state: &(impl StateRef + ?Sized), revision: u64, now: Previous) -> Option<Record> {
+    if let Previous::Record(record) = last_change(state, revision, now) { Some(record) } else { None }
+}

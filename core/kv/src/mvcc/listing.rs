@@ -1,0 +1,93 @@
+//! Pages of keys, now or at an earlier revision. Unlike a [range](super::range), a page counts nothing: it reads little more than it has.
+
+use bytes::Bytes;
+
+use quorate_core::{StateRef, Value};
+
+use super::cursor::KeyCursor;
+use super::history::record_as_of;
+use super::range::check_read_revision;
+use crate::KvError;
+use crate::api::KeyValue;
+use crate::rows::{RECORD, after_prefix, row};
+
+/// Which keys a page has.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// Only keys that begin with these bytes.
+    pub prefix: Bytes,
+    /// Only keys and groups greater than this, which need not be there.
+    pub after: Option<Bytes>,
+    /// If it is not empty, keys that have it after the prefix are one group, up to and with it: as the files of a folder are.
+    pub delimiter: Bytes,
+    /// At which revision; `None`: now.
+    pub revision: Option<u64>,
+    /// Whether the values are left empty.
+    pub keys_only: bool,
+    /// The most keys and groups to return.
+    pub items_max: usize,
+    /// Stop with the one that makes them longer than this many bytes.
+    pub bytes_max: usize,
+}
+
+/// A page.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ListPage {
+    /// The keys that are in no group, in their order.
+    pub kvs: Vec<KeyValue>,
+    /// The groups, in their order.
+    pub groups: Vec<Bytes>,
+    /// The [`after`](Listing::after) of the next page; `None` if this is the last one.
+    pub next: Option<Bytes>,
+}
+
+/// What a key counts beside its bytes and those of its value.
+const NUMBERS_BYTES: usize = 25;
+
+impl Listing {
+    /// Reads the page.
+    ///
+    /// # Errors
+    /// The store cannot be read at that revision.
+    pub fn page(&self, state: &(impl StateRef + ?Sized)) -> Result<ListPage, KvError> {
+        let at_revision = check_read_revision(state, self.revision)?;
+        let mut keys = self.cursor(at_revision);
+        let (mut page, mut records, mut bytes, mut last) = (ListPage::default(), Vec::new(), 0, None);
+        while let Some((key, now)) = keys.next(state) {
+            let Some(record) = record_as_of(state, at_revision.unwrap_or(u64::MAX), now) else { continue };
+            if records.len() + page.groups.len() >= self.items_max || bytes > self.bytes_max {
+                page.next = last;
+                break;
+            }
+            if let Some(group) = self.group_of(&key) {
+                keys.skip(&group);
+                bytes += group.len();
+                page.groups.push(last.insert(group).clone());
+            } else {
+                let record = if self.keys_only { record.without_value() } else { record };
+                bytes += key.len() + record.value.len() + NUMBERS_BYTES;
+                records.push((last.insert(key).clone(), record));
+            }
+        }
+        Value::prefetch(records.iter().map(|(_, record)| &record.value));
+        page.kvs = records.into_iter().map(|(key, record)| record.into_kv(key)).collect();
+        Ok(page)
+    }
+
+    fn cursor(&self, at: Option<u64>) -> KeyCursor {
+        let end = after_prefix(&row(RECORD, &self.prefix));
+        let group = self.after.as_ref().and_then(|after| self.group_of(after));
+        let after = self.after.as_ref().filter(|_| group.is_none()).map(|after| [&after[..], &[0]].concat());
+        let from = after.as_deref().unwrap_or_default().max(&self.prefix[..]);
+        let expected = if self.delimiter.is_empty() { self.items_max.saturating_add(1) } else { 1 };
+        let mut keys = KeyCursor::new(from, end.strip_prefix(&[RECORD]), at, expected);
+        group.iter().for_each(|group| keys.skip(group));
+        keys
+    }
+
+    fn group_of(&self, key: &Bytes) -> Option<Bytes> {
+        let rest = key.strip_prefix(&self.prefix[..]).filter(|_| !self.delimiter.is_empty())?;
+        let at = rest.windows(self.delimiter.len()).position(|part| part == self.delimiter)?;
+        Some(key.slice(..self.prefix.len() + at + self.delimiter.len()))
+    }
+}

@@ -1,0 +1,289 @@
+//! Reading ranges of keys, now or at an earlier revision.
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+
+use quorate_core::{StateRef, Value};
+
+use super::count::{RemainingCount, count_for};
+use super::cursor::KeyCursor;
+use super::history::{record_as_of, record_at};
+use super::record::Record;
+use super::state::compacted;
+use super::visible::Visible;
+use crate::api::{KeyValue, RangeRequest, RangeResponse, ResponseHeader, SortOrder, SortTarget};
+use crate::rows::{self, RECORD};
+use crate::{KeyRange, KvError};
+
+/// What a key in a response takes in memory beside its bytes and those of its value.
+const KV_BYTES: usize = 160;
+/// So many keys are read before it is known whether the memory for a response is granted.
+const KEYS_AT_FIRST: usize = 64;
+
+/// Is asked before a read holds more memory, with the bytes that it would hold in all. If it returns `false`, the read ends.
+pub type Reserve<'a> = &'a mut dyn FnMut(usize) -> bool;
+
+/// Answers a request to read. The state may have changes of a revision that is not complete: `revision` is that one then.
+///
+/// # Errors
+/// The request makes no sense, or the store cannot be read at that revision.
+pub fn range(state: &(impl StateRef + ?Sized), request: &RangeRequest) -> Result<RangeResponse, KvError> {
+    range_within(state, request, &mut |_| true)
+}
+
+/// As [`range`], within the memory that `reserve` allows.
+///
+/// # Errors
+/// As [`range`], and [`KvError::TooLarge`].
+pub fn range_within(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+    reserve: Reserve<'_>,
+) -> Result<RangeResponse, KvError> {
+    range_page(state, request, None, reserve)
+}
+
+/// As [`range_within`], for a page of a list. With what an earlier page has left, its count costs nothing, however much was written since the
+/// revision of the list.
+///
+/// # Errors
+/// As [`range_within`].
+pub fn range_page(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+    earlier: Option<&RemainingCount>,
+    reserve: Reserve<'_>,
+) -> Result<RangeResponse, KvError> {
+    find(state, request, earlier, usize::MAX, reserve).map(|(response, _)| response)
+}
+
+/// Also returns whether the keys have reached `bytes_max` before the limit, and more follow. The response then has neither `more` nor its count.
+pub(crate) fn find(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+    earlier: Option<&RemainingCount>,
+    bytes_max: usize,
+    reserve: Reserve<'_>,
+) -> Result<(RangeResponse, bool), KvError> {
+    let (current, at) = revisions_of(state, request)?;
+    let mut found = RangeResult::new(request, bytes_max, reserve);
+    let range = request.key_range();
+    match (range.one(), at) {
+        // A single key is looked up, which is cheaper than a range.
+        (Some(key), None) => {
+            super::history::current(state, key).into_iter().for_each(|now| found.add(key.clone(), now))
+        }
+        (Some(key), Some(at)) => record_at(state, key, at).into_iter().for_each(|then| found.add(key.clone(), then)),
+        (None, _) if request.count_only => found.stop = Some(StopReason::Uncounted),
+        (None, at) => each_at(state, &range, at, found.limit, &mut |key, record| {
+            found.add(key, record);
+            found.wants_more()
+        }),
+    }
+    if found.stop == Some(StopReason::Uncounted) {
+        found.count = count_for(state, request, at, earlier).cast_signed();
+    }
+    let is_full = found.stop == Some(StopReason::Full);
+    Ok((found.response(current)?, is_full))
+}
+
+/// Checks a request. Returns the store's revision, and that of the request if it is an earlier one.
+pub(crate) fn revisions_of(
+    state: &(impl StateRef + ?Sized),
+    request: &RangeRequest,
+) -> Result<(u64, Option<u64>), KvError> {
+    request.check()?;
+    let current = rows::revision(state);
+    check_revision(state, current, request.revision)?;
+    Ok((current, u64::try_from(request.revision).ok().filter(|revision| *revision > 0 && *revision < current)))
+}
+
+/// The memory that the keys of a response take.
+pub(crate) fn memory_of(kv: &KeyValue) -> usize {
+    KV_BYTES + kv.key.len() + kv.value.len()
+}
+
+/// Whether the store can be read at a revision; 0 and less is now.
+pub(crate) fn check_revision(state: &(impl StateRef + ?Sized), current: u64, revision: i64) -> Result<(), KvError> {
+    let Some(revision) = u64::try_from(revision).ok().filter(|revision| *revision > 0) else { return Ok(()) };
+    if revision > current {
+        return Err(KvError::FutureRevision);
+    }
+    if revision < compacted(state, current) { Err(KvError::Compacted) } else { Ok(()) }
+}
+
+/// The same for a revision that is `None` for now. Returns it if it is an earlier one.
+pub(crate) fn check_read_revision(
+    state: &(impl StateRef + ?Sized),
+    revision: Option<u64>,
+) -> Result<Option<u64>, KvError> {
+    let Some(revision) = revision else { return Ok(None) };
+    let current = rows::revision(state);
+    match () {
+        () if revision > current => Err(KvError::FutureRevision),
+        () if revision < compacted(state, current) => Err(KvError::Compacted),
+        () => Ok((revision < current).then_some(revision)),
+    }
+}
+
+/// About how many bytes have to be held to answer a request, as far as they are not more than so many. A single key counts as none.
+pub(crate) fn bytes_for(state: &(impl StateRef + ?Sized), request: &RangeRequest, bytes_max: usize) -> usize {
+    let range = request.key_range();
+    let keys_max = if request.sort().is_none() { limit_of(request) } else { usize::MAX };
+    if range.one().is_some() || request.count_only {
+        return 0;
+    }
+    let (rows, mut keys, mut bytes) = (range.rows(RECORD), 0, 0);
+    Visible::now(state).each_record(&rows.start[..]..&rows.end, &mut |row, value| {
+        (keys, bytes) = (keys + 1, bytes + row.len() + value.len());
+        keys < keys_max && bytes <= bytes_max
+    });
+    bytes
+}
+
+/// Calls `each` for the keys of a range that is not a single key, now or at an earlier revision, until it returns `false`. At most about `limit` keys will be taken.
+pub(crate) fn each_at(
+    state: &(impl StateRef + ?Sized),
+    range: &KeyRange,
+    at: Option<u64>,
+    limit: usize,
+    each: &mut dyn FnMut(Bytes, Record) -> bool,
+) {
+    let Some(at) = at else { return Visible::now(state).each_key(range, each) };
+    let mut keys = KeyCursor::of(range, at, limit.saturating_add(1).min(KEYS_AT_FIRST));
+    while let Some((key, now)) = keys.next(state) {
+        if record_as_of(state, at, now).is_some_and(|record| !each(key, record)) {
+            return;
+        }
+    }
+}
+
+pub(crate) fn limit_of(request: &RangeRequest) -> usize {
+    usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+}
+
+/// Why the rest of a range is not visited.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StopReason {
+    /// Only the number of its keys is still needed.
+    Uncounted,
+    /// It belongs to the next chunk.
+    Full,
+}
+
+/// What was found for a request so far. Values are read at the end, and only those of the response.
+struct RangeResult<'a> {
+    request: &'a RangeRequest,
+    limit: usize,
+    sort: Option<(SortTarget, SortOrder)>,
+    count: i64,
+    more: bool,
+    stop: Option<StopReason>,
+    bytes_max: usize,
+    records: Vec<(Bytes, Record)>,
+    /// The memory of `records` with their values, and whether `reserve` has allowed it.
+    bytes: usize,
+    fits: bool,
+    reserve: Reserve<'a>,
+}
+
+impl<'a> RangeResult<'a> {
+    fn new(request: &'a RangeRequest, bytes_max: usize, reserve: Reserve<'a>) -> Self {
+        let (limit, sort, records) = (limit_of(request), request.sort(), Vec::new());
+        Self {
+            request,
+            limit,
+            sort,
+            count: 0,
+            more: false,
+            stop: None,
+            bytes_max,
+            records,
+            bytes: 0,
+            fits: true,
+            reserve,
+        }
+    }
+
+    fn wants_more(&self) -> bool {
+        self.fits && self.stop.is_none()
+    }
+
+    fn add(&mut self, key: Bytes, mut record: Record) {
+        self.count += 1;
+        let request = self.request;
+        let is_within = |revision: u64, min: i64, max: i64| {
+            let revision = revision.cast_signed();
+            (min <= 0 || revision >= min) && (max <= 0 || revision <= max)
+        };
+        if request.count_only
+            || !is_within(record.at.main, request.min_mod_revision, request.max_mod_revision)
+            || !is_within(record.create_revision, request.min_create_revision, request.max_create_revision)
+        {
+            return;
+        }
+        if self.sort.is_none() && self.records.len() >= self.limit {
+            (self.more, self.stop) = (true, Some(StopReason::Uncounted));
+            return;
+        }
+        if self.bytes >= self.bytes_max.max(1) {
+            self.stop = Some(StopReason::Full);
+            return;
+        }
+        if self.records.len() >= self.limit.saturating_mul(2) {
+            self.keep_first();
+        }
+        if matches!(self.sort, Some((SortTarget::Value, _))) {
+            record.value = record.read_value().into();
+        } else if request.keys_only {
+            record = record.without_value();
+        }
+        let found = (key, record);
+        self.bytes += memory_for(&found);
+        self.fits = (self.reserve)(self.bytes);
+        self.records.push(found);
+    }
+
+    /// Sorts the keys, and drops those beyond the limit.
+    fn keep_first(&mut self) {
+        let Some((target, order)) = self.sort else { return };
+        // Stable: equal ones stay in the order of their keys.
+        self.records.sort_by(|a, b| {
+            let ordering = compare(target, a, b);
+            if order == SortOrder::Descend { ordering.reverse() } else { ordering }
+        });
+        if self.records.len() > self.limit {
+            self.more = true;
+            self.bytes -= self.records.drain(self.limit..).map(|found| memory_for(&found)).sum::<usize>();
+        }
+    }
+
+    fn response(mut self, revision: u64) -> Result<RangeResponse, KvError> {
+        // Once more: a caller that has given up on this attempt saves the reading of the values.
+        if !self.fits || !(self.reserve)(self.bytes) {
+            return Err(KvError::TooLarge);
+        }
+        self.keep_first();
+        let keys_only = self.request.keys_only;
+        Value::prefetch(self.records.iter().map(|(_, record)| &record.value));
+        let shown = |(key, record): (_, Record)| if keys_only { record.without_value() } else { record }.into_kv(key);
+        let kvs = self.records.into_iter().map(shown).collect();
+        Ok(RangeResponse { header: ResponseHeader::at(revision), kvs, more: self.more, count: self.count })
+    }
+}
+
+/// As [`memory_of`], before the value is read.
+fn memory_for((key, record): &(Bytes, Record)) -> usize {
+    KV_BYTES + key.len() + record.value.len()
+}
+
+fn compare(target: SortTarget, (a_key, a): &(Bytes, Record), (b_key, b): &(Bytes, Record)) -> Ordering {
+    match target {
+        SortTarget::Key => a_key.cmp(b_key),
+        SortTarget::Version => a.version.cmp(&b.version),
+        SortTarget::Create => a.create_revision.cmp(&b.create_revision),
+        SortTarget::Mod => a.at.main.cmp(&b.at.main),
+        SortTarget::Value => a.read_value().cmp(&b.read_value()),
+    }
+}

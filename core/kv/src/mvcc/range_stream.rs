@@ -1,0 +1,100 @@
+//! A range in chunks, all at one revision: etcd's `RangeStream`. Each chunk may be read from a later state, so no state is held between them.
+
+use prost::{Message as _, length_delimiter_len};
+use quorate_core::StateRef;
+
+use super::count::{RemainingCount, count_for};
+use super::range::{each_at, find, limit_of, revisions_of};
+use crate::api::{RangeRequest, RangeResponse, ResponseHeader};
+use crate::{KvError, Reserve};
+
+/// What is left of a range that is read in chunks.
+#[derive(Clone, Debug)]
+pub struct RangeStream {
+    rest: RangeRequest,
+    /// The number of keys in earlier chunks.
+    sent: i64,
+    /// The store's revision at the first chunk.
+    began_at: Option<i64>,
+}
+
+/// A response whose length is known, and whose values are not read yet. gRPC sends the length of a message before it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct MeasuredRange {
+    /// The response without its keys.
+    pub head: RangeResponse,
+    /// What the keys add to its protobuf encoding.
+    pub kvs_bytes: u64,
+    /// Reads exactly those keys.
+    pub keys: RangeStream,
+    /// What is left for the next page.
+    pub remaining: Option<RemainingCount>,
+}
+
+impl RangeStream {
+    /// Measures the response to a request for more than one key that is [in key order](RangeRequest::is_in_key_order). It reads no values.
+    ///
+    /// # Errors
+    /// As [`range`](super::range).
+    pub fn measure(
+        state: &(impl StateRef + ?Sized),
+        request: &RangeRequest,
+        earlier: Option<&RemainingCount>,
+    ) -> Result<MeasuredRange, KvError> {
+        let ((current, at), limit) = (revisions_of(state, request)?, limit_of(request));
+        let field_len = |len: usize| 1 + length_delimiter_len(len) + len;
+        let (mut keys, mut kvs_bytes, mut last, mut more) = (0, 0, request.key.clone(), false);
+        each_at(state, &request.key_range(), at, limit, &mut |key, record| {
+            more = keys == limit;
+            if !more {
+                let value =
+                    if request.keys_only || record.value.is_empty() { 0 } else { field_len(record.value.len()) };
+                let kv = record.without_value().into_kv(key);
+                (keys, kvs_bytes, last) = (keys + 1, kvs_bytes + field_len(kv.encoded_len() + value) as u64, kv.key);
+            }
+            !more
+        });
+        let count = if more { count_for(state, request, at, earlier) } else { keys as u64 };
+        let left = count.saturating_sub(keys as u64);
+        let remaining = RemainingCount::new(request, current.cast_signed(), &last, left).filter(|_| more);
+        let (range_end, revision) = ([&last[..], &[0]].concat().into(), at.unwrap_or(current).cast_signed());
+        let rest = RangeRequest { range_end, revision, limit: 0, ..request.clone() };
+        let head =
+            RangeResponse { header: ResponseHeader::at(current), kvs: Vec::new(), more, count: count.cast_signed() };
+        Ok(MeasuredRange { head, kvs_bytes, keys: Self { rest, sent: 0, began_at: None }, remaining })
+    }
+
+    /// `None` if the request sorts or filters.
+    pub fn new(request: RangeRequest) -> Option<Self> {
+        request.is_in_key_order().then_some(Self { rest: request, sent: 0, began_at: None })
+    }
+
+    /// Reads the next chunk, which ends with the key that takes it to `bytes_max`, and returns it with what is left. Only the last chunk has a header,
+    /// `more` and `count`: merged, the chunks are the response of [`range`](super::range).
+    ///
+    /// # Errors
+    /// As [`range_within`](crate::range_within). A compaction may overtake the revision between two chunks.
+    pub fn next(
+        &self,
+        state: &(impl StateRef + ?Sized),
+        bytes_max: usize,
+        reserve: Reserve<'_>,
+    ) -> Result<(RangeResponse, Option<Self>), KvError> {
+        let (found, is_full) = find(state, &self.rest, None, bytes_max, reserve)?;
+        let began_at = self.began_at.unwrap_or(found.header.unwrap_or_default().revision);
+        let Some(last) = found.kvs.last().filter(|_| is_full) else {
+            let header = Some(ResponseHeader { revision: began_at, ..ResponseHeader::default() });
+            return Ok((RangeResponse { header, count: self.sent + found.count, ..found }, None));
+        };
+        let keys = i64::try_from(found.kvs.len()).unwrap_or(i64::MAX);
+        let rest = RangeRequest {
+            key: [&last.key[..], &[0]].concat().into(),
+            limit: (self.rest.limit.max(0) - keys).max(0),
+            revision: if self.rest.revision > 0 { self.rest.revision } else { began_at },
+            ..self.rest.clone()
+        };
+        let chunk = RangeResponse { kvs: found.kvs, ..RangeResponse::default() };
+        Ok((chunk, Some(Self { rest, sent: self.sent + keys, began_at: Some(began_at) })))
+    }
+}

@@ -1,0 +1,195 @@
+//! How much of the history is kept: that of a time, but not more than so many bytes.
+//!
+//! ```text
+//! 'm' "retention"   seconds u64 | bytes u64; 0 is without a limit. Missing: the default
+//! 'm' "volume"      the size of a node's volume when the history began, u64. The default follows from it
+//! 'm' "outgrown"    the last revision to which the limit of bytes has compacted the history, u64
+//! 's' time          a mark: the store's counter at this time of the cluster, in ns, big-endian
+//! ```
+//!
+//! Marks are made by writes. When a mark is older than the time that is kept, or more than the bytes that are kept were written since, the history is
+//! compacted to it. There are at most some [`PARTS`] of them for each limit, so the history goes in parts of that size.
+
+use std::ops::Bound;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+
+use quorate_core::{Context, StateMut, StateRef};
+
+use super::compaction::{self, Trigger};
+use super::state::{HistoryState, RetentionDue};
+use crate::BOUNDED;
+use crate::rows::{RevisionCounter, nanos};
+
+const RETENTION: &[u8] = b"mretention";
+const VOLUME: &[u8] = b"mvolume";
+const OUTGROWN: &[u8] = b"moutgrown";
+/// By default the history takes one part in so many of a volume, but no less than [`BYTES_MIN`]; and of a quota, if that part is above 1 GiB.
+const PART_OF_VOLUME: u64 = 8;
+const PART_OF_QUOTA: u64 = 4;
+const BYTES_MIN: u64 = 64 << 20;
+const MARK: u8 = b's';
+/// Into so many parts each limit is divided.
+const PARTS: u32 = 32;
+
+/// How much of the history is kept. What is more is compacted by the store itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// What the store was up to this long ago can be read; 0: without a limit.
+    pub seconds: u64,
+    /// The history has not more than about so many bytes, however young it is; 0: without a limit.
+    pub bytes: u64,
+}
+
+impl Default for Retention {
+    /// An hour, and 1 GiB. A store that knows [its volume](crate::Action::NoteVolume) derives the bytes from that.
+    fn default() -> Self {
+        Self { seconds: 3_600, bytes: 1 << 30 }
+    }
+}
+
+impl Retention {
+    /// Keeps everything until somebody compacts it.
+    pub const UNLIMITED: Self = Self { seconds: 0, bytes: 0 };
+
+    /// What the store keeps.
+    pub fn read(state: &(impl StateRef + ?Sized)) -> Self {
+        let limits = |mut bytes: Bytes| {
+            Some(Self { seconds: bytes.try_get_u64_le().ok()?, bytes: bytes.try_get_u64_le().ok()? })
+        };
+        state.get(RETENTION).and_then(limits).or_else(|| Self::derived(state)).unwrap_or_default()
+    }
+
+    /// Whether somebody has set it. Otherwise the store has its default.
+    pub fn is_set(state: &(impl StateRef + ?Sized)) -> bool {
+        state.get(RETENTION).is_some()
+    }
+
+    fn derived(state: &(impl StateRef + ?Sized)) -> Option<Self> {
+        let (volume, default) = (state.get(VOLUME)?.try_get_u64_le().ok()?, Self::default());
+        let of_quota = match HistoryState::read(state)?.quota.settings.unwrap_or_default().quota_bytes {
+            0 => u64::MAX,
+            quota => (quota / PART_OF_QUOTA).max(default.bytes),
+        };
+        Some(Self { bytes: (volume / PART_OF_VOLUME).max(BYTES_MIN).min(of_quota), ..default })
+    }
+
+    pub(crate) fn write(self, state: &mut (impl StateMut + ?Sized)) {
+        let bytes = [self.seconds.to_le_bytes(), self.bytes.to_le_bytes()].concat();
+        state.put(Bytes::from_static(RETENTION), bytes.into());
+    }
+
+    fn time(&self) -> Duration {
+        if self.seconds == 0 { NEVER } else { Duration::from_secs(self.seconds).min(NEVER) }
+    }
+
+    fn bytes(&self) -> u64 {
+        if self.bytes == 0 { u64::MAX } else { self.bytes }
+    }
+}
+
+/// Notes the size of the volume, unless the store has a revision in its history: then it keeps the limits that it has had.
+pub(crate) fn note_volume(state: &mut dyn StateMut, current: RevisionCounter, history: HistoryState, bytes: u64) {
+    if current.written == 0 && state.get(VOLUME).is_none() {
+        state.put(Bytes::from_static(VOLUME), Bytes::copy_from_slice(&bytes.to_le_bytes()));
+        HistoryState { due: RetentionDue::NOW, ..history }.write(state);
+    }
+}
+
+/// Whether the limits depend on the quota.
+pub(crate) fn follows_quota(state: &dyn StateMut) -> bool {
+    state.get(VOLUME).is_some()
+}
+
+/// The last revision to which the history was compacted because it had more bytes than its limit, from machine version 4 on.
+pub fn compacted_for_size(state: &(impl StateRef + ?Sized)) -> Option<u64> {
+    state.get(OUTGROWN)?.try_get_u64_le().ok()
+}
+
+/// The latest time that can be stored: 584 years.
+const NEVER: Duration = Duration::from_nanos(u64::MAX);
+
+/// Keeps the history within its limits, and removes some rows that nothing needs any more. Returns its beginning, if there is a history.
+pub(crate) fn limit_history(
+    state: &mut dyn StateMut,
+    context: &Context,
+    current: RevisionCounter,
+    step: Trigger,
+) -> Option<HistoryState> {
+    let mut history = HistoryState::read(state)?;
+    // A mark would not count the rest of the sweep, and the history would soon be compacted past a delete that no watcher has got.
+    if current.is_sweeping {
+        return Some(history);
+    }
+    let before = history;
+    if history.due.is_now(context.time, current.written) {
+        mark(state, context, current, &mut history);
+    }
+    if history.is_compacting() {
+        compaction::step(state, context.version, &mut history, step);
+    }
+    if history != before {
+        history.write(state);
+    }
+    Some(history)
+}
+
+/// Makes a mark if it is time, and compacts to those that are over a limit.
+fn mark(state: &mut dyn StateMut, context: &Context, current: RevisionCounter, history: &mut HistoryState) {
+    let (now, limits) = (context.time, Retention::read(state));
+    if now >= history.due.mark || current.written >= history.due.written {
+        let time = if context.version < BOUNDED { now } else { unused_time(state, now) };
+        put_mark(state, time, current);
+        history.due.mark = now.saturating_add(limits.time() / PARTS).min(NEVER);
+        history.due.written = current.written.saturating_add((limits.bytes() / u64::from(PARTS)).max(1));
+    }
+    history.due.expires = NEVER;
+    while let Some((time, then)) = first_mark(state) {
+        let expires = time.saturating_add(limits.time()).min(NEVER);
+        if expires > now && current.written.saturating_sub(then.written) <= limits.bytes() {
+            history.due.expires = expires;
+            break;
+        }
+        state.delete(&mark_row(time));
+        if context.version >= BOUNDED && expires > now && then.revision > history.compacted {
+            state.put(Bytes::from_static(OUTGROWN), Bytes::copy_from_slice(&then.revision.to_le_bytes()));
+        }
+        history.compacted = history.compacted.max(then.revision);
+    }
+}
+
+fn mark_row(time: Duration) -> [u8; 9] {
+    let mut row = [MARK; 9];
+    row[1..].copy_from_slice(&nanos(time).to_be_bytes());
+    row
+}
+
+/// A time for a new mark, after those of all others. The cluster's time can stand still while writes are applied.
+fn unused_time(state: &dyn StateMut, now: Duration) -> Duration {
+    let mut time = now;
+    state.range_back(Bound::Included(&mark_row(now)), Bound::Excluded(&[MARK + 1]), &mut |row, _| {
+        time = time_of(row).map_or(now, |last| last + Duration::from_nanos(1));
+        false
+    });
+    time
+}
+
+fn time_of(row: &[u8]) -> Option<Duration> {
+    row.get(1..)?.try_get_u64().ok().map(Duration::from_nanos)
+}
+
+fn put_mark(state: &mut dyn StateMut, now: Duration, at: RevisionCounter) {
+    let bytes = [at.revision.to_le_bytes(), at.written.to_le_bytes()].concat();
+    state.put(Bytes::copy_from_slice(&mark_row(now)), bytes.into());
+}
+
+/// The oldest mark, and its time.
+fn first_mark(state: &dyn StateMut) -> Option<(Duration, RevisionCounter)> {
+    let mut first = None;
+    state.range(Bound::Included(&[MARK]), Bound::Excluded(&[MARK + 1]), &mut |row, value| {
+        first = time_of(row).zip(RevisionCounter::decode(value.clone()));
+        false
+    });
+    first
+}

@@ -1,0 +1,116 @@
+//! Sweeps [range tombstones](super::range_tombstone): removes the records that they cover, and writes the history of each, in steps of bounded work.
+
+use std::ops::Bound::{Excluded, Included};
+
+use bytes::Bytes;
+use quorate_core::{StateMut, Work};
+
+use super::history::{stored_record, write_delete};
+use super::range_tombstone::{Fragment, RangeTombstone};
+use super::record::{Record, Revision};
+use super::state::HistoryState;
+use crate::BOUNDED;
+use crate::quota::Quota;
+use crate::rows::{RECORD, RevisionCounter, attached_row, key_of, lease_of, row};
+
+const STEP_KEYS_MAX: u64 = 1_000;
+const WRITE_STEP: Work = Work { rows: 4, bytes: 256 << 10 };
+
+/// How many keys, and how many bytes of theirs, a command deletes by itself and a step sweeps. It is less if the work budget is small.
+pub(crate) fn step_size(version: u32, quota: Quota) -> Work {
+    let Work { rows, bytes } = quota.work_max();
+    let bounded = Work { rows: (rows / 32).clamp(2, STEP_KEYS_MAX), bytes: (bytes / 8).max(1) };
+    if version < BOUNDED { Work::UNLIMITED } else { bounded }
+}
+
+/// What is left of a step.
+pub(crate) struct Allowance(pub(crate) Work);
+
+impl Allowance {
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.0.rows == 0 || self.0.bytes == 0
+    }
+
+    pub(crate) fn charge(&mut self, bytes: usize) {
+        self.0 = Work { rows: self.0.rows.saturating_sub(1), bytes: self.0.bytes.saturating_sub(bytes as u64) };
+    }
+}
+
+/// Makes a short step, so that single puts cannot outrun the sweep. Returns the counter afterwards.
+pub(crate) fn before_write(state: &mut dyn StateMut, version: u32, current: RevisionCounter) -> RevisionCounter {
+    let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
+    let rows = (step_size(version, quota).rows / 8).min(WRITE_STEP.rows);
+    step(state, Work { rows, ..WRITE_STEP });
+    RevisionCounter::read(state).unwrap_or(current)
+}
+
+/// Makes one step. Tombstones are swept in their order, so the oldest one has deleted every row that it still covers.
+pub(crate) fn step(state: &mut dyn StateMut, size: Work) {
+    let (mut counter, mut allowance) = (RevisionCounter::read(state).unwrap_or_default(), Allowance(size));
+    let mut oldest = RangeTombstone::oldest(state);
+    while !allowance.is_used_up()
+        && let Some(tombstone) = &mut oldest
+    {
+        match Fragment::first_in(state, &tombstone.rows.start[..]..&tombstone.rows.end) {
+            Some(fragment) if fragment.tombstone == tombstone.at => {
+                sweep_fragment(state, &mut counter, tombstone, fragment, &mut allowance);
+            }
+            Some(later) => tombstone.rows.start = later.rows.end,
+            None => tombstone.rows.start = tombstone.rows.end.clone(),
+        }
+        allowance.charge(0);
+        if tombstone.rows.is_empty() {
+            tombstone.remove(state);
+            oldest = RangeTombstone::oldest(state);
+        }
+    }
+    oldest.iter().for_each(|tombstone| tombstone.write(state));
+    RevisionCounter { is_sweeping: oldest.is_some(), ..counter }.write(state);
+}
+
+fn sweep_fragment(
+    state: &mut dyn StateMut,
+    counter: &mut RevisionCounter,
+    tombstone: &mut RangeTombstone,
+    mut fragment: Fragment,
+    allowance: &mut Allowance,
+) {
+    let (mut records, mut rest) = (Vec::new(), fragment.rows.end.clone());
+    state.range_values(Included(&fragment.rows.start), Excluded(&fragment.rows.end), &mut |row, value| {
+        if allowance.is_used_up() {
+            rest = row.clone();
+            return false;
+        }
+        let key = key_of(row).unwrap_or_default();
+        let record = if lease_of(row).is_some() { stored_record(&*state, &key) } else { Record::decode(value) };
+        allowance.charge(key.len() + record.as_ref().map_or(0, |record| record.value.len()));
+        records.extend(record.map(|record| (key, record)));
+        true
+    });
+    for (key, record) in records {
+        write_delete(state, counter, Revision { main: tombstone.at.main, sub: fragment.sub }, &key, record);
+        (fragment.sub, tombstone.keys) = (fragment.sub + 1, tombstone.keys.saturating_sub(1));
+    }
+    (fragment.rows.start, tombstone.rows.start) = (rest.clone(), rest);
+    fragment.write(state);
+}
+
+/// Prepares the put of a key with a lease: sweeps that key now if it is deleted, and splits the fragments that would cover its new rows.
+pub(crate) fn release(state: &mut dyn StateMut, counter: &mut RevisionCounter, key: &Bytes, lease: i64) {
+    let rows = |lease| [row(RECORD, key)].into_iter().chain((lease != 0).then(|| attached_row(lease, key)));
+    if let Some(old) = stored_record(state, key) {
+        let fragments = rows(old.lease).filter_map(|row| Some((Fragment::covering(state, &row)?, row)));
+        if let Some((fragment, row)) = fragments.min_by_key(|(fragment, _)| fragment.tombstone) {
+            if let Some(tombstone) = RangeTombstone::read(state, fragment.tombstone) {
+                RangeTombstone { keys: tombstone.keys.saturating_sub(1), ..tombstone }.write(state);
+            }
+            let at = fragment.split(state, &row, true);
+            write_delete(state, counter, at, key, old);
+        }
+    }
+    for row in rows(lease) {
+        if let Some(fragment) = Fragment::covering(state, &row) {
+            fragment.split(state, &row, false);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! One key as it is stored: now, at an earlier revision, and all of its changes.
+
+use bytes::Bytes;
+
+use quorate_core::StateRef;
+
+use super::history::{self, Previous};
+use super::range::check_read_revision;
+use super::record::{Revision, SkipLinks, Tombstone};
+use super::state::compacted;
+use super::visible::Visible;
+use crate::api::KeyValue;
+use crate::{KvError, rows};
+
+/// A key with its value, to the byte.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredValue {
+    /// The key.
+    pub kv: KeyValue,
+    /// Whether the value was written as a [`Document`](crate::Document). Other values may be JSON, too.
+    pub is_document: bool,
+}
+
+/// A key at a revision; `None` is now.
+///
+/// # Errors
+/// The store cannot be read at that revision.
+pub fn stored(
+    state: &(impl StateRef + ?Sized),
+    key: &Bytes,
+    revision: Option<u64>,
+) -> Result<Option<StoredValue>, KvError> {
+    let record = match check_read_revision(state, revision)? {
+        None => history::current(state, key),
+        Some(revision) => history::record_at(state, key, revision),
+    };
+    Ok(record.map(|record| StoredValue { is_document: record.is_json, kv: record.into_kv(key.clone()) }))
+}
+
+/// The length of a key's current value. It does not read the value.
+pub fn value_len(state: &(impl StateRef + ?Sized), key: &[u8]) -> Option<usize> {
+    history::current(state, key).map(|record| record.value.len())
+}
+
+/// Changes of one key, the newest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Versions {
+    /// A deletion has only the key and its `mod_revision`: its `version` is 0. The last one may be older than the history: it is what the
+    /// key was at its beginning.
+    pub changes: Vec<KeyValue>,
+    /// Whether there are earlier ones.
+    pub more: bool,
+}
+
+/// The changes of a key up to a revision (`None` is now): up to `items_max`, and until they have more than `bytes_max` bytes.
+///
+/// # Errors
+/// The store cannot be read at that revision.
+pub fn versions(
+    state: &(impl StateRef + ?Sized),
+    key: &Bytes,
+    up_to: Option<u64>,
+    (items_max, bytes_max): (usize, usize),
+) -> Result<Versions, KvError> {
+    let compacted_at = compacted(state, rows::revision(state));
+    let up_to = check_read_revision(state, up_to)?.unwrap_or(u64::MAX);
+    let mut known = history::last_change(state, up_to, history::latest(state, key));
+    let mut unswept = None;
+    if let Previous::Record(record) = &known
+        && let Some(revision) = Visible::at(state, Some(up_to)).deleted_at(key, record)
+    {
+        let tombstone = Tombstone { at: Revision { main: revision, sub: 0 }, links: SkipLinks::FIRST };
+        unswept = Some(std::mem::replace(&mut known, Previous::Deleted(tombstone)));
+    }
+    let (mut found, mut bytes) = (Versions::default(), 0);
+    loop {
+        let (at, kv) = match known {
+            Previous::Record(record) => (record.at, record.into_kv(key.clone())),
+            Previous::Deleted(tombstone) if tombstone.at.main >= compacted_at => {
+                let mod_revision = tombstone.at.main.cast_signed();
+                (tombstone.at, KeyValue { key: key.clone(), mod_revision, ..KeyValue::default() })
+            }
+            Previous::Deleted(_) | Previous::Nothing => return Ok(found),
+        };
+        if found.changes.len() >= items_max || bytes > bytes_max {
+            return Ok(Versions { more: true, ..found });
+        }
+        bytes += key.len() + kv.value.len();
+        found.changes.push(kv);
+        known = match at.main > compacted_at {
+            true => unswept.take().unwrap_or_else(|| history::replaced_at(state, at)),
+            false => Previous::Nothing,
+        };
+    }
+}

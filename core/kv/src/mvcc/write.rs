@@ -1,0 +1,153 @@
+//! Changing the store: every way to write goes through here, so that the history, the leases and the revision always fit.
+
+use std::ops::Bound::{Excluded, Included};
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use quorate_core::{StateMut, Value, Work};
+
+use super::history::{self, HistoryEntry, Previous, TOMBSTONE};
+use super::range_tombstone::{Fragment, RangeTombstone};
+use super::record::{Record, Revision, SkipLinks};
+use super::sweep::{self, Allowance};
+use super::visible::Visible;
+use crate::quota::weight;
+use crate::rows::{RECORD, RevisionCounter, key_of, lease_of, reattach, row};
+
+/// The changes of one revision.
+pub(crate) struct WriteTxn<'a> {
+    state: &'a mut dyn StateMut,
+    /// The revision that they make, and the place of the next one.
+    next: Revision,
+    counter: RevisionCounter,
+    /// What its deletes of ranges may still remove by themselves. They leave the rest to range tombstones.
+    allowance: Allowance,
+}
+
+/// What a put writes.
+pub(crate) struct NewValue {
+    pub(crate) value: Value,
+    /// 0: none.
+    pub(crate) lease: i64,
+    pub(crate) is_json: bool,
+}
+
+impl<'a> WriteTxn<'a> {
+    /// Begins the revision after `current`.
+    pub(crate) fn new(state: &'a mut dyn StateMut, current: RevisionCounter) -> Self {
+        Self::within(state, current, Work::UNLIMITED)
+    }
+
+    /// The same for a revision that may delete more than a [step](sweep::step_size).
+    pub(crate) fn within(state: &'a mut dyn StateMut, current: RevisionCounter, step: Work) -> Self {
+        let next = Revision { main: current.revision + 1, sub: 0 };
+        Self { state, next, counter: current, allowance: Allowance(step) }
+    }
+
+    /// The state with the changes so far.
+    pub(crate) fn state(&self) -> &dyn StateMut {
+        self.state
+    }
+
+    /// The store's revision, with the changes so far.
+    pub(crate) fn revision(&self) -> u64 {
+        self.counter.revision
+    }
+
+    /// How many more rows its deletes of ranges may visit.
+    pub(crate) fn rows_left(&self) -> u64 {
+        self.allowance.0.rows
+    }
+
+    /// Sets a key. Returns its record, and the one before.
+    pub(crate) fn put(&mut self, key: &Bytes, new: NewValue) -> (Record, Option<Record>) {
+        if self.counter.is_sweeping {
+            sweep::release(self.state, &mut self.counter, key, new.lease);
+        }
+        let old = history::stored_record(self.state, key);
+        let tombstone = if old.is_none() { history::tombstone(self.state, key) } else { None };
+        let at = self.next;
+        let (create_revision, version) =
+            old.as_ref().map_or((at.main, 1), |old| (old.create_revision, old.version + 1));
+        let links = match (&old, &tombstone) {
+            (Some(old), _) => old.links.next(old.at),
+            (None, Some(tombstone)) => tombstone.links.next(tombstone.at),
+            (None, None) => SkipLinks::FIRST,
+        };
+        let NewValue { value, lease, is_json } = new;
+        self.counter.added = self.counter.added.map(|added| added + weight(key, &value));
+        let record = Record { create_revision, at, version, lease, is_json, links, value };
+        if tombstone.is_some() {
+            self.state.delete(&row(TOMBSTONE, key));
+        }
+        self.state.put_value(row(RECORD, key).into(), record.encode());
+        reattach(self.state, key, old.as_ref().map_or(0, |old| old.lease), lease);
+        let before = match (&old, tombstone) {
+            (Some(old), _) => Previous::Record(old.clone()),
+            (None, Some(tombstone)) => Previous::Deleted(tombstone),
+            (None, None) => Previous::Nothing,
+        };
+        HistoryEntry { key: key.clone(), deletes: false, before }.write(self.state, &mut self.counter, at);
+        self.next.sub += 1;
+        (record, old)
+    }
+
+    /// Removes a key, and returns the length of its value.
+    pub(crate) fn delete(&mut self, key: &Bytes) -> Option<usize> {
+        let visible = Visible::with(self.state, self.counter);
+        let old = history::stored_record(self.state, key).filter(|old| visible.is_visible(key, old))?;
+        let len = old.value.len();
+        history::write_delete(self.state, &mut self.counter, self.next, key, old);
+        self.next.sub += 1;
+        Some(len)
+    }
+
+    /// Deletes the keys of some rows of records, or of a lease's attachments. Returns how many there were.
+    pub(crate) fn delete_rows(&mut self, rows: Range<&[u8]>) -> u64 {
+        let (mut first_rows, mut deleted) = (Vec::new(), 0);
+        Visible::with(self.state, self.counter).each_row(rows.clone(), &mut |row, _| {
+            first_rows.push(row.clone());
+            first_rows.len() as u64 <= self.allowance.0.rows
+        });
+        for row in first_rows {
+            if self.allowance.is_used_up() {
+                return deleted + self.add_range_tombstone(row..Bytes::copy_from_slice(rows.end));
+            }
+            let key = key_of(&row).unwrap_or_default();
+            let len = self.delete(&key);
+            deleted += u64::from(len.is_some());
+            self.allowance.charge(key.len() + len.unwrap_or(0));
+        }
+        deleted
+    }
+
+    fn add_range_tombstone(&mut self, mut rows: Range<Bytes>) -> u64 {
+        if lease_of(&rows.start).is_some() {
+            // So both ends name keys, and watchers of later keys need not wait.
+            self.state.range_back(Included(&rows.start.clone()), Excluded(&rows.end.clone()), &mut |last, _| {
+                rows.end = [&last[..], &[0]].concat().into();
+                false
+            });
+        }
+        let visible = Visible::with(self.state, self.counter);
+        let (at, keys) = (self.next, visible.count(&rows.start[..]..&rows.end));
+        if keys == 0 {
+            return 0;
+        }
+        let (mut fragments, mut places) = (Vec::new(), 0);
+        visible.each_gap(&rows.start[..]..&rows.end, &mut |gap| {
+            let count = self.state.count(Included(gap.start), Excluded(gap.end)) as u32;
+            let rows = Bytes::copy_from_slice(gap.start)..Bytes::copy_from_slice(gap.end);
+            fragments.extend((count > 0).then_some(Fragment { tombstone: at, sub: at.sub + places, rows }));
+            places += count;
+            true
+        });
+        fragments.iter().for_each(|fragment| fragment.write(self.state));
+        RangeTombstone { at, keys, rows }.write(self.state);
+        (self.counter.revision, self.counter.is_sweeping) = (at.main, true);
+        self.counter.write(self.state);
+        self.next.sub += places;
+        keys
+    }
+}

@@ -1,0 +1,139 @@
+//! What can be said of the store as a whole: how full it is, and its hash.
+
+pub(crate) mod contents;
+pub(crate) mod prefix_usage;
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use quorate_core::{MeteredState, StateMut, StateRef, Work};
+
+use crate::mvcc::compaction::exempt_compacted;
+use crate::mvcc::history::{HistoryEntry, Previous, change_row, revision_of};
+use crate::mvcc::range::check_revision;
+use crate::mvcc::record::{Record, Revision};
+use crate::mvcc::state::{HistoryState, compacted};
+use crate::mvcc::visible::Visible;
+use crate::quota::{Settings, weight};
+use crate::rows::{self, RECORD, RevisionCounter};
+use crate::{BOUNDED, KeyRange, KvError};
+
+/// So much of a store `apply` counts by itself.
+const COUNTED_AT_ONCE: Work = Work { rows: 10_000, bytes: 16 << 20 };
+
+/// The limits of a store, and how it stands with them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Usage {
+    /// `None` if it never got any.
+    pub settings: Option<Settings>,
+    /// The bytes of keys, values and history. Only a store with settings counts them, and a large one takes a while [to begin](uncounted_bytes).
+    pub used_bytes: Option<u64>,
+    /// Whether they have reached the quota.
+    pub is_over_quota: bool,
+    /// Whether rows that a compaction has dropped are still being removed.
+    pub is_compacting: bool,
+}
+
+/// See [`Usage`].
+pub fn usage(state: &(impl StateRef + ?Sized)) -> Usage {
+    let (history, current) = (HistoryState::read(state), RevisionCounter::read(state).unwrap_or_default());
+    let quota = history.map(|history| history.quota).unwrap_or_default();
+    Usage {
+        settings: quota.settings,
+        used_bytes: quota.used_bytes(current),
+        is_over_quota: quota.is_over_quota(current),
+        is_compacting: history.is_some_and(|history| history.is_compacting()),
+    }
+}
+
+/// Whether the store may be read.
+///
+/// # Errors
+/// An alarm says that it is corrupt.
+pub fn check_readable(state: &(impl StateRef + ?Sized)) -> Result<(), KvError> {
+    if HistoryState::read(state).is_some_and(|history| history.quota.corrupt) { Err(KvError::Corrupt) } else { Ok(()) }
+}
+
+/// A hash of all values that can be read at revisions up to this one; 0 is now. Replicas whose history begins at the same revision have the
+/// same, whatever they have applied since.
+///
+/// # Errors
+/// The store cannot be read at that revision.
+pub fn hash(state: &(impl StateRef + ?Sized), revision: i64) -> Result<u32, KvError> {
+    let current = rows::revision(state);
+    check_revision(state, current, revision)?;
+    let up_to = if revision > 0 { revision.unsigned_abs() } else { current };
+    let mut sum = 1_u32;
+    each_value(state, compacted(state, current) + 1, &mut |key, record, ended| {
+        if record.at.main <= up_to {
+            let hash = crc32c::crc32c(&record.into_kv(key).encode_to_vec());
+            let ended = ended.filter(|ended| *ended <= up_to).unwrap_or(0);
+            // A sum, since a later change moves a value to another row.
+            sum = sum.wrapping_add(crc32c::crc32c_append(hash, &ended.to_le_bytes()));
+        }
+    });
+    Ok(sum)
+}
+
+/// The bytes that a large store had before its first settings, if they are still [to be counted](crate::Action::Counted). It takes a pass over all
+/// of the store, and has the same result in every later state.
+pub fn uncounted_bytes(state: &(impl StateRef + ?Sized)) -> Option<u64> {
+    let quota = HistoryState::read(state)?.quota;
+    let added = RevisionCounter::read(state)?.added.filter(|_| quota.is_counting)?;
+    Some((weight_of_all(state) + quota.freed).saturating_sub(added))
+}
+
+/// Gives the store new settings. With its first ones it begins to count its bytes. What it has by then is counted here if that is little.
+pub(crate) fn configure(state: &mut dyn StateMut, version: u32, mut history: HistoryState, settings: Settings) {
+    if history.quota.settings.replace(settings).is_none() {
+        let metered = MeteredState::new(&*state, if version < BOUNDED { Work::UNLIMITED } else { COUNTED_AT_ONCE });
+        let added = weight_of_all(&metered);
+        history.quota.is_counting = metered.is_exhausted();
+        let added = Some(if history.quota.is_counting { 0 } else { added });
+        RevisionCounter { added, ..RevisionCounter::read(state).unwrap_or_default() }.write(state);
+        if history.quota.is_counting {
+            // The steps of a compaction sum the compacted revision.
+            history.removed = history.removed.min(history.compacted.saturating_sub(1));
+        }
+        exempt_compacted(state, &mut history);
+    }
+    history.write(state);
+}
+
+/// Adds the [uncounted bytes](uncounted_bytes), unless another node was faster.
+pub(crate) fn add_uncounted(state: &mut dyn StateMut, current: RevisionCounter, mut history: HistoryState, bytes: u64) {
+    if std::mem::take(&mut history.quota.is_counting) {
+        RevisionCounter { added: current.added.map(|added| added.saturating_add(bytes)), ..current }.write(state);
+        history.write(state);
+    }
+}
+
+fn weight_of_all(state: &(impl StateRef + ?Sized)) -> u64 {
+    let mut sum = 0;
+    each_value(state, 0, &mut |key, record, _| sum += weight(&key, &record.value));
+    sum
+}
+
+/// Calls `each` for the current values, and for those that were replaced or deleted from a revision on, with the revision that did it.
+fn each_value(state: &(impl StateRef + ?Sized), from: u64, each: &mut dyn FnMut(Bytes, Record, Option<u64>)) {
+    let visible = Visible::now(state);
+    KeyRange::From(Bytes::new()).scan(state, RECORD, &mut |row, record| {
+        if let Some(record) = Record::decode(record) {
+            let deleted = visible.deleted_at(&row[1..], &record);
+            if deleted.is_none_or(|deleted| deleted >= from) {
+                each(row.slice(1..), record, deleted);
+            }
+        }
+        true
+    });
+    let first = change_row(Revision { main: from, sub: 0 });
+    state.range_values(Bound::Included(&first), Bound::Unbounded, &mut |row, change| {
+        if let Some(HistoryEntry { key, before: Previous::Record(record), .. }) = HistoryEntry::decode(change) {
+            each(key, record, revision_of(row).map(|at| at.main));
+        }
+        true
+    });
+}

@@ -1,0 +1,139 @@
+//! The work budget of transactions. Every replica applies one command at a time, so all clients wait for each transaction that may write.
+//!
+//! What is counted here is part of the machine's version: a change would let replicas refuse different transactions.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use quorate_core::{MeteredState, StateRef, Work};
+
+use super::plan::{SCAN, TxnPlan, TxnStep, plan};
+use crate::api::{RangeRequest, Request, TxnRequest};
+use crate::mvcc::events::each_key;
+use crate::mvcc::history::{record_as_of, stored_record};
+use crate::mvcc::range::check_revision;
+use crate::mvcc::state::HistoryState;
+use crate::mvcc::visible::Visible;
+use crate::rows::RevisionCounter;
+use crate::{KeyRange, KvError};
+
+/// A transaction with no more conditions and operations than this, each on a single key, has no budget.
+const SMALL_PARTS: u64 = 8;
+/// What it counts to write the rows of a put.
+const PUT: Work = Work::rows(5);
+/// A transaction that only reads keeps no other waiting, and has so many times the budget.
+pub(crate) const READ_ONLY_TIMES: u64 = 100;
+
+/// The work that a transaction would take in this state. It counts
+///
+/// - a row for each condition and operation on either branch, and one more for each transaction that it is inside of;
+/// - the rows and bytes that its conditions read, up to the first key for which one is false;
+/// - the rows and bytes of all keys in the ranges that it reads, whatever `limit` and `count_only` say; at a revision, also those of deleted keys
+///   and of the history;
+/// - for each put, the key's record and five more rows, and the record's bytes again if the value is kept;
+/// - 32 rows for each condition or read of more than one key.
+///
+/// The keys that it deletes do not count. A [small](TxnRequest::is_small) transaction counts as nothing.
+///
+/// # Errors
+/// [`KvError::TooMuchWork`], or the transaction is not valid.
+pub fn txn_work(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<Work, KvError> {
+    let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
+    check_size(txn, quota.work_max())?;
+    txn.check_within(quota.txn_ops_max())?;
+    plan_within(state, RevisionCounter::read(state).unwrap_or_default(), txn, quota.work_max()).map(|(_, work)| work)
+}
+
+impl TxnRequest {
+    /// Whether its work is bounded by its form: it has at most eight conditions and operations, and reads only the current values of single keys.
+    pub fn is_small(&self) -> bool {
+        let reads_one = |request: &Option<Request>| match request {
+            Some(Request::Range(range)) => range.range_end.is_empty() && range.revision <= 0,
+            Some(Request::Txn(_)) => false,
+            _ => true,
+        };
+        (self.compare.len() + self.success.len() + self.failure.len()) as u64 <= SMALL_PARTS
+            && self.compare.iter().all(|compare| compare.range_end.is_empty())
+            && self.success.iter().chain(&self.failure).all(|op| reads_one(&op.request))
+    }
+
+    /// The work that it takes to check it, whatever the state is.
+    pub fn size(&self) -> Work {
+        Work::rows(self.parts(1))
+    }
+
+    fn parts(&self, depth: u64) -> u64 {
+        let inner = self.success.iter().chain(&self.failure).map(|op| match &op.request {
+            Some(Request::Txn(inner)) => depth + inner.parts(depth + 1),
+            _ => depth,
+        });
+        self.compare.len() as u64 * depth + inner.sum::<u64>()
+    }
+}
+
+/// Refuses a transaction that would exceed the budget merely by being checked.
+pub(crate) fn check_size(txn: &TxnRequest, work_max: Work) -> Result<(), KvError> {
+    if txn.is_small() || !txn.size().exceeds(work_max) { Ok(()) } else { Err(KvError::TooMuchWork) }
+}
+
+/// The way that a transaction takes, and its work.
+pub(crate) fn plan_within<'a>(
+    state: &(impl StateRef + ?Sized),
+    current: RevisionCounter,
+    txn: &'a TxnRequest,
+    work_max: Work,
+) -> Result<(TxnPlan<'a>, Work), KvError> {
+    if txn.is_small() {
+        return Ok((plan(state, &MeteredState::new(state, Work::UNLIMITED), current, txn), Work::default()));
+    }
+    let metered = MeteredState::new(state, work_max);
+    metered.charge(txn.size());
+    let plan = plan(state, &metered, current, txn);
+    charge(state, &metered, &plan, &mut BTreeSet::new());
+    if metered.is_exhausted() { Err(KvError::TooMuchWork) } else { Ok((plan, metered.used())) }
+}
+
+/// Reads what the operations of a way will read. `put` collects the keys that they put.
+fn charge<'a, S: StateRef + ?Sized>(
+    state: &S,
+    metered: &MeteredState<'_, S>,
+    plan: &TxnPlan<'a>,
+    put: &mut BTreeSet<&'a Bytes>,
+) {
+    for step in plan.steps.iter().take_while(|_| !metered.is_exhausted()) {
+        match step {
+            TxnStep::Nested(inner) => charge(state, metered, inner, put),
+            TxnStep::Op(Request::Range(range)) => charge_range(state, metered, range, put),
+            TxnStep::Op(Request::Put(request)) => {
+                let kept = stored_record(metered, &request.key).filter(|_| request.ignore_value);
+                metered.charge(Work { bytes: kept.map_or(0, |kept| kept.value.len() as u64), ..PUT });
+                put.insert(&request.key);
+            }
+            TxnStep::Op(Request::DeleteRange(_) | Request::Txn(_)) => {}
+        }
+    }
+}
+
+fn charge_range<S: StateRef + ?Sized>(
+    state: &S,
+    metered: &MeteredState<'_, S>,
+    range: &RangeRequest,
+    put: &BTreeSet<&Bytes>,
+) {
+    let (keys, current) = (range.key_range(), RevisionCounter::read(state).unwrap_or_default());
+    if !matches!(keys, KeyRange::Key(_)) {
+        metered.charge(SCAN);
+        // It also visits what the transaction has put before it.
+        let mut own = put.range::<&Bytes, _>(keys.first()..).take_while(|key| keys.contains(key));
+        own.all(|key| metered.charge(Work::row(key.len())));
+    }
+    match u64::try_from(range.revision) {
+        Ok(at @ 1..) if check_revision(state, current.revision, range.revision).is_ok() => {
+            each_key(metered, &keys, &mut |now| {
+                record_as_of(metered, at, now);
+                true
+            });
+        }
+        _ => Visible::with(state, current).metered(metered).each_key(&keys, &mut |_, _| true),
+    }
+}

@@ -1,0 +1,279 @@
+//! Carrying out a transaction. First all conditions are compared with the state as it was, which fixes the way through inner transactions. Then
+//! the operations on that way are checked against the same state, and any error leaves everything as it was. Only then they are done, in
+//! their order, and each sees those before it.
+
+pub(crate) mod budget;
+pub(crate) mod plan;
+
+use prost::Message as _;
+use quorate_core::{MeteredState, StateMut, StateRef, Work};
+
+use self::budget::READ_ONLY_TIMES;
+use self::plan::{TxnPlan, TxnStep, plan};
+use crate::api::{
+    DeleteRangeResponse, KeyValue, PutRequest, PutResponse, Request, Response, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse,
+};
+use crate::key_range_set::KeyRangeSet;
+use crate::mvcc::range::{bytes_for, check_revision, memory_of, range, range_within};
+use crate::mvcc::state::{HistoryState, last_compaction};
+use crate::mvcc::visible::Visible;
+use crate::mvcc::write::{NewValue, WriteTxn};
+use crate::mvcc::{history, sweep};
+use crate::quota::Quota;
+use crate::rows::{RECORD, RevisionCounter, revision};
+use crate::{BOUNDED, Done, KeyRange, KvError, QUOTAS, Reserve, lease};
+
+/// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
+const READ_BYTES_MAX: usize = 16 << 20;
+/// What is known beforehand leaves out single keys, old and previous values, and what the transaction itself puts. If all of that has more bytes, the
+/// answer is given up. The changes are made all the same, so this limit is no part of the machine's version.
+const RESPONSE_BYTES_MAX: usize = 2 * READ_BYTES_MAX;
+
+/// The bytes that are left for the keys of an answer; `None` once they were too many.
+struct ResponseBudget(Option<usize>);
+
+impl ResponseBudget {
+    fn fit(&mut self, kv: KeyValue) -> Option<KeyValue> {
+        self.0 = self.0?.checked_sub(kv.encoded_len());
+        self.0.map(|_| kv)
+    }
+}
+
+/// Carries out a transaction.
+///
+/// # Errors
+/// It makes no sense, or does not fit to the state. Nothing was changed.
+pub(crate) fn apply(
+    state: &mut dyn StateMut,
+    version: u32,
+    current: RevisionCounter,
+    quota: Quota,
+    txn: &TxnRequest,
+) -> Result<Done, KvError> {
+    let work_max = (version >= BOUNDED).then(|| quota.work_max());
+    work_max.map_or(Ok(()), |work_max| budget::check_size(txn, work_max))?;
+    txn.check_within(quota.txn_ops_max())?;
+    quota.check_write(current, txn.may_put())?;
+    let plan = match work_max {
+        Some(work_max) => budget::plan_within(state, current, txn, work_max)?.0,
+        None => plan(state, &MeteredState::new(state, Work::UNLIMITED), current, txn),
+    };
+    check(state, version, current.revision, &plan, &mut 0)?;
+    let mut writer = WriteTxn::within(state, current, sweep::step_size(version, quota));
+    let mut budget = ResponseBudget(Some(RESPONSE_BYTES_MAX));
+    let done = execute(&mut writer, &plan, &mut budget, &mut KeyRangeSet::default())?;
+    Ok(match budget.0 {
+        Some(_) => Done::Txn(TxnResponse { header: ResponseHeader::at(writer.revision()), ..done }),
+        None => Done::Unanswered { succeeded: plan.succeeded },
+    })
+}
+
+/// Answers a transaction that changes nothing.
+///
+/// # Errors
+/// It makes no sense, does not fit to the state, or would change something.
+pub fn read_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, KvError> {
+    read(state, txn, None, &mut |_| true)
+}
+
+/// As [`read_txn`], within the memory that `reserve` allows.
+///
+/// # Errors
+/// As [`read_txn`], and [`KvError::TooLarge`].
+pub fn read_txn_within(
+    state: &(impl StateRef + ?Sized),
+    txn: &TxnRequest,
+    reserve: Reserve<'_>,
+) -> Result<TxnResponse, KvError> {
+    read(state, txn, None, reserve)
+}
+
+/// As [`read_txn`], with the limit that a transaction has which writes: 16 MiB of keys and values.
+///
+/// # Errors
+/// As [`read_txn`], and [`KvError::TooLarge`].
+pub fn read_short_txn(state: &(impl StateRef + ?Sized), txn: &TxnRequest) -> Result<TxnResponse, KvError> {
+    read_short_txn_within(state, txn, &mut |_| true)
+}
+
+/// As [`read_short_txn`], within the memory that `reserve` allows.
+///
+/// # Errors
+/// As [`read_short_txn`].
+pub fn read_short_txn_within(
+    state: &(impl StateRef + ?Sized),
+    txn: &TxnRequest,
+    reserve: Reserve<'_>,
+) -> Result<TxnResponse, KvError> {
+    read(state, txn, Some(READ_BYTES_MAX), reserve)
+}
+
+fn read(
+    state: &(impl StateRef + ?Sized),
+    txn: &TxnRequest,
+    bytes_max: Option<usize>,
+    reserve: Reserve<'_>,
+) -> Result<TxnResponse, KvError> {
+    let quota = HistoryState::read(state).map(|history| history.quota).unwrap_or_default();
+    txn.check_within(quota.txn_ops_max())?;
+    quota.check_write(RevisionCounter::default(), false)?;
+    let Work { rows, bytes } = quota.work_max();
+    let work_max = Work { rows: rows.saturating_mul(READ_ONLY_TIMES), bytes: bytes.saturating_mul(READ_ONLY_TIMES) };
+    let (work_max, held_max) = if txn.is_small() { (Work::UNLIMITED, u64::MAX) } else { (work_max, bytes) };
+    let metered = MeteredState::new(state, work_max);
+    let plan = plan(state, &metered, RevisionCounter::read(state).unwrap_or_default(), txn);
+    let response = read_ranges(&metered, &plan, bytes_max, held_max, reserve);
+    if metered.is_exhausted() { Err(KvError::TooMuchWork) } else { response }
+}
+
+/// One range may be as large as in a request of its own. Those before the last may hold `held_max` bytes: a short request could otherwise
+/// ask for the same keys a hundred times.
+fn read_ranges(
+    state: &MeteredState<'_, impl StateRef + ?Sized>,
+    plan: &TxnPlan<'_>,
+    mut bytes_left: Option<usize>,
+    held_max: u64,
+    reserve: Reserve<'_>,
+) -> Result<TxnResponse, KvError> {
+    let (mut responses, mut held) = (Vec::new(), 0);
+    for step in &plan.steps {
+        let TxnStep::Op(Request::Range(request)) = step else { return Err(KvError::KeyNotFound) };
+        check_negative(state, request.revision)?;
+        if held as u64 > held_max {
+            return Err(KvError::TooMuchWork);
+        }
+        if let Some(left) = &mut bytes_left {
+            let one = request.key_range().one().and_then(|key| history::current(state, key));
+            let bytes = one.map_or_else(|| bytes_for(state, request, *left), |record| record.value.len());
+            *left = left.checked_sub(bytes).ok_or(KvError::TooLarge)?;
+        }
+        let found = range_within(state, request, &mut |bytes| reserve(held + bytes))?;
+        // A node that is not converted yet visits the keys that it counts.
+        state.charge(Work::rows(found.count.unsigned_abs().saturating_sub(found.kvs.len() as u64)));
+        held += found.kvs.iter().map(memory_of).sum::<usize>();
+        responses.push(Response::Range(found).into());
+    }
+    Ok(TxnResponse { header: ResponseHeader::at(revision(state)), succeeded: plan.succeeded, responses })
+}
+
+/// Whether all operations of a way can be carried out. Counts the bytes that they read.
+fn check(
+    state: &dyn StateMut,
+    version: u32,
+    current: u64,
+    plan: &TxnPlan<'_>,
+    read: &mut usize,
+) -> Result<(), KvError> {
+    plan.steps.iter().try_for_each(|step| match step {
+        TxnStep::Nested(inner) => check(state, version, current, inner, read),
+        TxnStep::Op(Request::Range(range)) => {
+            if version >= QUOTAS {
+                check_negative(state, range.revision)?;
+            }
+            check_revision(state, current, range.revision)?;
+            *read += bytes_for(state, range, READ_BYTES_MAX);
+            if *read > READ_BYTES_MAX { Err(KvError::TooLarge) } else { Ok(()) }
+        }
+        TxnStep::Op(Request::Put(put)) => check_put(state, put),
+        TxnStep::Op(Request::DeleteRange(_) | Request::Txn(_)) => Ok(()),
+    })
+}
+
+fn check_put(state: &dyn StateMut, put: &PutRequest) -> Result<(), KvError> {
+    if put.lease != 0 && lease::lease(state, put.lease).is_none() {
+        return Err(KvError::LeaseNotFound);
+    }
+    let keeps = put.ignore_value || put.ignore_lease;
+    if keeps && history::current(state, &put.key).is_none() {
+        return Err(KvError::KeyNotFound);
+    }
+    Ok(())
+}
+
+/// Outside of a transaction a negative revision means now.
+fn check_negative(state: &(impl StateRef + ?Sized), revision: i64) -> Result<(), KvError> {
+    if revision < 0 && revision < last_compaction(state) { Err(KvError::Compacted) } else { Ok(()) }
+}
+
+/// `emptied` collects the ranges that are deleted.
+fn execute(
+    writer: &mut WriteTxn<'_>,
+    plan: &TxnPlan<'_>,
+    budget: &mut ResponseBudget,
+    emptied: &mut KeyRangeSet,
+) -> Result<TxnResponse, KvError> {
+    let mut responses = Vec::with_capacity(plan.steps.len());
+    for step in &plan.steps {
+        responses.push(match step {
+            TxnStep::Nested(inner) => {
+                let done = execute(writer, inner, budget, emptied)?;
+                Response::Txn(TxnResponse { header: Some(ResponseHeader::default()), ..done }).into()
+            }
+            TxnStep::Op(request) => execute_op(writer, request, budget, emptied)?,
+        });
+    }
+    Ok(TxnResponse { header: None, succeeded: plan.succeeded, responses })
+}
+
+fn execute_op(
+    writer: &mut WriteTxn<'_>,
+    request: &Request,
+    budget: &mut ResponseBudget,
+    emptied: &mut KeyRangeSet,
+) -> Result<ResponseOp, KvError> {
+    let response = match request {
+        Request::Range(_) if budget.0.is_none() => return Ok(ResponseOp::default()),
+        Request::Range(request) => {
+            let mut found = range(writer.state(), request)?;
+            found.kvs = found.kvs.into_iter().map_while(|kv| budget.fit(kv)).collect();
+            Response::Range(found)
+        }
+        Request::Put(put) => {
+            let old =
+                if put.ignore_value || put.ignore_lease { history::current(writer.state(), &put.key) } else { None };
+            let mut new = NewValue { value: put.value.clone().into(), lease: put.lease, is_json: false };
+            if let Some(old) = old {
+                if put.ignore_value {
+                    (new.value, new.is_json) = (old.value, old.is_json);
+                }
+                if put.ignore_lease {
+                    new.lease = old.lease;
+                }
+            }
+            let (_, old) = writer.put(&put.key, new);
+            let prev_kv = old.filter(|_| put.prev_kv).and_then(|old| budget.fit(old.into_kv(put.key.clone())));
+            Response::Put(PutResponse { header: ResponseHeader::at(writer.revision()), prev_kv })
+        }
+        Request::DeleteRange(delete) => {
+            // No key is put into a range that the transaction deletes, so no part of it needs a second scan.
+            let spans = match delete.key_range() {
+                KeyRange::Between(first, end) if first >= end => Vec::new(),
+                one @ KeyRange::Key(_) => vec![one],
+                range => emptied.insert(&range),
+            };
+            let (mut deleted, mut prev_kvs) = (0, Vec::new());
+            for range in &spans {
+                if delete.prev_kv && budget.0.is_some() {
+                    Visible::now(writer.state()).each_key(range, &mut |key, old| {
+                        prev_kvs.extend(budget.fit(old.into_kv(key)));
+                        budget.0.is_some()
+                    });
+                }
+                let rows = range.rows(RECORD);
+                deleted += match range.one() {
+                    Some(key) => u64::from(writer.delete(key).is_some()),
+                    None => writer.delete_rows(&rows.start[..]..&rows.end),
+                };
+            }
+            Response::DeleteRange(DeleteRangeResponse {
+                header: ResponseHeader::at(writer.revision()),
+                deleted: deleted.cast_signed(),
+                prev_kvs,
+            })
+        }
+        // Its way was found before.
+        Request::Txn(_) => return Ok(ResponseOp::default()),
+    };
+    Ok(response.into())
+}

@@ -1,0 +1,96 @@
+//! The way that a transaction takes through its branches and inner transactions. All conditions are compared with the state as it was.
+
+use quorate_core::{MeteredState, StateRef, Work};
+
+use crate::KeyRange;
+use crate::api::{Compare, CompareResult, CompareTarget, Operand, Request, RequestOp, TxnRequest};
+use crate::mvcc::record::Record;
+use crate::mvcc::visible::Visible;
+use crate::rows::RevisionCounter;
+
+/// What it counts to begin a scan.
+pub(crate) const SCAN: Work = Work::rows(32);
+
+/// A transaction whose way is known.
+pub(crate) struct TxnPlan<'a> {
+    pub(crate) succeeded: bool,
+    pub(crate) steps: Vec<TxnStep<'a>>,
+}
+
+pub(crate) enum TxnStep<'a> {
+    Op(&'a Request),
+    Nested(TxnPlan<'a>),
+}
+
+/// Compares the conditions. The result is of no use if they exhaust the meter.
+pub(crate) fn plan<'a, S: StateRef + ?Sized>(
+    state: &S,
+    meter: &MeteredState<'_, S>,
+    current: RevisionCounter,
+    txn: &'a TxnRequest,
+) -> TxnPlan<'a> {
+    let succeeded = txn.compare.iter().all(|compare| holds(state, meter, current, compare));
+    let ops = if succeeded { &txn.success } else { &txn.failure };
+    let step = |op: &'a RequestOp| match op.request.as_ref()? {
+        Request::Txn(inner) => Some(TxnStep::Nested(plan(state, meter, current, inner))),
+        request => Some(TxnStep::Op(request)),
+    };
+    TxnPlan { succeeded, steps: ops.iter().filter_map(step).collect() }
+}
+
+/// Whether a condition holds for all keys of its range, or for the key that is not there.
+fn holds<S: StateRef + ?Sized>(
+    state: &S,
+    meter: &MeteredState<'_, S>,
+    current: RevisionCounter,
+    compare: &Compare,
+) -> bool {
+    if !compare.range_end.is_empty() {
+        meter.charge(SCAN);
+    }
+    let (mut any, mut all) = (false, true);
+    Visible::with(state, current).metered(meter).each_key(
+        &KeyRange::new(&compare.key, &compare.range_end),
+        &mut |_, record| {
+            (any, all) = (true, holds_for(compare, Some(&record)));
+            all
+        },
+    );
+    if any { all } else { holds_for(compare, None) }
+}
+
+fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
+    let number = |of: fn(&Record) -> u64| record.map_or(0, |record| of(record).cast_signed());
+    let ordering = match (compare.target(), &compare.operand) {
+        (CompareTarget::Value, operand) => {
+            // Whatever the result is to be: a key that is not there has no value to compare.
+            let Some(record) = record else { return false };
+            match operand {
+                Some(Operand::Value(value)) => record.read_value().cmp(value),
+                _ => record.value.len().cmp(&0),
+            }
+        }
+        (CompareTarget::Version, operand) => number(|record| record.version).cmp(&match operand {
+            Some(Operand::Version(version)) => *version,
+            _ => 0,
+        }),
+        (CompareTarget::Create, operand) => number(|record| record.create_revision).cmp(&match operand {
+            Some(Operand::CreateRevision(revision)) => *revision,
+            _ => 0,
+        }),
+        (CompareTarget::Mod, operand) => number(|record| record.at.main).cmp(&match operand {
+            Some(Operand::ModRevision(revision)) => *revision,
+            _ => 0,
+        }),
+        (CompareTarget::Lease, operand) => record.map_or(0, |record| record.lease).cmp(&match operand {
+            Some(Operand::Lease(lease)) => *lease,
+            _ => 0,
+        }),
+    };
+    match compare.result() {
+        CompareResult::Equal => ordering.is_eq(),
+        CompareResult::Greater => ordering.is_gt(),
+        CompareResult::Less => ordering.is_lt(),
+        CompareResult::NotEqual => ordering.is_ne(),
+    }
+}

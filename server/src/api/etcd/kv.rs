@@ -1,0 +1,65 @@
+//! The service `KV`.
+
+use futures_util::{TryStreamExt, stream};
+use quorate::inside::Platform;
+use quorate_kv::api::RangeRequest;
+use tonic::Status;
+
+use super::messages::{CompactionRequest, HeaderOnly, RangeStreamResponse};
+use super::method::{UnaryResponse, WireFormat};
+use super::routes::{GrpcRoutes, IntoUnary};
+use crate::service::memory::Reserved;
+use crate::service::{Authz, RangeOutput, RootCheck};
+
+impl IntoUnary for RangeOutput {
+    async fn respond<P: Platform>(self, format: WireFormat) -> Result<UnaryResponse, Status> {
+        match self {
+            Self::Whole(response) => response.respond::<P>(format).await,
+            Self::Chunked { head, chunks_bytes, chunks, demand } => {
+                UnaryResponse::chunked(&head, chunks_bytes, chunks, demand)
+            }
+        }
+    }
+}
+
+pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+    routes
+        .service("etcdserverpb.KV")
+        .unary_by_format("Range", &["kv/range"], Authz::Permission, |store, request: RangeRequest, format| async move {
+            if !request.serializable {
+                store.check_not_learner().await?;
+            }
+            match format {
+                WireFormat::Protobuf => store.range_chunked(request).await,
+                WireFormat::Json | WireFormat::JsonLine => store.range(request).await.map(RangeOutput::Whole),
+            }
+        })
+        .server_streaming("RangeStream", &[], Authz::Permission, |store, request: RangeRequest| {
+            let chunks = async move {
+                if !request.serializable {
+                    store.check_not_learner().await?;
+                }
+                store.range_stream(request)
+            };
+            let wrap = |value| RangeStreamResponse { range_response: Some(value) };
+            let chunks = stream::once(chunks).try_flatten().err_into();
+            chunks.map_ok(move |Reserved { value, memory }| Reserved { value: wrap(value), memory })
+        })
+        .unary("Put", &["kv/put"], Authz::Permission, |store, request| async move { store.put(request).await })
+        .unary("DeleteRange", &["kv/deleterange"], Authz::Permission, |store, request| async move {
+            store.delete_range(request).await
+        })
+        .unary("Txn", &["kv/txn"], Authz::Permission, |store, request| async move { store.txn_reserved(request).await })
+        .unary(
+            "Compact",
+            &["kv/compaction"],
+            Authz::Root(RootCheck::Service),
+            |store, CompactionRequest { revision, physical }| async move {
+                let header = Some(store.compact(revision).await?);
+                if physical {
+                    store.wait_until_compacted().await;
+                }
+                Ok(HeaderOnly { header })
+            },
+        )
+}

@@ -1,0 +1,89 @@
+//! The service `Lease`.
+
+use futures_util::future::join_all;
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use quorate::inside::Platform;
+use tonic::Status;
+
+use super::messages::{
+    Empty, HeaderOnly, LeaseGrantRequest, LeaseGrantResponse, LeaseId, LeaseKeepAliveResponse, LeaseLeasesResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+};
+use super::method::{CallMetadata, MessageStream};
+use super::routes::GrpcRoutes;
+use crate::service::memory::Reserved;
+use crate::service::{Authz, Error, LeaseDetails, Store};
+
+/// So many renewals become one write at most.
+const RENEWAL_BATCH_MAX: usize = 1_000;
+
+pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+    routes
+        .service("etcdserverpb.Lease")
+        .unary("LeaseGrant", &["lease/grant"], Authz::Permission, |store, LeaseGrantRequest { ttl, id }| async move {
+            let (header, id, ttl) = store.grant(id, ttl).await?;
+            Ok(LeaseGrantResponse { header: Some(header), id, ttl, error: String::new() })
+        })
+        .unary(
+            "LeaseRevoke",
+            &["lease/revoke", "kv/lease/revoke"],
+            Authz::Permission,
+            |store, LeaseId { id }| async move { Ok(HeaderOnly { header: Some(store.revoke(id).await?) }) },
+        )
+        .unary("LeaseLeases", &["lease/leases", "kv/lease/leases"], Authz::Permission, |store, Empty {}| async move {
+            let listed = |(header, ids): (_, Vec<_>)| LeaseLeasesResponse {
+                header: Some(header),
+                leases: ids.into_iter().map(|id| LeaseId { id }).collect(),
+            };
+            Ok(store.leases().await?.map(listed))
+        })
+        .unary("LeaseTimeToLive", &["lease/timetolive", "kv/lease/timetolive"], Authz::Permission, time_to_live)
+        .streaming("LeaseKeepAlive", &["lease/keepalive"], Authz::Permission, keep_alive)
+}
+
+async fn time_to_live<P: Platform>(
+    store: Store<P>,
+    LeaseTimeToLiveRequest { id, keys }: LeaseTimeToLiveRequest,
+) -> Result<Reserved<LeaseTimeToLiveResponse>, Error> {
+    Ok(store.time_to_live(id, keys).await?.map(|LeaseDetails { header, lease, keys }| {
+        let (ttl, granted_ttl) =
+            lease.map_or((-1, 0), |(lease, left)| (i64::try_from(left.as_secs()).unwrap_or(i64::MAX), lease.ttl_s));
+        LeaseTimeToLiveResponse { header: Some(header), id, ttl, granted_ttl, keys }
+    }))
+}
+
+/// Renews leases in the order of the requests. All that have come meanwhile are renewed together: a client has one stream for thousands of leases.
+fn keep_alive<P: Platform>(
+    store: Store<P>,
+    _: CallMetadata,
+    requests: MessageStream<LeaseId>,
+) -> impl Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send {
+    let renewed = stream::try_unfold((store, requests.fuse()), |(store, mut requests)| async move {
+        let Some(LeaseId { id }) = requests.try_next().await? else { return Ok(None) };
+        let mut ids = vec![id];
+        while ids.len() < RENEWAL_BATCH_MAX
+            && let Some(Some(request)) = requests.next().now_or_never()
+        {
+            ids.push(request?.id);
+        }
+        let responses = match renew(&store, ids.clone()).await {
+            // The others must not expire for the one that the client may not renew. Its error ends the stream.
+            Err(Error::Permission(_)) if ids.len() > 1 => {
+                let mut singly = join_all(ids.into_iter().map(|id| renew(&store, vec![id]))).await;
+                singly.sort_by_key(Result::is_err);
+                singly
+                    .into_iter()
+                    .map(|one| one?.pop().ok_or_else(|| Status::internal("etcdserver: no response to a renewal")))
+                    .collect()
+            }
+            renewed => Vec::from_iter(renewed?.into_iter().map(Ok)),
+        };
+        Ok::<_, Status>(Some((stream::iter(responses), (store, requests))))
+    });
+    renewed.try_flatten()
+}
+
+async fn renew<P: Platform>(store: &Store<P>, ids: Vec<i64>) -> Result<Vec<LeaseKeepAliveResponse>, Error> {
+    let (header, ttls) = store.renew(ids.clone()).await?;
+    Ok(ids.into_iter().zip(ttls).map(|(id, ttl)| LeaseKeepAliveResponse { header: Some(header), id, ttl }).collect())
+}

@@ -1,0 +1,260 @@
+//! Makes routes of the functions that answer: one for gRPC, and those of the gateway.
+
+use std::future::Future;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::post;
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use openraft_rt::AsyncRuntime;
+use prost::Message;
+use quorate::inside::Platform;
+use quorate_kv::json::{self, Json};
+use tonic::Status;
+
+use super::method::{
+    CallHead, CallMetadata, EncodedRequest, GrpcMethod, MessageStream, MethodHandler, RequestFuture, UnaryResponse,
+    WireFormat,
+};
+use super::status::{no_leader, panicked};
+use super::{gateway, protobuf};
+use crate::service::memory::Reserved;
+use crate::service::{Authz, Error, RequestPhase, Store};
+
+/// So much longer than the longest write a request may be: as etcd has it.
+const OVERHEAD_BYTES: usize = 512 << 10;
+/// The longest request of those who need not log in.
+const PUBLIC_BYTES_MAX: usize = 8 << 10;
+/// So long a client that needs a leader waits for one to be elected.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// What also a learner answers. `Range` and `RangeStream` decide by their request.
+const LEARNER_METHODS: [&str; 7] = [
+    "etcdserverpb.KV/Range",
+    "etcdserverpb.KV/RangeStream",
+    "etcdserverpb.Maintenance/Status",
+    "etcdserverpb.Maintenance/Snapshot",
+    "etcdserverpb.Maintenance/Defragment",
+    "grpc.health.v1.Health/Check",
+    "grpc.health.v1.Health/Watch",
+];
+
+/// A request or an answer.
+pub(super) trait ApiMessage: Message + Json + Default + 'static {}
+
+impl<T: Message + Json + Default + 'static> ApiMessage for T {}
+
+/// What a method returns: a response, with the memory that is reserved for it if it may be large.
+pub(super) trait IntoReserved: Send + 'static {
+    fn reserved(self) -> Reserved<impl ApiMessage>;
+}
+
+impl<T: ApiMessage> IntoReserved for T {
+    fn reserved(self) -> Reserved<impl ApiMessage> {
+        Reserved::<T>::from(self)
+    }
+}
+
+impl<T: ApiMessage> IntoReserved for Reserved<T> {
+    fn reserved(self) -> Reserved<impl ApiMessage> {
+        self
+    }
+}
+
+/// What a unary method returns.
+pub(super) trait IntoUnary: Send + 'static {
+    fn respond<P: Platform>(self, format: WireFormat) -> impl Future<Output = Result<UnaryResponse, Status>> + Send;
+}
+
+impl<T: IntoReserved> IntoUnary for T {
+    async fn respond<P: Platform>(self, format: WireFormat) -> Result<UnaryResponse, Status> {
+        format.encode::<P>(self.reserved()).await.map(UnaryResponse::Whole)
+    }
+}
+
+/// The routes so far. Each method has a `name` in the service that was begun last, `paths` below `/v3/`, and the `right` that it needs.
+pub(super) struct GrpcRoutes<P: Platform> {
+    store: Store<P>,
+    service: &'static str,
+    router: Router,
+}
+
+impl<P: Platform> GrpcRoutes<P> {
+    pub(super) fn new(store: Store<P>) -> Self {
+        Self { store, service: "", router: Router::new().route("/v3/{*unknown}", post(gateway::unknown)) }
+    }
+
+    pub(super) fn service(self, service: &'static str) -> Self {
+        Self { service, router: self.router.route(&format!("/{service}/{{unknown}}"), post(protobuf::unknown)), ..self }
+    }
+
+    /// A method with one request and one answer.
+    pub(super) fn unary<Q: ApiMessage, A: IntoReserved, F>(
+        self,
+        name: &str,
+        paths: &[&str],
+        authz: Authz,
+        response: fn(Store<P>, Q) -> F,
+    ) -> Self
+    where
+        F: Future<Output = Result<A, Error>> + Send + 'static,
+    {
+        self.unary_by_format(name, paths, authz, move |store, request, _| response(store, request))
+    }
+
+    /// The same for a method that has to know how its response is encoded.
+    pub(super) fn unary_by_format<Q: ApiMessage, A: IntoUnary, F>(
+        self,
+        name: &str,
+        paths: &[&str],
+        authz: Authz,
+        response: impl Fn(Store<P>, Q, WireFormat) -> F + Copy + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<A, Error>> + Send + 'static,
+    {
+        let (interceptor, is_txn) = (self.interceptor(name, authz), name == "Txn");
+        let call = move |head: CallHead, request: RequestFuture| {
+            let (interceptor, metadata, format) = (interceptor.clone(), head.metadata, head.format);
+            let responded = async move {
+                let store = interceptor.authorize(head).await?;
+                let encoded = request.await?;
+                let Reserved { value: request, memory } =
+                    store.decode(encoded.decoded_bytes(is_txn), || encoded.decode::<Q>()).await?;
+                // Other requests are small once they are decoded, and some wait for hours.
+                let (request, _memory) = (request?, memory.filter(|_| is_txn));
+                let entry =
+                    interceptor.is_audited().then(|| store.start_audit(&interceptor.name, &json::text(&request)));
+                let responded = response(store, request, format).await;
+                if let Some(entry) = entry {
+                    entry.finish(responded.as_ref().err().map(ToString::to_string));
+                }
+                responded.map_err(|error| metadata.status(error))?.respond::<P>(format).await
+            };
+            responded.boxed()
+        };
+        self.add(name, paths, authz, MethodHandler::Unary(Box::new(call)))
+    }
+
+    /// A method with one request and a stream of answers.
+    pub(super) fn server_streaming<Q: ApiMessage, A: IntoReserved, S>(
+        self,
+        name: &str,
+        paths: &[&str],
+        authz: Authz,
+        response: fn(Store<P>, Q) -> S,
+    ) -> Self
+    where
+        S: Stream<Item = Result<A, Status>> + Send + 'static,
+    {
+        self.streaming(name, paths, authz, move |store, _, mut requests: MessageStream<Q>| {
+            let responses =
+                async move { Ok::<_, Status>(response(store, requests.try_next().await?.unwrap_or_default())) };
+            stream::once(responses).try_flatten()
+        })
+    }
+
+    /// A method with a stream of requests and a stream of answers.
+    pub(super) fn streaming<Q: ApiMessage, A: IntoReserved, S>(
+        self,
+        name: &str,
+        paths: &[&str],
+        authz: Authz,
+        response: impl Fn(Store<P>, CallMetadata, MessageStream<Q>) -> S + Copy + Send + Sync + 'static,
+    ) -> Self
+    where
+        S: Stream<Item = Result<A, Status>> + Send + 'static,
+    {
+        let interceptor = self.interceptor(name, authz);
+        let call = move |head: CallHead, requests: MessageStream<EncodedRequest>| {
+            let (interceptor, requests) =
+                (interceptor.clone(), requests.map(|request| request?.decode_small()).boxed());
+            let responses = async move {
+                let (metadata, format, store) = (head.metadata, head.format, interceptor.authorize(head).await?);
+                if interceptor.is_audited() {
+                    store.start_audit(&interceptor.name, "").finish(None);
+                }
+                let encode = move |reply: A| async move { Ok(format.encode::<P>(reply.reserved()).await?.bytes) };
+                let responses = AssertUnwindSafe(response(store, metadata, requests).and_then(encode)).catch_unwind();
+                Ok(responses.map(|response| response.unwrap_or_else(|_| Err(panicked()))).boxed())
+            };
+            responses.boxed()
+        };
+        self.add(name, paths, authz, MethodHandler::Streaming(Box::new(call)))
+    }
+
+    pub(super) fn finish(self) -> Router {
+        self.router
+    }
+
+    fn interceptor(&self, name: &str, authz: Authz) -> Arc<Interceptor<P>> {
+        let name = format!("{}/{name}", self.service);
+        Arc::new(Interceptor {
+            store: self.store.clone(),
+            allows_learner: LEARNER_METHODS.contains(&&*name),
+            name,
+            authz,
+        })
+    }
+
+    fn add(self, name: &str, paths: &[&str], authz: Authz, calls: MethodHandler) -> Self {
+        let bytes_max = match authz {
+            Authz::Public => PUBLIC_BYTES_MAX,
+            _ => self.store.options().request_bytes_max.saturating_add(OVERHEAD_BYTES),
+        };
+        Self {
+            router: route(
+                self.router,
+                &format!("/{}/{name}", self.service),
+                paths,
+                GrpcMethod { handler: calls, bytes_max },
+            ),
+            ..self
+        }
+    }
+}
+
+fn route(mut router: Router, grpc_path: &str, paths: &[&str], method: GrpcMethod) -> Router {
+    let method = Arc::new(method);
+    // Older clients have the second as their default.
+    for path in paths.iter().flat_map(|path| [format!("/v3/{path}"), format!("/v3beta/{path}")]) {
+        let method = method.clone();
+        router = router.route(&path, post(move |request| gateway::serve(method, request)));
+    }
+    router.route(grpc_path, post(move |request| protobuf::serve(method, request)))
+}
+
+/// What every call has to pass.
+struct Interceptor<P: Platform> {
+    store: Store<P>,
+    name: String,
+    authz: Authz,
+    allows_learner: bool,
+}
+
+impl<P: Platform> Interceptor<P> {
+    async fn authorize(&self, CallHead { metadata, credentials, origin, .. }: CallHead) -> Result<Store<P>, Status> {
+        let node = self.store.node();
+        if metadata.needs_leader && !node.has_leader() {
+            let _timer = self.store.timer(RequestPhase::Leader);
+            let has_leader = async {
+                while !node.has_leader() {
+                    P::Runtime::sleep(POLL_INTERVAL).await;
+                }
+            };
+            P::Runtime::timeout(LEADER_TIMEOUT, has_leader).await.map_err(|_| no_leader())?;
+        }
+        let store = self.store.authorize(self.authz, &self.name, credentials, origin).await?;
+        if !self.allows_learner {
+            store.check_not_learner().await.map_err(|error| metadata.status(error))?;
+        }
+        Ok(store)
+    }
+
+    /// The requests of `Auth` have passwords. The service notes what they change.
+    fn is_audited(&self) -> bool {
+        matches!(self.authz, Authz::Root(_)) && self.store.is_audited() && !self.name.starts_with("etcdserverpb.Auth/")
+    }
+}

@@ -1,0 +1,317 @@
+//! The service `WatchStream`. One stream of a client has many watchers; their answers come in order.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use openraft_rt::{AsyncRuntime, Instant, Select3};
+use prost::Message;
+use quorate::Bytes;
+use quorate::inside::{Moment, Platform};
+use quorate_kv::api::{Event, ResponseHeader};
+use quorate_kv::{KeyRange, KvError};
+use tonic::Status;
+
+use super::messages::{WatchCreate, WatchKind, WatchRequest, WatchResponse};
+use super::method::{CallMetadata, MessageStream};
+use super::routes::GrpcRoutes;
+use super::status::no_leader;
+use crate::service::memory::Reserved;
+use crate::service::{
+    Authz, Error, EventFilter, ServiceError, Store, WatchSpec, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
+};
+
+/// A stream checks no more often whether one of its clients has to hear that nothing happened.
+const TICK_MIN: Duration = Duration::from_millis(10);
+/// A client that wants to know that nothing happened hears it after so many checks without an event.
+const PROGRESS_TICKS: u32 = 10;
+/// Longer answers are sent in fragments to those who ask for them.
+const FRAGMENT_BYTES: usize = 1536 << 10;
+/// The id in answers that are about no watcher, or about all of them.
+const NO_WATCHER: i64 = -1;
+
+pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
+    routes.service("etcdserverpb.Watch").streaming("Watch", &["watch"], Authz::Permission, serve)
+}
+
+struct WatchSession<P: Platform> {
+    watch: WatchStream<P>,
+    requests: MessageStream<WatchRequest>,
+    /// What is to be sent.
+    ready: VecDeque<Reserved<WatchResponse>>,
+    wants_progress: bool,
+    /// Watchers that are told when nothing has happened for long, each with the checks since then.
+    idle_ticks: BTreeMap<i64, u32>,
+    /// Watchers whose long answers are sent in fragments.
+    fragmented: BTreeSet<i64>,
+    needs_leader: bool,
+    /// When it looks for quiet watchers next.
+    next_tick: Moment<P>,
+    tick: Duration,
+}
+
+fn serve<P: Platform>(
+    store: Store<P>,
+    metadata: CallMetadata,
+    requests: MessageStream<WatchRequest>,
+) -> impl Stream<Item = Result<Reserved<WatchResponse>, Status>> + Send {
+    let tick = (store.options().progress_interval / PROGRESS_TICKS).max(TICK_MIN);
+    let session = WatchSession {
+        watch: WatchStream::new(store),
+        needs_leader: metadata.needs_leader,
+        // A client that has nothing more to ask still listens.
+        requests: requests.chain(stream::pending()).boxed(),
+        ready: VecDeque::new(),
+        wants_progress: false,
+        idle_ticks: BTreeMap::new(),
+        fragmented: BTreeSet::new(),
+        next_tick: Moment::<P>::now() + tick,
+        tick,
+    };
+    stream::try_unfold(session, |mut session| async move { Ok(Some((session.next().await?, session))) })
+}
+
+impl<P: Platform> WatchSession<P> {
+    async fn next(&mut self) -> Result<Reserved<WatchResponse>, Status> {
+        loop {
+            if let Some(response) = self.ready.pop_front() {
+                return Ok(response);
+            }
+            // Clients join fragments only if no other response comes between them.
+            if self.watch.is_urgent() {
+                self.send_update().await?;
+            } else {
+                self.wait().await?;
+            }
+            if self.wants_progress && !self.watch.is_urgent() {
+                self.send_progress().await?;
+            }
+        }
+    }
+
+    /// Does what comes first.
+    async fn wait(&mut self) -> Result<(), Status> {
+        let timer = P::Runtime::sleep_until(self.next_tick);
+        match P::Runtime::select3(self.requests.try_next(), timer, self.watch.wait(self.needs_leader)).await {
+            Select3::First(request) => match request?.and_then(|request| request.kind) {
+                Some(WatchKind::Create(create)) => self.create(create).await?,
+                Some(WatchKind::Cancel(cancel)) => self.cancel(cancel.watch_id),
+                Some(WatchKind::Progress(_)) => {
+                    self.wants_progress = true;
+                    self.watch.reset_progress();
+                }
+                None => {}
+            },
+            Select3::Second(()) => {
+                self.next_tick = Moment::<P>::now() + self.tick;
+                self.notify_idle_watchers().await?;
+            }
+            Select3::Third(WatchWakeup::Events) => self.send_update().await?,
+            Select3::Third(WatchWakeup::NoLeader) => return Err(no_leader()),
+            // The client goes on at another node, from where it is.
+            Select3::Third(WatchWakeup::Stopped) => return Err(Status::unavailable("etcdserver: server stopped")),
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, response: WatchResponse) {
+        self.ready.push_back(response.into());
+    }
+
+    async fn send_update(&mut self) -> Result<(), Status> {
+        match self.watch.next().await? {
+            Some(WatchUpdate::Events { id, header, events, is_fragment }) => {
+                self.idle_ticks.entry(id).and_modify(|ticks| *ticks = 0);
+                let response = events.map(|events| WatchResponse {
+                    header: Some(header),
+                    watch_id: id,
+                    events,
+                    fragment: is_fragment,
+                    ..WatchResponse::default()
+                });
+                match self.fragmented.contains(&id) {
+                    true => fragments(response.value, FRAGMENT_BYTES).into_iter().for_each(|part| self.send(part)),
+                    false => self.ready.push_back(response),
+                }
+            }
+            Some(WatchUpdate::Compacted { id, oldest }) => {
+                self.forget(id);
+                self.send(WatchResponse {
+                    header: Some(ResponseHeader { revision: 0, ..self.watch.header() }),
+                    watch_id: id,
+                    canceled: true,
+                    compact_revision: oldest.cast_signed(),
+                    ..WatchResponse::default()
+                });
+            }
+            Some(WatchUpdate::Canceled { id, why }) => {
+                self.forget(id);
+                let (header, cancel_reason) = (Some(self.watch.header()), cancel_reason_of(why));
+                self.send(WatchResponse {
+                    header,
+                    watch_id: id,
+                    canceled: true,
+                    cancel_reason,
+                    ..WatchResponse::default()
+                });
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Answers a request for progress. Nothing is said before all events up to that revision were sent.
+    async fn send_progress(&mut self) -> Result<(), Status> {
+        let progress = self.watch.progress().await?;
+        if let WatchSync::All(header) = progress {
+            self.send(WatchResponse { header: Some(header), watch_id: NO_WATCHER, ..WatchResponse::default() });
+        }
+        self.wants_progress = progress == WatchSync::Behind;
+        Ok(())
+    }
+
+    async fn create(&mut self, create: WatchCreate) -> Result<(), Status> {
+        let key = if create.key.is_empty() { Bytes::from_static(b"\0") } else { create.key };
+        let range = KeyRange::new(&key, &create.range_end);
+        let error = match &range {
+            _ if create.start_revision < 0 => Some(format!("etcdserver: {}", KvError::Compacted)),
+            KeyRange::Between(first, end) if first >= end => Some("mvcc: watcher range is empty".to_owned()),
+            _ if create.watch_id != 0 && self.watch.has(create.watch_id) => {
+                Some("mvcc: duplicate watch ID provided on the WatchStream".to_owned())
+            }
+            _ => None,
+        };
+        if let Some(why) = error {
+            return self.reject(why).await;
+        }
+        let watcher = WatchSpec {
+            range,
+            next: create.start_revision.unsigned_abs(),
+            filter: EventFilter {
+                puts: !create.filters.contains(&0),
+                deletes: !create.filters.contains(&1),
+                prev_kv: create.prev_kv,
+            },
+            takes_fragments: create.fragment,
+        };
+        let (id, header) = match self.watch.add(Some(create.watch_id).filter(|id| *id != 0), watcher).await {
+            Err(
+                why @ (Error::Permission(_)
+                | Error::Kv(KvError::KeyTooLong)
+                | Error::Service(ServiceError::TooManyWatchers)),
+            ) => return self.reject(cancel_reason_of(why)).await,
+            added => added?,
+        };
+        if create.progress_notify {
+            self.idle_ticks.insert(id, 0);
+        }
+        if create.fragment {
+            self.fragmented.insert(id);
+        }
+        self.send(WatchResponse { header: Some(header), watch_id: id, created: true, ..WatchResponse::default() });
+        Ok(())
+    }
+
+    /// A watcher is not made. The stream goes on.
+    async fn reject(&mut self, cancel_reason: String) -> Result<(), Status> {
+        let header = Some(self.watch.current_header().await?);
+        self.send(WatchResponse {
+            header,
+            watch_id: NO_WATCHER,
+            created: true,
+            canceled: true,
+            cancel_reason,
+            ..WatchResponse::default()
+        });
+        Ok(())
+    }
+
+    /// A watcher has ended.
+    fn forget(&mut self, id: i64) {
+        self.idle_ticks.remove(&id);
+        self.fragmented.remove(&id);
+    }
+
+    fn cancel(&mut self, id: i64) {
+        self.forget(id);
+        if self.watch.remove(id) {
+            let header = Some(self.watch.header());
+            self.send(WatchResponse { header, watch_id: id, canceled: true, ..WatchResponse::default() });
+        }
+    }
+
+    /// Tells watchers that want it that nothing has happened for long.
+    async fn notify_idle_watchers(&mut self) -> Result<(), Status> {
+        self.idle_ticks.values_mut().for_each(|ticks| *ticks += 1);
+        if self.idle_ticks.values().all(|ticks| *ticks < PROGRESS_TICKS) {
+            return Ok(());
+        }
+        self.watch.reset_progress();
+        let (WatchSync::All(header) | WatchSync::Started(header)) = self.watch.progress().await? else { return Ok(()) };
+        for (id, ticks) in &mut self.idle_ticks {
+            if *ticks < PROGRESS_TICKS || !self.watch.has_started(*id) {
+                continue;
+            }
+            *ticks = 0;
+            let header = Some(header);
+            self.ready.push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() }.into());
+        }
+        Ok(())
+    }
+}
+
+/// As Go prints a status. Its client compares this text, and logs in again.
+fn cancel_reason_of(why: Error) -> String {
+    let status = Status::from(why);
+    format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
+}
+
+/// Cuts an answer into parts of about this many bytes; each but the last says that it is not complete.
+fn fragments(mut response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
+    if response.encoded_len() < bytes_max {
+        return vec![response];
+    }
+    let (mut parts, mut events, mut bytes) = (Vec::new(), Vec::<Event>::new(), 0);
+    for event in std::mem::take(&mut response.events) {
+        let len = event.encoded_len();
+        if bytes + len >= bytes_max && !events.is_empty() {
+            parts.push(WatchResponse { events: std::mem::take(&mut events), fragment: true, ..response.clone() });
+            bytes = 0;
+        }
+        bytes += len;
+        events.push(event);
+    }
+    parts.push(WatchResponse { events, ..response });
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_kv::api::KeyValue;
+
+    use super::*;
+
+    #[test]
+    fn large_response_is_fragmented_between_events() {
+        let event = |bytes: usize| {
+            let kv = KeyValue { value: vec![0; bytes].into(), ..KeyValue::default() };
+            Event { kv: Some(kv), ..Event::default() }
+        };
+        let whole = |sizes: &[usize]| WatchResponse {
+            watch_id: 7,
+            events: sizes.iter().map(|bytes| event(*bytes)).collect(),
+            ..WatchResponse::default()
+        };
+        for (sizes, cut) in [
+            (&[10, 10][..], &[2][..]),
+            (&[40, 40, 40, 40, 40], &[2, 2, 1]),
+            (&[500], &[1]),
+            (&[500, 10, 500], &[1, 1, 1]),
+        ] {
+            let parts = fragments(whole(sizes), 100);
+            assert_eq!(parts.iter().map(|part| part.events.len()).collect::<Vec<_>>(), cut);
+            let (last, others) = parts.split_last().expect("there is a part");
+            assert!(!last.fragment && others.iter().all(|part| part.fragment && part.watch_id == 7));
+        }
+    }
+}

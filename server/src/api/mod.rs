@@ -1,0 +1,54 @@
+//! The client APIs under one router: [`rest`], [`etcd`] and the web [`ui`].
+//!
+//! A handler parses a request, calls the [service](crate::service), and encodes the response. The router needs no
+//! socket; [`http`](crate::http) serves it.
+
+mod etag;
+pub(crate) mod etcd;
+pub mod problem;
+pub(crate) mod rest;
+mod ui;
+pub(crate) mod watch_format;
+
+use axum::Router;
+use quorate::Node;
+use quorate::inside::Platform;
+use quorate_kv::Limits;
+
+pub(crate) use self::rest::with_metrics;
+use crate::observability::metrics::MetricsExporter;
+use crate::service::{Budgets, Store};
+
+/// The REST API over `node`, whose state machine is [`quorate_kv::Kv`]. It has no socket of its own, and can be a part of another router:
+///
+/// ```
+/// use quorate::{Node, NodeConfig};
+/// use quorate_kv::{Kv, Limits};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let limits = Limits::default();
+/// let node = Node::start(NodeConfig::in_memory("n1"), Kv).await?;
+/// let router = axum::Router::new().nest("/store", quorate_server::app(node, limits));
+/// # drop(router);
+/// # Ok(())
+/// # }
+/// ```
+pub fn app<P: Platform>(node: Node<P>, limits: Limits) -> Router {
+    app_with_budgets(node, limits, Budgets::default())
+}
+
+/// As [`app`], with other budgets.
+#[doc(hidden)]
+pub fn app_with_budgets<P: Platform>(node: Node<P>, limits: Limits, budgets: Budgets) -> Router {
+    let store = Store::with_budgets(node, budgets);
+    with_metrics(router(store.clone(), limits), &MetricsExporter::new(store, None))
+}
+
+/// The REST API and etcd's over a store that other routers may use, too.
+pub(crate) fn router<P: Platform>(store: Store<P>, limits: Limits) -> Router {
+    store.register_diagnostics();
+    store.register_health();
+    let etcd = etcd::routes(store.clone()).method_not_allowed_fallback(rest::method_not_allowed);
+    rest::routes(store, limits).merge(etcd)
+}

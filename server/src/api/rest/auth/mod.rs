@@ -1,0 +1,107 @@
+//! The login, and the routes of [users] and [roles].
+
+mod roles;
+mod users;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::{delete, get, post, put};
+use quorate::inside::Platform;
+use quorate_kv::auth::{AuthCommand, AuthStatus};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::api::RestApi;
+use super::body::read_body;
+use super::query::QueryParams;
+use super::response::json;
+use crate::api::problem::{Kind, Problem};
+use crate::service::{Authz, RootCheck};
+use crate::util::percent;
+
+/// A body here has a name and a password at most, and one of them is read before anybody has logged in.
+const BODY_BYTES_MAX: usize = 8 << 10;
+
+pub(super) fn routes<P: Platform>(api: &RestApi<P>) -> Router {
+    let (root, own) = (Authz::Root(RootCheck::Service), Authz::Permission);
+    let membership = put(api.auth(root, users::grant::<P>)).delete(api.auth(root, users::revoke::<P>));
+    let permissions = put(api.auth(root, roles::grant::<P>)).delete(api.auth(root, roles::revoke::<P>));
+    Router::new()
+        .route("/auth", get(api.auth(Authz::Public, status::<P>)).put(api.auth(root, set_enabled::<P>)))
+        .route("/auth/login", post(api.auth(Authz::Public, login::<P>)))
+        .route("/auth/me", get(api.auth(Authz::User, users::me::<P>)))
+        .route("/auth/users", get(api.auth(root, users::list::<P>)).post(api.auth(root, users::add::<P>)))
+        .route("/auth/users/{name}", get(api.auth(own, users::get::<P>)).delete(api.auth(root, users::delete::<P>)))
+        .route("/auth/users/{name}/password", put(api.auth(own, users::set_password::<P>)))
+        .route("/auth/users/{name}/tokens", delete(api.auth(own, users::revoke_tokens::<P>)))
+        .route("/auth/users/{name}/roles/{role}", membership)
+        .route("/auth/roles", get(api.auth(root, roles::list::<P>)).post(api.auth(root, roles::add::<P>)))
+        .route("/auth/roles/{name}", get(api.auth(own, roles::get::<P>)).delete(api.auth(root, roles::delete::<P>)))
+        .route("/auth/roles/{name}/permissions", permissions)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AuthEnableBody {
+    enabled: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LoginBody {
+    name: String,
+    password: String,
+}
+
+async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
+    Ok(status_response(api.store.auth_status().await?.1))
+}
+
+async fn set_enabled<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let AuthEnableBody { enabled } = parse(request, r#"{"enabled": true}"#).await?;
+    Ok(status_response(api.store.set_auth_enabled(enabled).await.map_err(write_problem)?.1))
+}
+
+async fn login<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let LoginBody { name, password } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
+    Ok(json(
+        &json!({ "token": api.store.login(&name, &password).await?, "idle_s": api.store.options().token_ttl.as_secs() }),
+    ))
+}
+
+async fn edit<P: Platform>(api: &RestApi<P>, edit: Result<AuthCommand, Problem>) -> Result<StatusCode, Problem> {
+    api.store.edit_auth(edit.map_err(write_problem)?).await.map(|_| StatusCode::NO_CONTENT).map_err(write_problem)
+}
+
+fn status_response(login: AuthStatus) -> Response {
+    json(&json!({ "enabled": login.is_required, "revision": login.revision + 1 }))
+}
+
+/// The body of a request without a query.
+async fn parse<T: DeserializeOwned>(request: Request, example: &str) -> Result<T, Problem> {
+    QueryParams::parse(request.uri(), &[]).map_err(write_problem)?;
+    parse_body(request, example).await
+}
+
+/// The error repeats nothing of the body, which may have a password.
+async fn parse_body<T: DeserializeOwned>(request: Request, example: &str) -> Result<T, Problem> {
+    let body = read_body(request.into_body(), BODY_BYTES_MAX).await?;
+    let parsed = serde_json::from_slice(&body).ok().filter(|_| body.trim_ascii_start().starts_with(b"{"));
+    parsed.ok_or_else(|| {
+        write_problem(Problem::new(Kind::InvalidRequest, format!("the body must be JSON such as {example}")))
+    })
+}
+
+/// The name at this place of a path: 3 is that of the user or the role.
+fn name_at(index: usize, path: &str) -> Result<String, Problem> {
+    let decoded = percent::decode(path.split('/').nth(index).unwrap_or_default()).ok();
+    let detail = "a name in a path must be text in UTF-8, percent-encoded";
+    decoded.and_then(|name| String::from_utf8(name).ok()).ok_or_else(|| Problem::new(Kind::InvalidRequest, detail))
+}
+
+fn write_problem(error: impl Into<Problem>) -> Problem {
+    error.into().for_write()
+}

@@ -1,0 +1,102 @@
+//! `/auth/users`, and `/auth/me`.
+
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use quorate::inside::Platform;
+use quorate_kv::auth::{AuthCommand, User, UserRole};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{edit, name_at, parse, write_problem};
+use crate::api::problem::{Kind, Problem};
+use crate::api::rest::api::RestApi;
+use crate::api::rest::response::json;
+use crate::service::NewPassword;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UserAddBody {
+    name: String,
+    password: Option<String>,
+    password_hash: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PasswordBody {
+    password: Option<String>,
+    password_hash: Option<String>,
+}
+
+pub(super) async fn me<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
+    let nobody = json!({ "name": null, "roles": [] });
+    Ok(json(&api.store.current_user().await?.map_or(nobody, |(name, user)| user_json(name, &user))))
+}
+
+pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
+    let users = api.store.users().await?.1;
+    Ok(json(&json!({ "users": Vec::from_iter(users.iter().map(|(name, user)| user_json(name, user))) })))
+}
+
+pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    let name = name_at(3, uri.path())?;
+    Ok(json(&user_json(&name, &api.store.user(&name).await?.1)))
+}
+
+pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<StatusCode, Problem> {
+    let UserAddBody { name, password, password_hash } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
+    let password = PasswordBody { password, password_hash }.validate()?.unwrap_or(NewPassword::None);
+    api.store.add_user(name, password).await.map(|_| StatusCode::CREATED).map_err(write_problem)
+}
+
+pub(super) async fn delete<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, name_at(3, uri.path()).map(AuthCommand::DeleteUser)).await
+}
+
+pub(super) async fn set_password<P: Platform>(
+    State(api): State<RestApi<P>>,
+    request: Request,
+) -> Result<StatusCode, Problem> {
+    let name = name_at(3, request.uri().path()).map_err(write_problem)?;
+    let password = parse::<PasswordBody>(request, r#"{"password": "…"}"#).await?.validate()?;
+    let password = password.ok_or_else(|| invalid("send a password, or a password_hash"))?;
+    api.store.set_password(name, password).await.map(|_| StatusCode::NO_CONTENT).map_err(write_problem)
+}
+
+pub(super) async fn revoke_tokens<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    let name = name_at(3, uri.path()).map_err(write_problem)?;
+    api.store.revoke_tokens(name).await.map(|_| StatusCode::NO_CONTENT).map_err(write_problem)
+}
+
+pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, user_and_role(&uri).map(AuthCommand::GrantRole)).await
+}
+
+pub(super) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<StatusCode, Problem> {
+    edit(&api, user_and_role(&uri).map(AuthCommand::RevokeRole)).await
+}
+
+impl PasswordBody {
+    fn validate(self) -> Result<Option<NewPassword>, Problem> {
+        match (self.password, self.password_hash) {
+            (Some(_), Some(_)) => Err(invalid("send a password or a password_hash, not both")),
+            (Some(plain), None) if plain.is_empty() => {
+                Err(invalid("the password is empty; for a user who only comes with a certificate, leave it out"))
+            }
+            (plain, hash) => Ok(plain.map(NewPassword::Plain).or(hash.map(NewPassword::Hashed))),
+        }
+    }
+}
+
+fn user_and_role(uri: &Uri) -> Result<UserRole, Problem> {
+    Ok(UserRole { user: name_at(3, uri.path())?, role: name_at(5, uri.path())? })
+}
+
+fn user_json(name: &str, user: &User) -> Value {
+    json!({ "name": name, "roles": user.roles, "has_password": !user.password_hash.is_empty() })
+}
+
+fn invalid(detail: &str) -> Problem {
+    write_problem(Problem::new(Kind::InvalidRequest, detail))
+}

@@ -1,0 +1,78 @@
+//! What stands before a handler: it finds out who calls, refuses him before his body is read, and tells the audit log. A handler gets the
+//! [`RestApi`] in no other way.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::http::Method;
+use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
+use quorate::inside::Platform;
+
+use super::api::RestApi;
+use super::body::read_body;
+use crate::api::problem::Problem;
+use crate::service::origin::MetricsListener;
+use crate::service::{Authz, Credentials};
+
+type HandlerFuture = BoxFuture<'static, Response>;
+
+/// A handler with the right that it needs.
+#[derive(Clone)]
+pub(super) struct AuthHandler<P: Platform>(Arc<AuthRoute<P>>);
+
+struct AuthRoute<P: Platform> {
+    api: RestApi<P>,
+    authz: Authz,
+    handler: Box<dyn Fn(Request, RestApi<P>) -> HandlerFuture + Send + Sync>,
+}
+
+impl<P: Platform> RestApi<P> {
+    pub(super) fn auth<T>(
+        &self,
+        authz: Authz,
+        handler: impl Handler<T, Self, Future = HandlerFuture>,
+    ) -> AuthHandler<P> {
+        let handler = Box::new(move |request, api| handler.clone().call(request, api));
+        AuthHandler(Arc::new(AuthRoute { api: self.clone(), authz, handler }))
+    }
+}
+
+impl<P: Platform> Handler<(), ()> for AuthHandler<P> {
+    type Future = HandlerFuture;
+
+    fn call(self, request: Request, (): ()) -> HandlerFuture {
+        let is_write = !matches!(*request.method(), Method::GET | Method::HEAD);
+        let error = move |problem: Problem| if is_write { problem.for_write() } else { problem }.into_response();
+        Box::pin(async move { self.0.handle(request, is_write).await.unwrap_or_else(error) })
+    }
+}
+
+impl<P: Platform> AuthRoute<P> {
+    async fn handle(&self, request: Request, is_write: bool) -> Result<Response, Problem> {
+        let is_monitored = self.authz == Authz::User && request.extensions().get::<MetricsListener>().is_some();
+        let authz = if is_monitored { Authz::Public } else { self.authz };
+        let (path, is_logged) = (request.uri().path(), matches!(authz, Authz::Root(_)) && self.api.store.is_audited());
+        let name = if is_logged { format!("{} {}", request.method(), request.uri()) } else { String::new() };
+        // The bodies under /auth have passwords. The service notes what they change.
+        let is_audited = is_logged && (is_write || path == "/cluster/snapshot") && !path.starts_with("/auth");
+        let (credentials, origin) = (Credentials::of(request.headers()), request.extensions().get().cloned());
+        let api =
+            self.api.with_store(self.api.store.authorize(authz, &name, credentials, origin.unwrap_or_default()).await?);
+        match is_audited {
+            false => Ok((self.handler)(request, api).await),
+            true => Box::pin(self.audited(&name, request, api)).await,
+        }
+    }
+
+    async fn audited(&self, name: &str, request: Request, api: RestApi<P>) -> Result<Response, Problem> {
+        let (head, body) = request.into_parts();
+        let body = read_body(body, api.limits.value_bytes_max).await?;
+        let entry = api.store.start_audit(name, &String::from_utf8_lossy(&body));
+        let response = (self.handler)(Request::from_parts(head, Body::from(body)), api).await;
+        entry.finish((!response.status().is_success()).then(|| response.status().to_string()));
+        Ok(response)
+    }
+}

@@ -1,0 +1,187 @@
+//! The members: `GET /cluster/nodes` lists them as this node sees them. Other routes change the members and the leader.
+
+use axum::body::Body;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::Uri;
+use axum::response::Response;
+use quorate::MissingPeer;
+use quorate::inside::Platform;
+use quorate::{MemberError, NewMember};
+use quorate_core::NodeId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::api::RestApi;
+use super::body::{parse_json, read_body};
+use super::query::QueryParams;
+use super::response::json;
+use crate::api::problem::{Kind, Outcome, Problem};
+use crate::config::{NAME_RULE, is_name};
+use crate::util::address::Address;
+
+/// Ids are 16 hexadecimal digits.
+#[derive(Serialize)]
+struct NodesResponse {
+    cluster_id: String,
+    /// The node that answers.
+    node_id: String,
+    term: u64,
+    leader: Option<String>,
+    nodes: Vec<NodeJson>,
+    /// Nodes that this node is configured with, and that are not members.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing: Vec<MissingNodeJson>,
+}
+
+#[derive(Serialize)]
+struct MissingNodeJson {
+    name: String,
+    peer_addrs: Vec<String>,
+    why: String,
+}
+
+#[derive(Serialize)]
+struct NodeJson {
+    id: String,
+    name: String,
+    status: &'static str,
+    voter: bool,
+    peer_addrs: Vec<String>,
+    api_addrs: Vec<String>,
+    /// Only for a member whose disk is known to be full: it accepts no writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    disk_full: bool,
+    /// Only for a member that cannot keep up with what is written: it gets snapshots, and is behind.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    too_slow: bool,
+    /// Only for a member whose state differs from this node's: one of the two has not applied the log as the others did.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    state_differs: bool,
+    /// Only for a member that is unreachable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why: Option<String>,
+}
+
+pub(crate) async fn nodes<P: Platform>(State(api): State<RestApi<P>>) -> Response {
+    let mut cluster = api.node.cluster();
+    let nodes = cluster.nodes.into_iter().map(|node| NodeJson {
+        why: cluster.unreachable.remove(&node.id),
+        id: node.id.to_string(),
+        disk_full: cluster.disk_full.contains(&node.id),
+        too_slow: cluster.too_slow.contains(&node.id),
+        state_differs: cluster.differ.contains(&node.id),
+        name: node.member.name,
+        status: node.status.as_str(),
+        voter: node.voter,
+        peer_addrs: node.member.peer_addrs,
+        api_addrs: node.member.api_addrs,
+    });
+    let missing = cluster.missing.into_iter();
+    let missing = missing.map(|MissingPeer { name, peer_addrs, why }| MissingNodeJson { name, peer_addrs, why });
+    json(&NodesResponse {
+        cluster_id: cluster.cluster_id.to_string(),
+        node_id: cluster.node_id.to_string(),
+        term: cluster.term,
+        leader: cluster.leader.map(|id| id.to_string()),
+        nodes: nodes.collect(),
+        missing: missing.collect(),
+    })
+}
+
+/// Body of `POST /cluster/nodes`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MemberAddBody {
+    name: String,
+    peer_addrs: Vec<String>,
+    #[serde(default)]
+    learner: bool,
+}
+
+/// Body of `POST /cluster/leader`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TransferBody {
+    #[serde(default)]
+    to: Option<String>,
+}
+
+/// The member that was changed.
+#[derive(Serialize)]
+struct ChangedMember {
+    id: String,
+    /// The name of the new leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+}
+
+fn changed(done: Result<NodeId, MemberError>) -> Result<Response, Problem> {
+    Ok(json(&ChangedMember { id: done?.to_string(), name: None }))
+}
+
+pub(crate) async fn add<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
+    let example = r#"{"name": "n4", "peer_addrs": ["10.0.0.4:2380"]}, and "learner": true if it shall never vote"#;
+    let add: MemberAddBody = parse(body, api.limits.value_bytes_max, example).await?;
+    if !is_name(&add.name) || add.peer_addrs.is_empty() {
+        return Err(invalid(format!("{NAME_RULE}, and at least one address is needed; the body must be {example}")));
+    }
+    let address = |text: &String| {
+        let address: Address = text.parse().map_err(|error| invalid(format!("{text:?}: {error}")))?;
+        match address.is_dialable() {
+            true => Ok(address.to_string()),
+            false => Err(invalid(format!(
+                "{text:?}: peers cannot dial this address; write the host and port of the node's --peer-url"
+            ))),
+        }
+    };
+    let peer_addrs = add.peer_addrs.iter().map(address).collect::<Result<_, _>>()?;
+    changed(api.node.add_member(NewMember { name: add.name, peer_addrs, learner: add.learner }).await)
+}
+
+pub(crate) async fn remove<P: Platform>(
+    State(api): State<RestApi<P>>,
+    who: Result<Path<String>, PathRejection>,
+    uri: Uri,
+) -> Result<Response, Problem> {
+    let force = QueryParams::parse(&uri, &["force"]).and_then(|query| query.flag("force"));
+    let force = force.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
+    changed(api.node.remove_member(&name(who)?, force).await)
+}
+
+pub(crate) async fn promote<P: Platform>(
+    State(api): State<RestApi<P>>,
+    who: Result<Path<String>, PathRejection>,
+) -> Result<Response, Problem> {
+    changed(api.node.promote_member(&name(who)?).await)
+}
+
+pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
+    let example = r#"{"to": "n2"}, or {} for the voter that has most of the log"#;
+    let TransferBody { to } = parse(body, api.limits.value_bytes_max, example).await?;
+    let id = api.node.transfer_leadership(to.as_deref()).await.map_err(|error| {
+        let is_single_voter = api.node.cluster().nodes.iter().filter(|node| node.voter).count() == 1;
+        match error {
+            // Trying again would not help.
+            MemberError::Unreachable(_) if is_single_voter && to.is_none() => {
+                MemberError::Conflict("this cluster has only one voter; add a member, or promote a learner".to_owned())
+            }
+            other => other,
+        }
+    })?;
+    let leader = api.node.cluster().nodes.into_iter().find(|node| node.id == id);
+    Ok(json(&ChangedMember { id: id.to_string(), name: leader.map(|node| node.member.name) }))
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(Kind::InvalidRequest, detail).with_outcome(Outcome::NotApplied)
+}
+
+fn name(who: Result<Path<String>, PathRejection>) -> Result<String, Problem> {
+    who.map(|Path(name)| name).map_err(|error| invalid(error.body_text()))
+}
+
+/// The JSON body of a request that changes the cluster.
+pub(super) async fn parse<T: DeserializeOwned>(body: Body, bytes_max: usize, example: &str) -> Result<T, Problem> {
+    parse_json(&read_body(body, bytes_max).await?, example)
+}

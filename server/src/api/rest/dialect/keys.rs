@@ -1,0 +1,161 @@
+//! The routes under `/key` of hraftd and raftstarter: `GET /key/{key}`, `POST /key` with an object of keys and values,
+//! `DELETE /key/{key}`. A key in the path of a `POST` means nothing.
+//!
+//! Values are stored byte for byte, as in the REST API. A `POST` of several keys makes one write for each, in the order of
+//! the keys. If one fails, the writes before it are done.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::Response;
+use axum::routing::post;
+use quorate::inside::Platform;
+use quorate_kv::{Command, Document};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::{read, sniffed_response, write};
+use crate::api::problem::{Kind, Outcome, Problem};
+use crate::api::rest::api::RestApi;
+use crate::api::rest::body::read_body;
+use crate::api::rest::store::checked_key;
+use crate::service::Authz;
+use crate::util::percent;
+
+/// A `POST` may be as long as so many of the longest values.
+const BODY_LIMIT_FACTOR: usize = 16;
+/// Most keys of a `POST`. A short one takes many times its length in memory.
+const KEYS_MAX: usize = 150_000;
+
+/// What values may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ValueType {
+    /// Strings. A key that does not exist has the empty string.
+    Strings,
+    /// Any JSON. A key that does not exist has null.
+    Any,
+}
+
+pub(super) fn routes<P: Platform>(api: &RestApi<P>, values: ValueType) -> Router {
+    let set = post(api.auth(Authz::Permission, move |State(api), body| set::<P>(api, values, body)));
+    let without_key =
+        set.clone().get(api.auth(Authz::Permission, no_key)).delete(api.auth(Authz::Permission, delete_without_key));
+    let value = api.auth(Authz::Permission, move |State(api), uri| value::<P>(api, values, uri));
+    Router::new()
+        .route("/key", without_key.clone())
+        .route("/key/", without_key)
+        .route("/key/{*key}", set.get(value).delete(api.auth(Authz::Permission, remove::<P>)))
+}
+
+async fn no_key() -> Problem {
+    Problem::new(Kind::InvalidKey, "the key is missing; write /key/{key}")
+}
+
+async fn delete_without_key() -> Problem {
+    no_key().await.with_outcome(Outcome::NotApplied)
+}
+
+async fn value<P: Platform>(api: RestApi<P>, values: ValueType, uri: Uri) -> Result<Response, Problem> {
+    let key = path_key(&uri)?;
+    let found = read(&api.store, key.as_bytes()).await?;
+    let absent = match values {
+        ValueType::Strings => &b"\"\""[..],
+        ValueType::Any => b"null",
+    };
+    // Written by hand, so that the document stays as it is.
+    let mut body = format!("{{{}:", serde_json::Value::from(key)).into_bytes();
+    body.extend_from_slice(found.as_deref().unwrap_or(absent));
+    body.push(b'}');
+    Ok(sniffed_response(body.into()))
+}
+
+async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> Result<(), Problem> {
+    let commands = commands(body, &api, values).await.map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
+    for (done, command) in commands.iter().enumerate() {
+        write(&api.store, command).await.map_err(|problem| problem.after_partial_batch(done, commands.len()))?;
+    }
+    Ok(())
+}
+
+async fn remove<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<(), Problem> {
+    let key = path_key(&uri).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
+    write(&api.store, &Command::Delete { key: key.into(), condition: None }).await
+}
+
+fn path_key(uri: &Uri) -> Result<String, Problem> {
+    let encoded = uri.path().strip_prefix("/key/").unwrap_or_default();
+    let invalid = |detail: String| Problem::new(Kind::InvalidKey, detail);
+    let key = checked_key(percent::decode(encoded).map_err(|error| invalid(error.to_string()))?)?;
+    String::from_utf8(key).map_err(|_| invalid("the key is not text in UTF-8".to_owned()))
+}
+
+async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) -> Result<Vec<Command>, Problem> {
+    let value_bytes_max = api.limits.value_bytes_max;
+    let body = read_body(body, value_bytes_max.saturating_mul(BODY_LIMIT_FACTOR)).await?;
+    let bytes = 2 * body.len();
+    api.store.decode(bytes, move || parse(&body, values, value_bytes_max)).await?.value
+}
+
+fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> Result<Vec<Command>, Problem> {
+    let PostedPairs(entries) = serde_json::from_slice(body).map_err(|error| {
+        Problem::new(Kind::InvalidRequest, format!("the body is not a JSON object of keys and values: {error}"))
+    })?;
+    let command = |(key, value): (String, Box<RawValue>)| {
+        if values == ValueType::Strings && !value.get().starts_with('"') {
+            let detail = format!("the value of {key:?} is not a string; all values must be strings");
+            return Err(Problem::new(Kind::InvalidRequest, detail));
+        }
+        if value.get().len() > value_bytes_max {
+            return Err(Problem::too_large("a value", value_bytes_max));
+        }
+        let key = checked_key(key.into_bytes())?.into();
+        let value = Box::<str>::from(value).into_boxed_bytes().into_vec().into();
+        let document = Document::parse(&value).map_err(|error| Problem::not_json(&error, None))?;
+        Ok(Command::Put { key, document, condition: None })
+    };
+    entries.into_iter().map(command).collect()
+}
+
+/// The keys and values of a `POST`.
+struct PostedPairs(BTreeMap<String, Box<RawValue>>);
+
+impl<'de> Deserialize<'de> for PostedPairs {
+    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_map(Self(BTreeMap::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for PostedPairs {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<Self, A::Error> {
+        while let Some((key, value)) = object.next_entry()? {
+            self.0.insert(key, value);
+            if self.0.len() > KEYS_MAX {
+                return Err(A::Error::custom(format!("it may have {KEYS_MAX} keys at most; split it")));
+            }
+        }
+        Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn post_with_too_many_keys_is_rejected() {
+        for (keys, is_taken) in [(KEYS_MAX, true), (KEYS_MAX + 1, false)] {
+            let entries: Vec<_> = (0..keys).map(|key| format!("\"{key}\":0")).collect();
+            assert_eq!(serde_json::from_str::<PostedPairs>(&format!("{{{}}}", entries.join(","))).is_ok(), is_taken);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The REST APIs of other systems (dialects) for the same node and the same store, so that their clients work unchanged.
+//!
+//! A dialect is a set of flags (`cli/dialect`) and a router. The router has an address of its own. The REST API
+//! is served too if `--api-addr` is set. Answers have the status and body that the original system gives. An error that the
+//! original system does not know is a [`Problem`]. `docs/src/reference/dialects.md` lists the differences, and the reasons for
+//! them.
+
+mod hraftd;
+mod keys;
+mod raftexample;
+
+use axum::Router;
+use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::middleware::from_fn;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use quorate::inside::Platform;
+use quorate::{Consistency, MemberError, NewMember, Node};
+use quorate_kv::{self as kv, Command, KeyRange, Limits};
+use tower::util::MapResponseLayer;
+
+use self::keys::ValueType;
+use super::api::RestApi;
+use super::response::uncached;
+use super::store::unexpected;
+use super::{precondition, store};
+use crate::api::problem::Problem;
+pub use crate::config::{Dialect, FlagNames};
+use crate::service::Store;
+use crate::util::address::Address;
+
+/// A dialect's routes over `node`, whose state machine is [`quorate_kv::Kv`].
+pub fn app<P: Platform>(dialect: Dialect, node: Node<P>, limits: Limits) -> Router {
+    router(dialect, Store::new(node), limits)
+}
+
+/// The same over a store that other routers use, too.
+pub(crate) fn router<P: Platform>(dialect: Dialect, store: Store<P>, limits: Limits) -> Router {
+    let api = RestApi::new(store, limits);
+    let router = match dialect {
+        Dialect::Raftstarter => keys::routes(&api, ValueType::Any),
+        Dialect::Raftexample => raftexample::router(&api),
+        Dialect::Hraftd => hraftd::router(&api),
+    };
+    // These systems have no conditional writes: they would ignore the condition.
+    router.layer(from_fn(precondition::reject_any)).layer(MapResponseLayer::new(uncached))
+}
+
+pub(crate) use hraftd::request_join;
+
+/// An answer with the type that Go guesses from its first bytes. Only text and binary data are told apart: a value must not
+/// become a page that a browser runs.
+fn sniffed_response(body: Bytes) -> Response {
+    let is_binary = body.iter().take(512).any(|byte| matches!(byte, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f));
+    let guessed = if is_binary { "application/octet-stream" } else { "text/plain; charset=utf-8" };
+    ([(CONTENT_TYPE, guessed), (X_CONTENT_TYPE_OPTIONS, "nosniff")], body).into_response()
+}
+
+/// The document at `key`, from a linearizable read.
+async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {
+    let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(Bytes::copy_from_slice(key))).await?;
+    Ok(store::query(&view, |state| kv::get(state, key))?.map(|found| found.value))
+}
+
+/// Returns when the command is committed and applied.
+async fn write<P: Platform>(to: &Store<P>, command: &Command) -> Result<(), Problem> {
+    match store::write(to, command).await?.outcome {
+        kv::Outcome::Put { .. } | kv::Outcome::Delete { .. } => Ok(()),
+        other => Err(unexpected(other)),
+    }
+}
+
+/// Adds a voter, unless it is a member at this address already: in these systems a node asks to be added at every start.
+async fn add_voter<P: Platform>(node: &Node<P>, name: String, address: &Address) -> Result<(), MemberError> {
+    let address = address.to_string();
+    if node.cluster().nodes.iter().any(|n| n.member.name == name && n.member.peer_addrs.contains(&address)) {
+        return Ok(());
+    }
+    node.add_member(NewMember { name, peer_addrs: vec![address], learner: false }).await.map(drop)
+}

@@ -1,0 +1,173 @@
+//! etcd's raftexample: raw values under any path. `POST` and `DELETE` of a node's number add and remove the member.
+//!
+//! A key is the target of the request without its first slash, not decoded. A value that is text is stored as a JSON
+//! string, so that the REST API can read it. Other bytes are stored as `{"bytes":"…"}`, in hexadecimal digits.
+
+use std::fmt::Write as _;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::handler::Handler;
+use axum::http::{HeaderName, Method, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use quorate::MemberError;
+use quorate::inside::Platform;
+use quorate_kv::{Command, Document};
+use serde::{Deserialize, Serialize};
+
+use super::{add_voter, read, sniffed_response, write};
+use crate::api::problem::{Outcome, Problem};
+use crate::api::rest::api::RestApi;
+use crate::api::rest::body::read_body;
+use crate::api::rest::store::checked_key;
+use crate::service::{Authz, RootCheck};
+use crate::util::address::Address;
+
+pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
+    let (keys, members) =
+        (api.auth(Authz::Permission, handle::<P>), api.auth(Authz::Root(RootCheck::Quorum), handle::<P>));
+    Router::new().fallback(move |request: Request| match *request.method() {
+        Method::POST | Method::DELETE => members.call(request, ()),
+        _ => keys.call(request, ()),
+    })
+}
+
+async fn handle<P: Platform>(
+    State(api): State<RestApi<P>>,
+    method: Method,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, Problem> {
+    let target = uri.path_and_query().map_or("/", |target| target.as_str());
+    let key = target.strip_prefix('/').unwrap_or(target);
+    match method {
+        Method::PUT => put(&api, key, body).await,
+        Method::GET => match read(&api.store, &checked_key(key.into())?).await? {
+            Some(document) => Ok(sniffed_response(decode_value(&document))),
+            None => Ok(go_error(StatusCode::NOT_FOUND, "Failed to GET")),
+        },
+        Method::POST => add(&api, key, body).await,
+        Method::DELETE => match number(key) {
+            Some(id) => match api.node.remove_member(&id, false).await {
+                // A repeated request succeeds: the member is removed already.
+                Ok(_) | Err(MemberError::NotFound(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
+                Err(error) => Err(error.into()),
+            },
+            None => Ok(go_error(StatusCode::BAD_REQUEST, "Failed on DELETE")),
+        },
+        _ => {
+            let allowed = ["PUT", "GET", "POST", "DELETE"].map(|method| (header::ALLOW, method));
+            let mut response = go_error(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed");
+            for (name, method) in allowed {
+                response.headers_mut().append(name, axum::http::HeaderValue::from_static(method));
+            }
+            Ok(response)
+        }
+    }
+}
+
+async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> Result<Response, Problem> {
+    let key = checked_key(key.into()).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?.into();
+    let value = read_body(body, api.limits.value_bytes_max).await?;
+    write(&api.store, &Command::Put { key, document: encode_value(&value), condition: None }).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// The node need not run yet: it joins by itself when it is started with --join. In this case nothing is committed now.
+async fn add<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> Result<Response, Problem> {
+    let url = read_body(body, api.limits.value_bytes_max).await?;
+    let url = std::str::from_utf8(&url).ok().and_then(|url| url.trim().parse::<Address>().ok());
+    let (Some(id), Some(url)) = (number(key), url.filter(Address::is_dialable)) else {
+        return Ok(go_error(StatusCode::BAD_REQUEST, "Failed on POST"));
+    };
+    match add_voter(&api.node, id, &url).await {
+        Ok(()) => {}
+        Err(MemberError::Unreachable(why)) => {
+            tracing::info!(%why, "the new node does not run yet: it joins by itself when it is started with --join")
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// The number of a node, which is its name: 02 and 0x2 are 2, as in Go.
+fn number(text: &str) -> Option<String> {
+    let digits = |prefixes: [&str; 2]| prefixes.iter().find_map(|prefix| text.strip_prefix(prefix));
+    let number = match (digits(["0x", "0X"]), digits(["0b", "0B"]), digits(["0o", "0O"])) {
+        (Some(hex), ..) => u64::from_str_radix(hex, 16),
+        (_, Some(binary), _) => u64::from_str_radix(binary, 2),
+        (.., Some(octal)) => u64::from_str_radix(octal, 8),
+        _ => text.parse(),
+    };
+    number.ok().map(|number| number.to_string())
+}
+
+/// As Go's `http.Error` writes it.
+fn go_error(status: StatusCode, text: &str) -> Response {
+    let no_sniff = (HeaderName::from_static("x-content-type-options"), "nosniff");
+    (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (no_sniff.0, no_sniff.1)], format!("{text}\n"))
+        .into_response()
+}
+
+/// Bytes that are not text.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct HexBytes {
+    bytes: String,
+}
+
+fn encode_value(value: &[u8]) -> Document {
+    let json = match std::str::from_utf8(value) {
+        Ok(text) => serde_json::to_vec(text),
+        Err(_) => {
+            let mut bytes = String::with_capacity(2 * value.len());
+            for byte in value {
+                write!(bytes, "{byte:02x}").expect("a String takes everything");
+            }
+            serde_json::to_vec(&HexBytes { bytes })
+        }
+    };
+    let json = json.expect("strings are always JSON").into();
+    Document::parse(&json).expect("serde_json writes JSON")
+}
+
+/// The value as it was written. For a document that was written through the REST API, this is the document.
+fn decode_value(document: &Bytes) -> Bytes {
+    if let Ok(text) = serde_json::from_slice::<String>(document) {
+        return text.into();
+    }
+    let hexadecimal = serde_json::from_slice::<HexBytes>(document).ok();
+    let bytes = hexadecimal.filter(|raw| raw.bytes.is_ascii() && raw.bytes.len() % 2 == 0).and_then(|raw| {
+        let pairs = (0..raw.bytes.len()).step_by(2);
+        pairs.map(|at| u8::from_str_radix(&raw.bytes[at..at + 2], 16).ok()).collect::<Option<Vec<u8>>>()
+    });
+    bytes.map_or_else(|| document.clone(), Bytes::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_value_round_trips() {
+        for value in
+            [&b""[..], b"foo", b"\"quoted\"\n\0", b"{\"bytes\":\"00\"}", b"\xff\x00\x80", "é\u{1F600}".as_bytes()]
+        {
+            assert_eq!(decode_value(&encode_value(value).bytes()), value);
+        }
+        assert_eq!(decode_value(&Bytes::from_static(b"{\"a\": 1}")), "{\"a\": 1}");
+        assert_eq!(decode_value(&Bytes::from_static(b"{\"bytes\":\"+1\"}")), "\x01");
+    }
+
+    #[test]
+    fn node_numbers_parse_as_in_go() {
+        for (text, number_of) in [("2", Some("2")), ("0x1F", Some("31")), ("0b11", Some("3")), ("0o7", Some("7"))] {
+            assert_eq!(number(text).as_deref(), number_of);
+        }
+        for text in ["", "-1", "n2", "0x", "18446744073709551616"] {
+            assert_eq!(number(text), None, "{text}");
+        }
+    }
+}

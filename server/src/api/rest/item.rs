@@ -1,0 +1,139 @@
+//! Keys, values and lease ids in JSON.
+//!
+//! A key is percent-encoded, ready for a path. A value is a JSON document, to the byte. If it is none, or one that common parsers refuse, it is
+//! `value_base64`: one such value must not make a whole answer unreadable. A document with white space around it has both.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use quorate_kv::KeyRange;
+use quorate_kv::api::KeyValue;
+use quorate_kv::{Document, KEY_BYTES_MAX};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
+
+use crate::api::problem::{Kind, Problem};
+use crate::util::percent;
+
+/// A key as answers show it. Write it as bytes: on the way through a `serde_json::Value` its document would change.
+#[derive(Serialize)]
+pub(crate) struct KvJson<'a> {
+    key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    create_revision: i64,
+    mod_revision: i64,
+    version: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+}
+
+impl<'a> KvJson<'a> {
+    pub(crate) fn of(kv: &'a KeyValue) -> Self {
+        let value = Document::portable(kv.value.trim_ascii());
+        let is_exact = value.is_some_and(|value| value.get().len() == kv.value.len());
+        Self { value, value_base64: (!is_exact).then(|| STANDARD.encode(&kv.value)), ..Self::without_value(kv) }
+    }
+
+    pub(crate) fn without_value(kv: &KeyValue) -> Self {
+        let KeyValue { create_revision, mod_revision, version, lease, .. } = *kv;
+        let (key, lease) = (percent::encode(&kv.key), (lease != 0).then(|| lease_text(lease)));
+        Self { key, value: None, value_base64: None, create_revision, mod_revision, version, lease }
+    }
+}
+
+/// Turns the line breaks of JSON into spaces. They can only be between its tokens, so it means the same.
+pub(crate) fn one_line(json: &mut [u8]) {
+    json.iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
+}
+
+/// A percent-encoded key.
+pub(crate) fn key(encoded: &str) -> Result<Bytes, Problem> {
+    Some(prefix(encoded)?)
+        .filter(|key| !key.is_empty())
+        .ok_or_else(|| Problem::new(Kind::InvalidKey, "the key is empty"))
+}
+
+/// The same, but it may be empty.
+pub(crate) fn prefix(encoded: &str) -> Result<Bytes, Problem> {
+    let prefix = percent::decode(encoded).map_err(|error| Problem::new(Kind::InvalidKey, error.to_string()))?;
+    if prefix.len() > KEY_BYTES_MAX { Err(Problem::too_large("the key", KEY_BYTES_MAX)) } else { Ok(prefix.into()) }
+}
+
+/// The `key` and the `range_end` of all keys with a prefix.
+pub(crate) fn prefix_bounds(prefix: &Bytes) -> (Bytes, Bytes) {
+    let unbounded = Bytes::from_static(b"\0");
+    let end = prefix.iter().rposition(|byte| *byte < u8::MAX).map(|at| [&prefix[..at], &[prefix[at] + 1]].concat());
+    (if prefix.is_empty() { &unbounded } else { prefix }.clone(), end.map_or(unbounded, Bytes::from))
+}
+
+/// All keys with a prefix.
+pub(crate) fn prefix_range(prefix: &Bytes) -> KeyRange {
+    let (key, range_end) = prefix_bounds(prefix);
+    KeyRange::new(&key, &range_end)
+}
+
+/// The bytes of the fields `value` and `value_base64`; `None` if there is neither.
+pub(crate) fn value(json: Option<&RawValue>, base64: Option<&str>) -> Result<Option<Bytes>, Problem> {
+    let invalid = |detail: String| Problem::new(Kind::InvalidRequest, detail);
+    match (json, base64) {
+        (None, None) => Ok(None),
+        (Some(_), Some(_)) => Err(invalid("there is both a value and a value_base64; send one of them".to_owned())),
+        (Some(json), None) => match Document::parse(&Bytes::copy_from_slice(json.get().as_bytes())) {
+            Ok(document) => Ok(Some(document.into_bytes())),
+            Err(error) => Err(invalid(format!("value: {}; send it as value_base64", error.reason))),
+        },
+        (None, Some(base64)) => match STANDARD.decode(base64) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(error) => Err(invalid(format!("value_base64 must be standard base64, with padding: {error}"))),
+        },
+    }
+}
+
+/// For `deserialize_with`, beside `default`: a field that is `null` is there.
+pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(from).map(Some)
+}
+
+/// A lease's id as `etcdctl` shows it.
+pub(crate) fn lease_text(id: i64) -> String {
+    format!("{id:016x}")
+}
+
+/// The reverse. It is never 0.
+pub(crate) fn lease_id(text: &str) -> Result<i64, Problem> {
+    let digits = Some(text).filter(|text| text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()).filter(|id| *id != 0);
+    let detail = "the id of a lease has 1 to 16 hexadecimal digits, such as 694d77aa9e38260f, and is not 0";
+    id.map(u64::cast_signed).ok_or_else(|| Problem::new(Kind::InvalidRequest, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_kv::KeyRange;
+
+    use super::*;
+
+    #[test]
+    fn prefix_range_contains_exactly_the_prefixed_keys() {
+        let keys = [&b"\0"[..], b"a", b"a\xff", b"a\xff\xff", b"b", b"\xff", b"\xff\0"];
+        for prefix in keys.into_iter().chain([&b""[..]]) {
+            let (key, end) = prefix_bounds(&Bytes::from_static(prefix));
+            assert!(
+                keys.iter().all(|one| KeyRange::new(&key, &end).contains(one) == one.starts_with(prefix)),
+                "{prefix:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn lease_id_round_trips_through_text() {
+        for id in [1, i64::MAX, -1, i64::MIN] {
+            assert_eq!(lease_id(&lease_text(id)).ok(), Some(id));
+        }
+        assert_eq!(lease_id("Ff").ok(), Some(255));
+        assert!(["", "0", "+1", "-1", "0x1", "00000000000000001"].iter().all(|text| lease_id(text).is_err()));
+    }
+}

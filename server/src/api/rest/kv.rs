@@ -1,0 +1,226 @@
+//! The routes of one key, and the deletion of many.
+//!
+//! A key is any 1 to [`kv::KEY_BYTES_MAX`] bytes. In a path it is percent-encoded: `/` and `%2F` are the same
+//! byte, `+` is a plus, and `%2f` is `%2F`. Many clients remove `.` and `..` segments from a path before they
+//! send it. A value is one JSON document, stored and returned byte for byte; only whitespace around it is cut off. With the
+//! `Content-Type` `application/octet-stream` it is any bytes.
+//!
+//! Every successful read has the headers `quorate-consistency` (what the read was) and `quorate-revision` (the store's
+//! revision that it saw). So has the answer "there is no such key". The value of a key also has `quorate-create-revision`,
+//! `quorate-mod-revision`, `quorate-version`, perhaps `quorate-lease`, and an `ETag`, which writes can use as a condition ([`precondition`]).
+
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use quorate::Consistency;
+use quorate::inside::Platform;
+use quorate_core::ClusterId;
+use quorate_kv::api::{DeleteRangeRequest, KeyValue};
+use quorate_kv::{self as kv, Command, Condition, Document, KeyRange, KvError, Put, StoredValue};
+use serde::Serialize;
+use serde_json::json;
+
+use super::api::RestApi;
+use super::body::{check_whole, is_raw, read_body};
+use super::headers::{set_header, with_read_headers};
+use super::query::QueryParams;
+use super::response::{document, json};
+use super::store::unexpected;
+use super::write::RestWrite;
+use super::{item, precondition, store};
+use crate::api::etag;
+use crate::api::problem::{Kind, Problem};
+use crate::service::{Error, Idempotency};
+use crate::util::percent;
+
+/// Answer to a `PUT`.
+#[derive(Serialize)]
+struct PutJson {
+    /// The store's revision after the write, which is the key's modify revision.
+    revision: u64,
+    create_revision: u64,
+    /// 1 if the write created the key.
+    version: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+}
+
+/// Answer to a `DELETE`.
+#[derive(Serialize)]
+struct DeleteJson {
+    revision: u64,
+    /// Whether the key existed.
+    deleted: bool,
+}
+
+// The handlers of one key take the whole request: an extractor for the headers would copy them all.
+
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let (uri, headers) = (request.uri(), request.headers());
+    let key = path_key(uri)?;
+    let query = QueryParams::parse(uri, &["consistency", "revision"])?;
+    let (consistency, at) = (query.consistency()?, query.revision("revision")?);
+    let cluster = store::cluster(&api.node, consistency).await?;
+    let if_match = precondition::if_match(headers, cluster)?;
+    let if_none_match = precondition::if_none_match(headers, cluster)?;
+    drop(request);
+    let range = KeyRange::Key(key.clone());
+    let (revision, found) = match at {
+        None => {
+            let view = api.store.read_keys(consistency, &range).await?;
+            let (revision, found) = store::query(&view, |state| (kv::revision(state), kv::stored(state, &key, None)))?;
+            (revision, found?)
+        }
+        Some(revision) => {
+            let key = key.clone();
+            (
+                revision,
+                Box::pin(api.store.read_history(consistency, &range, move |state| kv::stored(state, &key, at)))
+                    .await?
+                    .1,
+            )
+        }
+    };
+    let Some(StoredValue { kv: KeyValue { value, create_revision, mod_revision, version, lease, .. }, is_document }) =
+        found
+    else {
+        let detail = format!("there is no key {} at revision {revision}", percent::encode(&key));
+        return Ok(with_read_headers(Problem::new(Kind::KeyNotFound, detail).into_response(), consistency, revision));
+    };
+    let mod_revision = mod_revision.unsigned_abs();
+    let fails = |condition: Option<Condition>| condition.is_some_and(|c| !c.holds(Some(mod_revision)));
+    let response = if fails(if_match) {
+        Problem::precondition_failed(revision, Some(mod_revision), cluster).into_response()
+    } else if fails(if_none_match) {
+        StatusCode::NOT_MODIFIED.into_response()
+    } else if is_document || Document::parse(&value).is_ok() {
+        document(value)
+    } else {
+        // A value must not become a page that a browser runs.
+        ([(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], value)
+            .into_response()
+    };
+    let mut response = with_read_headers(response, consistency, revision);
+    response.headers_mut().insert(header::ETAG, etag::of(mod_revision, cluster));
+    set_header(&mut response, "quorate-create-revision", create_revision);
+    set_header(&mut response, "quorate-mod-revision", mod_revision);
+    set_header(&mut response, "quorate-version", version);
+    if lease != 0 {
+        let lease = HeaderValue::try_from(item::lease_text(lease)).expect("digits are a header's value");
+        set_header(&mut response, "quorate-lease", lease);
+    }
+    Ok(response)
+}
+
+pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let put = parse_put(&head, &api).await.map_err(Problem::for_write)?;
+    let is_raw = is_raw(&head.headers);
+    let write = RestWrite::new(head, read_body(body, api.limits.value_bytes_max).await?)?;
+    write.respond(put_value(&api, Put { value: write.body.clone(), ..put }, is_raw, &write.idempotency).await)
+}
+
+/// What the head of a `PUT` says: all but the value.
+async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<Put, Problem> {
+    let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
+    let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
+    if ttl_s != 0 && lease != 0 {
+        return Err(Problem::new(Kind::InvalidQuery, "ttl makes a new lease, and lease names one; send one of them"));
+    }
+    let key = path_key(&head.uri)?;
+    check_whole(&head.headers)?;
+    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
+    Ok(Put { key, value: Bytes::new(), condition: precondition::of_write(&head.headers, cluster)?, lease, ttl_s })
+}
+
+const NOT_JSON_HINT: &str =
+    "a value is JSON: put text in double quotes, or send any bytes with Content-Type: application/octet-stream";
+
+async fn put_value<P: Platform>(
+    api: &RestApi<P>,
+    put: Put,
+    is_raw: bool,
+    idempotency: &Idempotency,
+) -> Result<Response, Problem> {
+    let document = match Document::parse(&put.value) {
+        parsed if is_raw => parsed.ok().filter(|document| document.bytes().len() == put.value.len()),
+        parsed => Some(parsed.map_err(|error| Problem::not_json(&error, Some(NOT_JSON_HINT)))?),
+    };
+    let (kv::Response { revision, outcome }, lease) = match document {
+        // A command needs no history, and every member knows it.
+        Some(document) if put.lease == 0 && put.ttl_s == 0 => (
+            api.store.command(&Command::Put { key: put.key, document, condition: put.condition }, idempotency).await?,
+            0,
+        ),
+        _ => {
+            let (lease, value) = (put.lease, document.map_or(put.value, Document::into_bytes));
+            Box::pin(api.store.put_if(Put { value, ..put }, idempotency)).await.map_err(|error| match error {
+                Error::Kv(KvError::LeaseNotFound) => Problem::lease_not_found(lease),
+                error => error.into(),
+            })?
+        }
+    };
+    let kv::Outcome::Put { create_revision, version } = outcome else {
+        return Err(outcome_problem(revision, outcome, api.node.cluster_id()));
+    };
+    let lease = (lease != 0).then(|| item::lease_text(lease));
+    let mut response = json(&PutJson { revision, create_revision, version, lease });
+    response.headers_mut().insert(header::ETAG, etag::of(revision, api.node.cluster_id()));
+    Ok(response)
+}
+
+pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let (head, _) = request.into_parts();
+    let command = parse_delete(&head, &api).await.map_err(Problem::for_write)?;
+    let write = RestWrite::new(head, Bytes::new())?;
+    let done = api.store.command(&command, &write.idempotency).await.map_err(Problem::from);
+    write.respond(done.and_then(|kv::Response { revision, outcome }| match outcome {
+        kv::Outcome::Delete { deleted } => Ok(json(&DeleteJson { revision, deleted })),
+        other => Err(outcome_problem(revision, other, api.node.cluster_id())),
+    }))
+}
+
+async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<Command, Problem> {
+    QueryParams::parse(&head.uri, &[])?;
+    let key = path_key(&head.uri)?;
+    let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
+    Ok(Command::Delete { key, condition: precondition::of_write(&head.headers, cluster)? })
+}
+
+/// `DELETE /kv?prefix=`
+pub(crate) async fn delete_all<P: Platform>(
+    State(api): State<RestApi<P>>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let write = RestWrite::read(request, api.limits.value_bytes_max).await?;
+    write.respond(delete_prefix(&api, &write).await)
+}
+
+async fn delete_prefix<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+    let query = QueryParams::parse(&write.uri, &["prefix", "all"])?;
+    let prefix = query.bytes("prefix");
+    if prefix.is_empty() != query.flag("all")? {
+        let detail = "send either a prefix that is not empty, or all=true to delete every key of the store";
+        return Err(Problem::new(Kind::InvalidQuery, detail));
+    }
+    let (key, range_end) = item::prefix_bounds(&prefix);
+    let done = api
+        .store
+        .delete_range_idempotent(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.idempotency)
+        .await?;
+    Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "count": done.deleted })))
+}
+
+fn outcome_problem(revision: u64, outcome: kv::Outcome, cluster: ClusterId) -> Problem {
+    match outcome {
+        kv::Outcome::Missed { mod_revision } => Problem::precondition_failed(revision, mod_revision, cluster),
+        other => unexpected(other),
+    }
+}
+
+/// The key after `/kv/` in the path, decoded.
+fn path_key(uri: &Uri) -> Result<Bytes, Problem> {
+    item::key(uri.path().strip_prefix("/kv/").unwrap_or_default())
+}

@@ -1,0 +1,55 @@
+//! The limits of the store: `GET /cluster/limits` says them, `PUT` changes them.
+
+use std::num::{NonZeroU32, NonZeroU64};
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use quorate::Work;
+use quorate::inside::Platform;
+use quorate_kv::Settings;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::api::RestApi;
+use super::cluster::parse;
+use super::response;
+use crate::api::problem::Problem;
+
+/// Body of `PUT`. What is missing stays as it is.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LimitsBody {
+    quota_bytes: Option<u64>,
+    txn_ops_max: Option<NonZeroU32>,
+    txn_rows_max: Option<NonZeroU64>,
+    txn_bytes_max: Option<NonZeroU64>,
+}
+
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
+    let usage = api.store.usage().await?;
+    let Settings { quota_bytes, txn_ops_max, work_max, .. } = usage.settings.unwrap_or_default();
+    Ok(response::json(&json!({
+        "quota_bytes": quota_bytes,
+        "used_bytes": usage.used_bytes,
+        "txn_ops_max": txn_ops_max,
+        "txn_rows_max": work_max.rows,
+        "txn_bytes_max": work_max.bytes,
+    })))
+}
+
+pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<Response, Problem> {
+    let example = r#"{"quota_bytes": 2147483648, "txn_ops_max": 128, "txn_rows_max": 100000, "txn_bytes_max": 134217728}; a quota of 0 is none"#;
+    let LimitsBody { quota_bytes, txn_ops_max, txn_rows_max, txn_bytes_max } =
+        parse(body, api.limits.value_bytes_max, example).await?;
+    let failed = |error| Problem::from(error).for_write();
+    let now = api.store.usage().await.map_err(failed)?.settings.unwrap_or_default();
+    let txn_ops_max = txn_ops_max.map_or(now.txn_ops_max, u32::from);
+    let work_max = Work {
+        rows: txn_rows_max.map_or(now.work_max.rows, u64::from),
+        bytes: txn_bytes_max.map_or(now.work_max.bytes, u64::from),
+    };
+    let settings = Settings::new(quota_bytes.unwrap_or(now.quota_bytes), txn_ops_max).with_work_max(work_max);
+    api.store.configure(settings).await.map_err(failed)?;
+    get(State(api)).await.map_err(Problem::after_write)
+}

@@ -1,0 +1,219 @@
+//! `GET /kv`: a page of keys, or all of them.
+//!
+//! Each page is a separate read, unless the listing is pinned to a revision. Then `next` carries that revision. `next` can be sent as `after` as it
+//! is, and also if a client encodes it (see [`percent::cursor`]).
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use quorate::Consistency;
+use quorate::inside::Platform;
+use quorate_kv::{ListPage, Listing};
+
+use super::api::RestApi;
+use super::headers::with_read_headers;
+use super::item::{self, KvJson};
+use super::query::QueryParams;
+use super::response::document;
+use super::store;
+use crate::api::problem::{Kind, Problem};
+use crate::service::{Error, Store};
+use crate::util::percent;
+
+/// A whole listing is read and sent in parts that end soon after so many bytes. Nothing else is held while the client reads.
+const CHUNK_BYTES: usize = 64 << 10;
+
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    let query =
+        QueryParams::parse(&uri, &["prefix", "limit", "after", "consistency", "revision", "keys_only", "delimiter"])?;
+    let consistency = query.consistency()?;
+    let (mut listing, is_pinned) = parse_listing(&query)?;
+    if query.get("limit") == Some(b"all") {
+        (listing.items_max, listing.bytes_max) = (usize::MAX, CHUNK_BYTES);
+        return list_all(&api, listing, consistency, is_pinned).await;
+    }
+    let limit = query.number("limit", 1..=api.limits.page_items_max).map_err(|problem| problem.or_value("all"))?;
+    (listing.items_max, listing.bytes_max) =
+        (limit.unwrap_or(api.limits.page_items_default), api.limits.page_bytes_max);
+    let (revision, page) = match is_pinned {
+        true => pinned(&api.store, &listing, consistency).await?,
+        false => unpinned(&api, &listing, consistency).await?,
+    };
+    Ok(with_read_headers(document(render(&listing, revision, &page, is_pinned)), consistency, revision))
+}
+
+/// All but the limits, and whether the listing is pinned.
+fn parse_listing(query: &QueryParams) -> Result<(Listing, bool), Problem> {
+    let invalid = |detail: &str| Problem::new(Kind::InvalidQuery, detail);
+    let after = query.get("after").map(|after| {
+        percent::from_cursor(after)
+            .ok_or_else(|| invalid("an after that begins with ~ must be the next of a page, as it is"))
+    });
+    let (after, carried) = after.transpose()?.map_or((None, None), |(after, revision)| (Some(after.into()), revision));
+    let is_now = query.get("revision") == Some(b"now");
+    let named = if is_now { None } else { query.revision("revision").map_err(|problem| problem.or_value("now"))? };
+    if named.zip(carried).is_some_and(|(named, carried)| named != carried) {
+        return Err(invalid("after is the next of a page at another revision; send it without a revision"));
+    }
+    if query.get("delimiter") == Some(b"") {
+        return Err(invalid("the delimiter is empty; send one, such as delimiter=/, or leave it out"));
+    }
+    let (prefix, delimiter, revision) = (query.bytes("prefix"), query.bytes("delimiter"), named.or(carried));
+    let keys_only = query.flag("keys_only")?;
+    Ok((Listing { prefix, after, delimiter, revision, keys_only, ..Listing::default() }, is_now || revision.is_some()))
+}
+
+/// A page and its revision, from a store that may have no history.
+async fn unpinned<P: Platform>(
+    api: &RestApi<P>,
+    listing: &Listing,
+    consistency: Consistency,
+) -> Result<(u64, ListPage), Problem> {
+    let view = api.store.read_keys(consistency, &item::prefix_range(&listing.prefix)).await?;
+    store::query(&view, |_| ())?;
+    let copy = listing.clone();
+    Ok(api.store.scan(&view, move |state| copy.page(state)).await?)
+}
+
+/// A page and its revision, at which further pages can be read.
+async fn pinned<P: Platform>(
+    store: &Store<P>,
+    listing: &Listing,
+    consistency: Consistency,
+) -> Result<(u64, ListPage), Error> {
+    let copy = listing.clone();
+    let (current, page) =
+        store.read_history(consistency, &item::prefix_range(&listing.prefix), move |state| copy.page(state)).await?;
+    Ok((listing.revision.unwrap_or(current), page))
+}
+
+/// All keys at one revision. After an error the connection is closed, and what the client has received is not complete JSON.
+async fn list_all<P: Platform>(
+    api: &RestApi<P>,
+    listing: Listing,
+    consistency: Consistency,
+    is_pinned: bool,
+) -> Result<Response, Problem> {
+    let (revision, page) = match if is_pinned { None } else { Some(unpinned(api, &listing, consistency).await?) } {
+        // What fits into one part needs no history.
+        Some((revision, page)) if page.next.is_none() => (revision, page),
+        _ => pinned(&api.store, &listing, consistency).await?,
+    };
+    if page.next.is_none() {
+        return Ok(with_read_headers(document(render(&listing, revision, &page, false)), consistency, revision));
+    }
+    let mut chunks = ListingStream::new(api.store.clone(), Listing { revision: Some(revision), ..listing });
+    let first = chunks.render(head(revision), &page);
+    let rest = stream::try_unfold(chunks, ListingStream::next);
+    Ok(with_read_headers(document(Body::from_stream(stream::iter([Ok(first)]).chain(rest))), consistency, revision))
+}
+
+/// A whole listing under way. With a delimiter it goes over the keys twice, since all items come before all groups.
+struct ListingStream<P: Platform> {
+    store: Store<P>,
+    listing: Listing,
+    /// Where the second pass begins.
+    first_after: Option<Bytes>,
+    /// `None` at the end.
+    section: Option<ListingSection>,
+    /// Whether the array has no element yet.
+    is_empty: bool,
+}
+
+#[derive(Clone, Copy)]
+enum ListingSection {
+    Items,
+    Groups,
+}
+
+impl<P: Platform> ListingStream<P> {
+    fn new(store: Store<P>, listing: Listing) -> Self {
+        Self {
+            store,
+            first_after: listing.after.clone(),
+            listing,
+            section: Some(ListingSection::Items),
+            is_empty: true,
+        }
+    }
+
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
+        while self.section.is_some() {
+            let page =
+                self.store.continue_listing(&item::prefix_range(&self.listing.prefix), self.listing.clone()).await?;
+            let chunk = self.render(Vec::new(), &page);
+            if !chunk.is_empty() {
+                return Ok(Some((chunk, self)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds a page to `json`, and goes on behind it.
+    fn render(&mut self, mut json: Vec<u8>, page: &ListPage) -> Bytes {
+        match self.section {
+            Some(ListingSection::Items) => write_items(&mut json, &mut self.is_empty, &self.listing, page),
+            _ => write_groups(&mut json, &mut self.is_empty, page),
+        }
+        self.listing.after.clone_from(&page.next);
+        // A page reads rows ahead for all its items, also for those that then exceed its bytes.
+        let items = page.kvs.len() + page.groups.len();
+        self.listing.items_max = items + items / 8 + 1;
+        match (&page.next, self.section) {
+            (Some(_), _) => {}
+            (None, Some(ListingSection::Items)) if !self.listing.delimiter.is_empty() => {
+                json.extend_from_slice(BEFORE_GROUPS);
+                (self.section, self.is_empty) = (Some(ListingSection::Groups), true);
+                (self.listing.after, self.listing.keys_only) = (self.first_after.take(), true);
+            }
+            (None, _) => {
+                write_end(&mut json, None);
+                self.section = None;
+            }
+        }
+        json.into()
+    }
+}
+
+const BEFORE_GROUPS: &[u8] = b"],\"prefixes\":[";
+
+fn render(listing: &Listing, revision: u64, page: &ListPage, is_pinned: bool) -> Vec<u8> {
+    let mut json = head(revision);
+    write_items(&mut json, &mut true, listing, page);
+    if !listing.delimiter.is_empty() {
+        json.extend_from_slice(BEFORE_GROUPS);
+        write_groups(&mut json, &mut true, page);
+    }
+    write_end(&mut json, page.next.as_ref().map(|after| percent::cursor(after, is_pinned.then_some(revision))));
+    json
+}
+
+fn head(revision: u64) -> Vec<u8> {
+    format!("{{\"revision\":{revision},\"items\":[").into_bytes()
+}
+
+fn write_items(json: &mut Vec<u8>, is_empty: &mut bool, listing: &Listing, page: &ListPage) {
+    for kv in &page.kvs {
+        write_element(json, is_empty, &if listing.keys_only { KvJson::without_value(kv) } else { KvJson::of(kv) });
+    }
+}
+
+fn write_groups(json: &mut Vec<u8>, is_empty: &mut bool, page: &ListPage) {
+    page.groups.iter().for_each(|group| write_element(json, is_empty, &percent::encode(group)));
+}
+
+fn write_element(json: &mut Vec<u8>, is_empty: &mut bool, element: &impl serde::Serialize) {
+    if !std::mem::take(is_empty) {
+        json.push(b',');
+    }
+    serde_json::to_writer(json, element).expect("strings, numbers and documents are JSON");
+}
+
+fn write_end(json: &mut Vec<u8>, next: Option<String>) {
+    json.extend_from_slice(b"],\"next\":");
+    write_element(json, &mut true, &next);
+    json.push(b'}');
+}

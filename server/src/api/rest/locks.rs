@@ -1,0 +1,145 @@
+//! Locks. A name is everything after `/locks/`, percent-encoded like a key. The token of a holder is the revision that created its key.
+
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::Uri;
+use axum::response::Response;
+use bytes::Bytes;
+use quorate::inside::Platform;
+use quorate_kv::KEY_BYTES_MAX;
+use quorate_kv::api::KeyValue;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::api::RestApi;
+use super::item::{lease_id, lease_text};
+use super::leases::{self, BODY_BYTES_MAX};
+use super::query::QueryParams;
+use super::response::json;
+use super::write::{RestWrite, replayed};
+use crate::api::problem::{Kind, Problem, ProblemType};
+use crate::service::{LOCK_TTL_S, LockLease, LockOutcome, LockRequest};
+use crate::util::percent;
+
+/// The key of a place has a slash, a sign and 16 digits after the name.
+const NAME_BYTES_MAX: usize = KEY_BYTES_MAX - 18;
+const HOLDER_BYTES_MAX: usize = 1024;
+/// A year.
+const WAIT_S_MAX: f64 = 31_536_000.0;
+
+/// Body of `POST`.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LockBody {
+    lease: Option<String>,
+    ttl: Option<i64>,
+    wait: Option<f64>,
+    holder: Option<String>,
+}
+
+pub(crate) async fn acquire<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let write = leases::read_write(request).await?;
+    wait(&api, &write).await.map_err(Problem::for_write)
+}
+
+async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+    let lock = parse_request(write)?;
+    let (name, lock_lease) = (percent::encode(&lock.name), lock.lease);
+    let outcome = api.store.lock(lock, &write.idempotency).await.map_err(|error| match lock_lease {
+        LockLease::Existing(id) => leases::lease_problem(id, error),
+        LockLease::NewWithTtl(_) => error.into(),
+    });
+    match outcome? {
+        LockOutcome::Acquired { lock_key, ttl_s, is_retry } => {
+            let (key, lease, token) = (percent::encode(&lock_key.key), lease_text(lock_key.lease), lock_key.revision);
+            let response = json(&json!({ "name": name, "key": key, "lease": lease, "ttl": ttl_s, "token": token }));
+            // A repeat whose place was gone has queued again.
+            Ok(if is_retry && write.idempotency.has_key() { replayed(response) } else { response })
+        }
+        LockOutcome::TimedOut(holder) => {
+            let who =
+                if holder.value.is_empty() { "another client".to_owned() } else { format!("{:?}", text(&holder)) };
+            let token = holder.create_revision;
+            let detail =
+                format!("{who} holds the lock {name}, with the token {token}; wait longer, or try again later");
+            Err(Problem::typed(ProblemType::LOCKED, detail))
+        }
+        LockOutcome::Lost => {
+            let detail = format!(
+                "the request has lost its place in the queue of the lock {name}: its lease has ended, or its key was deleted; \
+                 ask again with a lease that lives"
+            );
+            Err(Problem::typed(ProblemType::LEASE_NOT_FOUND, detail))
+        }
+    }
+}
+
+pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
+    QueryParams::parse(&uri, &[])?;
+    let name = path_name(&uri)?;
+    let state = api.store.lock_state(&name, 0).await?;
+    let holder = state.holder.map(|holder| {
+        let (key, lease) = (percent::encode(&holder.key), lease_text(holder.lease));
+        json!({ "key": key, "lease": lease, "token": holder.create_revision, "holder": text(&holder) })
+    });
+    let name = percent::encode(&name);
+    Ok(json(&json!({ "name": name, "holder": holder, "waiting": state.waiting, "revision": state.revision })))
+}
+
+pub(crate) async fn release<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    let token = token(request.uri()).map_err(Problem::for_write)?;
+    let write = RestWrite::read(request, BODY_BYTES_MAX).await?;
+    let released = async {
+        let done = api.store.unlock(path_name(&write.uri)?, token, &write.idempotency).await?;
+        Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "released": done.succeeded })))
+    };
+    write.respond(released.await)
+}
+
+fn parse_request(write: &RestWrite) -> Result<LockRequest, Problem> {
+    let name = path_name(&write.uri)?;
+    let example = r#"{"ttl": 60, "wait": 10, "holder": "any text"}, or with "lease" in the place of "ttl""#;
+    let body: LockBody = if write.body.is_empty() { LockBody::default() } else { write.json(example)? };
+    let invalid = |detail: String| Err(Problem::new(Kind::InvalidRequest, detail));
+    let lock_lease = match (body.lease, body.ttl) {
+        (Some(_), Some(_)) => return invalid("give lease or ttl, not both: a lease has its own ttl".to_owned()),
+        (Some(lease), None) => LockLease::Existing(lease_id(&lease)?),
+        (None, ttl) => LockLease::NewWithTtl(leases::checked_ttl(ttl.unwrap_or(LOCK_TTL_S))?),
+    };
+    if body.wait.is_some_and(|wait| !(0.0..=WAIT_S_MAX).contains(&wait)) {
+        return invalid(format!(
+            "wait must be a number of seconds from 0 to {WAIT_S_MAX}; without it there is no limit"
+        ));
+    }
+    let holder = body.holder.unwrap_or_default();
+    if holder.len() > HOLDER_BYTES_MAX {
+        return Err(Problem::too_large("holder", HOLDER_BYTES_MAX));
+    }
+    Ok(LockRequest {
+        name,
+        lease: lock_lease,
+        wait: body.wait.map(|wait| Duration::from_secs_f64(wait.abs())),
+        holder: holder.into(),
+    })
+}
+
+fn token(uri: &Uri) -> Result<i64, Problem> {
+    let token = QueryParams::parse(uri, &["token"])?.revision("token")?;
+    let detail = "token is missing: only the holder may release a lock. GET on this path shows its token";
+    token.map(u64::cast_signed).ok_or_else(|| Problem::new(Kind::InvalidQuery, detail))
+}
+
+fn path_name(uri: &Uri) -> Result<Bytes, Problem> {
+    let encoded = uri.path().strip_prefix("/locks/").unwrap_or_default();
+    match percent::decode(encoded).map_err(|error| Problem::new(Kind::InvalidKey, error.to_string()))? {
+        name if name.is_empty() => Err(Problem::new(Kind::InvalidKey, "the name of the lock is empty")),
+        name if name.len() > NAME_BYTES_MAX => Err(Problem::too_large("the name of the lock", NAME_BYTES_MAX)),
+        name => Ok(name.into()),
+    }
+}
+
+/// A client of etcd may have written any bytes.
+fn text(holder: &KeyValue) -> String {
+    String::from_utf8_lossy(&holder.value).into_owned()
+}

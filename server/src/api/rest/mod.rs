@@ -1,0 +1,188 @@
+//! The REST API as an [`axum::Router`].
+//!
+//! | route | does |
+//! |---|---|
+//! | `GET /` | name, version, links |
+//! | `GET /ui` | the page for people; a browser that asks for `/` is sent there |
+//! | `GET /openapi.json` | all of this in OpenAPI |
+//! | `GET /healthz`, `GET /livez` | `ok` while the node is alive |
+//! | `GET /readyz` | `ok` while the node can serve |
+//! | `GET /metrics` | numbers for Prometheus |
+//! | `GET /cluster/health` | the verdict on the cluster |
+//! | `GET /cluster/nodes` | the members and their status |
+//! | `POST /cluster/nodes` | adds a member |
+//! | `DELETE /cluster/nodes/{name}?force=` | removes a member |
+//! | `POST /cluster/nodes/{name}/promote` | makes a learner a voter |
+//! | `POST /cluster/leader` | transfers the leadership |
+//! | `GET`, `PUT /cluster/history` | how far the history goes back |
+//! | `GET`, `PUT /cluster/limits` | the quota, and the limits of a transaction |
+//! | `GET /cluster/snapshot?consistency=` | a backup |
+//! | `GET /cluster/slow`, `/cluster/clients` | the latest slow requests, and the loudest clients, of all members |
+//! | `GET /cluster/usage?prefix=&consistency=` | which prefixes are large, and which grow |
+//! | `GET /cluster/writers?key=&revisions=&consistency=` | who has made a change |
+//! | `GET`, `PUT /cluster/log-level` | the level of this node's log |
+//! | `GET /history/{key}?limit=&before=&consistency=` | the changes of a key |
+//! | `GET /kv?prefix=&limit=&after=&revision=&keys_only=&delimiter=&consistency=` | a page of keys, or all |
+//! | `DELETE /kv?prefix=&all=` | removes keys |
+//! | `GET /kv/{key}?revision=&consistency=` | one value |
+//! | `PUT /kv/{key}?ttl=&lease=` | writes a value, if `If-Match` or `If-None-Match` holds |
+//! | `DELETE /kv/{key}` | removes a key, under the same conditions |
+//! | `POST /txn` | a transaction |
+//! | `GET /watch?key=&prefix=&from_revision=&prev=` | changes, as they happen |
+//! | `GET`, `POST /leases`; `GET`, `DELETE /leases/{id}`; `POST /leases/{id}/renew` | leases |
+//! | `GET`, `POST /locks/{name}`; `DELETE /locks/{name}?token=` | locks |
+//! | `/auth`, and below it | the login, users and roles: see `auth/mod.rs` |
+//!
+//! Every error is a [`Problem`], and no answer may be cached. The router needs no runtime and no socket: it can be called as a
+//! `tower::Service`.
+
+mod api;
+mod auth;
+mod authorize;
+pub(crate) mod body;
+mod cluster;
+mod diagnostics;
+pub mod dialect;
+mod error;
+mod headers;
+mod health;
+mod history;
+pub(crate) mod item;
+mod key_history;
+mod kv;
+mod leases;
+mod limits;
+mod listing;
+mod locks;
+mod metrics;
+mod openapi;
+mod precondition;
+mod query;
+pub(crate) mod response;
+mod snapshot;
+mod status;
+mod store;
+mod txn;
+mod watch;
+mod write;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{Method, Uri};
+use axum::middleware::from_fn;
+use axum::response::Response;
+use axum::routing::{delete, get, post, put};
+use quorate::inside::Platform;
+use quorate_kv::Limits;
+use serde_json::json;
+use tower::util::MapResponseLayer;
+
+use self::api::RestApi;
+use self::response::uncached;
+use super::problem::{Kind, Problem};
+use super::ui;
+use crate::observability::metrics::{MetricsExporter, RouteSet};
+use crate::service::{Authz, RootCheck, Store};
+
+/// Adds `/metrics` to a router, and counts the requests of all routes that it has by now.
+pub(crate) fn with_metrics<P: Platform>(router: Router, metrics: &MetricsExporter<P>) -> Router {
+    let (api, scraped) = (RestApi::new(metrics.store().clone(), Limits::default()), metrics.clone());
+    let page = get(api.auth(Authz::User, move || metrics::get(scraped)));
+    let page = page.fallback(method_not_allowed).layer(MapResponseLayer::new(uncached));
+    router.route("/metrics", page).layer(metrics.layer(RouteSet::Native)).with_state(())
+}
+
+/// The routes of the REST API and of the UI.
+pub(super) fn routes<P: Platform>(store: Store<P>, limits: Limits) -> Router {
+    let api = RestApi::new(store, limits);
+    public_routes(&api)
+        .merge(cluster_routes(&api))
+        .merge(auth::routes(&api))
+        .route_layer(from_fn(precondition::reject_any))
+        .merge(key_routes(&api))
+        .fallback(not_found)
+        .method_not_allowed_fallback(method_not_allowed)
+        .layer(MapResponseLayer::new(uncached))
+        .with_state(())
+}
+
+fn public_routes<P: Platform>(api: &RestApi<P>) -> Router {
+    let (live, ready) =
+        (get(api.auth(Authz::Public, health::live::<P>)), get(api.auth(Authz::Public, health::ready::<P>)));
+    Router::new()
+        // Load balancers send OPTIONS / by default.
+        .route("/", get(index).options(index))
+        .route("/ui", get(ui::page))
+        .route("/ui/", get(ui::file))
+        .route("/ui/{file}", get(ui::file))
+        .route("/openapi.json", get(openapi::get))
+        .route("/healthz", get(api.auth(Authz::Public, health::alive::<P>)))
+        .route("/livez", live.clone())
+        .route("/livez/{check}", live)
+        .route("/readyz", ready.clone())
+        .route("/readyz/{check}", ready)
+}
+
+fn cluster_routes<P: Platform>(api: &RestApi<P>) -> Router {
+    let user = Authz::User;
+    let [root, root_local, root_quorum] = [RootCheck::Service, RootCheck::Node, RootCheck::Quorum].map(Authz::Root);
+    Router::new()
+        .route("/cluster/health", get(api.auth(user, status::get::<P>)))
+        .route("/cluster/nodes", get(api.auth(user, cluster::nodes::<P>)))
+        .route("/cluster/nodes", post(api.auth(root_quorum, cluster::add::<P>)))
+        .route("/cluster/nodes/{name}", delete(api.auth(root_quorum, cluster::remove::<P>)))
+        .route("/cluster/nodes/{name}/promote", post(api.auth(root_quorum, cluster::promote::<P>)))
+        .route("/cluster/leader", post(api.auth(root_quorum, cluster::transfer::<P>)))
+        .route("/cluster/history", get(api.auth(user, history::get::<P>)).put(api.auth(root, history::put::<P>)))
+        .route("/cluster/limits", get(api.auth(user, limits::get::<P>)).put(api.auth(root, limits::put::<P>)))
+        .route("/cluster/snapshot", get(api.auth(root, snapshot::get::<P>)))
+        .route("/cluster/slow", get(api.auth(root_local, diagnostics::slow::<P>)))
+        .route("/cluster/clients", get(api.auth(root_local, diagnostics::clients::<P>)))
+        .route("/cluster/usage", get(api.auth(root, diagnostics::usage::<P>)))
+        .route("/cluster/writers", get(api.auth(root_local, diagnostics::writers::<P>)))
+        .route("/cluster/log-level", get(api.auth(root_local, diagnostics::log_level::<P>)))
+        .route("/cluster/log-level", put(api.auth(root_local, diagnostics::set_log_level::<P>)))
+}
+
+fn key_routes<P: Platform>(api: &RestApi<P>) -> Router {
+    let authz = Authz::Permission;
+    let one_key =
+        get(api.auth(authz, kv::get::<P>)).put(api.auth(authz, kv::put::<P>)).delete(api.auth(authz, kv::delete::<P>));
+    let one_lock = get(api.auth(authz, locks::get::<P>))
+        .post(api.auth(authz, locks::acquire::<P>))
+        .delete(api.auth(authz, locks::release::<P>));
+    let versions = get(api.auth(authz, key_history::get::<P>));
+    Router::new()
+        .route("/txn", post(api.auth(authz, txn::post::<P>)))
+        .route("/watch", get(api.auth(authz, watch::get::<P>)))
+        .route("/leases", get(api.auth(authz, leases::list::<P>)).post(api.auth(authz, leases::grant::<P>)))
+        .route("/leases/{id}", get(api.auth(authz, leases::get::<P>)).delete(api.auth(authz, leases::revoke::<P>)))
+        .route("/leases/{id}/renew", post(api.auth(authz, leases::renew::<P>)))
+        .route("/locks/", one_lock.clone())
+        .route("/locks/{*name}", one_lock)
+        .route("/history/", versions.clone())
+        .route("/history/{*key}", versions)
+        .route("/kv", get(api.auth(authz, listing::get::<P>)).delete(api.auth(authz, kv::delete_all::<P>)))
+        // The wildcard does not match an empty key, which deserves a better answer than "no such path".
+        .route("/kv/", one_key.clone())
+        .route("/kv/{*key}", one_key)
+}
+
+async fn index(request: Request) -> Response {
+    if let Some(to_page) = ui::redirect_browser(&request) {
+        return to_page;
+    }
+    response::json(&json!({
+        "name": "quorate",
+        "version": env!("CARGO_PKG_VERSION"),
+        "links": { "nodes": "/cluster/nodes", "keys": "/kv", "live": "/livez", "ready": "/readyz", "openapi": "/openapi.json", "ui": "/ui" },
+    }))
+}
+
+async fn not_found(uri: Uri) -> Problem {
+    Problem::new(Kind::NotFound, format!("there is nothing at {}", uri.path()))
+}
+
+pub(super) async fn method_not_allowed(method: Method, uri: Uri) -> Problem {
+    Problem::new(Kind::MethodNotAllowed, format!("{} does not have {method}", uri.path()))
+}

@@ -1,0 +1,160 @@
+//! The conditions of a request (RFC 9110 §13).
+//!
+//! A write may have `If-Match` or `If-None-Match`, each with `*`
+//! or a list of tags. The state machine checks the condition when it applies the write. A write with any other condition,
+//! or with both, is refused: if a condition were ignored, a write that the client wanted to prevent could happen. The answer
+//! to a `PUT` has the new tag even if whitespace around the document was cut off, where §9.3.4 would have none: the client's
+//! next write may need it, and the document is the same.
+//!
+//! A read may have both. With `If-None-Match` a linearizable read does not return a value that the client already has. A stale
+//! read cannot know that the value is still the same. Dates are ignored, as §13.1.3 demands for resources that have none.
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use quorate_core::ClusterId;
+use quorate_kv::Condition;
+
+use super::body::check_whole;
+use crate::api::etag::{Etag, EtagList};
+use crate::api::problem::{Kind, Problem};
+
+/// The condition of a write, if it has one.
+pub(crate) fn of_write(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
+    let known = [header::IF_MATCH, header::IF_NONE_MATCH];
+    if let Some(other) = headers.keys().find(|name| is_precondition(name) && !known.contains(name)) {
+        return Err(invalid(format!("a write cannot have the condition {other}; use If-Match or If-None-Match")));
+    }
+    match (if_match(headers, cluster)?, if_none_match(headers, cluster)?) {
+        (Some(_), Some(_)) => Err(invalid("a write can have If-Match or If-None-Match, not both")),
+        (condition, None) | (None, condition) => Ok(condition),
+    }
+}
+
+/// What `If-Match` demands.
+pub(crate) fn if_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
+    let condition = |tags| match tags {
+        EtagList::Any => Condition::Present,
+        // Weak tags match nothing here (§13.1.1).
+        EtagList::Listed(tags) => Condition::ChangedAt(revisions(tags.into_iter().filter(|tag| !tag.weak))),
+    };
+    Ok(tags(headers, &header::IF_MATCH, cluster)?.map(condition))
+}
+
+/// What `If-None-Match` demands.
+pub(crate) fn if_none_match(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
+    let condition = |tags| match tags {
+        EtagList::Any => Condition::Absent,
+        EtagList::Listed(tags) => Condition::NotChangedAt(revisions(tags.into_iter())),
+    };
+    Ok(tags(headers, &header::IF_NONE_MATCH, cluster)?.map(condition))
+}
+
+/// For a write that cannot have a condition.
+pub(crate) fn check_none(headers: &HeaderMap) -> Result<(), Problem> {
+    match headers.keys().find(|name| is_precondition(name)) {
+        Some(name) => Err(invalid(format!("this request cannot have the condition {name}; send it without"))),
+        None => Ok(()),
+    }
+}
+
+/// For routes whose changes can have no condition: refuses requests that have one.
+pub(crate) async fn reject_any(request: Request, next: Next) -> Response {
+    let checked = match request.headers() {
+        _ if request.method().is_safe() => Ok(()),
+        headers => check_none(headers).and_then(|()| check_whole(headers)),
+    };
+    match checked {
+        Ok(()) => next.run(request).await,
+        Err(problem) => problem.for_write().into_response(),
+    }
+}
+
+/// Whether a header is a condition. All conditions begin with `If`, also in other standards (`If` of WebDAV,
+/// `If-PacerSchedule-Etag-Match` of calendars).
+fn is_precondition(name: &HeaderName) -> bool {
+    name.as_str() == "if" || name.as_str().starts_with("if-")
+}
+
+fn invalid(detail: impl Into<String>) -> Problem {
+    Problem::new(Kind::InvalidRequest, detail)
+}
+
+/// The revisions in the tags that can be from this cluster.
+fn revisions(tags: impl Iterator<Item = Etag>) -> Vec<u64> {
+    tags.filter_map(|tag| tag.revision).collect()
+}
+
+/// The tags in a header. Several headers with the same name are one list.
+fn tags(headers: &HeaderMap, name: &HeaderName, cluster: ClusterId) -> Result<Option<EtagList>, Problem> {
+    let lines: Vec<&[u8]> = headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
+    if lines.is_empty() {
+        return Ok(None);
+    }
+    let malformed = || invalid(format!("{name} must be * or a list of ETags, such as \"42\" or \"41\", \"42\""));
+    EtagList::parse(&lines.join(&b","[..]), cluster).ok_or_else(malformed).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
+        let line = |(name, value): &(&'static str, &str)| {
+            (HeaderName::from_static(name), HeaderValue::from_str(value).expect("a header's value"))
+        };
+        // Collecting would replace.
+        let mut headers = HeaderMap::new();
+        for (name, value) in lines.iter().map(line) {
+            headers.append(name, value);
+        }
+        headers
+    }
+
+    fn write(lines: &[(&'static str, &str)]) -> Option<Option<Condition>> {
+        of_write(&headers(lines), ClusterId(0xf81d_5c9a_3697_6493)).ok()
+    }
+
+    #[test]
+    fn write_preconditions_are_parsed() {
+        use Condition::{Absent, ChangedAt, NotChangedAt, Present};
+        assert_eq!(write(&[("accept", "*/*")]), Some(None));
+        for (name, value, condition) in [
+            ("if-match", "*", Present),
+            ("if-match", " * ", Present),
+            ("if-match", "\"42\"", ChangedAt(vec![42])),
+            ("if-match", "\"41\" ,\t\"42\"", ChangedAt(vec![41, 42])),
+            ("if-match", ",\"41\",, \"42\",", ChangedAt(vec![41, 42])),
+            // No key can have such a tag: the condition never holds, and is not malformed.
+            ("if-match", "W/\"42\"", ChangedAt(vec![])),
+            ("if-match", "\"042\", \"+42\", \"\", \"a,b\", \"99999999999999999999\"", ChangedAt(vec![])),
+            ("if-match", "\"42-gzip\", \"7\"", ChangedAt(vec![7])),
+            ("if-match", "\"42-f81d5c9a\", \"43-36976493\", \"f81d5c9a\"", ChangedAt(vec![42])),
+            ("if-none-match", "*", Absent),
+            ("if-none-match", "\"42\"", NotChangedAt(vec![42])),
+            ("if-none-match", "W/\"42\"", NotChangedAt(vec![42])),
+        ] {
+            assert_eq!(write(&[(name, value)]), Some(Some(condition)), "{name}: {value}");
+        }
+        let two = [("if-match", "\"41\""), ("if-match", "\"42\"")];
+        assert_eq!(write(&two), Some(Some(ChangedAt(vec![41, 42]))));
+    }
+
+    #[test]
+    fn malformed_and_unknown_preconditions_are_rejected() {
+        for value in
+            ["", ",", "42", "\"42", "42\"", "'42'", "\"4 2\"", "\"41\" \"42\"", "*, \"42\"", "w/\"42\"", "**", "\"*\""]
+        {
+            for name in ["if-match", "if-none-match"] {
+                assert_eq!(write(&[(name, value)]), None, "{name}: {value}");
+            }
+        }
+        for name in ["if-modified-since", "if-unmodified-since", "if-range", "if", "if-schedule-tag-match"] {
+            assert_eq!(write(&[(name, "\"42\"")]), None, "{name}");
+            assert_eq!(write(&[("if-match", "\"42\""), (name, "\"42\"")]), None, "{name}");
+        }
+        assert_eq!(write(&[("if-match", "*"), ("if-none-match", "*")]), None);
+        assert_eq!(write(&[("if-match", "*"), ("if-match", "\"42\"")]), None);
+    }
+}

@@ -1,0 +1,100 @@
+//! Query strings. A parameter that is unknown or repeated is an error.
+
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use axum::http::Uri;
+use bytes::Bytes;
+use quorate::Consistency;
+use quorate_kv::{TTL_S_MAX, TTL_S_MIN};
+
+use super::item::lease_id;
+use crate::api::problem::{Kind, Problem};
+use crate::util::percent;
+
+/// The parameters of a request: percent-decoded bytes. A plus is a space, as forms and most libraries write it.
+pub(crate) struct QueryParams(Vec<(&'static str, Vec<u8>)>);
+
+impl QueryParams {
+    /// The query of `uri`, which may have the parameters in `known`, each at most once.
+    pub(crate) fn parse(uri: &Uri, known: &[&'static str]) -> Result<Self, Problem> {
+        let invalid = |detail: String| Problem::new(Kind::InvalidQuery, detail);
+        let mut parameters = Vec::new();
+        for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let Some(name) = known.iter().find(|known| **known == name) else {
+                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+                return Err(invalid(format!("unknown parameter {name:?}; the parameters of this path are: {known}")));
+            };
+            if parameters.iter().any(|(seen, _)| seen == name) {
+                return Err(invalid(format!("the parameter {name} is repeated; send it once")));
+            }
+            let value =
+                percent::decode(&value.replace('+', " ")).map_err(|error| invalid(format!("{name}: {error}")))?;
+            parameters.push((*name, value));
+        }
+        Ok(Self(parameters))
+    }
+
+    /// The value of a parameter, if it is present.
+    pub(crate) fn get(&self, name: &str) -> Option<&[u8]> {
+        self.0.iter().find(|(seen, _)| *seen == name).map(|(_, value)| value.as_slice())
+    }
+
+    /// The same; empty if it is missing.
+    pub(crate) fn bytes(&self, name: &str) -> Bytes {
+        Bytes::copy_from_slice(self.get(name).unwrap_or_default())
+    }
+
+    /// The value of a parameter that must be a decimal number in `range`, if it is present.
+    pub(crate) fn number<T: FromStr + PartialOrd + Display>(
+        &self,
+        name: &str,
+        range: RangeInclusive<T>,
+    ) -> Result<Option<T>, Problem> {
+        let Some(value) = self.get(name) else { return Ok(None) };
+        let digits = std::str::from_utf8(value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
+        match digits.and_then(|digits| digits.parse().ok()).filter(|number| range.contains(number)) {
+            Some(number) => Ok(Some(number)),
+            None => {
+                let detail = format!("{name} must be a number from {} to {}", range.start(), range.end());
+                Err(Problem::new(Kind::InvalidQuery, detail))
+            }
+        }
+    }
+
+    /// The value of a parameter that is `true` or `false`.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, Problem> {
+        match self.get(name) {
+            None | Some(b"false") => Ok(false),
+            Some(b"true") => Ok(true),
+            Some(_) => Err(Problem::new(Kind::InvalidQuery, format!("{name} must be true or false (the default)"))),
+        }
+    }
+
+    /// The value of a parameter that is a revision, if it is present.
+    pub(crate) fn revision(&self, name: &str) -> Result<Option<u64>, Problem> {
+        self.number(name, 1..=i64::MAX.unsigned_abs())
+    }
+
+    /// The value of `ttl`, if it is present.
+    pub(crate) fn ttl_s(&self) -> Result<Option<i64>, Problem> {
+        self.number("ttl", TTL_S_MIN..=TTL_S_MAX)
+    }
+
+    /// The value of `lease`, if it is present.
+    pub(crate) fn lease(&self) -> Result<Option<i64>, Problem> {
+        let id = self.get("lease").map(|text| lease_id(&String::from_utf8_lossy(text)));
+        id.transpose().map_err(|problem| problem.with_kind(Kind::InvalidQuery))
+    }
+
+    /// The value of `consistency`, for a read.
+    pub(crate) fn consistency(&self) -> Result<Consistency, Problem> {
+        match self.get("consistency") {
+            None | Some(b"linearizable") => Ok(Consistency::Linearizable),
+            Some(b"stale") => Ok(Consistency::Stale),
+            Some(_) => Err(Problem::new(Kind::InvalidQuery, "consistency must be linearizable (the default) or stale")),
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Responses to requests that succeed. The response to one that fails is a [`Problem`](crate::api::problem::Problem).
+
+use axum::body::Body;
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use quorate::inside::Platform;
+use serde::Serialize;
+
+use crate::service::memory::Reserved;
+use crate::service::{EncodedResponse, Error};
+
+/// Forbids caches to keep the answer: after the next write the same request may get another one.
+pub(crate) fn uncached(mut response: Response) -> Response {
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+/// A success with a JSON body.
+pub(crate) fn json(body: &impl Serialize) -> Response {
+    let mut out = Vec::with_capacity(128);
+    write_json(&mut out, body);
+    document(out)
+}
+
+/// A success with a JSON body that may be large: `write` renders a value of about `len` bytes.
+pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
+    value: Reserved<T>,
+    len: impl FnOnce(&T) -> usize,
+    write: impl FnOnce(&T, &mut Vec<u8>) + Send + 'static,
+) -> Result<Response, Error> {
+    let encode = |value: &T, mut out| {
+        write(value, &mut out);
+        out
+    };
+    Ok(EncodedResponse::encode::<P, _>(value, len, encode).await?.respond(document))
+}
+
+pub(crate) fn write_json(out: &mut Vec<u8>, body: &impl Serialize) {
+    serde_json::to_writer(out, body).expect("a response has no map with keys other than strings");
+}
+
+/// A success with a body that is already JSON.
+pub(crate) fn document(body: impl Into<Body>) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], body.into()).into_response()
+}

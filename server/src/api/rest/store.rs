@@ -1,0 +1,56 @@
+//! The node's store, as the handlers of every dialect use it.
+
+use quorate::inside::Platform;
+use quorate::{Consistency, Node, StateRef, View};
+use quorate_core::ClusterId;
+use quorate_kv::{self as kv, Command, KEY_BYTES_MAX};
+
+use crate::api::problem::{Kind, Outcome, Problem};
+use crate::service::{Idempotency, Store};
+
+/// Checks that a key is not empty and not too long.
+pub(crate) fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
+    if key.is_empty() {
+        return Err(Problem::new(Kind::InvalidKey, "the key is empty"));
+    }
+    if key.len() > KEY_BYTES_MAX {
+        return Err(Problem::too_large("the key", KEY_BYTES_MAX));
+    }
+    Ok(key)
+}
+
+/// The cluster whose tags hold here. Without it, a tag could be taken for one of another cluster, and a condition for true: so if the node is
+/// in none yet, the request waits for it, or is refused, as a read with its consistency is.
+pub(crate) async fn cluster<P: Platform>(node: &Node<P>, consistency: Consistency) -> Result<ClusterId, Problem> {
+    if node.cluster_id() == ClusterId::NONE {
+        node.read(consistency).await?;
+    }
+    Ok(node.cluster_id())
+}
+
+/// Returns the answer of the state machine, once the command is committed and applied.
+pub(crate) async fn write<P: Platform>(store: &Store<P>, command: &Command) -> Result<kv::Response, Problem> {
+    store.command(command, &Idempotency::default()).await.map_err(|error| Problem::from(error).for_write())
+}
+
+/// The state machine refused the command, or its answer is of another kind. Unless a quota or an alarm is why, this version and the one that
+/// applied the command disagree about the format.
+pub(crate) fn unexpected(outcome: kv::Outcome) -> Problem {
+    match outcome {
+        kv::Outcome::Invalid { reason } if reason == kv::KvError::NoSpace.to_string() => {
+            Problem::from(kv::KvError::NoSpace).for_write()
+        }
+        kv::Outcome::Invalid { reason } => Problem::new(Kind::Internal, reason).with_outcome(Outcome::NotApplied),
+        other => Problem::new(Kind::Internal, format!("unexpected answer {other:?}")).with_outcome(Outcome::Unknown),
+    }
+}
+
+/// The result of `query` on the state. A node that has received nothing from a cluster returns an error, not an empty store.
+pub(crate) fn query<T>(view: &View, query: impl FnOnce(&dyn StateRef) -> T) -> Result<T, Problem> {
+    if view.applied().is_none() {
+        let detail =
+            "this node is in no cluster yet, or has received no data from it; try another node, or try again later";
+        return Err(Problem::new(Kind::NotReady, detail));
+    }
+    Ok(view.query(query)?)
+}

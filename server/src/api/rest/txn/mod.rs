@@ -1,0 +1,77 @@
+//! `POST /txn`: conditions, and the operations for each result of them, as one revision.
+
+mod request;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use prost::Message;
+use quorate::inside::Platform;
+use quorate_kv::api::{self, ResponseOp, TxnResponse};
+use serde::Serialize;
+
+use self::request::{EXAMPLE, TxnBody};
+use super::api::RestApi;
+use super::body::parse_json;
+use super::item::KvJson;
+use super::query::QueryParams;
+use super::response::{rendered, write_json};
+use super::write::RestWrite;
+use crate::api::problem::Problem;
+use crate::service::json_structure_bytes;
+
+/// A decoded operation takes up to so many times its length.
+const DECODED_SIZE_FACTOR: usize = 14;
+
+#[derive(Serialize)]
+struct TxnJson<'a> {
+    revision: i64,
+    succeeded: bool,
+    results: Vec<OpResultJson<'a>>,
+}
+
+/// What one operation did.
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum OpResultJson<'a> {
+    Get { items: Vec<KvJson<'a>>, count: i64, more: bool },
+    Put {},
+    Delete { count: i64 },
+}
+
+pub(crate) async fn post<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
+    QueryParams::parse(request.uri(), &[]).map_err(Problem::for_write)?;
+    // base64 makes four bytes of three.
+    let bytes_max = (api.store.options().request_bytes_max / 3).saturating_mul(4);
+    let write = RestWrite::read(request, bytes_max).await?;
+    write.respond(run(&api, &write).await)
+}
+
+async fn run<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Response, Problem> {
+    let (body, limits) = (write.body.clone(), api.limits);
+    let decode = move || parse_json::<TxnBody<'_>>(&body, EXAMPLE)?.parse(&limits);
+    // Documents are not taken apart, so the length bounds the operations better than the braces do.
+    let bytes = write.body.len() + json_structure_bytes(&write.body).min(DECODED_SIZE_FACTOR * write.body.len());
+    let request = api.store.decode(bytes, decode).await?;
+    let done = api.store.short_txn(request.value?, &write.idempotency).await?;
+    let render = |done: &TxnResponse, out: &mut Vec<u8>| {
+        let results = done.responses.iter().filter_map(op_result).collect();
+        write_json(
+            out,
+            &TxnJson { revision: done.header.unwrap_or_default().revision, succeeded: done.succeeded, results },
+        );
+    };
+    Ok(rendered::<P, _>(done, Message::encoded_len, render).await?)
+}
+
+fn op_result(op: &ResponseOp) -> Option<OpResultJson<'_>> {
+    Some(match op.response.as_ref()? {
+        api::Response::Range(range) => OpResultJson::Get {
+            items: range.kvs.iter().map(KvJson::of).collect(),
+            count: range.count,
+            more: range.more,
+        },
+        api::Response::Put(_) => OpResultJson::Put {},
+        api::Response::DeleteRange(deleted) => OpResultJson::Delete { count: deleted.deleted },
+        api::Response::Txn(_) => return None,
+    })
+}

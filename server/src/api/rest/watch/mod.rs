@@ -1,0 +1,86 @@
+//! `GET /watch`: the changes of a key or a prefix, as long as the client wants. Nothing is read before the client has taken what there is.
+
+mod message;
+
+use std::convert::Infallible;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderName, Uri, header};
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use quorate::inside::Platform;
+use quorate_kv::KeyRange;
+
+use crate::api::watch_format::WatchFormat;
+
+use self::message::WatchMessage;
+use super::api::RestApi;
+use super::item;
+use super::query::QueryParams;
+use super::store::checked_key;
+use crate::api::problem::{Kind, Problem};
+use crate::service::{EventFeed, FeedCursor};
+
+/// A piece of the answer ends with the event that makes it longer than this. The server counts the memory of pieces, so one is large enough for all
+/// that a feed usually reads at once.
+const CHUNK_BYTES_MAX: usize = 2 << 20;
+
+pub(crate) async fn get<P: Platform>(
+    State(api): State<RestApi<P>>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let query = QueryParams::parse(&uri, &["key", "prefix", "from_revision", "prev"])?;
+    let (range, after, prev) = (key_range(&query)?, resume_cursor(&query, &headers)?, query.flag("prev")?);
+    let format = WatchFormat::of(&headers);
+    let (feed, current) = EventFeed::open(&api.store, range, after, prev).await?;
+    let (mut first, position) = (Vec::new(), feed.position());
+    WatchMessage::Watching { revision: position.revision, current }.write(format, &mut first, Some(position));
+    let others = stream::unfold(Some(feed), move |feed| async move {
+        let mut feed = feed?;
+        Some(match feed.wait().await {
+            Ok(()) => (next_chunk(&mut feed, format), Some(feed)),
+            Err(why) => (format.failure(&why.into()), None),
+        })
+    });
+    let body = Body::from_stream(stream::iter([first]).chain(others).map(Ok::<_, Infallible>));
+    // Otherwise nginx holds events back.
+    let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
+    Ok(([(header::CONTENT_TYPE, format.content_type()), unbuffered], body).into_response())
+}
+
+/// The events that there are, or else the progress.
+fn next_chunk<P: Platform>(feed: &mut EventFeed<P>, format: WatchFormat) -> Vec<u8> {
+    let mut out = Vec::new();
+    while out.len() < CHUNK_BYTES_MAX
+        && let Some(event) = feed.take()
+    {
+        if let Some(message) = WatchMessage::of(&event, feed.position()) {
+            message.write(format, &mut out, Some(feed.position()));
+        }
+    }
+    if out.is_empty() {
+        WatchMessage::Progress { revision: feed.position().revision }.write(format, &mut out, Some(feed.position()));
+    }
+    out.shrink_to_fit();
+    out
+}
+
+fn key_range(query: &QueryParams) -> Result<KeyRange, Problem> {
+    match (query.get("key"), query.get("prefix")) {
+        (Some(_), Some(_)) => Err(Problem::new(Kind::InvalidQuery, "give key or prefix, not both")),
+        (Some(key), None) => Ok(KeyRange::Key(checked_key(key.to_vec())?.into())),
+        (None, _) => Ok(item::prefix_range(&query.bytes("prefix"))),
+    }
+}
+
+/// A browser that connects again sends its first URL, so the header comes first.
+fn resume_cursor(query: &QueryParams, headers: &HeaderMap) -> Result<Option<FeedCursor>, Problem> {
+    let from = query.revision("from_revision")?;
+    let Some(id) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
+        return Ok(from.map(|from| FeedCursor { revision: from.saturating_sub(1), events: 0 }));
+    };
+    let detail = "Last-Event-ID must be the id of an event of this watch, such as 42 or 42.3";
+    id.to_str().ok().and_then(message::position).map(Some).ok_or_else(|| Problem::new(Kind::InvalidRequest, detail))
+}

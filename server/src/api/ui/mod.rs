@@ -1,0 +1,73 @@
+//! `GET /ui`: the page for people. Its files are in `server/src/ui`, and are served as they are written.
+//!
+//! All its URLs are relative, so the router may be under any path. It uses only the public routes of the API.
+
+use axum::extract::{NestedPath, Request};
+use axum::http::{HeaderMap, HeaderName, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+
+use super::problem::{Kind, Problem};
+
+/// Only the page's own files and the API may be used, no text may become HTML or a script, and no other page may frame this one.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+                      require-trusted-types-for 'script'; trusted-types 'none'";
+
+macro_rules! files {
+    ($($name:literal)*) => { &[$(($name, include_str!($name))),*] };
+}
+
+/// The name and the content of everything that the page loads.
+const FILES: &[(&str, &str)] = files! {
+    "activity.js" "api.js" "app.js" "chart.js" "cluster.js" "diff.js" "dom.js" "editor.js"
+    "follow.js" "format.js" "graphs.js" "health.js" "history.js" "icon.svg" "key.js" "keys.js"
+    "leases.js" "metrics.js" "poll.js" "session.js" "style.css" "tree.js" "value.js" "watch.js" "writers.js"
+};
+
+pub(crate) async fn page() -> Response {
+    file_response("text/html; charset=utf-8", include_str!("index.html"))
+}
+
+/// `GET /ui/{file}`. Without a name it leads to the page.
+pub(crate) async fn file(uri: Uri) -> Result<Response, Problem> {
+    let wanted = uri.path().strip_prefix("/ui/").unwrap_or_default();
+    if wanted.is_empty() {
+        return Ok(see_other("../ui"));
+    }
+    let Some((name, content)) = FILES.iter().find(|(name, _)| *name == wanted) else {
+        return Err(Problem::new(Kind::NotFound, format!("the page at /ui has no file {wanted}")));
+    };
+    let content_type = match name.rsplit('.').next() {
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    };
+    Ok(file_response(content_type, content))
+}
+
+/// The way from `/` to the page, if the request is that of a person with a browser.
+pub(crate) fn redirect_browser(request: &Request) -> Option<Response> {
+    // A router that is nested at /a/store has its root there, without a slash. Seen from there, "ui" would be /a/ui.
+    let nested = request.extensions().get::<NestedPath>().and_then(|path| path.as_str().rsplit('/').next());
+    let folder = nested.filter(|last| !last.is_empty()).unwrap_or(".");
+    is_navigation(request.headers()).then(|| see_other(&format!("{folder}/ui")))
+}
+
+/// Java's client names HTML first, too, when its program has named nothing. Only browsers add XHTML.
+fn is_navigation(headers: &HeaderMap) -> bool {
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+    accept == "text/html" || accept.starts_with("text/html,application/xhtml+xml")
+}
+
+fn see_other(location: &str) -> Response {
+    (StatusCode::SEE_OTHER, [(header::LOCATION, location)]).into_response()
+}
+
+fn file_response(content_type: &'static str, content: &'static str) -> Response {
+    let headers: [(HeaderName, &str); 3] = [
+        (header::CONTENT_TYPE, content_type),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    (headers, content).into_response()
+}

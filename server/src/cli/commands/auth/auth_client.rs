@@ -1,0 +1,115 @@
+//! The requests and the output of one of these commands.
+
+use axum::http::Method;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::cli::commands::admin::path_segment;
+use crate::cli::commands::kv::item::one_line;
+use crate::cli::common::{AdminError, ClientArgs, ClusterClient, Console, OUTCOME_UNKNOWN, OutputFormat, code};
+use crate::client::{self, ClientError, RestRequest, RestResponse};
+
+pub(super) struct AuthClient<'a> {
+    cluster: ClusterClient,
+    format: OutputFormat,
+    console: &'a mut Console,
+}
+
+impl<'a> AuthClient<'a> {
+    pub(super) fn new(args: &ClientArgs, console: &'a mut Console) -> Self {
+        Self { cluster: args.cluster(), format: args.output, console }
+    }
+
+    /// Whether the cluster demands logins, as JSON. Anybody may ask this.
+    pub(super) async fn status(&mut self) -> Result<Value, AdminError> {
+        let state = self.call(&RestRequest::get("/auth").anonymous()).await;
+        state.map_err(|error| match error.exit_code() {
+            code::NOT_FOUND => {
+                AdminError::new(format!("{} runs a program without users; upgrade it", self.cluster.node()))
+            }
+            _ => error,
+        })
+    }
+
+    pub(super) async fn is_enabled(&mut self) -> Result<bool, AdminError> {
+        Ok(self.status().await?["enabled"] == true)
+    }
+
+    pub(super) async fn get<T: DeserializeOwned>(&mut self, target: &str) -> Result<T, AdminError> {
+        self.call(&RestRequest::get(target)).await
+    }
+
+    pub(super) async fn find<T: DeserializeOwned>(&mut self, target: &str) -> Result<Option<T>, AdminError> {
+        match self.get(target).await {
+            Err(error) if error.exit_code() == code::NOT_FOUND => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// For a request that may be repeated.
+    pub(super) async fn call<T: DeserializeOwned>(&mut self, request: &RestRequest) -> Result<T, AdminError> {
+        let response = self.cluster.send(request).await?;
+        if response.is_success() { self.cluster.parse(&response.body) } else { Err(to_error(&response)) }
+    }
+
+    /// Sends a change once, to a node that has just answered. A repeat would find that the user exists, or that its own password is wrong.
+    pub(super) async fn send_once(
+        &mut self,
+        method: Method,
+        target: &str,
+        body: Option<Value>,
+    ) -> Result<(), AdminError> {
+        self.status().await?;
+        let request = body.into_iter().fold(RestRequest::new(method, target), |it, body| it.json(body.to_string()));
+        let unknown = |line: String| AdminError::new(format!("{line}; {OUTCOME_UNKNOWN}")).with_code(code::UNKNOWN);
+        match client::send(self.cluster.node(), &request, client::TIMEOUT).await {
+            Ok(response) if response.is_success() => Ok(()),
+            Ok(response) if response.status < 500 => Err(to_error(&response)),
+            Ok(response) if response.is_not_applied() => {
+                Err(AdminError::new(response.detail()).with_code(code::UNAVAILABLE))
+            }
+            Ok(response) => Err(unknown(response.detail())),
+            Err(error @ (ClientError::Disconnected(..) | ClientError::Timeout(..))) => Err(unknown(error.to_string())),
+            Err(error @ ClientError::Connect(..)) => Err(AdminError::new(error).with_code(code::UNAVAILABLE)),
+            Err(error) => Err(AdminError::from_credentials(&error).unwrap_or_else(|| AdminError::new(error))),
+        }
+    }
+
+    /// Prints the one of the three that `-o` asks for. `text` and `raw` have their line ends.
+    pub(super) fn print(&mut self, text: &str, json: &Value, raw: &str) -> Result<(), AdminError> {
+        match self.format {
+            OutputFormat::Text => self.console.write(text),
+            OutputFormat::Json => self.console.line(json.to_string()),
+            OutputFormat::Raw => self.console.write(raw),
+        }
+    }
+
+    /// Says what was changed.
+    pub(super) fn print_done(&mut self, line: &str, json: &Value) -> Result<(), AdminError> {
+        self.print(&format!("{line}\n"), json, "")
+    }
+}
+
+fn to_error(response: &RestResponse) -> AdminError {
+    match (AdminError::from(response), response.status) {
+        (error, 404) if !response.kind().is_empty() => {
+            let line = error.to_string().replace("GET /auth/users", "`quorate user list`");
+            AdminError::new(line.replace("GET /auth/roles", "`quorate role list`")).with_code(code::NOT_FOUND)
+        }
+        (error, 409) => error.with_code(code::CONFLICT),
+        (error, _) => error,
+    }
+}
+
+pub(super) fn user_path(name: &str) -> String {
+    format!("/auth/users/{}", path_segment(name))
+}
+
+pub(super) fn role_path(name: &str) -> String {
+    format!("/auth/roles/{}", path_segment(name))
+}
+
+/// A name from the cluster, for a terminal.
+pub(super) fn escape(name: &str) -> String {
+    one_line(name.as_bytes())
+}

@@ -1,0 +1,189 @@
+//! `quorate auth …`.
+
+use std::io::Write;
+use std::path::Path;
+
+use axum::http::Method;
+use clap::{Args, Subcommand};
+use quorate_kv::auth::ROOT;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::auth_client::{AuthClient, escape, user_path};
+use super::password::NewPasswordArgs;
+use super::user::{self, UserInfo};
+use crate::cli::commands::atomic_file::AtomicFile;
+use crate::cli::common::{AdminError, ClientArgs, Console, UserNameParser, code};
+use crate::client::{PasswordSource, RestRequest, Secret};
+
+pub(super) const EXAMPLES: &str = "Examples:
+  quorate auth enable
+  quorate auth whoami --user root
+  quorate auth login alice --token-file token
+
+Exit codes:
+  26  a login is needed, or this one is refused
+  27  the user has no right to this";
+
+const AUTH_DISABLED: &str = "logins are off: whoever reaches a node may do everything";
+
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum AuthCmd {
+    /// Demand a login from now on; makes the user root, and asks for its password, if need be
+    #[command(after_help = "Examples:
+  quorate auth enable
+  quorate auth enable --new-password-file root.password
+  quorate auth enable --tls-dir tls --no-password")]
+    Enable(Enable),
+    /// Let everybody do everything again; users and roles are kept
+    #[command(after_help = "Examples:\n  quorate auth disable --user root")]
+    Disable(ClientArgs),
+    /// Print whether a login is demanded
+    #[command(after_help = "Examples:\n  quorate auth status")]
+    Status(ClientArgs),
+    /// Get a token for a password: write it to --token-file, or else print it
+    #[command(after_help = "Examples:
+  quorate auth login alice --token-file token
+  quorate get shop/mode --token-file token
+  token=$(quorate auth login alice)")]
+    Login(Login),
+    /// Print as which user the cluster takes you, and what you may do
+    #[command(after_help = "Examples:\n  quorate auth whoami --user alice\n  quorate auth whoami --tls-dir tls")]
+    Whoami(ClientArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Enable {
+    #[command(flatten)]
+    password: NewPasswordArgs,
+    /// Give root no password: it comes with a client certificate, which this command must show
+    #[arg(long, conflicts_with = "new_password_file")]
+    no_password: bool,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Login {
+    /// The name of the user [default: that of --user]
+    #[arg(value_parser = UserNameParser)]
+    name: Option<String>,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct LoginResponse {
+    token: String,
+    idle_s: u64,
+}
+
+impl AuthCmd {
+    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+        match self {
+            Self::Enable(task) => task.run(console).await,
+            Self::Login(task) => task.run(console).await,
+            Self::Disable(args) => {
+                let mut session = AuthClient::new(&args, console);
+                if session.is_enabled().await? {
+                    session.send_once(Method::PUT, "/auth", Some(json!({ "enabled": false }))).await?;
+                }
+                session.print_done(AUTH_DISABLED, &json!({ "enabled": false }))
+            }
+            Self::Status(args) => {
+                let mut session = AuthClient::new(&args, console);
+                let state = session.status().await?;
+                match state["enabled"] == true {
+                    true => session.print("logins are on\n", &state, "on\n"),
+                    false => session.print(
+                        &format!("{AUTH_DISABLED}; `quorate auth enable` changes that\n"),
+                        &state,
+                        "off\n",
+                    ),
+                }
+            }
+            Self::Whoami(args) => {
+                let mut session = AuthClient::new(&args, console);
+                if !session.is_enabled().await? {
+                    return session.print(&format!("{AUTH_DISABLED}\n"), &json!({ "name": null, "roles": [] }), "");
+                }
+                let me: UserInfo = session.get("/auth/me").await?;
+                let text = me.describe(&mut session).await?;
+                session.print(&text, &json!(me), &(escape(&me.name) + "\n"))
+            }
+        }
+    }
+}
+
+impl Enable {
+    /// Each step may be done already, so this goes on where an earlier attempt has stopped.
+    async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+        let mut args = self.args.clone();
+        args.api.auth = args.api.auth.tls_only();
+        let (mut session, on) = (AuthClient::new(&args, console), json!({ "enabled": true }));
+        if session.is_enabled().await? {
+            return session.print_done("logins are on already; nothing was changed", &on);
+        }
+        let root = session.find::<UserInfo>(&user_path(ROOT)).await?;
+        let has_password = root.as_ref().is_some_and(|root| root.has_password == Some(true));
+        let keeps = self.no_password || has_password && self.password.new_password_file.is_none();
+        let password = if keeps { None } else { Some(self.new_password().await?) };
+        match (&root, &password) {
+            (None, _) => user::create(&mut session, ROOT, password.as_ref()).await?,
+            (Some(_), Some(password)) => user::set_password(&mut session, ROOT, password).await?,
+            (Some(_), None) => {}
+        }
+        if root.is_none_or(|root| !root.roles.iter().any(|role| role == ROOT)) {
+            session.send_once(Method::PUT, &user::user_role_path(ROOT, ROOT), None).await?;
+        }
+        session.send_once(Method::PUT, "/auth", Some(on.clone())).await?;
+        let (how, flag) = match (password, has_password) {
+            (Some(_), _) => ("this password", " --user root"),
+            (None, true) => ("the password that it had before", " --user root"),
+            (None, false) => ("its certificate", ""),
+        };
+        let next = format!("Next: quorate user add NAME{flag}");
+        session.print_done(&format!("logins are on; root may do everything, with {how}\n{next}"), &on)
+    }
+
+    /// Who has a password at hand for the login means that one.
+    async fn new_password(&self) -> Result<Secret, AdminError> {
+        let access = &self.args.api.auth;
+        let is_for_root = access.user().is_none_or(|user| user == ROOT) && self.password.new_password_file.is_none();
+        match access.password() {
+            given if is_for_root && given != PasswordSource::Prompt => given.read(ROOT).await.map_err(usage),
+            _ => self.password.read(ROOT).await,
+        }
+    }
+}
+
+impl Login {
+    async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+        let access = &self.args.api.auth;
+        let name =
+            self.name.as_deref().or(access.user()).ok_or_else(|| usage("name the user: quorate auth login NAME"))?;
+        let mut session = AuthClient::new(&self.args, console);
+        if !session.is_enabled().await? {
+            return Err(AdminError::new(format!("{AUTH_DISABLED}, without a token")).with_code(code::CONFLICT));
+        }
+        let password = access.password().read(name).await.map_err(usage)?;
+        let body = json!({ "name": name, "password": password.text() }).to_string();
+        let request = RestRequest::new(Method::POST, "/auth/login").json(body).anonymous().read_only();
+        let LoginResponse { token, idle_s } = session.call(&request).await?;
+        let line = format!("{token}\n");
+        let Some(file) = access.token_file().filter(|file| *file != Path::new("-")) else {
+            return session.print(&line, &json!({ "token": token, "idle_s": idle_s }), &line);
+        };
+        let written = AtomicFile::replacing(file).and_then(|mut new| {
+            new.file.write_all(line.as_bytes())?;
+            new.commit()
+        });
+        written.map_err(|error| AdminError::new(format!("cannot write the token to {}: {error}", file.display())))?;
+        let message = format!("{} has a token of {name}; it ends after {idle_s} s without use", file.display());
+        session.print_done(&message, &json!({ "file": file.to_string_lossy(), "idle_s": idle_s }))
+    }
+}
+
+fn usage(line: impl ToString) -> AdminError {
+    AdminError::new(line).with_code(code::USAGE)
+}

@@ -1,0 +1,36 @@
+//! `quorate user …`, `quorate role …` and `quorate auth …`: who may do what. Each is thin over the routes under `/auth`.
+
+mod auth_client;
+mod authentication;
+mod password;
+mod permission;
+mod role;
+mod user;
+
+use clap::Subcommand;
+
+use crate::cli::common::{CmdResult, Console, code};
+
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum RbacCmd {
+    /// Turn logins on or off, log in, or see who you are
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = authentication::EXAMPLES)]
+    Auth(authentication::AuthCmd),
+    /// Add, list or delete users, and set their passwords and roles
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = user::EXAMPLES)]
+    User(user::UserCmd),
+    /// Add, list or delete roles, and set which keys they may read and write
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = role::EXAMPLES)]
+    Role(role::RoleCmd),
+}
+
+impl RbacCmd {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult {
+        match self {
+            Self::Auth(task) => task.run(console).await,
+            Self::User(task) => task.run(console).await,
+            Self::Role(task) => task.run(console).await,
+        }?;
+        Ok(code::OK)
+    }
+}

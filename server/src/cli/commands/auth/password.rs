@@ -1,0 +1,33 @@
+//! A password that is being set.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::cli::common::{AdminError, code};
+use crate::client::Secret;
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct NewPasswordArgs {
+    /// A file whose first line is the new password; - is the standard input [default: ask for it]
+    #[arg(long, value_name = "FILE")]
+    pub(super) new_password_file: Option<PathBuf>,
+}
+
+impl NewPasswordArgs {
+    pub(super) async fn read(&self, user: &str) -> Result<Secret, AdminError> {
+        let password = match &self.new_password_file {
+            Some(file) => Secret::read("new password", file).await,
+            None => prompt_twice(user).await,
+        };
+        password.map_err(|line| AdminError::new(line).with_code(code::USAGE))
+    }
+}
+
+async fn prompt_twice(user: &str) -> Result<Secret, String> {
+    let Some(first) = Secret::prompt(&format!("New password of {user}")).await? else {
+        return Err(format!("there is no terminal to ask for the new password of {user}; add --new-password-file"));
+    };
+    let second = Secret::prompt("The same again").await?;
+    second.filter(|second| *second == first).ok_or_else(|| "the two passwords differ; nothing was changed".to_owned())
+}

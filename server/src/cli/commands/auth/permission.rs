@@ -1,0 +1,107 @@
+//! The keys that a role may use.
+
+use clap::Args;
+use quorate_kv::auth::ROOT;
+use serde::{Deserialize, Serialize};
+
+use super::auth_client::escape;
+use crate::cli::commands::kv::input;
+use crate::cli::commands::kv::item::key_text;
+use crate::cli::common::{AdminError, code};
+
+/// Keys as the command line names them.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct KeyFlags {
+    /// The key; with --prefix, '' means all keys
+    #[arg(value_parser = input::prefix())]
+    key: String,
+    /// All keys that begin with KEY
+    #[arg(long)]
+    prefix: bool,
+    /// All keys from KEY up to this one, without it
+    #[arg(long, value_name = "END", value_parser = input::key(), conflicts_with = "prefix")]
+    to: Option<String>,
+    /// KEY and all keys after it
+    #[arg(long, conflicts_with_all = ["prefix", "to"])]
+    from_key: bool,
+}
+
+/// Keys as the API names them, percent-encoded.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(untagged)]
+pub(super) enum PermissionKeys {
+    One {
+        key: String,
+    },
+    Prefix {
+        prefix: String,
+    },
+    Range {
+        from: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        to: Option<String>,
+    },
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct PermissionInfo {
+    pub(super) access: String,
+    #[serde(flatten)]
+    pub(super) keys: PermissionKeys,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct RoleInfo {
+    pub(super) name: String,
+    permissions: Vec<PermissionInfo>,
+}
+
+impl KeyFlags {
+    pub(super) fn keys(self) -> Result<PermissionKeys, AdminError> {
+        match self {
+            Self { key, prefix: true, .. } => Ok(PermissionKeys::Prefix { prefix: key }),
+            Self { key, .. } if key.is_empty() => {
+                Err(AdminError::new("the key is empty; for all keys, add --prefix").with_code(code::USAGE))
+            }
+            Self { key, to: None, from_key: false, .. } => Ok(PermissionKeys::One { key }),
+            Self { key, to, .. } => Ok(PermissionKeys::Range { from: key, to }),
+        }
+    }
+}
+
+impl PermissionKeys {
+    pub(super) fn query(&self) -> String {
+        match self {
+            Self::One { key } => format!("key={key}"),
+            Self::Prefix { prefix } => format!("prefix={prefix}"),
+            Self::Range { from, to: None } => format!("from={from}"),
+            Self::Range { from, to: Some(to) } => format!("from={from}&to={to}"),
+        }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::One { key } => format!("the key {}", key_text(key)),
+            Self::Prefix { prefix } if prefix.is_empty() => "all keys".to_owned(),
+            Self::Prefix { prefix } => format!("the keys that begin with {}", key_text(prefix)),
+            Self::Range { from, to: None } => format!("the keys from {} on", key_text(from)),
+            Self::Range { from, to: Some(to) } => {
+                format!("the keys from {} to before {}", key_text(from), key_text(to))
+            }
+        }
+    }
+}
+
+impl RoleInfo {
+    pub(super) const HEAD: [&'static str; 3] = ["ROLE", "ACCESS", "TO"];
+
+    /// At least one.
+    pub(super) fn rows(&self) -> Vec<[String; 3]> {
+        let row = |access: &str, keys: &str| [escape(&self.name), access.to_owned(), keys.to_owned()];
+        match self.permissions.as_slice() {
+            _ if self.name == ROOT => vec![row("all", "all keys, and the administration")],
+            [] => vec![row("-", "no keys")],
+            permissions => permissions.iter().map(|it| row(&it.access, &it.keys.describe())).collect(),
+        }
+    }
+}

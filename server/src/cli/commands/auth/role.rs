@@ -1,0 +1,128 @@
+//! `quorate role …`.
+
+use axum::http::Method;
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::auth_client::{AuthClient, escape, role_path};
+use super::permission::{KeyFlags, PermissionInfo, RoleInfo};
+use crate::cli::common::{AdminError, ClientArgs, Console, table};
+
+pub(super) const EXAMPLES: &str = "Examples:
+  quorate role add shop
+  quorate role grant shop readwrite shop/ --prefix
+  quorate user grant alice shop
+
+Exit codes:
+  20  there is no such role or permission
+  21  the role exists already";
+
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum RoleCmd {
+    /// Create a role that may do nothing yet
+    #[command(after_help = "Examples:\n  quorate role add shop")]
+    Add(RoleArgs),
+    /// Print all roles with their permissions
+    #[command(after_help = "Examples:\n  quorate role list")]
+    List(ClientArgs),
+    /// Print the permissions of a role
+    #[command(alias = "get", after_help = "Examples:\n  quorate role show shop")]
+    Show(RoleArgs),
+    /// Delete a role; its users lose it
+    #[command(after_help = "Examples:\n  quorate role delete shop")]
+    Delete(RoleArgs),
+    /// Let a role read or write a key, a prefix or a range
+    #[command(after_help = "Examples:
+  quorate role grant shop readwrite shop/ --prefix
+  quorate role grant shop read config/mode
+  quorate role grant archive read logs/2024 --to logs/2026")]
+    Grant {
+        /// The name of the role
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        role: String,
+        /// What it may do
+        #[arg(value_parser = ["read", "write", "readwrite"])]
+        access: String,
+        #[command(flatten)]
+        keys: KeyFlags,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
+    /// Take a permission from a role; name the keys as they were granted
+    #[command(after_help = "Examples:\n  quorate role revoke shop shop/ --prefix")]
+    Revoke {
+        /// The name of the role
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        role: String,
+        #[command(flatten)]
+        keys: KeyFlags,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RoleArgs {
+    /// The name of the role
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    role: String,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct RolesResponse {
+    roles: Vec<RoleInfo>,
+}
+
+impl RoleCmd {
+    pub(super) async fn run(self, console: &mut Console) -> Result<(), AdminError> {
+        let (Self::List(args)
+        | Self::Add(RoleArgs { args, .. })
+        | Self::Show(RoleArgs { args, .. })
+        | Self::Delete(RoleArgs { args, .. })
+        | Self::Grant { args, .. }
+        | Self::Revoke { args, .. }) = &self;
+        let mut session = AuthClient::new(args, console);
+        match self {
+            Self::Add(RoleArgs { role, .. }) => {
+                session.send_once(Method::POST, "/auth/roles", Some(json!({ "name": role }))).await?;
+                session.print_done(&format!("added the role {role}"), &json!({ "role": role }))
+            }
+            Self::List(_) => {
+                let RolesResponse { roles } = session.get("/auth/roles").await?;
+                let rows: Vec<_> = roles.iter().flat_map(RoleInfo::rows).collect();
+                let text = if rows.is_empty() { String::new() } else { table(&RoleInfo::HEAD, &rows) };
+                let names: String = roles.iter().map(|role| escape(&role.name) + "\n").collect();
+                session.print(&text, &json!({ "roles": roles }), &names)
+            }
+            Self::Show(RoleArgs { role, .. }) => {
+                let role: RoleInfo = session.get(&role_path(&role)).await?;
+                let raw: String = role.rows().iter().map(|row| row[1..].join("\t") + "\n").collect();
+                session.print(&table(&RoleInfo::HEAD, &role.rows()), &json!(role), &raw)
+            }
+            Self::Delete(RoleArgs { role, .. }) => {
+                session.send_once(Method::DELETE, &role_path(&role), None).await?;
+                session.print_done(&format!("deleted the role {role}"), &json!({ "role": role }))
+            }
+            Self::Grant { role, access, keys, .. } => {
+                let keys = keys.keys()?;
+                let target = format!("{}/permissions?{}", role_path(&role), keys.query());
+                session.send_once(Method::PUT, &target, Some(json!({ "access": access }))).await?;
+                let verb = if access == "readwrite" { "read and write" } else { &access };
+                let line = format!("the role {role} may {verb} {}", keys.describe());
+                session.print_done(&line, &json!({ "role": role, "permission": PermissionInfo { access, keys } }))
+            }
+            Self::Revoke { role, keys, .. } => {
+                let keys = keys.keys()?;
+                session
+                    .send_once(Method::DELETE, &format!("{}/permissions?{}", role_path(&role), keys.query()), None)
+                    .await?;
+                let line = format!("the role {role} has lost its permission for {}", keys.describe());
+                session.print_done(&line, &json!({ "role": role, "permission": keys }))
+            }
+        }
+    }
+}

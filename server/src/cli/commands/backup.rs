@@ -1,0 +1,213 @@
+//! `quorate backup` and `quorate restore`.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use bytes::Bytes;
+use futures_util::{TryStreamExt, stream};
+use quorate::{RestoreError, Storage, exit_code};
+use quorate_core::snapshot::{BackupVerifier, SnapshotError};
+
+use super::atomic_file::AtomicFile;
+use super::etcd_files;
+use crate::cli::common::{AdminError, ProgressLine, WithExitCode, bytes_progress, pluralize};
+use crate::client::{self, Endpoint, Endpoints};
+use crate::config::ServerConfig;
+use crate::util::address::Address;
+use crate::util::{terminal, units};
+
+/// How many bytes of a backup are read at once.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Why a backup was not made or not restored: one line, and an exit code.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The file exists already, or cannot be read or written.
+    #[error("{}: {error}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// What went wrong.
+        error: io::Error,
+    },
+    /// No node answers at the address.
+    #[error("{0}; set --api to the API of a running node")]
+    NoAnswer(String),
+    /// The node refused to give a backup.
+    #[error("{0}")]
+    Refused(String),
+    /// The node sent a backup that is incomplete or damaged.
+    #[error("the backup that {0} sent is incomplete or damaged: {1}; try again")]
+    NotWhole(Address, String),
+    /// The backup cannot be restored.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+}
+
+impl BackupError {
+    /// The exit code for the process.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::Restore(error) => error.exit_code(),
+            _ => exit_code::FAILED,
+        }
+    }
+}
+
+/// Writes a backup from a node to a new file, which appears under its name only when it is complete and durable. If `to` is
+/// `-`, the backup goes to the standard output. If `stale`, it has what that node has, and needs no quorum. Returns what to print.
+///
+/// # Errors
+/// See [`BackupError`].
+pub async fn back_up(api: &Endpoints, to: &Path, stale: bool) -> Result<String, BackupError> {
+    save(api, to, stale).await.map_err(|coded| coded.error)
+}
+
+/// [`back_up`], with an exit code.
+pub(crate) async fn save(api: &Endpoints, to: &Path, stale: bool) -> Result<String, WithExitCode<BackupError>> {
+    let api = &api.first_reachable().await;
+    let failed = |error| BackupError::File { path: to.to_owned(), error };
+    if to == Path::new("-") {
+        if io::stdout().is_terminal() {
+            return Err(failed(io::Error::other(terminal::BINARY_TO_TERMINAL)).into());
+        }
+        let taken = download(api, stale, &mut io::stdout(), failed).await?;
+        io::stdout().flush().map_err(failed)?;
+        // Standard output has the backup.
+        let _ = writeln!(io::stderr(), "{taken}");
+        return Ok(String::new());
+    }
+    if to.is_dir() {
+        return Err(failed(io::Error::other("this is a directory; add --keep N, or name a file")).into());
+    }
+    let mut new = AtomicFile::create(to).map_err(failed)?;
+    let taken = download(api, stale, &mut new.file, failed).await?;
+    new.commit().map_err(failed)?;
+    Ok(format!("{}: {taken}\n", to.display()))
+}
+
+/// Writes a backup as it arrives, and returns a description of it. After an error, what was written is not a complete backup.
+async fn download(
+    api: &Endpoint,
+    stale: bool,
+    file: &mut impl Write,
+    failed: impl Fn(io::Error) -> BackupError,
+) -> Result<String, WithExitCode<BackupError>> {
+    // No line of progress may overwrite the question for a password.
+    api.authorization().await.map_err(request_failed)?;
+    let incomplete = |error: SnapshotError| match error {
+        SnapshotError::UnknownVersion { .. } => BackupError::Refused(format!("the backup that {api} sent: {error}")),
+        _ => BackupError::NotWhole(api.address().clone(), error.to_string()),
+    };
+    let (mut count, len, mut bad) = (BackupKeyCounter::default(), AtomicU64::new(0), None);
+    let target = if stale { "/cluster/snapshot?consistency=stale" } else { "/cluster/snapshot" };
+    let taken = client::download(api, target, |bytes| {
+        len.fetch_add(bytes.len() as u64, Relaxed);
+        count.push(bytes).map_err(|error| io::Error::other(bad.insert(error).to_string()))?;
+        file.write_all(bytes)
+    });
+    let line = || match len.load(Relaxed) {
+        0 => format!("waiting for {api} to begin the backup"),
+        bytes => format!("received {} from {api}", units::bytes(bytes)),
+    };
+    let taken = ProgressLine::during(taken, line).await;
+    if let Some(error) = bad {
+        return Err(incomplete(error).into());
+    }
+    match taken {
+        Ok(None) => {}
+        Ok(Some(response)) => {
+            if let Some(denial) = AdminError::from_auth_failure(&response) {
+                return Err(WithExitCode::of(&denial, BackupError::Refused));
+            }
+            let advice =
+                if response.lacks_quorum() { "; --stale saves what one node has, without a quorum" } else { "" };
+            return Err(BackupError::Refused(format!("{} ({}){advice}", response.detail(), response.status)).into());
+        }
+        Err(client::ClientError::Sink(error)) => return Err(failed(error).into()),
+        Err(error) => return Err(request_failed(error)),
+    }
+    count.verifier.finish().map_err(incomplete)?;
+    Ok(format!("{}, {} bytes", count.describe(), len.into_inner()))
+}
+
+fn request_failed(error: client::ClientError) -> WithExitCode<BackupError> {
+    match AdminError::from_credentials(&error) {
+        Some(denial) => WithExitCode::of(&denial, BackupError::Refused),
+        None => BackupError::NoAnswer(error.to_string()).into(),
+    }
+}
+
+/// Counts the keys of clients in a backup. Its other pairs are the history, leases, and the store's own.
+#[derive(Default)]
+struct BackupKeyCounter {
+    verifier: BackupVerifier,
+    contents: quorate_kv::Contents,
+}
+
+impl BackupKeyCounter {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
+        self.verifier.push_and_visit_pairs(bytes, |row, value| self.contents.add(row, value))
+    }
+
+    fn describe(&self) -> String {
+        pluralize(self.contents.keys, "key")
+    }
+}
+
+/// Creates the data directory of a node from a backup. The node is the only member of a new cluster. Returns what to print.
+///
+/// # Errors
+/// See [`BackupError`].
+// In a box for the same reason as `serve`.
+pub fn restore_from<'a>(
+    path: &'a Path,
+    config: &'a ServerConfig,
+) -> Pin<Box<dyn Future<Output = Result<String, BackupError>> + 'a>> {
+    Box::pin(restore(path, config))
+}
+
+async fn restore(path: &Path, config: &ServerConfig) -> Result<String, BackupError> {
+    let failed = |error| BackupError::File { path: path.to_owned(), error };
+    if let Some(advice) = etcd_files::advice(path) {
+        return Err(failed(io::Error::other(advice)));
+    }
+    let file = File::open(path).map_err(failed)?;
+    let (all, read) = (file.metadata().map_or(0, |metadata| metadata.len()), AtomicU64::new(0));
+    let chunks = stream::try_unfold(file, next_chunk);
+    let mut count = BackupKeyCounter::default();
+    let chunks = chunks.inspect_ok(|chunk| {
+        read.fetch_add(chunk.len() as u64, Relaxed);
+        // The restore finds the same damage, and reports it.
+        let _ = count.push(chunk);
+    });
+    let line = || match read.load(Relaxed) {
+        bytes if bytes == all && all > 0 => format!("read all {}; making the data durable", units::bytes(all)),
+        bytes => format!("restored {}", bytes_progress(bytes, all)),
+    };
+    let restored = ProgressLine::during(
+        quorate::restore_with_layout(&config.node_config(&[]), quorate::StateMachine::layout(&quorate_kv::Kv), chunks),
+        line,
+    )
+    .await?;
+    let (keys, cluster, node) = (count.describe(), restored.cluster_id, restored.node_id);
+    let location =
+        if let Storage::Dir(dir) = &config.storage { format!(" in {}", dir.display()) } else { String::new() };
+    Ok(format!(
+        "restored {keys} as node {node}{location}, the only member of the new cluster {cluster}; start this node, then start the others with \
+         empty data directories: do not restore the backup on them\n"
+    ))
+}
+
+/// Reads on another thread: the file may be a pipe whose writer is slow. A backup that ends too early lacks its trailer, and is refused for that.
+async fn next_chunk(file: File) -> io::Result<Option<(Bytes, File)>> {
+    let read = tokio::task::spawn_blocking(move || {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        (&file).take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
+        Ok((!chunk.is_empty()).then(|| (Bytes::from(chunk), file)))
+    });
+    read.await?
+}

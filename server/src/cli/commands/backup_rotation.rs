@@ -1,0 +1,112 @@
+//! `quorate backup DIR --keep N`: backups that are named by their time, of which the newest stay. For timers, and for images without a shell.
+
+use std::fs;
+use std::io;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use super::backup::{BackupError, save};
+use crate::cli::common::WithExitCode;
+use crate::client::Endpoints;
+use crate::util::units::date;
+
+/// The name of a backup, with 0 for each digit. So the order of the names is that of the times. No other file is ever removed.
+const NAME: &str = "quorate-0000-00-00T000000Z.backup";
+/// A part of a backup that has not grown for this long was left by a process that was killed.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+
+/// See the [module](self).
+#[derive(Clone, Debug)]
+pub(crate) struct BackupRotation {
+    pub(crate) dir: PathBuf,
+    pub(crate) keep: NonZeroUsize,
+    pub(crate) api: Endpoints,
+    pub(crate) stale: bool,
+}
+
+impl BackupRotation {
+    /// Adds a backup. Old ones are removed only when it is complete and durable. Returns what to print.
+    pub(crate) async fn run(&self) -> Result<String, WithExitCode<BackupError>> {
+        let failed = |error| BackupError::File { path: self.dir.clone(), error };
+        if !self.dir.is_dir() {
+            return Err(failed(io::Error::other(
+                "with --keep this must be a directory; create it, or mount its volume",
+            ))
+            .into());
+        }
+        // First, since they may have filled the disk.
+        remove_abandoned(&self.dir).map_err(failed)?;
+        if self.dir.join(name_now()).exists() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        let name = name_now();
+        let mut output = save(&self.api, &self.dir.join(&name), self.stale).await?;
+        for old in expired(names_in(&self.dir).map_err(failed)?, &name, self.keep) {
+            let path = self.dir.join(old);
+            remove(&path).map_err(|error| {
+                let error =
+                    io::Error::other(format!("{name} is complete, but this old backup cannot be removed: {error}"));
+                BackupError::File { path: path.clone(), error }
+            })?;
+            output += &format!("removed {}\n", path.display());
+        }
+        Ok(output)
+    }
+}
+
+fn name_now() -> String {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    format!("quorate-{}.backup", date(now.as_secs()).replace(':', ""))
+}
+
+fn is_rotated_name(name: &str) -> bool {
+    name.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(NAME.bytes())
+}
+
+/// The backups to remove. The `new` one always stays, also if the clock was set back.
+fn expired(mut names: Vec<String>, new: &str, keep: NonZeroUsize) -> Vec<String> {
+    names.retain(|name| is_rotated_name(name) && name != new);
+    names.sort();
+    names.truncate(names.len().saturating_sub(keep.get() - 1));
+    names
+}
+
+fn remove_abandoned(dir: &Path) -> io::Result<()> {
+    let is_part = |name: &String| name.ends_with(".part") && name.get(..NAME.len()).is_some_and(is_rotated_name);
+    for path in names_in(dir)?.into_iter().filter(is_part).map(|name| dir.join(name)) {
+        let idle = path.metadata().and_then(|file| file.modified()).ok().and_then(|time| time.elapsed().ok());
+        if idle.is_some_and(|idle| idle > ABANDONED_AFTER) {
+            remove(&path)?;
+        }
+    }
+    Ok(())
+}
+
+fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+    fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+}
+
+/// Another process that adds to the series may have been faster.
+fn remove(path: &Path) -> io::Result<()> {
+    fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rotation_removes_oldest_backups_and_keeps_the_new_one() {
+        assert!(is_rotated_name(&name_now()), "{}", name_now());
+        let of = |year| format!("quorate-{year}-01-01T000000Z.backup");
+        let others = ["monday.backup".to_owned(), of(2000) + ".part", of(200)];
+        let names = [[2003, 2001, 2002].map(of), others].concat();
+        for (new, keep, gone) in
+            [(2003, 1, &[2001, 2002][..]), (2003, 2, &[2001]), (2003, 3, &[]), (2003, 9, &[]), (2001, 2, &[2002])]
+        {
+            let gone: Vec<_> = gone.iter().copied().map(of).collect();
+            assert_eq!(expired(names.clone(), &of(new), NonZeroUsize::new(keep).expect("not 0")), gone);
+        }
+    }
+}

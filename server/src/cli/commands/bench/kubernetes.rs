@@ -1,0 +1,299 @@
+//! The load that Kubernetes puts on etcd's API: updates on the condition of a key's revision, a watcher with previous values at each node, and
+//! whole lists in pages at one revision.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use axum::http::{HeaderMap, header};
+use bytes::{Buf, Bytes};
+use prost::Message;
+use quorate_kv::api::{
+    Compare, CompareTarget, Event, Operand, PutRequest, RangeRequest, RangeResponse, Request, RequestOp, Response,
+    TxnRequest, TxnResponse,
+};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, sleep_until, timeout_at};
+use tonic::{Code, Status};
+
+use super::stats::{BenchOp, BenchStats, eprint_line};
+use super::{Bench, BenchError, ClientTasks, PREFIX, RETRY_DELAY, not_connected};
+use crate::cli::common::{AdminError, WithExitCode};
+use crate::client::{Endpoint, GrpcChannel};
+
+/// The least key after all that have the prefix.
+const PREFIX_END: &str = "bench.";
+const PAGE_KEYS: i64 = 500;
+/// The keys are first written in transactions of so many keys, or about so many bytes.
+const FILL_KEYS: usize = 32;
+const FILL_BYTES: usize = 512 << 10;
+/// So long after the last update, watchers and a list may still finish.
+const GRACE: Duration = Duration::from_secs(5);
+/// The revision of each key is kept in memory.
+const KEYS_MAX: u64 = 100_000_000;
+/// So often one of those sent again to a node that is overloaded.
+const FILL_RETRIES: usize = 100;
+
+/// What all clients share.
+struct KubernetesLoad {
+    bench: Arc<Bench>,
+    nodes: Vec<NodeChannels>,
+    /// The revision that last changed each key, as far as it is known, and the newest of all.
+    revisions: Vec<AtomicI64>,
+    newest: AtomicI64,
+    /// A value begins with the microseconds from then to its request.
+    started: Instant,
+}
+
+/// The connections to one node. As in Kubernetes, watches and lists do not share the flow control of updates.
+struct NodeChannels {
+    updates: GrpcChannel,
+    watches: GrpcChannel,
+    lists: GrpcChannel,
+    metadata: HeaderMap,
+}
+
+pub(super) async fn start(
+    bench: &Arc<Bench>,
+    api: &[Endpoint],
+) -> Result<(Arc<BenchStats>, ClientTasks), WithExitCode<BenchError>> {
+    if bench.keys > KEYS_MAX || bench.value_bytes < 8 || bench.reads > 0 {
+        let why = format!("--load kubernetes takes at most {KEYS_MAX} keys, values of 8 bytes or more, and no --reads");
+        return Err(BenchError::Nothing(why).into());
+    }
+    let mut nodes = Vec::new();
+    for to in api {
+        let open = async || GrpcChannel::open(to, usize::MAX).await.map_err(not_connected);
+        let authorization = to.authorization().await.map_err(not_connected)?;
+        let metadata = authorization.into_iter().map(|value| (header::AUTHORIZATION, value)).collect();
+        nodes.push(NodeChannels { updates: open().await?, watches: open().await?, lists: open().await?, metadata });
+    }
+    let revisions = (0..bench.keys).map(|_| AtomicI64::default()).collect();
+    let load =
+        Arc::new(KubernetesLoad { bench: bench.clone(), nodes, revisions, newest: 0.into(), started: Instant::now() });
+    eprint_line(format_args!("writing {} keys", bench.keys));
+    let filled: JoinSet<_> = (0..bench.clients as usize).map(|client| load.clone().fill(client)).collect();
+    filled
+        .join_all()
+        .await
+        .into_iter()
+        .collect::<Result<(), _>>()
+        .map_err(|error| BenchError::Nothing(status_text(&error)))?;
+    eprint_line(format_args!("wrote them in {:.1} s", load.started.elapsed().as_secs_f64()));
+
+    let (stats, mut clients) = (bench.start_stats(), ClientTasks::new());
+    let (ends, after) = (stats.end, load.newest.load(Relaxed));
+    // Work with an operation has to finish after the run; other work is dropped at its end.
+    let mut spawn = |finishes: Option<BenchOp>, work: futures_util::future::BoxFuture<'static, ()>| {
+        let (stats, until) = (stats.clone(), if finishes.is_some() { ends + GRACE } else { ends });
+        clients.spawn(async move {
+            if let (Err(_), Some(operation)) = (timeout_at(until.into(), work).await, finishes) {
+                let why = format!("a watcher or a list had not finished {} s after the run", GRACE.as_secs());
+                stats.add(operation, Duration::ZERO, Err(why));
+            }
+            Ok::<_, AdminError>(())
+        });
+    };
+    for node in 0..api.len() {
+        spawn(Some(BenchOp::Event), Box::pin(load.clone().watch(node, after, stats.clone())));
+    }
+    (0..bench.clients as usize).for_each(|client| spawn(None, Box::pin(load.clone().update(client, stats.clone()))));
+    if bench.list_every > 0 {
+        spawn(Some(BenchOp::List), Box::pin(load.clone().list(stats.clone())));
+    }
+    if let Some(seconds) = bench.compact_every {
+        spawn(None, Box::pin(load.compact(Duration::from_secs(seconds.into()), stats.clone())));
+    }
+    Ok((stats, clients))
+}
+
+impl KubernetesLoad {
+    /// Writes this client's share of the keys.
+    async fn fill(self: Arc<Self>, client: usize) -> Result<(), Status> {
+        let batch = (FILL_BYTES / self.bench.value_bytes as usize).clamp(1, FILL_KEYS);
+        for (known, first) in
+            self.revisions.chunks(batch).zip((0..).step_by(batch)).skip(client).step_by(self.bench.clients as usize)
+        {
+            let request = TxnRequest {
+                success: (first..first + known.len()).map(|key| self.put(key)).collect(),
+                ..TxnRequest::default()
+            };
+            let mut retries = 0..FILL_RETRIES;
+            let revision = loop {
+                match self.txn(client, request.clone()).await {
+                    Ok(response) => break response.header.unwrap_or_default().revision,
+                    Err(error) => {
+                        let is_transient =
+                            error.code() == Code::Unavailable || error.message().ends_with("too many requests");
+                        retries.next().filter(|_| is_transient).ok_or(error)?;
+                    }
+                }
+                sleep(RETRY_DELAY).await;
+            };
+            known.iter().for_each(|known| known.store(revision, Relaxed));
+        }
+        Ok(())
+    }
+
+    /// At a fixed rate, the latency of an update counts from the time when it was due, so that a stall is not hidden.
+    async fn update(self: Arc<Self>, client: usize, stats: Arc<BenchStats>) {
+        let mut rng = SmallRng::seed_from_u64(client as u64);
+        for number in (client as u64..).step_by(self.bench.clients as usize) {
+            let due = self.bench.rate.map(|rate| stats.start + Duration::from_secs(number) / rate);
+            if let Some(due) = due {
+                sleep_until(due.into()).await;
+            }
+            let (key, start) = (rng.random_range(0..self.revisions.len()), due.unwrap_or_else(Instant::now));
+            match self.update_key(client, key).await {
+                Ok(true) => stats.record(BenchOp::Update, start, Ok(())),
+                // Another client was faster.
+                Ok(false) => {}
+                Err(error) => {
+                    stats.record(BenchOp::Update, start, Err(status_text(&error)));
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// Returns whether the key had the revision that was known.
+    async fn update_key(&self, client: usize, number: usize) -> Result<bool, Status> {
+        let (key, known) = (Bytes::from(self.bench.key(number as u64)), &self.revisions[number]);
+        let (target, operand) = (CompareTarget::Mod.into(), Some(Operand::ModRevision(known.load(Relaxed))));
+        let request = TxnRequest {
+            compare: vec![Compare { key: key.clone(), target, operand, ..Compare::default() }],
+            success: vec![self.put(number)],
+            failure: vec![Request::Range(RangeRequest { key, ..RangeRequest::default() }).into()],
+        };
+        let response = self.txn(client, request).await?;
+        let revision = match response.responses.first().and_then(|op| op.response.as_ref()) {
+            Some(Response::Range(found)) => found.kvs.first().map_or(0, |kv| kv.mod_revision),
+            _ => response.header.unwrap_or_default().revision,
+        };
+        known.store(revision, Relaxed);
+        Ok(response.succeeded)
+    }
+
+    fn put(&self, number: usize) -> RequestOp {
+        let mut value = vec![b'x'; self.bench.value_bytes as usize];
+        value[..8].copy_from_slice(&(self.started.elapsed().as_micros() as u64).to_le_bytes());
+        let (key, value) = (self.bench.key(number as u64).into(), value.into());
+        Request::Put(PutRequest { key, value, ..PutRequest::default() }).into()
+    }
+
+    async fn txn(&self, client: usize, request: TxnRequest) -> Result<TxnResponse, Status> {
+        let node = &self.nodes[client % self.nodes.len()];
+        let response: TxnResponse = node.updates.unary("/etcdserverpb.KV/Txn", node.metadata.clone(), request).await?;
+        self.newest.fetch_max(response.header.unwrap_or_default().revision, Relaxed);
+        Ok(response)
+    }
+
+    /// Ends when it has all updates of the run.
+    async fn watch(self: Arc<Self>, node: usize, after: i64, stats: Arc<BenchStats>) {
+        let create =
+            WatchCreate { key: PREFIX.into(), range_end: PREFIX_END.into(), start_revision: after + 1, prev_kv: true };
+        let (node, request, mut seen) = (&self.nodes[node], WatchRequest { create: Some(create) }, after);
+        let watched = async {
+            let mut responses =
+                node.watches.stream("/etcdserverpb.Watch/Watch", node.metadata.clone(), request).await?;
+            while Instant::now() < stats.end || seen < self.newest.load(Relaxed) {
+                let Ok(response) = tokio::time::timeout(RETRY_DELAY, responses.message()).await else { continue };
+                let response = response?.filter(|response: &WatchResponse| !response.canceled);
+                let response = response
+                    .ok_or_else(|| Status::aborted("a watcher was canceled: it has fallen behind the history"))?;
+                for mut kv in response.events.into_iter().filter_map(|event| event.kv) {
+                    let sent = kv
+                        .value
+                        .try_get_u64_le()
+                        .ok()
+                        .and_then(|us| self.started.checked_add(Duration::from_micros(us)));
+                    sent.inspect(|sent| stats.record(BenchOp::Event, *sent, Ok(())));
+                    seen = kv.mod_revision;
+                }
+            }
+            Ok(())
+        };
+        if let Err(error) = watched.await {
+            stats.add(BenchOp::Event, Duration::ZERO, Err(status_text(&error)));
+        }
+    }
+
+    async fn list(self: Arc<Self>, stats: Arc<BenchStats>) {
+        for node in self.nodes.iter().cycle().take_while(|_| Instant::now() < stats.end) {
+            let start = Instant::now();
+            let outcome = list_at(node).await.map_err(|error| status_text(&error));
+            // A list may take longer than the warm-up and the run together.
+            stats.add(BenchOp::List, start.elapsed(), outcome);
+            sleep(
+                Duration::from_secs(self.bench.list_every.into())
+                    .min(stats.end.saturating_duration_since(Instant::now())),
+            )
+            .await;
+        }
+    }
+
+    /// As Kubernetes does, each compaction drops what was there at the one before.
+    async fn compact(self: Arc<Self>, every: Duration, stats: Arc<BenchStats>) {
+        loop {
+            let (node, request) = (&self.nodes[0], CompactRequest { revision: self.newest.load(Relaxed) });
+            sleep(every).await;
+            let start = Instant::now();
+            let outcome = node.updates.unary("/etcdserverpb.KV/Compact", node.metadata.clone(), request).await;
+            stats.record(BenchOp::Compact, start, outcome.map_err(|error| status_text(&error)));
+        }
+    }
+}
+
+async fn list_at(node: &NodeChannels) -> Result<(), Status> {
+    let mut request =
+        RangeRequest { key: PREFIX.into(), range_end: PREFIX_END.into(), limit: PAGE_KEYS, ..RangeRequest::default() };
+    loop {
+        let page: RangeResponse =
+            node.lists.unary("/etcdserverpb.KV/Range", node.metadata.clone(), request.clone()).await?;
+        let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(()) };
+        request.key = [&last.key[..], &[0]].concat().into();
+        if request.revision == 0 {
+            request.revision = page.header.unwrap_or_default().revision;
+        }
+    }
+}
+
+fn status_text(error: &Status) -> String {
+    format!("{} ({:?})", error.message(), error.code())
+}
+
+// Of etcd's messages, the fields that are needed here.
+
+#[derive(Message)]
+struct WatchRequest {
+    #[prost(message, optional, tag = "1")]
+    create: Option<WatchCreate>,
+}
+
+#[derive(Message)]
+struct WatchCreate {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    range_end: String,
+    #[prost(int64, tag = "3")]
+    start_revision: i64,
+    #[prost(bool, tag = "6")]
+    prev_kv: bool,
+}
+
+#[derive(Message)]
+struct WatchResponse {
+    #[prost(bool, tag = "4")]
+    canceled: bool,
+    #[prost(message, repeated, tag = "11")]
+    events: Vec<Event>,
+}
+
+#[derive(Message)]
+struct CompactRequest {
+    #[prost(int64, tag = "1")]
+    revision: i64,
+}

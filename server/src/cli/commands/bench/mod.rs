@@ -1,0 +1,166 @@
+//! `quorate bench`: measures how fast a running cluster responds to many clients, each with one request under way.
+
+mod kubernetes;
+mod rest;
+mod stats;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum, value_parser};
+use tokio::task::JoinSet;
+
+use self::stats::{BenchStats, eprint_line, table};
+use crate::cli::common::{AdminError, AuthFlags, WithExitCode};
+use crate::client::{ClientError, Endpoints, Url};
+use crate::util::comma_list::{CommaList, items};
+
+/// How long a client waits after an error.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The prefix of every key.
+const PREFIX: &str = "bench-";
+
+/// The tasks of a load. One fails if its client is not let in: measuring that is of no use.
+type ClientTasks = JoinSet<Result<(), AdminError>>;
+
+/// The load, and the nodes that get it.
+#[derive(Clone, Debug, Args)]
+pub struct Bench {
+    /// Addresses of the API, separated by commas; the clients are spread over them
+    #[arg(long, env = "QUORATE_API", value_name = "ADDR,…", default_value = "127.0.0.1:8080")]
+    api: Vec<CommaList<Url>>,
+    /// What the clients do
+    #[arg(long, value_enum, default_value_t = WorkloadKind::Rest)]
+    load: WorkloadKind,
+    /// Clients: each has one request under way
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=10_000))]
+    clients: u32,
+    /// How long to measure, in seconds
+    #[arg(long, value_name = "S", default_value_t = 10, value_parser = value_parser!(u64).range(1..=86_400))]
+    seconds: u64,
+    /// How long the clients work before anything is counted, in seconds
+    #[arg(long, value_name = "S", default_value_t = 2, value_parser = value_parser!(u64).range(0..=3_600))]
+    warm_up: u64,
+    /// Share of reads among the operations, in percent; if it is not 0, all keys are written first
+    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = value_parser!(u32).range(0..=100))]
+    reads: u32,
+    /// Consistency of the reads
+    #[arg(long, value_enum, default_value_t = ReadConsistency::Linearizable)]
+    consistency: ReadConsistency,
+    /// Number of keys, all equally likely; they are called bench-… and stay in the store
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u64).range(1..))]
+    keys: u64,
+    /// Size of a key, in bytes
+    #[arg(long, value_name = "BYTES", default_value_t = 32, value_parser = value_parser!(u32).range(26..=1_024))]
+    key_bytes: u32,
+    /// Size of a value, a JSON string, in bytes
+    #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = value_parser!(u32).range(2..=(64 << 20)))]
+    value_bytes: u32,
+    /// With --load kubernetes: updates in a second, instead of as many as possible
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    rate: Option<u32>,
+    /// With --load kubernetes: the pause between two lists, in seconds; 0 is no lists
+    #[arg(long, value_name = "S", default_value_t = 10)]
+    list_every: u16,
+    /// With --load kubernetes: compact the history of the whole store this often, in seconds
+    #[arg(long, value_name = "S", value_parser = value_parser!(u16).range(1..))]
+    compact_every: Option<u16>,
+    /// Print JSON instead of a table
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    auth: Box<AuthFlags>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum WorkloadKind {
+    /// Puts and gets by REST, on a connection for each client
+    Rest,
+    /// As Kubernetes uses etcd's API: conditional updates, a watcher at each node, and whole lists in pages of 500
+    Kubernetes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum ReadConsistency {
+    Linearizable,
+    Stale,
+}
+
+/// Why there is no result.
+#[derive(Debug, thiserror::Error)]
+pub enum BenchError {
+    /// A node cannot be reached.
+    #[error("{0}; set --api to the API of running nodes")]
+    Unreachable(String),
+    /// No operation succeeded. With the first error.
+    #[error("no operation succeeded: {0}")]
+    Nothing(String),
+}
+
+impl Bench {
+    /// Runs the load, prints its progress on stderr, and returns what to print at the end.
+    ///
+    /// # Errors
+    /// See [`BenchError`].
+    pub async fn run(self) -> Result<String, BenchError> {
+        self.measure().await.map_err(|coded| coded.error)
+    }
+
+    /// [`Self::run`], with an exit code.
+    pub(crate) async fn measure(self) -> Result<String, WithExitCode<BenchError>> {
+        let api = Endpoints::new(items(self.api.clone()), self.auth.credentials());
+        let api = api.expect("no list is empty").reachable().await;
+        let bench = Arc::new(self);
+        let (stats, mut clients) = match bench.load {
+            WorkloadKind::Rest => rest::start(&bench, &api).await?,
+            WorkloadKind::Kubernetes => kubernetes::start(&bench, &api).await?,
+        };
+        let progress = tokio::spawn(stats.clone().show_progress(bench.warm_up, bench.seconds));
+        let mut denial = None;
+        while denial.is_none()
+            && let Some(ended) = clients.join_next().await
+        {
+            denial = ended.expect("no client panics").err();
+        }
+        progress.abort();
+        denial.map_or(Ok(()), |denial| Err(WithExitCode::of(&denial, BenchError::Nothing)))?;
+        let rows = stats.rows(bench.clients).map_err(BenchError::Nothing)?;
+        stats.first_error().inspect(|error| eprint_line(format_args!("the first error: {error}")));
+        Ok(if bench.json { serde_json::to_string(&rows).expect("rows are JSON") + "\n" } else { table(&rows) })
+    }
+
+    /// The warm-up begins now.
+    fn start_stats(&self) -> Arc<BenchStats> {
+        Arc::new(BenchStats::new(Duration::from_secs(self.warm_up), Duration::from_secs(self.seconds)))
+    }
+
+    fn key(&self, number: u64) -> String {
+        format!("{PREFIX}{number:0width$}", width = self.key_bytes as usize - PREFIX.len())
+    }
+
+    fn value(&self) -> String {
+        format!("\"{}\"", "x".repeat(self.value_bytes as usize - 2))
+    }
+}
+
+fn not_connected(error: ClientError) -> WithExitCode<BenchError> {
+    match AdminError::from_credentials(&error) {
+        Some(denial) => WithExitCode::of(&denial, BenchError::Nothing),
+        None => BenchError::Unreachable(error.to_string()).into(),
+    }
+}
+
+#[test]
+fn keys_and_values_have_the_configured_size() {
+    #[derive(clap::Parser)]
+    struct Line {
+        #[command(flatten)]
+        bench: Bench,
+    }
+    let Line { bench } = clap::Parser::parse_from(["bench", "--key-bytes", "26", "--value-bytes", "9"]);
+    assert_eq!(bench.value(), "\"xxxxxxx\"");
+    assert_eq!(
+        [7, u64::MAX].map(|number| bench.key(number)),
+        ["bench-00000000000000000007", "bench-18446744073709551615"]
+    );
+}

@@ -1,0 +1,129 @@
+//! The load of puts and gets by REST.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::body::Body;
+use axum::http::{HeaderValue, Method, Request};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use tokio::task::JoinSet;
+
+use super::stats::{BenchOp, BenchStats, eprint_line};
+use super::{Bench, BenchError, ClientTasks, RETRY_DELAY, ReadConsistency, not_connected};
+use crate::cli::common::{AdminError, WithExitCode};
+use crate::client::{ClientError, Connection, Endpoint};
+
+/// How long to wait for a response: longer than any node takes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) async fn start(
+    bench: &Arc<Bench>,
+    api: &[Endpoint],
+) -> Result<(Arc<BenchStats>, ClientTasks), WithExitCode<BenchError>> {
+    let mut connections = Vec::new();
+    for client in 0..bench.clients as usize {
+        let mut opened = BenchClient::open(&api[client % api.len()]).await.map_err(not_connected)?;
+        // Each node checks the password once, and not for all clients at the same time.
+        if client < api.len() && opened.authorization.is_some() {
+            let denial =
+                opened.exchange(&Method::GET, "/auth/me", None).await.err().filter(AdminError::is_auth_failure);
+            denial.map_or(Ok(()), |denial| Err(WithExitCode::of(&denial, BenchError::Nothing)))?;
+        }
+        connections.push(opened);
+    }
+    if bench.reads > 0 {
+        eprint_line(format_args!("writing {} keys", bench.keys));
+        connections = fill(bench, connections).await.map_err(|error| WithExitCode::of(&error, BenchError::Nothing))?;
+    }
+    let stats = bench.start_stats();
+    let clients = (0..).zip(connections).map(|(number, client)| work(bench.clone(), number, client, stats.clone()));
+    Ok((stats.clone(), clients.collect()))
+}
+
+/// Writes every key once.
+async fn fill(bench: &Arc<Bench>, connections: Vec<BenchClient>) -> Result<Vec<BenchClient>, AdminError> {
+    let mut clients = JoinSet::new();
+    for (number, mut connection) in (0..).zip(connections) {
+        let (bench, value) = (bench.clone(), bench.value());
+        clients.spawn(async move {
+            for key in (number..bench.keys).step_by(bench.clients as usize) {
+                connection.exchange(&Method::PUT, &format!("/kv/{}", bench.key(key)), Some(&value)).await?;
+            }
+            Ok(connection)
+        });
+    }
+    clients.join_all().await.into_iter().collect()
+}
+
+async fn work(
+    bench: Arc<Bench>,
+    number: u64,
+    mut client: BenchClient,
+    stats: Arc<BenchStats>,
+) -> Result<(), AdminError> {
+    let (mut rng, value) = (SmallRng::seed_from_u64(number), bench.value());
+    let of_reads = if bench.consistency == ReadConsistency::Stale { "?consistency=stale" } else { "" };
+    while Instant::now() < stats.end {
+        let (operation, method, query, body) = match rng.random_range(0..100) < bench.reads {
+            true => (BenchOp::Get, Method::GET, of_reads, None),
+            false => (BenchOp::Put, Method::PUT, "", Some(&*value)),
+        };
+        let (target, start) = (format!("/kv/{}{query}", bench.key(rng.random_range(0..bench.keys))), Instant::now());
+        let outcome = client.exchange_or_reopen(&method, &target, body).await;
+        if outcome.as_ref().is_err_and(AdminError::is_auth_failure) {
+            return outcome;
+        }
+        stats.record(operation, start, outcome.map_err(|error| error.to_string()));
+    }
+    Ok(())
+}
+
+/// One client's connection.
+struct BenchClient {
+    to: Endpoint,
+    connection: Connection,
+    authorization: Option<HeaderValue>,
+}
+
+impl BenchClient {
+    async fn open(to: &Endpoint) -> Result<Self, ClientError> {
+        let authorization = to.authorization().await?;
+        Ok(Self { to: to.clone(), connection: Connection::open(to).await?, authorization })
+    }
+
+    /// Sends a request, and reads the whole answer.
+    async fn exchange(&mut self, method: &Method, target: &str, body: Option<&str>) -> Result<(), AdminError> {
+        let body = body.map_or_else(Body::empty, |body| Body::from(body.to_owned()));
+        let request = Request::builder().method(method).uri(target).header("host", self.to.to_string());
+        let request = self.authorization.iter().fold(request, |request, value| request.header("authorization", value));
+        let request = request.header("content-type", "application/json").body(body).map_err(AdminError::new)?;
+        match tokio::time::timeout(REQUEST_TIMEOUT, self.connection.exchange(request, false)).await {
+            Err(_) => {
+                Err(AdminError::new(format!("{} gave no answer within {} s", self.to, REQUEST_TIMEOUT.as_secs())))
+            }
+            Ok(Err(error)) => Err(AdminError::from_credentials(&error).unwrap_or_else(|| AdminError::new(error))),
+            Ok(Ok(response)) if response.is_success() => Ok(()),
+            Ok(Ok(response)) => Err(AdminError::from_auth_failure(&response).unwrap_or_else(|| {
+                AdminError::new(format!("{}: {} ({})", self.to, response.detail(), response.status))
+            })),
+        }
+    }
+
+    /// Like `exchange`, but opens a new connection after an error.
+    async fn exchange_or_reopen(
+        &mut self,
+        method: &Method,
+        target: &str,
+        body: Option<&str>,
+    ) -> Result<(), AdminError> {
+        let outcome = self.exchange(method, target, body).await;
+        if outcome.is_err() {
+            tokio::time::sleep(RETRY_DELAY).await;
+            if let Ok(opened) = Self::open(&self.to).await {
+                *self = opened;
+            }
+        }
+        outcome
+    }
+}

@@ -1,0 +1,42 @@
+//! What these commands have in common.
+
+use serde::de::DeserializeOwned;
+
+use crate::cli::common::{AdminError, ClientArgs, Console, OutputFormat, eprint_line, table};
+
+/// The answer of a route; `None` if it was printed as JSON.
+pub(super) async fn fetch<T: DeserializeOwned>(
+    args: &ClientArgs,
+    target: &str,
+    console: &mut Console,
+) -> Result<Option<T>, AdminError> {
+    let mut cluster = args.cluster();
+    let response = cluster.get(target).await?;
+    match args.output {
+        OutputFormat::Json => console.json(&response.body).map(|()| None),
+        OutputFormat::Text | OutputFormat::Raw => cluster.parse(&response.body).map(Some),
+    }
+}
+
+/// For people a table with a sentence below it. Else only the rows, with tabs between their cells.
+pub(super) fn rows<const N: usize>(args: &ClientArgs, head: [&str; N], rows: &[[String; N]], sentence: &str) -> String {
+    match args.output {
+        OutputFormat::Raw => rows.iter().map(|row| row.join("\t") + "\n").collect(),
+        _ => format!("{}\n{sentence}\n", table(&head, rows)),
+    }
+}
+
+pub(super) fn warn_missing(missing: &[String]) {
+    if !missing.is_empty() {
+        eprint_line(&format!("quorate: no answer from {}: what came through there is left out", missing.join(", ")));
+    }
+}
+
+pub(super) fn consistency(stale: bool) -> &'static str {
+    if stale { "stale" } else { "linearizable" }
+}
+
+/// A client need not send a `User-Agent`.
+pub(super) fn agent(agent: &str) -> &str {
+    if agent.is_empty() { "-" } else { agent }
+}

@@ -1,0 +1,58 @@
+//! Why an import fails.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_kv::NotImported;
+
+use crate::cli::common::code;
+use crate::util::address::Address;
+
+/// One line, with the way out.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImportError {
+    #[error("{}: {}", .0.display(), .1)]
+    File(PathBuf, io::Error),
+    #[error("cannot write a temporary file: {0}; an import needs space for twice the size of all keys and values")]
+    Scratch(io::Error),
+    #[error("cannot connect to {0}: {1}; set --from to the client address of a running etcd")]
+    Connect(Address, io::Error),
+    #[error(
+        "no answer of etcd from {0}: {1}; check that etcd serves clients there. If it demands TLS, add --cacert, and perhaps --cert and --key"
+    )]
+    NoResponse(Address, String),
+    #[error("{0} demands a user and its password: {1}; check --user and --password-file")]
+    Unauthenticated(Address, String),
+    #[error("{0} does not let this user read all keys and leases; set --user to one with the role root")]
+    Forbidden(Address),
+    #[error("{0}")]
+    Tls(String),
+    #[error("{0}")]
+    Credentials(String),
+    #[error("{0} refuses: {1}; set --from to a voting member of a healthy cluster")]
+    Rejected(Address, String),
+    #[error("the source has compacted the revision that was being read; stop its clients, and try again")]
+    Compacted,
+    #[error("an answer of the source is too large: {0}")]
+    TooLarge(String),
+    #[error("the answers of the source do not fit together: {0}; set --from to another member")]
+    Inconsistent(&'static str),
+    #[error("{0}; change that in the source, and try again")]
+    NotImported(#[from] NotImported),
+}
+
+impl ImportError {
+    pub(crate) fn exit_code(&self) -> u8 {
+        match self {
+            Self::Unauthenticated(..) => code::UNAUTHENTICATED,
+            Self::Forbidden(_) => code::FORBIDDEN,
+            Self::Tls(_) => code::TLS,
+            Self::Credentials(_) => code::USAGE,
+            _ => code::FAILED,
+        }
+    }
+
+    pub(super) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::File(path.to_owned(), error)
+    }
+}

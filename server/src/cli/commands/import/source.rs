@@ -1,0 +1,162 @@
+//! The etcd that is imported: a client for the methods that log in, and read its keys and leases.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, HeaderValue};
+use prost::Message;
+use quorate_kv::api::{RangeRequest, RangeResponse, ResponseHeader};
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status};
+
+use super::error::ImportError;
+use crate::client::{ClientError, Endpoint, GrpcChannel, Secret};
+use crate::util::address::Address;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// An election in the source does not end an import.
+const RETRIES: u32 = 4;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+pub(super) struct EtcdSource {
+    address: Address,
+    channel: GrpcChannel,
+    credentials: Option<AuthenticateProto>,
+    /// Has the token, once there is one.
+    metadata: Mutex<HeaderMap>,
+}
+
+impl EtcdSource {
+    pub(super) async fn connect(from: &Endpoint) -> Result<Self, ImportError> {
+        let opened = timeout(CONNECT_TIMEOUT, Self::open(from)).await;
+        let opened = opened.map_err(|late| ImportError::Connect(from.address().clone(), late.into()))?;
+        opened.map_err(|error| match error {
+            ClientError::Connect(address, error) => ImportError::Connect(address, error),
+            error => ImportError::Tls(error.to_string()),
+        })
+    }
+
+    pub(super) async fn login(self, user: &str, password: &Secret) -> Result<Self, ImportError> {
+        let login = AuthenticateProto { name: user.to_owned(), password: password.text().to_owned() };
+        self.authenticate(&login).await?;
+        Ok(Self { credentials: Some(login), ..self })
+    }
+
+    /// The cluster, and a revision that has every write that it has acknowledged.
+    pub(super) async fn current_header(&self) -> Result<ResponseHeader, ImportError> {
+        let response =
+            self.range(RangeRequest { key: "\0".into(), count_only: true, ..RangeRequest::default() }).await?;
+        response.header.ok_or(ImportError::Inconsistent("one has no revision"))
+    }
+
+    pub(super) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, ImportError> {
+        self.call("/etcdserverpb.KV/Range", request).await
+    }
+
+    pub(super) async fn leases(&self) -> Result<BTreeSet<i64>, ImportError> {
+        let LeasesProto { leases } = self.call("/etcdserverpb.Lease/LeaseLeases", ()).await?;
+        Ok(leases.iter().map(|lease| lease.id).collect())
+    }
+
+    /// `None` if there is no such lease.
+    pub(super) async fn granted_ttl_s(&self, id: i64) -> Result<Option<i64>, ImportError> {
+        let TimeToLiveProto { granted_ttl } =
+            self.call("/etcdserverpb.Lease/LeaseTimeToLive", LeaseIdProto { id }).await?;
+        Ok((granted_ttl > 0).then_some(granted_ttl))
+    }
+
+    async fn open(from: &Endpoint) -> Result<Self, ClientError> {
+        let channel = GrpcChannel::open(from, RESPONSE_BYTES_MAX).await?;
+        Ok(Self { address: from.address().clone(), channel, credentials: None, metadata: Mutex::default() })
+    }
+
+    async fn authenticate(&self, login: &AuthenticateProto) -> Result<(), ImportError> {
+        let mut metadata = HeaderMap::new();
+        match self.channel.unary("/etcdserverpb.Auth/Authenticate", HeaderMap::new(), login.clone()).await {
+            Ok(TokenProto { token }) => {
+                let token =
+                    HeaderValue::try_from(token).map_err(|_| ImportError::Inconsistent("a token is no text"))?;
+                metadata.insert("token", token);
+            }
+            Err(status) if status.message().ends_with("authentication is not enabled") => {}
+            Err(status) => return Err(self.explain(&status)),
+        }
+        *self.metadata.lock().await = metadata;
+        Ok(())
+    }
+
+    async fn call<Q, A>(&self, method: &'static str, request: Q) -> Result<A, ImportError>
+    where
+        Q: Message + Clone + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut retries = 0..RETRIES;
+        loop {
+            let metadata = self.metadata.lock().await.clone();
+            let status = match self.channel.unary(method, metadata, request.clone()).await {
+                Ok(response) => return Ok(response),
+                Err(status) => status,
+            };
+            // etcd ends a token after some minutes, and when any right changes.
+            let is_expired = status.code() == Code::Unauthenticated || status.message().ends_with("auth store is old");
+            match &self.credentials {
+                Some(login) if is_expired && retries.next().is_some() => self.authenticate(login).await?,
+                _ if status.code() == Code::Unavailable && retries.next().is_some() => sleep(RETRY_DELAY).await,
+                _ => return Err(self.explain(&status)),
+            }
+        }
+    }
+
+    fn explain(&self, status: &Status) -> ImportError {
+        let (address, text) = (self.address.clone(), status.message().to_owned());
+        match (status.code(), status.message().strip_prefix("etcdserver: ")) {
+            (_, Some("mvcc: required revision has been compacted")) => ImportError::Compacted,
+            (_, Some("permission denied")) => ImportError::Forbidden(address),
+            (_, Some(why)) if why == "user name is empty" || why.starts_with("authentication failed") => {
+                ImportError::Unauthenticated(address, why.to_owned())
+            }
+            (_, Some(_)) => ImportError::Rejected(address, text),
+            // The limit of this client, and that of the server.
+            (Code::OutOfRange | Code::ResourceExhausted, None) => ImportError::TooLarge(text),
+            (_, None) => ImportError::NoResponse(address, text),
+        }
+    }
+}
+
+// Of etcd's messages, the fields that are needed here.
+
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+struct AuthenticateProto {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    password: String,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+struct TokenProto {
+    #[prost(string, tag = "2")]
+    token: String,
+}
+
+#[derive(Clone, Message)]
+struct LeaseIdProto {
+    #[prost(int64, tag = "1")]
+    id: i64,
+}
+
+#[derive(Message)]
+struct LeasesProto {
+    #[prost(message, repeated, tag = "2")]
+    leases: Vec<LeaseIdProto>,
+}
+
+#[derive(Message)]
+struct TimeToLiveProto {
+    #[prost(int64, tag = "4")]
+    granted_ttl: i64,
+}

@@ -1,0 +1,222 @@
+//! Imports from a Quorate node, which answers as etcd does. `tests/clients/import` has etcd itself.
+
+use std::fs;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use quorate::{Consistency, Node, NodeConfig};
+use quorate_kv::api::{KeyValue, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
+use quorate_kv::{Action, Answer, KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER};
+use tokio::net::TcpListener;
+use tower::ServiceExt;
+
+use super::*;
+use crate::util::address::Address;
+use crate::{Command, ServerConfig};
+
+struct Dir(PathBuf);
+
+impl Dir {
+    fn new() -> Self {
+        let path = std::env::temp_dir().join(format!("quorate-import-{:016x}", rand::random::<u64>()));
+        fs::create_dir(&path).expect("a directory");
+        Self(path)
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.join(name).display().to_string()
+    }
+
+    /// With many short runs.
+    fn sorter(&self) -> ExternalSorter {
+        ExternalSorter::new(AtomicFile::scratch(&self.0.join("backup")).expect("a file"), 1_000)
+    }
+
+    async fn import(&self, from: &str) -> Result<String, String> {
+        let command = Command::parse(["quorate", "import", &self.path("backup"), "--from", from]);
+        let Command::Admin(request) = command.map_err(|error| error.to_string())? else { panic!("another command") };
+        // Programs may spawn a request.
+        tokio::spawn(request.run()).await.expect("no panic").map_err(|error| error.to_string())
+    }
+
+    async fn restore(&self) -> Result<String, String> {
+        let args = ["quorate", "--name", "n1", "--data-dir", &self.path("data")];
+        let config = ServerConfig::parse(args).expect("flags");
+        crate::restore_from(&self.0.join("backup"), &config).await.map_err(|error| error.to_string())
+    }
+
+    async fn start(&self) -> ServedNode {
+        ServedNode::start(NodeConfig::durable("n1", self.0.join("data"))).await
+    }
+}
+
+impl Drop for Dir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// A node with etcd's API at a port.
+struct ServedNode {
+    node: Node,
+    address: String,
+    client: EtcdSource,
+}
+
+impl ServedNode {
+    async fn empty() -> Self {
+        Self::start(NodeConfig::in_memory("old")).await
+    }
+
+    async fn start(config: NodeConfig) -> Self {
+        let node = Node::start(config, Kv).await.expect("it starts");
+        node.ready().await.expect("it leads");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = Address::from_socket(listener.local_addr().expect("it is bound"));
+        let routes = crate::etcd(node.clone());
+        let service = service_fn(move |request| routes.clone().oneshot(request));
+        tokio::spawn(async move {
+            let server = http2::Builder::new(TokioExecutor::new());
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(server.serve_connection(TokioIo::new(stream), service.clone()));
+            }
+        });
+        let client = EtcdSource::connect(&address.clone().into()).await.expect("it listens");
+        client.current_header().await.expect("it answers");
+        Self { node, address: address.to_string(), client }
+    }
+
+    async fn apply(&self, action: Action) {
+        let written = self.node.write(action.encode()).await.expect("it is committed");
+        Answer::decode(&written.response).expect("an answer").outcome.expect("it is done");
+    }
+
+    async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) {
+        let put = PutRequest { key: key.into(), value: value.into(), lease, ..PutRequest::default() };
+        self.apply(Action::Txn(TxnRequest {
+            success: vec![RequestOp::from(Request::Put(put))],
+            ..TxnRequest::default()
+        }))
+        .await;
+    }
+
+    async fn current_header(&self) -> ResponseHeader {
+        self.client.current_header().await.expect("it answers")
+    }
+
+    async fn keys_at(&self, revision: i64) -> Vec<KeyValue> {
+        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), revision, ..RangeRequest::default() };
+        self.client.range(all).await.expect("it answers").kvs
+    }
+
+    /// The time to live of a lease, and its keys.
+    async fn lease(&self, id: i64) -> (Option<i64>, Vec<Bytes>) {
+        let view = self.node.read(Consistency::Linearizable).await.expect("it leads");
+        let keys = view.query(|state| quorate_kv::attached(state, id)).expect("it is readable");
+        (self.client.granted_ttl_s(id).await.expect("it answers"), keys)
+    }
+}
+
+#[tokio::test]
+async fn import_preserves_keys_and_leases_and_revisions_increase() {
+    let (dir, old) = (Dir::new(), ServedNode::empty().await);
+    for id in [-5, 7, 8] {
+        old.apply(Action::Grant { id, ttl_s: 1_000 + id }).await;
+    }
+    for n in 0..150 {
+        // Each of these keys is the very next one after another: pages must not skip it.
+        old.put(vec![0; 1 + n % 100], n.to_string(), [0, 7, -5][n % 3]).await;
+    }
+    old.put(vec![0xff; KEY_BYTES_MAX], vec![0xfe; 600_000], 7).await;
+    old.put("empty", "", 0).await;
+    let output = dir.import(&old.address).await.expect("it is imported");
+    assert!(output.contains("102 keys and 3 leases at revision 153\nnot carried: the history"), "{output}");
+    let output = dir.restore().await.expect("it is a backup");
+    assert!(output.starts_with("restored 102 keys"), "{output}");
+
+    let new = dir.start().await;
+    let first = new.current_header().await.revision;
+    assert_eq!(first, 153 + SKIPPED_BY_NEW_CLUSTER.cast_signed());
+    for id in [-5, 7, 8] {
+        assert_eq!(new.lease(id).await, old.lease(id).await);
+    }
+    new.put("\0", "later", 0).await;
+    new.apply(Action::Revoke { id: 7 }).await;
+    assert_eq!(new.keys_at(first).await, old.keys_at(0).await);
+    let changed = &new.keys_at(0).await[0];
+    assert_eq!((changed.create_revision, changed.mod_revision, changed.version), (2, first + 1, 3));
+}
+
+#[tokio::test]
+async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
+    let (dir, old) = (Dir::new(), ServedNode::empty().await);
+    old.apply(Action::Grant { id: 7, ttl_s: 1_000 }).await;
+    old.put("a", "before", 0).await;
+    old.put("lock", "", 7).await;
+    let at = old.current_header().await;
+    assert!(read(&old.client, at, &mut dir.sorter()).await.expect("it is read").warnings().is_empty());
+    old.put("a", "after", 0).await;
+    old.apply(Action::Revoke { id: 7 }).await;
+
+    let mut rows = dir.sorter();
+    let report = read(&old.client, at, &mut rows).await.expect("it is read");
+    assert_eq!((report.keys, report.leases), (2, 1));
+    assert!(report.warnings()[0].contains("at revision 5, and the file has no change after 3"), "{report:?}");
+    write_backup(rows, &mut fs::File::create(dir.path("backup")).expect("a file")).await.expect("it is written");
+    dir.restore().await.expect("it is a backup");
+    let new = dir.start().await;
+    let expired = async {
+        while new.lease(7).await.0.is_some() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), expired).await.expect("the lease ends");
+    assert_eq!(new.keys_at(0).await, old.keys_at(at.revision).await[..1]);
+
+    old.apply(Action::Compact { revision: 5 }).await;
+    assert!(matches!(read(&old.client, at, &mut dir.sorter()).await, Err(ImportError::Compacted)));
+}
+
+#[tokio::test]
+async fn an_empty_store_is_imported_and_no_file_is_replaced() {
+    let (dir, old) = (Dir::new(), ServedNode::empty().await);
+    dir.import(&old.address).await.expect("it is imported");
+    assert!(dir.import(&old.address).await.is_err_and(|line| line.contains("exists already")));
+    assert!(dir.restore().await.is_ok_and(|output| output.starts_with("restored 0 keys")));
+}
+
+#[tokio::test]
+async fn invalid_source_gives_one_line_error_and_leaves_no_file() {
+    let (dir, listener) = (Dir::new(), TcpListener::bind("127.0.0.1:0").await.expect("a port"));
+    let address = listener.local_addr().expect("it is bound").to_string();
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    for (from, part) in
+        [(format!("https://{address}"), "TLS"), (format!("{address},{address}"), "one member"), (address, "etcd")]
+    {
+        let line = dir.import(&from).await.expect_err("nothing is imported");
+        assert!(line.lines().count() == 1 && line.contains(part), "{line}");
+        assert_eq!(fs::read_dir(&dir.0).expect("it is there").count(), 0);
+    }
+}
+
+#[tokio::test]
+async fn etcd_snapshot_file_is_recognized_in_the_error() {
+    let dir = Dir::new();
+    fs::write(dir.path("backup"), [&[0; 16][..], &[0xed, 0xda, 0x0c, 0xed]].concat()).expect("a file");
+    for result in [dir.restore().await, dir.import(&dir.path("backup")).await] {
+        assert!(result.is_err_and(|line| line.contains("a snapshot of etcd itself")));
+    }
+    assert!(!dir.0.join("data").exists());
+}
+
+#[test]
+fn external_sort_merges_many_runs_in_order() {
+    let row = |n: usize| (Bytes::from(format!("{n:03}")), Bytes::from(vec![n as u8; n * n % 10_000]));
+    let mut rows = Dir::new().sorter();
+    (0..500).try_for_each(|n| rows.extend([row(n * 137 % 500)])).expect("they are written");
+    let mut sorted = rows.sorted().expect("they are written");
+    assert!(std::iter::from_fn(|| sorted.next_row().expect("it is read")).eq((0..500).map(row)));
+}

@@ -1,0 +1,71 @@
+//! `quorate get`.
+
+use clap::Args;
+use quorate_kv::api::KeyValue;
+
+use super::input::{self, ReadArgs};
+use super::item;
+use crate::api::rest::item::{KvJson, lease_id};
+use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code};
+use crate::client::RestResponse;
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:
+  quorate get config/mode
+  quorate get config/mode --revision 41
+  quorate get logo -o raw > logo.png
+  quorate get counter --with-revision --api n1:8080,n2:8080,n3:8080
+
+Exit codes:
+  20  the key does not exist
+  24  the history no longer has the revision")]
+pub(crate) struct Get {
+    /// The key
+    #[arg(value_parser = input::key())]
+    key: String,
+    #[command(flatten)]
+    read: ReadArgs,
+    /// Print the revision of the last change and a blank before the value, for `put --if-revision`
+    #[arg(long)]
+    with_revision: bool,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+impl Get {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult {
+        let (mut cluster, key, when) = (self.args.cluster(), &self.key, self.read.query());
+        let response = cluster.get(&format!("/kv/{key}?{when}")).await;
+        let response =
+            response.map_err(|error| if error.exit_code() == code::NOT_FOUND { self.not_found() } else { error })?;
+        let found = self.key_value(&response).ok_or_else(|| cluster.bad_response("it has no revision"))?;
+        if self.with_revision && self.args.output != OutputFormat::Json {
+            console.write(format!("{} ", found.mod_revision))?;
+        }
+        match self.args.output {
+            OutputFormat::Raw => console.write(&found.value)?,
+            OutputFormat::Text => console.write(item::lines(&found.value))?,
+            // As a listing shows it. To ask for one would need the right to all keys that begin with this one.
+            OutputFormat::Json => console.json(serde_json::to_vec(&KvJson::of(&found)).expect("an item is JSON"))?,
+        }
+        Ok(code::OK)
+    }
+
+    fn key_value(&self, response: &RestResponse) -> Option<KeyValue> {
+        let header = |name: &str| response.headers.get(name)?.to_str().ok();
+        let number = |name: &str| header(name)?.parse().ok();
+        Some(KeyValue {
+            key: item::key_bytes(&self.key).into(),
+            value: response.body.clone(),
+            create_revision: number("quorate-create-revision")?,
+            mod_revision: number("quorate-mod-revision")?,
+            version: number("quorate-version")?,
+            lease: header("quorate-lease").map_or(Ok(0), lease_id).ok()?,
+        })
+    }
+
+    fn not_found(&self) -> AdminError {
+        let when = self.read.revision.map(|revision| format!(" at revision {revision}")).unwrap_or_default();
+        AdminError::new(format!("there is no key {}{when}", item::key_text(&self.key))).with_code(code::NOT_FOUND)
+    }
+}

@@ -1,0 +1,68 @@
+//! `quorate history`.
+
+use clap::{Args, value_parser};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::input;
+use super::item::{self, KvItem};
+use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code, table};
+
+const PAGE_CHANGES: u64 = 100;
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:
+  quorate history config/mode
+  quorate history config/mode --limit 2 -o json
+
+Exit codes:
+  20  the key does not exist, and the history has no change of it")]
+pub(crate) struct History {
+    /// The key
+    #[arg(value_parser = input::key())]
+    key: String,
+    /// Print at most so many changes
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct HistoryPage {
+    begins: u64,
+    changes: Vec<Box<RawValue>>,
+    next: Option<u64>,
+}
+
+impl History {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult {
+        let (mut cluster, mut left, mut before) = (self.args.cluster(), self.limit.unwrap_or(u64::MAX), String::new());
+        loop {
+            let response =
+                cluster.get(&format!("/history/{}?limit={}{before}", self.key, left.min(PAGE_CHANGES))).await?;
+            let page: HistoryPage = cluster.parse(&response.body)?;
+            if before.is_empty() && page.changes.is_empty() && page.next.is_none() {
+                let line =
+                    format!("there is no change of {} since revision {}", item::key_text(&self.key), page.begins);
+                return Err(AdminError::new(line).with_code(code::NOT_FOUND));
+            }
+            let mut rows = Vec::new();
+            for json in &page.changes {
+                let change: KvItem = cluster.parse(json.get().as_bytes())?;
+                match self.args.output {
+                    OutputFormat::Text => {
+                        rows.push([change.mod_revision.to_string(), change.r#type.clone(), change.cell()])
+                    }
+                    OutputFormat::Json => console.json(json.get())?,
+                    OutputFormat::Raw => console.line(change.value())?,
+                }
+            }
+            let has_head = before.is_empty() && self.args.output == OutputFormat::Text;
+            console.write(table(if has_head { &["REVISION", "CHANGE", "VALUE"] } else { &[] }, &rows))?;
+            left = left.saturating_sub(page.changes.len() as u64);
+            let Some(next) = page.next.filter(|_| left > 0 && !console.is_closed()) else { return Ok(code::OK) };
+            before = format!("&before={next}");
+        }
+    }
+}

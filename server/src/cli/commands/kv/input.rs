@@ -1,0 +1,67 @@
+//! Keys and values as the user gives them.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
+
+use crate::cli::common::{AdminError, eprint_line};
+use crate::util::percent;
+
+/// More than any node takes. It keeps an endless input out of memory.
+const INPUT_BYTES_MAX: u64 = 64 << 20;
+
+/// Reads a key or a prefix, which is any bytes, and gives it percent-encoded.
+pub(crate) fn prefix() -> impl TypedValueParser<Value = String> {
+    OsStringValueParser::new().map(|bytes: OsString| percent::encode(bytes.as_encoded_bytes()))
+}
+
+/// As [`prefix`], but not empty. An empty word is mostly a variable that was not set.
+pub(crate) fn key() -> impl TypedValueParser<Value = String> {
+    prefix().try_map(|key: String| if key.is_empty() { Err("it is empty") } else { Ok(key) })
+}
+
+/// Which state is read.
+#[derive(Clone, Debug, Args)]
+pub(super) struct ReadArgs {
+    /// Read what the store had at this revision
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) revision: Option<u64>,
+    /// Read what one node has: it needs no quorum, and may be behind
+    #[arg(long)]
+    pub(super) stale: bool,
+}
+
+impl ReadArgs {
+    /// The parameters of a query.
+    pub(super) fn query(&self) -> String {
+        let revision = self.revision.map(|revision| format!("&revision={revision}")).unwrap_or_default();
+        format!("consistency={}{revision}", if self.stale { "stale" } else { "linearizable" })
+    }
+}
+
+/// All of a file, or of the standard input.
+pub(super) async fn read(what: &str, file: Option<PathBuf>) -> Result<Bytes, AdminError> {
+    let name = file.as_ref().map_or("the standard input".into(), |file| file.display().to_string());
+    if file.is_none() && io::stdin().is_terminal() {
+        eprint_line(&format!("type the {what}, and end it with Ctrl-D"));
+    }
+    // On a thread of its own, so that a signal ends the wait.
+    let read = tokio::task::spawn_blocking(move || {
+        let from: Box<dyn Read> = match file {
+            Some(file) => Box::new(File::open(file)?),
+            None => Box::new(io::stdin()),
+        };
+        let mut bytes = Vec::new();
+        match from.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > INPUT_BYTES_MAX {
+            true => Err(io::Error::other("it has more than 64 MiB, which no node takes")),
+            false => Ok(Bytes::from(bytes)),
+        }
+    });
+    let read = read.await.unwrap_or_else(|error| Err(error.into()));
+    read.map_err(|error| AdminError::new(format!("cannot read the {what} from {name}: {error}")))
+}

@@ -1,0 +1,115 @@
+//! A key with its value, as the REST API renders it, and how people see both.
+
+use std::fmt::Write as _;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+use crate::util::percent;
+
+/// A table shows so many characters of a value.
+const CELL_CHARS_MAX: usize = 100;
+
+/// A key, or a change of it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct KvItem {
+    /// Of a change: `put` or `delete`.
+    pub(super) r#type: String,
+    /// Percent-encoded.
+    pub(super) key: String,
+    #[serde(deserialize_with = "present")]
+    value: Option<Box<RawValue>>,
+    value_base64: Option<String>,
+    pub(super) mod_revision: u64,
+    pub(super) prev: Option<Box<KvItem>>,
+}
+
+/// `null` is a value, too.
+fn present<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::deserialize(json).map(Some)
+}
+
+impl KvItem {
+    /// Empty if there is none.
+    pub(super) fn value(&self) -> Vec<u8> {
+        let decoded = || BASE64_STANDARD.decode(self.value_base64.as_deref()?).ok();
+        decoded().or_else(|| self.value.as_ref().map(|json| json.get().into())).unwrap_or_default()
+    }
+
+    /// The beginning of the value, for a table.
+    pub(super) fn cell(&self) -> String {
+        let value = self.value();
+        let mut text = one_line(&value[..value.len().min(CELL_CHARS_MAX * 4 + 4)]);
+        if let Some((end, _)) = text.char_indices().nth(CELL_CHARS_MAX) {
+            text.replace_range(end.., &format!("… ({} bytes)", value.len()));
+        }
+        text
+    }
+}
+
+/// The bytes of a percent-encoded key.
+pub(crate) fn key_bytes(key: &str) -> Vec<u8> {
+    percent::decode(key).unwrap_or_else(|_| key.into())
+}
+
+/// A percent-encoded key for people.
+pub(crate) fn key_text(key: &str) -> String {
+    one_line(&key_bytes(key))
+}
+
+/// Bytes as text without control characters: what is stored must not give orders to a terminal.
+pub(crate) fn one_line(bytes: &[u8]) -> String {
+    escaped(bytes, &[])
+}
+
+/// As [`one_line`], but with its lines and tabs, and with one line end after the last line.
+pub(super) fn lines(bytes: &[u8]) -> String {
+    escaped(bytes.strip_suffix(b"\n").unwrap_or(bytes), &['\n', '\t']) + "\n"
+}
+
+fn escaped(bytes: &[u8], allowed: &[char]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                _ if !c.is_control() || allowed.contains(&c) => text.push(c),
+                '\n' | '\r' | '\t' => text.extend(c.escape_default()),
+                _ => hexadecimal(c.encode_utf8(&mut [0; 4]).as_bytes(), &mut text),
+            }
+        }
+        hexadecimal(chunk.invalid(), &mut text);
+    }
+    text
+}
+
+fn hexadecimal(bytes: &[u8], text: &mut String) {
+    bytes.iter().for_each(|byte| write!(text, "\\x{byte:02x}").expect("a String takes everything"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_are_escaped() {
+        assert_eq!(one_line(b"a\x1b[2J\n\xff\xc2\x9b\xc3\xa9"), r"a\x1b[2J\n\xff\xc2\x9bé");
+        assert_eq!(lines(b"a\n\tb\r\n"), "a\n\tb\\r\n");
+    }
+
+    #[test]
+    fn a_value_keeps_its_bytes() {
+        let value = |json: &str| serde_json::from_str::<KvItem>(json).expect("an item").value();
+        assert_eq!(value(r#"{"value": null}"#), b"null");
+        assert_eq!(value(r#"{"value": [1.50,  2]}"#), b"[1.50,  2]");
+        assert_eq!(value(r#"{"value_base64": "/wA="}"#), b"\xff\0");
+    }
+
+    #[test]
+    fn long_value_is_truncated_at_a_character_boundary() {
+        let item: KvItem = serde_json::from_str(&format!(r#"{{"value": "{}"}}"#, "é".repeat(500))).expect("an item");
+        assert_eq!(item.cell(), format!("\"{}… (1002 bytes)", "é".repeat(99)));
+    }
+}

@@ -1,0 +1,95 @@
+//! `quorate txn`.
+
+use std::path::PathBuf;
+
+use axum::http::Method;
+use clap::Args;
+use serde::Deserialize;
+
+use super::input;
+use super::item::{KvItem, key_text, one_line};
+use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, code, eprint_line, pluralize};
+use crate::client::RestRequest;
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = r#"Examples:
+  quorate txn move.json
+  quorate txn <<'END'
+  {"if":   [{"key": "a", "value": 10}, {"key": "b", "exists": false}],
+   "then": [{"delete": {"key": "a"}}, {"put": {"key": "b", "value": 10}}],
+   "else": [{"get": {"key": "a"}}]}
+  END
+
+Exit codes:
+  21  a comparison does not hold, so "else" was carried out
+  23  no node has answered in time, and the transaction may have been applied"#)]
+pub(crate) struct Txn {
+    /// A file with the transaction as JSON, the body of POST /txn [default: the standard input]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct TxnOutput {
+    revision: u64,
+    succeeded: bool,
+    #[serde(default)]
+    results: Vec<TxnOpOutput>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum TxnOpOutput {
+    Get { items: Vec<KvItem>, count: u64 },
+    Put {},
+    Delete { count: u64 },
+}
+
+impl Txn {
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult {
+        let txn = input::read("transaction", self.file.filter(|file| file.as_os_str() != "-")).await?;
+        let mut cluster = self.args.cluster();
+        let response = cluster.send(&RestRequest::idempotent(Method::POST, "/txn").json(txn)).await?;
+        if !response.is_applied() {
+            return Err(AdminError::from(&response));
+        }
+        // The problem has the revision and the branch, but no results.
+        if !response.is_success() {
+            eprint_line(&format!("warning: {}", response.detail()));
+        }
+        let done: TxnOutput = cluster.parse(&response.body)?;
+        match self.args.output {
+            OutputFormat::Text => console.write(done.text())?,
+            OutputFormat::Json => console.json(&response.body)?,
+            OutputFormat::Raw => {
+                done.results.iter().flat_map(TxnOpOutput::items).try_for_each(|item| console.line(item.value()))?
+            }
+        }
+        Ok(if done.succeeded { code::OK } else { code::CONFLICT })
+    }
+}
+
+impl TxnOutput {
+    fn text(&self) -> String {
+        let summary = if self.succeeded { "succeeded" } else { "a comparison failed" };
+        let mut text = format!("{summary} at revision {}\n", self.revision);
+        for outcome in &self.results {
+            text += &match outcome {
+                TxnOpOutput::Get { count, .. } => format!("get: {}\n", pluralize(*count, "key")),
+                TxnOpOutput::Put {} => "put\n".to_owned(),
+                TxnOpOutput::Delete { count } => format!("delete: {}\n", pluralize(*count, "key")),
+            };
+            text.extend(
+                outcome.items().iter().map(|item| format!("  {}  {}\n", key_text(&item.key), one_line(&item.value()))),
+            );
+        }
+        text
+    }
+}
+
+impl TxnOpOutput {
+    fn items(&self) -> &[KvItem] {
+        if let Self::Get { items, .. } = self { items } else { &[] }
+    }
+}

@@ -1,0 +1,227 @@
+//! `quorate lock`: runs a command while it holds a lock.
+//!
+//! ```text
+//! quorate lock            waits in the queue, renews the lease, ends all below it when the lock is lost
+//! └─ quorate lock-guard   ends all below it when `quorate lock` is killed
+//!    └─ the command, and its children
+//! ```
+
+mod relay;
+mod session;
+mod watchdog;
+
+use std::ffi::OsString;
+use std::process::Command;
+use std::time::Duration;
+
+use clap::Args;
+use rustix::process::Signal;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use self::relay::SignalRelay;
+use self::session::{HeldLock, HolderInfo, LockSession};
+pub(super) use self::watchdog::LockWatchdog;
+use super::kv::item::{key_text, one_line};
+use super::kv::{input, lease};
+use super::process_tree::{self, ProcessTree};
+use crate::cli::common::{AdminError, ClientArgs, CmdResult, Console, OutputFormat, SignalPolicy, code, duration};
+use crate::client::Endpoint;
+
+/// The exit codes of `quorate lock` itself. They are those of `timeout` and of shells, which commands avoid.
+const LOST: u8 = 123;
+const BUSY: u8 = 124;
+const FAILED: u8 = 125;
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = r#"Examples:
+  quorate lock deploy -- ./deploy.sh
+  quorate lock nightly --wait 0 -- ./report.sh
+  quorate lock report -- sh -c 'quorate put report done --fence "$QUORATE_LOCK_FENCE"'
+  quorate lock deploy --show
+
+Variables of the command:
+  QUORATE_LOCK_TOKEN  the fencing token: a number that is greater for each holder
+  QUORATE_LOCK_KEY    the key that stands for this holder, percent-encoded
+  QUORATE_LOCK_FENCE  both, for `put --fence` and `del --fence`
+  QUORATE_LOCK_LEASE  the lease, for keys that shall go with the lock
+  QUORATE_API         the nodes of --api
+  the variables of the flags for TLS and login, but not QUORATE_PASSWORD
+
+Exit codes:
+  that of the command, or 128 and the number of the signal that has ended it
+  123  the lock was lost, or it could not be proved to be held; the command was ended
+  124  another one has held the lock for all the time of --wait
+  125  the lock could not be taken for another reason
+  126  the command cannot be run
+  127  the command was not found"#)]
+pub(crate) struct Lock {
+    /// The name of the lock; it is the same lock as that of `etcdctl lock`
+    #[arg(value_parser = input::key())]
+    name: String,
+    /// The command and its arguments [default: print the fence, and hold the lock until a signal comes]
+    #[arg(last = true)]
+    command: Vec<OsString>,
+    /// For how long the lock outlives a holder that has crashed or is cut off
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = lease::ttl)]
+    ttl: u64,
+    /// Give up after this time; 0 only tries [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    wait: Option<Duration>,
+    /// What others are told about this holder [default: the host and the process id]
+    #[arg(long, value_name = "TEXT")]
+    holder: Option<String>,
+    /// Only print who holds the lock, and how many wait; the exit code is 20 if it is free
+    #[arg(long, conflicts_with_all = ["command", "wait", "holder"])]
+    show: bool,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct LockResponse {
+    holder: Option<HolderInfo>,
+    waiting: u64,
+}
+
+impl Lock {
+    pub(super) fn on_signal(&self) -> SignalPolicy {
+        if self.show { SignalPolicy::Fail } else { SignalPolicy::Handle }
+    }
+
+    pub(super) async fn run(self, console: &mut Console) -> CmdResult {
+        if self.show {
+            return self.show(console).await;
+        }
+        let mut relay = SignalRelay::listen().map_err(|error| failed(format!("cannot handle signals: {error}")))?;
+        let mut session = LockSession::new(self.args.cluster(), &self.name, self.ttl);
+        let acquired = tokio::select! {
+            biased;
+            signal = relay.next() => Err(failed("stopped while waiting for the lock").with_code(relay::exit_code(signal))),
+            acquired = self.acquire(&mut session) => acquired,
+        };
+        let ended = match acquired {
+            Ok(mut held) if self.command.is_empty() => self.hold(&mut held, &mut relay, console).await,
+            Ok(mut held) => self.supervise(&mut held, &mut relay).await,
+            Err(error) => Err(error),
+        };
+        tokio::select! {
+            biased;
+            _ = relay.next() => {}
+            () = session.release() => {}
+        }
+        ended
+    }
+
+    async fn acquire(&self, session: &mut LockSession) -> Result<HeldLock, AdminError> {
+        let host = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let holder =
+            self.holder.clone().unwrap_or_else(|| format!("{}, process {}", host().trim(), std::process::id()));
+        let wait = self.wait.filter(|wait| !wait.is_zero());
+        let busy = || failed(format!("the lock {} is held by another one", key_text(&self.name))).with_code(BUSY);
+        session.grant_lease().await.map_err(failed)?;
+        tokio::select! {
+            biased;
+            held = session.acquire(&holder, self.wait == Some(Duration::ZERO)) => {
+                held.map_err(|error| if error.exit_code() == code::CONFLICT { busy() } else { failed(error) })
+            }
+            () = sleep(wait.unwrap_or_default()), if wait.is_some() => Err(busy()),
+        }
+    }
+
+    async fn hold(&self, held: &mut HeldLock, relay: &mut SignalRelay, console: &mut Console) -> CmdResult {
+        let fence = held.fence().clone();
+        console.line(match self.args.output {
+            OutputFormat::Text => format!("holding {}; the fence is {fence}", key_text(&self.name)),
+            OutputFormat::Json => json!({ "key": fence.key, "token": fence.token, "lease": held.lease() }).to_string(),
+            OutputFormat::Raw => fence.to_string(),
+        })?;
+        tokio::select! {
+            biased;
+            why = held.keep_alive() => Err(self.lost(&why)),
+            _ = relay.next() => Ok(code::OK),
+        }
+    }
+
+    async fn supervise(&self, held: &mut HeldLock, relay: &mut SignalRelay) -> CmdResult {
+        let tree = ProcessTree::start(self.watchdog_command(held), None);
+        let mut tree = tree.map_err(|error| failed(format!("cannot start the command: {error}")))?;
+        let grace = held.grace();
+        let ended = tokio::select! {
+            biased;
+            why = held.keep_alive() => Err(why),
+            code = forward_signals(&mut tree, relay, grace) => Ok(code),
+        };
+        // The command may have ended while this process was paused, or just after the lock was taken from it.
+        let why = match ended {
+            Ok(code) => match held.confirm().await {
+                Ok(()) => return Ok(code),
+                Err(why) => why,
+            },
+            Err(why) => why,
+        };
+        tree.terminate(held.kill_at()).await;
+        Err(self.lost(&why))
+    }
+
+    fn watchdog_command(&self, held: &HeldLock) -> Command {
+        let (fence, cluster) = (held.fence(), self.args.cluster());
+        let api: Vec<_> = cluster.nodes().iter().map(Endpoint::to_flag_value).collect();
+        let mut command = LockWatchdog::command(&self.command);
+        command.env("QUORATE_LOCK_TOKEN", fence.token.to_string()).env("QUORATE_LOCK_KEY", &fence.key);
+        command.env("QUORATE_LOCK_FENCE", fence.to_string()).env("QUORATE_LOCK_LEASE", held.lease());
+        command.env("QUORATE_API", api.join(","));
+        self.args.api.auth.export_to(&mut command);
+        command
+    }
+
+    fn lost(&self, why: &str) -> AdminError {
+        AdminError::new(format!("the lock {} is lost: {why}", key_text(&self.name))).with_code(LOST)
+    }
+
+    async fn show(&self, console: &mut Console) -> CmdResult {
+        let (mut cluster, name) = (self.args.cluster(), key_text(&self.name));
+        let response = cluster.get(&format!("/locks/{}", self.name)).await?;
+        let LockResponse { holder, waiting } = cluster.parse(&response.body)?;
+        match (self.args.output, &holder) {
+            (OutputFormat::Json, _) => console.json(&response.body)?,
+            (OutputFormat::Raw, _) => holder.iter().try_for_each(|info| console.line(info.fence.to_string()))?,
+            (OutputFormat::Text, None) => console.line(format!("{name} is free"))?,
+            (OutputFormat::Text, Some(HolderInfo { fence, lease, holder })) => {
+                let holder = holder.as_deref().filter(|holder| !holder.is_empty()).unwrap_or("a client without a name");
+                let (holder, lease) = (one_line(holder.as_bytes()), lease.as_deref().unwrap_or("none"));
+                console.line(format!(
+                    "{name} is held by {holder}: token {}, lease {lease}, {waiting} waiting",
+                    fence.token
+                ))?;
+            }
+        }
+        Ok(if holder.is_some() { code::OK } else { code::NOT_FOUND })
+    }
+}
+
+/// Passes signals on until the command ends. After a signal to end, its children do not outlive it.
+async fn forward_signals(tree: &mut ProcessTree, relay: &mut SignalRelay, grace: Duration) -> u8 {
+    let mut is_ending = false;
+    let code = loop {
+        let signal = tokio::select! {
+            biased;
+            signal = relay.next() => signal,
+            code = tree.wait() => break code,
+        };
+        is_ending |= ![Signal::USR1, Signal::USR2].contains(&signal);
+        if !([Signal::INT, Signal::QUIT].contains(&signal) && process_tree::is_in_foreground()) {
+            tree.signal(signal);
+        }
+    };
+    // The guard tells the end of its command by an exit code. If a signal has ended the guard itself, the command still runs.
+    if is_ending || tree.was_killed() {
+        tree.terminate(Instant::now() + grace).await;
+    }
+    code
+}
+
+fn failed(line: impl ToString) -> AdminError {
+    AdminError::new(line).with_code(FAILED)
+}

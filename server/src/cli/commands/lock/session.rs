@@ -1,0 +1,253 @@
+//! Takes a lock, and proves again and again that it is held.
+//!
+//! A lease does not end earlier than its time to live after a renewal was *sent*. If the lock has our token after that renewal, it is ours
+//! until then, unless somebody takes it away by force.
+//!
+//! ```text
+//! renewal sent                                    SIGTERM       SIGKILL  lease may end
+//!      ├────────── tries to renew again ─────────────┼── grace ────┼─margin─┤
+//! ```
+
+use std::time::Duration;
+
+use axum::http::Method;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use crate::cli::commands::kv::fence::FencingToken;
+use crate::cli::commands::kv::lease::{self, RENEWALS_PER_TTL};
+use crate::cli::common::{AdminError, ClusterClient, code, eprint_line};
+use crate::client::{self, RestRequest};
+
+/// So long it takes at most to notice that the lock was taken away, or that a node hangs.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
+const GRACE_MAX: Duration = Duration::from_secs(5);
+/// Between two attempts that have failed.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// A request that waits for the lock is sent again after this time, and keeps its place.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// The holder, as a node shows it.
+#[derive(Deserialize)]
+pub(super) struct HolderInfo {
+    #[serde(flatten)]
+    pub(super) fence: FencingToken,
+    pub(super) lease: Option<String>,
+    pub(super) holder: Option<String>,
+}
+
+/// A place in the queue of a lock. It goes with its lease.
+#[derive(Clone)]
+pub(super) struct LockSession {
+    cluster: ClusterClient,
+    target: String,
+    ttl: Duration,
+    /// Empty until one is granted.
+    lease: String,
+    has_warned: bool,
+}
+
+/// A lock that was ours at the last proof.
+pub(super) struct HeldLock {
+    session: LockSession,
+    fence: FencingToken,
+    /// When the renewal of that proof was sent.
+    verified_at: Instant,
+}
+
+impl LockSession {
+    pub(super) fn new(cluster: ClusterClient, name: &str, ttl_s: u64) -> Self {
+        Self {
+            cluster,
+            target: format!("/locks/{name}"),
+            ttl: Duration::from_secs(ttl_s),
+            lease: String::new(),
+            has_warned: false,
+        }
+    }
+
+    /// Gets a lease.
+    pub(super) async fn grant_lease(&mut self) -> Result<(), AdminError> {
+        let lease = lease::grant(&mut self.cluster, self.ttl.as_secs()).await?;
+        (self.lease, self.ttl) = (lease.id, Duration::from_secs(lease.ttl));
+        Ok(())
+    }
+
+    /// Waits for the lock, also while the cluster is down. One that `only_tries` fails in both cases.
+    pub(super) async fn acquire(&mut self, holder: &str, no_wait: bool) -> Result<HeldLock, AdminError> {
+        loop {
+            let error = match self.attempt(holder, no_wait).await {
+                Ok(held) => return Ok(held),
+                // The lease has ended, or its place was deleted.
+                Err(error) if error.exit_code() == code::NOT_FOUND => {
+                    self.release().await;
+                    let Err(error) = self.grant_lease().await else { continue };
+                    error
+                }
+                Err(error) => error,
+            };
+            if no_wait || !error.is_transient() {
+                return Err(error);
+            }
+            sleep(self.renew_interval()).await;
+        }
+    }
+
+    async fn attempt(&mut self, holder: &str, no_wait: bool) -> Result<HeldLock, AdminError> {
+        let mut body = json!({ "lease": self.lease, "holder": holder });
+        if no_wait {
+            body["wait"] = json!(0);
+        }
+        let request = RestRequest::idempotent(Method::POST, &self.target).json(body.to_string());
+        let fence: FencingToken = match no_wait {
+            true => self.cluster.call(&request).await.and_then(|response| self.cluster.parse(&response.body))?,
+            false => self.wait(&request).await?,
+        };
+        let mut held = HeldLock { session: self.clone(), fence, verified_at: Instant::now() };
+        // The answer may be old: this process may have been paused since.
+        loop {
+            held.verify().await?;
+            if Instant::now() + self.renew_interval() < held.valid_until() {
+                return Ok(held);
+            }
+        }
+    }
+
+    /// A node that lets us wait says nothing, just as one that hangs. So the request follows the renewals from node to node.
+    async fn wait(&mut self, request: &RestRequest) -> Result<FencingToken, AdminError> {
+        loop {
+            let node = self.cluster.node().clone();
+            let response = tokio::select! {
+                biased;
+                response = client::send(&node, request, WAIT_TIMEOUT) => response,
+                moved = self.renew_until_moved() => {
+                    moved?;
+                    continue;
+                }
+            };
+            match response {
+                Ok(response) if response.is_success() => return self.cluster.parse(&response.body),
+                Ok(response) if response.status < 500 && !response.is_throttled() => {
+                    return Err(AdminError::from(&response));
+                }
+                _ => self.cluster.next_node(),
+            }
+            sleep(RETRY_DELAY).await;
+            self.renew().await?;
+        }
+    }
+
+    async fn renew_until_moved(&mut self) -> Result<(), AdminError> {
+        let node = self.cluster.node().clone();
+        while *self.cluster.node() == node {
+            sleep(self.renew_interval()).await;
+            if !std::mem::replace(&mut self.has_warned, true) {
+                eprint_line("waiting for the lock");
+            }
+            self.renew().await?;
+        }
+        Ok(())
+    }
+
+    async fn renew(&mut self) -> Result<(), AdminError> {
+        let mut client = self.cluster.clone().with_timeout(self.ttl / 2);
+        let renewed = lease::renew(&mut client, &self.lease).await;
+        self.cluster.adopt_node(&client);
+        renewed.map(drop)
+    }
+
+    /// Releases the lock, or leaves the queue.
+    pub(super) async fn release(&mut self) {
+        if self.lease.is_empty() {
+            return;
+        }
+        let mut client = self.cluster.clone().with_timeout(self.ttl / 2);
+        if lease::revoke(&mut client, &self.lease).await.is_err_and(|error| error.is_transient()) {
+            eprint_line(&format!("cannot release the lock now; it ends with the lease {}", self.lease));
+        }
+    }
+
+    fn renew_interval(&self) -> Duration {
+        CHECK_INTERVAL_MAX.min(self.ttl / RENEWALS_PER_TTL)
+    }
+}
+
+impl HeldLock {
+    pub(super) fn fence(&self) -> &FencingToken {
+        &self.fence
+    }
+
+    pub(super) fn lease(&self) -> &str {
+        &self.session.lease
+    }
+
+    /// The time that a command has between SIGTERM and SIGKILL.
+    pub(super) fn grace(&self) -> Duration {
+        GRACE_MAX.min(self.session.ttl / 5)
+    }
+
+    /// When a command has to be killed that is asked to end now. The margin is for clocks that differ in speed, and for the killing.
+    pub(super) fn kill_at(&self) -> Instant {
+        (self.valid_until() + self.grace()).min(Instant::now() + self.grace())
+    }
+
+    fn valid_until(&self) -> Instant {
+        self.verified_at + (self.session.ttl - self.session.ttl / 10 - self.grace())
+    }
+
+    /// Keeps the lock for as long as it can. Returns why it cannot.
+    pub(super) async fn keep_alive(&mut self) -> String {
+        let (mut next, mut why) = (
+            self.verified_at + self.session.renew_interval(),
+            "no node has answered, or this process was paused".to_owned(),
+        );
+        loop {
+            sleep_until(next.min(self.valid_until())).await;
+            let verified = timeout_at(self.valid_until(), self.verify()).await;
+            match verified {
+                Ok(Ok(())) => next = self.verified_at + self.session.renew_interval(),
+                Ok(Err(error)) if error.exit_code() == code::NOT_FOUND => return error.to_string(),
+                // The certificates of the nodes may be mended in time. A right that was taken away is meant to be gone.
+                Ok(Err(error)) if error.is_auth_failure() && error.exit_code() != code::TLS => {
+                    return error.to_string();
+                }
+                Ok(Err(error)) if Instant::now() < self.valid_until() => {
+                    (next, why) = (Instant::now() + RETRY_DELAY, error.to_string())
+                }
+                _ => return format!("its lease was not renewed in time: {why}"),
+            }
+        }
+    }
+
+    /// Whether the lock was held until now. If no node answers, the last proof counts.
+    pub(super) async fn confirm(&mut self) -> Result<(), String> {
+        let is_valid = Instant::now() < self.valid_until();
+        match self.check().await {
+            Err(error) if error.exit_code() == code::NOT_FOUND || !is_valid => Err(error.to_string()),
+            _ => Ok(()),
+        }
+    }
+
+    async fn verify(&mut self) -> Result<(), AdminError> {
+        let sent = Instant::now();
+        self.session.renew().await?;
+        self.check().await?;
+        self.verified_at = sent;
+        Ok(())
+    }
+
+    /// Fails with [`code::NOT_FOUND`] if another one has the lock, or nobody.
+    async fn check(&mut self) -> Result<(), AdminError> {
+        #[derive(Deserialize)]
+        struct HolderResponse {
+            holder: Option<HolderInfo>,
+        }
+        let LockSession { cluster, target, .. } = &mut self.session;
+        let response = cluster.get(target).await?;
+        match cluster.parse::<HolderResponse>(&response.body)?.holder {
+            Some(info) if info.fence == self.fence => Ok(()),
+            _ => Err(AdminError::new("its key was deleted, or its lease has ended").with_code(code::NOT_FOUND)),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! `quorate completions` and `quorate man`: the definition of the command line, in the forms that shells and `man` read.
+
+use std::fs;
+use std::path::PathBuf;
+
+use clap::{Args, Command};
+use clap_complete::Shell;
+use clap_mangen::Man;
+use clap_mangen::roff::{Roff, roman};
+
+use crate::cli::common::{AdminError, CmdResult, Console, code};
+
+/// Makes the definition of the whole command line.
+pub(crate) type CommandBuilder = fn() -> Command;
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:
+  source <(quorate completions bash)
+  quorate completions zsh > ~/.zfunc/_quorate
+  quorate completions fish > ~/.config/fish/completions/quorate.fish")]
+pub(crate) struct Completions {
+    /// The shell
+    shell: Shell,
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:
+  quorate man ~/.local/share/man/man1
+  man quorate-lock")]
+pub(crate) struct ManPages {
+    /// The directory for the pages; it is created, and older pages in it are replaced
+    dir: PathBuf,
+}
+
+impl Completions {
+    pub(super) fn run(self, mut program: Command, console: &mut Console) -> CmdResult {
+        let mut script = Vec::new();
+        clap_complete::generate(self.shell, &mut program, "quorate", &mut script);
+        console.write(script)?;
+        Ok(code::OK)
+    }
+}
+
+impl ManPages {
+    pub(super) fn run(self, mut program: Command, console: &mut Console) -> CmdResult {
+        program.build();
+        let written = fs::create_dir_all(&self.dir).and_then(|()| self.write(&program));
+        let pages = written.map_err(|error| AdminError::new(format!("{}: {error}", self.dir.display())))?;
+        console.line(format!("{}: {pages} pages", self.dir.display()))?;
+        Ok(code::OK)
+    }
+
+    /// Writes the page of a command and those of the commands below it. Returns how many these are.
+    fn write(&self, command: &Command) -> std::io::Result<usize> {
+        let source = concat!("quorate ", env!("CARGO_PKG_VERSION"));
+        let man = Man::new(command.clone().after_help(None::<&str>)).source(source).manual("Quorate");
+        let mut page = Vec::new();
+        man.render(&mut page)?;
+        examples(command).to_writer(&mut page)?;
+        fs::write(self.dir.join(man.get_filename()), page)?;
+        let below = command.get_subcommands().filter(|below| !below.is_hide_set());
+        Ok(1 + below.map(|below| self.write(below)).sum::<std::io::Result<usize>>()?)
+    }
+}
+
+/// The end of `--help`, line by line. `man` would fill it as one paragraph.
+fn examples(command: &Command) -> Roff {
+    let mut roff = Roff::new();
+    for line in command.get_after_help().map(ToString::to_string).unwrap_or_default().lines() {
+        match line.strip_suffix(':').filter(|_| !line.starts_with(' ')) {
+            Some(heading) => roff.control("SH", [heading.to_uppercase().as_str()]).control("nf", []),
+            None => roff.text([roman(line.strip_prefix("  ").unwrap_or(line))]),
+        };
+    }
+    roff
+}

@@ -1,0 +1,20 @@
+//! What the program can do besides running a node. Most tasks send requests to running nodes.
+
+pub(crate) mod admin;
+mod atomic_file;
+mod auth;
+pub(crate) mod backup;
+pub(crate) mod backup_rotation;
+pub(crate) mod bench;
+mod diagnostics;
+mod etcd_files;
+mod import;
+mod kv;
+mod lock;
+mod manual;
+mod member_wait;
+mod process_tree;
+pub(crate) mod request;
+mod status;
+mod tls;
+mod verify;

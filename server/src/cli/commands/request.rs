@@ -1,0 +1,114 @@
+//! The commands that [`Command::Admin`](crate::Command::Admin) stands for.
+//!
+//! Programs match `Command` exhaustively, so it gets no more variants. A new command is a variant of [`AdminCmd`] instead, which they cannot see,
+//! and an arm in [`Request::run_on`].
+
+use clap::Subcommand;
+
+use super::admin::{AdminCall, LeaderCmd, MemberCmd};
+use super::auth::RbacCmd;
+use super::backup_rotation::BackupRotation;
+use super::diagnostics::DiagnosticsCmd;
+use super::import::ImportCmd;
+use super::kv::KvCmd;
+use super::lock::{Lock, LockWatchdog};
+use super::manual::{CommandBuilder, Completions, ManPages};
+use super::status::Status;
+use super::tls::{self, TlsCmd};
+use super::verify::Verify;
+use crate::cli::common::{AdminError, CmdResult, Console, SignalPolicy, code};
+
+/// A request of an operator, as the command line gave it.
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub(crate) operation: Box<AdminCmd>,
+    pub(crate) cli: CommandBuilder,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum AdminCmd {
+    #[command(flatten)]
+    Kv(KvCmd),
+    /// Run a command while holding a lock; the command is ended if the lock is lost
+    Lock(Lock),
+    #[command(hide = true)]
+    LockGuard(LockWatchdog),
+    /// Say how the cluster is, what may be stopped, and what to do next
+    Status(Status),
+    /// List, add, remove or promote members of a running cluster
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    #[command(after_help = "Examples:\n  quorate member list\n  quorate member add n4 10.0.0.4:2380 --wait")]
+    Member(MemberCmd),
+    /// Transfer the leadership of a running cluster
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false)]
+    #[command(after_help = "Examples:\n  quorate leader transfer n2")]
+    Leader(LeaderCmd),
+    #[command(flatten)]
+    Diagnostics(DiagnosticsCmd),
+    /// Make, renew or show certificates for nodes and clients
+    #[command(subcommand, disable_help_subcommand = true, arg_required_else_help = false, after_help = tls::EXAMPLES)]
+    Tls(TlsCmd),
+    #[command(flatten)]
+    Rbac(RbacCmd),
+    /// Write the keys and leases of a running etcd to a new file, which `quorate restore` takes
+    Import(ImportCmd),
+    /// `quorate backup --keep`
+    #[command(skip)]
+    BackupRotation(BackupRotation),
+    /// Check all checksums of a backup without restoring it, and print what it holds
+    Verify(Verify),
+    /// Print the script with which a shell completes commands and flags
+    Completions(Completions),
+    /// Write the man pages to a directory
+    Man(ManPages),
+}
+
+impl Request {
+    /// Carries out the request, and returns what to print. One that takes long writes its progress to the standard error.
+    ///
+    /// # Errors
+    /// See [`AdminError`]. A result for which the program would end with another exit code than 0 is an error, too. So are `watch`, `lock`
+    /// and `lease keep`: they need the signals and the output of a process of their own.
+    pub async fn run(self) -> Result<String, AdminError> {
+        if self.on_signal() != SignalPolicy::Fail {
+            return Err(AdminError::new("this command runs only in the program quorate").with_code(code::USAGE));
+        }
+        let mut console = Console::buffer();
+        match self.run_on(&mut console).await? {
+            code::OK => Ok(console.into_text()),
+            code => Err(AdminError::new(console.into_text().trim_end()).with_code(code)),
+        }
+    }
+
+    pub(crate) fn on_signal(&self) -> SignalPolicy {
+        match &*self.operation {
+            AdminCmd::Kv(task) => task.on_signal(),
+            AdminCmd::Lock(task) => task.on_signal(),
+            AdminCmd::LockGuard(_) => SignalPolicy::Handle,
+            _ => SignalPolicy::Fail,
+        }
+    }
+
+    pub(crate) async fn run_on(self, console: &mut Console) -> CmdResult {
+        let text = match *self.operation {
+            AdminCmd::Kv(task) => return task.run(console).await,
+            AdminCmd::Lock(task) => return task.run(console).await,
+            AdminCmd::LockGuard(task) => return task.run().await,
+            AdminCmd::Verify(task) => return task.run(console).await,
+            AdminCmd::Status(task) => return task.run(console).await,
+            AdminCmd::Member(task) => return task.run(console).await,
+            AdminCmd::Leader(task) => AdminCall::from(task).run().await?,
+            AdminCmd::Import(task) => {
+                task.run().await.map_err(|error| AdminError::new(&error).with_code(error.exit_code()))?
+            }
+            AdminCmd::BackupRotation(series) => series.run().await?,
+            AdminCmd::Diagnostics(task) => return task.run(console).await,
+            AdminCmd::Tls(task) => return task.run(console),
+            AdminCmd::Rbac(task) => return task.run(console).await,
+            AdminCmd::Completions(task) => return task.run((self.cli)(), console),
+            AdminCmd::Man(task) => return task.run((self.cli)(), console),
+        };
+        console.write(text)?;
+        Ok(code::OK)
+    }
+}

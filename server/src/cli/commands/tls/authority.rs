@@ -1,0 +1,149 @@
+//! A CA: makes one, and signs with it. All keys are ECDSA on P-256, which every client and browser takes.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate::inside::tls::Certificate;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PublicKeyData,
+};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use x509_parser::parse_x509_certificate;
+
+use super::directory::{read_key, write_certificates, write_key};
+use super::subject::CertSubject;
+use crate::cli::common::AdminError;
+use crate::client::CertFiles;
+
+const CA_VALIDITY: Duration = Duration::from_secs(3650 * 24 * 3600);
+/// A certificate is valid from so long ago, for hosts whose clocks are behind.
+const BACKDATED: Duration = Duration::from_secs(3600);
+
+pub(super) struct CertAuthority {
+    issuer: Issuer<'static, KeyPair>,
+    der: CertificateDer<'static>,
+    pub(super) certificate: Certificate,
+    /// The other CAs of its file. They are trusted, and do not sign.
+    pub(super) others: Vec<Certificate>,
+}
+
+impl CertAuthority {
+    /// Makes a CA. Those that the file has already stay in it.
+    pub(super) fn create(files: &CertFiles) -> Result<Self, AdminError> {
+        let (key, mut params) = (new_key()?, params(&format!("Quorate CA {:08x}", rand::random::<u32>()), CA_VALIDITY));
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let new = params.self_signed(&key).map_err(failed)?.pem();
+        let old = if files.cert.exists() { bundle(files)? } else { Vec::new() };
+        // In this order a crash leaves at worst a CA that has signed nothing.
+        write_certificates(&files.cert, &std::iter::once(new).chain(old.iter().map(pem)).collect::<String>())?;
+        write_key(&files.key, &key)?;
+        Self::load(files)
+    }
+
+    /// The CA that the key belongs to.
+    pub(super) fn load(files: &CertFiles) -> Result<Self, AdminError> {
+        let (cert, key_file) = (files.cert.display(), files.key.display());
+        if let Some(missing) = [&files.cert, &files.key].into_iter().find(|file| !file.exists()) {
+            return Err(AdminError::new(format!(
+                "{} is missing, so nothing can be signed here; use the directory in which `quorate tls init` has made the CA. \
+                 If its key is lost, `quorate tls renew --new-ca` makes another CA",
+                missing.display()
+            )));
+        }
+        let (key, mut all) = (read_key(&files.key)?, bundle(files)?);
+        let Some(at) = all.iter().position(|der| has_key(der, &key)) else {
+            return Err(AdminError::new(format!(
+                "{key_file} is the key of no CA in {cert}; put back the files that belong together"
+            )));
+        };
+        let der = all.remove(at);
+        let parse = |der: &CertificateDer<'_>| {
+            Certificate::parse(der).map_err(|error| AdminError::new(format!("{cert}: {error}")))
+        };
+        let (certificate, others) = (parse(&der)?, all.iter().map(parse).collect::<Result<_, _>>()?);
+        if !certificate.is_ca {
+            return Err(AdminError::new(format!("the certificate in {cert} is no CA; choose another --dir")));
+        }
+        if let Err(why) = certificate.check_time() {
+            return Err(AdminError::new(format!("the CA in {cert} {why}; `quorate tls renew --new-ca` makes another")));
+        }
+        Ok(Self { issuer: Issuer::from_ca_cert_der(&der, key).map_err(failed)?, der, certificate, others })
+    }
+
+    /// A certificate in PEM. It does not outlast the CA.
+    pub(super) fn sign(&self, subject: &CertSubject, key: &KeyPair, validity: Duration) -> Result<String, AdminError> {
+        let mut params = params(&subject.name, validity);
+        params.not_after = params.not_after.min(rcgen::date_time_ymd(1970, 1, 1) + self.not_after());
+        params.subject_alt_names = CertificateParams::new(subject.hosts.clone()).map_err(failed)?.subject_alt_names;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // A node is the client of its peers.
+        params.extended_key_usages.extend(subject.is_node().then_some(ExtendedKeyUsagePurpose::ServerAuth));
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+        Ok(params.signed_by(key, &self.issuer).map_err(failed)?.pem())
+    }
+
+    /// Whether a CA of the file has signed the first certificate at `path`, however long ago.
+    pub(super) fn has_signed(files: &CertFiles, path: &Path) -> Result<bool, AdminError> {
+        let der = CertificateDer::from_pem_file(path)
+            .map_err(|error| AdminError::new(format!("{}: {error}", path.display())))?;
+        let Ok((_, signed)) = parse_x509_certificate(&der) else { return Ok(false) };
+        let is_signer = |ca: &CertificateDer<'_>| {
+            parse_x509_certificate(ca).is_ok_and(|(_, ca)| signed.verify_signature(Some(ca.public_key())).is_ok())
+        };
+        Ok(bundle(files)?.iter().any(is_signer))
+    }
+
+    /// Makes this CA the only one that is trusted.
+    pub(super) fn drop_others(&self, files: &CertFiles) -> Result<(), AdminError> {
+        write_certificates(&files.cert, &pem(&self.der))
+    }
+
+    fn not_after(&self) -> Duration {
+        Duration::from_secs(self.certificate.not_after.try_into().unwrap_or(0))
+    }
+}
+
+pub(super) fn new_key() -> Result<KeyPair, AdminError> {
+    KeyPair::generate().map_err(failed)
+}
+
+fn params(name: &str, validity: Duration) -> CertificateParams {
+    let since_1970 = Duration::from_secs(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
+    let mut params = CertificateParams::default();
+    (params.not_before, params.not_after) = (now - BACKDATED, now + validity);
+    // The default is made from the key, which a renewal keeps. Browsers refuse a number that comes twice.
+    params.serial_number = Some((rand::random::<u128>() >> 2 | 1 << 126).to_be_bytes().to_vec().into());
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+}
+
+fn bundle(files: &CertFiles) -> Result<Vec<CertificateDer<'static>>, AdminError> {
+    // For its words, if the file is no good.
+    Certificate::read(&files.cert).map_err(AdminError::new)?;
+    let all = CertificateDer::pem_file_iter(&files.cert).and_then(Iterator::collect);
+    all.map_err(|error| AdminError::new(format!("{}: {error}", files.cert.display())))
+}
+
+fn has_key(certificate: &CertificateDer<'_>, key: &KeyPair) -> bool {
+    let public = key.der_bytes();
+    certificate.windows(public.len()).any(|bytes| bytes == public)
+}
+
+fn pem(certificate: &CertificateDer<'_>) -> String {
+    // 48 bytes make the 64 characters of a line.
+    let lines: String = certificate.chunks(48).map(|bytes| STANDARD.encode(bytes) + "\n").collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+}
+
+fn failed(error: rcgen::Error) -> AdminError {
+    AdminError::new(format!("cannot make a certificate: {error}"))
+}

@@ -1,0 +1,144 @@
+//! `quorate tls renew`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::authority::{CertAuthority, new_key};
+use super::directory::{TlsDir, read_certificate, read_key, write_certificates, write_key};
+use super::report::{CertRow, OutputArgs, quoted};
+use super::subject::CertSubject;
+use crate::cli::commands::kv::lease::ttl;
+use crate::cli::common::{AdminError, CmdResult, Console, code};
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:
+  quorate tls renew --dir tls
+  quorate tls renew --dir tls n2 --new-keys
+
+To change the CA without a stop, give the files to all nodes and clients after each of these:
+  quorate tls renew --dir tls --new-ca
+  quorate tls renew --dir tls --new-keys
+  quorate tls renew --dir tls --drop-old-ca")]
+pub(crate) struct Renew {
+    /// The nodes and clients whose certificates are renewed [default: all]
+    #[arg(value_name = "NAME", value_parser = |name: &str| CertSubject::client(name).map(|holder| holder.name))]
+    names: Vec<String>,
+    /// The directory of `quorate tls init`
+    #[arg(long, alias = "tls-dir", env = "QUORATE_TLS_DIR", value_name = "DIR", default_value = "tls")]
+    dir: PathBuf,
+    /// For how long the certificates are valid
+    #[arg(long, value_name = "TIME", default_value = "365d", value_parser = ttl)]
+    valid_for: u64,
+    /// Make new private keys, too
+    #[arg(long)]
+    new_keys: bool,
+    /// Only make a new CA, which signs from now on; ca.pem then has it and the old one
+    #[arg(long, conflicts_with_all = ["names", "valid_for", "new_keys", "drop_old_ca"])]
+    new_ca: bool,
+    /// Only take the old CAs out of ca.pem; refused while a certificate in the directory needs one of them
+    #[arg(long, conflicts_with_all = ["names", "valid_for", "new_keys"])]
+    drop_old_ca: bool,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl Renew {
+    pub(super) fn run(self, console: &mut Console) -> CmdResult {
+        let (dir, renew) = (TlsDir::open(&self.dir)?, self.command());
+        let (rows, next) = if self.new_ca {
+            let next = format!("Next: give ca.pem to every node and every client. Only then:\n  {renew} --new-keys");
+            (new_ca(&dir)?, next)
+        } else if self.drop_old_ca {
+            (self.drop_old_ca(&dir)?, "Next: give ca.pem to every node and every client.".to_owned())
+        } else {
+            let ca = CertAuthority::load(&dir.ca())?;
+            let then = if ca.others.is_empty() {
+                String::new()
+            } else {
+                format!(" When all have them:\n  {renew} --drop-old-ca")
+            };
+            (
+                self.sign(&dir, &ca)?,
+                format!("Next: give the new files to their holders; a running node takes them by itself.{then}"),
+            )
+        };
+        self.output.print(&rows, &next, console)?;
+        Ok(code::OK)
+    }
+
+    fn command(&self) -> String {
+        format!("quorate tls renew --dir {}", quoted(&self.dir.to_string_lossy()))
+    }
+
+    /// Nothing is written before all is signed.
+    fn sign(&self, dir: &TlsDir, ca: &CertAuthority) -> Result<Vec<CertRow>, AdminError> {
+        let names = if self.names.is_empty() { dir.names()? } else { self.names.clone() };
+        let mut signed = Vec::new();
+        for name in &names {
+            let pair = dir.pair(name);
+            let file = pair.cert.display();
+            if !pair.cert.exists() {
+                return Err(AdminError::new(format!("there is no {file}; `quorate tls init` makes it"))
+                    .with_code(code::NOT_FOUND));
+            }
+            // Whoever can put a file here must not get it signed unless it was signed before, with the name of the file.
+            let old = read_certificate(&pair.cert)?;
+            let is_ours = CertAuthority::has_signed(&dir.ca(), &pair.cert)?;
+            if old.is_ca || !is_ours || old.common_name.as_ref() != Some(name) {
+                let line =
+                    format!("{file} was not made by `quorate tls init` with this CA; move it away, or name the others");
+                return Err(AdminError::new(line).with_code(code::CONFLICT));
+            }
+            if !self.new_keys && !pair.key.exists() {
+                return Err(AdminError::new(format!(
+                    "{} is missing; put it back, or add --new-keys",
+                    pair.key.display()
+                )));
+            }
+            let key = if self.new_keys { new_key()? } else { read_key(&pair.key)? };
+            signed.push((ca.sign(&CertSubject::of(&old), &key, Duration::from_secs(self.valid_for))?, key, pair));
+        }
+        let mut rows = Vec::new();
+        for (certificate, key, pair) in signed {
+            // A node goes on with its old pair until the new files match.
+            if self.new_keys {
+                write_key(&pair.key, &key)?;
+            }
+            write_certificates(&pair.cert, &certificate)?;
+            rows.push(CertRow::new(&pair.cert, read_certificate(&pair.cert)?, "renewed"));
+        }
+        Ok(rows)
+    }
+
+    fn drop_old_ca(&self, dir: &TlsDir) -> Result<Vec<CertRow>, AdminError> {
+        let (files, ca) = (dir.ca(), CertAuthority::load(&dir.ca())?);
+        for file in dir.names()?.iter().map(|name| dir.pair(name).cert) {
+            let issuer = read_certificate(&file)?.issuer;
+            if ca.others.iter().any(|old| old.subject == issuer) {
+                let (file, renew) = (file.display(), self.command());
+                let line =
+                    format!("{file} is signed by an old CA; run `{renew}` first, or remove it to shut its holder out");
+                return Err(AdminError::new(line).with_code(code::CONFLICT));
+            }
+        }
+        ca.drop_others(&files)?;
+        let dropped =
+            ca.others.into_iter().map(|old| CertRow { problem: None, ..CertRow::new(&files.cert, old, "dropped") });
+        Ok(std::iter::once(CertRow::new(&files.cert, ca.certificate, "kept")).chain(dropped).collect())
+    }
+}
+
+fn new_ca(dir: &TlsDir) -> Result<Vec<CertRow>, AdminError> {
+    let files = dir.ca();
+    if !files.cert.exists() {
+        return Err(AdminError::new(format!(
+            "there is no {}; `quorate tls init` makes the first CA",
+            files.cert.display()
+        )));
+    }
+    let ca = CertAuthority::create(&files)?;
+    let kept = ca.others.into_iter().map(|old| CertRow::new(&files.cert, old, "kept"));
+    Ok(std::iter::once(CertRow::new(&files.cert, ca.certificate, "made")).chain(kept).collect())
+}

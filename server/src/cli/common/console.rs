@@ -1,0 +1,80 @@
+//! The output of a command.
+
+use std::io::{self, Write};
+
+use super::error::AdminError;
+use crate::util::terminal;
+
+/// The standard output, or a buffer in its place.
+///
+/// Output that cannot be written is a failure, unless the reader has closed its pipe: that reader has all that it wants.
+#[derive(Debug)]
+pub(crate) struct Console {
+    buffer: Option<Vec<u8>>,
+    has_colours: bool,
+    is_closed: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Colour {
+    Bold = 1,
+    Dim = 2,
+    Red = 31,
+    Green = 32,
+    Yellow = 33,
+}
+
+impl Console {
+    pub(crate) fn stdout() -> Self {
+        Self { buffer: None, has_colours: terminal::has_colours(&io::stdout()), is_closed: false }
+    }
+
+    /// Keeps the output for [`Self::into_text`].
+    pub(crate) fn buffer() -> Self {
+        Self { buffer: Some(Vec::new()), has_colours: false, is_closed: false }
+    }
+
+    pub(crate) fn into_text(self) -> String {
+        String::from_utf8_lossy(&self.buffer.unwrap_or_default()).into_owned()
+    }
+
+    /// Writes at once, and adds nothing.
+    pub(crate) fn write(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), AdminError> {
+        if let Some(buffer) = &mut self.buffer {
+            buffer.extend_from_slice(bytes.as_ref());
+            return Ok(());
+        }
+        let mut out = io::stdout().lock();
+        match out.write_all(bytes.as_ref()).and_then(|()| out.flush()) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => self.is_closed = true,
+            Err(error) => return Err(AdminError::new(format!("cannot write to the standard output: {error}"))),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn line(&mut self, line: impl AsRef<[u8]>) -> Result<(), AdminError> {
+        self.write([line.as_ref(), b"\n"].concat())
+    }
+
+    /// Writes JSON as one line. A line end in JSON is never in a string, so that a blank can stand for it.
+    pub(crate) fn json(&mut self, json: impl AsRef<[u8]>) -> Result<(), AdminError> {
+        let blank = |byte: &u8| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
+        self.line(json.as_ref().trim_ascii().iter().map(blank).collect::<Vec<_>>())
+    }
+
+    /// Whether nobody reads any more. A command that only prints should then end.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// The text in a colour, if the output shows colours.
+    pub(crate) fn paint(&self, colour: Colour, text: &str) -> String {
+        if self.has_colours { format!("\x1b[{}m{text}\x1b[0m", colour as u8) } else { text.to_owned() }
+    }
+}
+
+/// Prints a line to the standard error. A command goes on if nobody reads that.
+pub(crate) fn eprint_line(line: &str) {
+    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
+}

@@ -1,0 +1,106 @@
+//! Flags that many commands have.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+use super::auth_flags::{self, AuthFlags};
+use super::cluster::ClusterClient;
+use crate::client::{Endpoints, Url};
+use crate::util::address::Address;
+use crate::util::comma_list::{CommaList, items};
+
+/// No flag needs a longer time, and the clock can add this one.
+const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+/// Which node is asked.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ApiFlag {
+    /// Address of the REST API of any node; of several, separated by commas, the first that answers is used. Without a scheme it is
+    /// https:// if a file for TLS is given [default: the port of QUORATE_API_ADDR on this host, or 127.0.0.1:8080]
+    #[arg(long, alias = "endpoints", env = "QUORATE_API", value_name = "ADDR,…")]
+    api: Vec<CommaList<Url>>,
+    #[command(flatten)]
+    pub(crate) auth: AuthFlags,
+}
+
+impl From<ApiFlag> for Endpoints {
+    fn from(ApiFlag { api, auth: access }: ApiFlag) -> Self {
+        let (mut urls, mut credentials) = (items(api), access.credentials());
+        if urls.is_empty() {
+            // In the environment of a node, for instance in its container, the default is that node.
+            let own = std::env::var("QUORATE_API_ADDR").ok().and_then(|address| address.parse::<Url>().ok());
+            let mut url = own.unwrap_or(Url { address: Address::loopback(8080), is_tls: None });
+            if let Some(node) = auth_flags::local_node_credentials() {
+                url.is_tls = url.is_tls.or(Some(true));
+                credentials.cacert = credentials.cacert.or(node.cacert);
+                credentials.certificate = credentials.certificate.or(node.certificate);
+            }
+            urls.push(url);
+        }
+        Self::new(urls, credentials).expect("there is an address")
+    }
+}
+
+/// How a command prints its result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum OutputFormat {
+    // For people.
+    Text,
+    // One line of JSON for each result.
+    Json,
+    // Only what was asked for: no heading and no colour.
+    Raw,
+}
+
+/// Which nodes a command asks, for how long, and how it prints the answer.
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Common options")]
+pub(crate) struct ClientArgs {
+    #[command(flatten)]
+    pub(crate) api: ApiFlag,
+    /// For how long a request is repeated, at this node and at the others: 500ms, 10s, 2m
+    #[arg(long, env = "QUORATE_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
+    pub(crate) timeout: Duration,
+    /// How to print the result: for people, as JSON, or only the value
+    #[arg(short, long, env = "QUORATE_OUTPUT", value_name = "FORMAT", default_value = "text")]
+    pub(crate) output: OutputFormat,
+}
+
+impl ClientArgs {
+    pub(crate) fn cluster(&self) -> ClusterClient {
+        ClusterClient::new(&self.api.clone().into(), self.timeout)
+    }
+}
+
+/// A number with one of the units `ms`, `s`, `m`, `h` and `d`. Without a unit it is seconds.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let units = [("ms", 0.001), ("", 1.0), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86400.0)];
+    let unit = units.iter().find(|(name, _)| *name == &text[number.len()..]);
+    let seconds = unit.zip(number.parse::<f64>().ok()).map(|((_, unit), number)| unit * number);
+    match seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()) {
+        Some(time) if time <= DURATION_MAX => Ok(time),
+        Some(_) => Err("this is more than 10 years".to_owned()),
+        None => Err("write a time as in 500ms, 30s, 5m, 2h or 1d".to_owned()),
+    }
+}
+
+fn positive_duration(text: &str) -> Result<Duration, String> {
+    Some(duration(text)?).filter(|time| !time.is_zero()).ok_or_else(|| "the time must be more than 0".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_parse_with_units() {
+        for (text, ms) in [("0", 0), ("3", 3000), ("250ms", 250), ("1.5s", 1500), ("2m", 120_000), ("1h", 3_600_000)] {
+            assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        for text in ["", "s", "-1", "1x", "1 s", "inf", "NaN", "1e30", "9999d", "1h30m", "é"] {
+            assert!(duration(text).is_err(), "{text}");
+        }
+    }
+}

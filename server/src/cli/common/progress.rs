@@ -1,0 +1,83 @@
+//! How far a long task has got, on the standard error.
+
+use std::io::{self, Write};
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::console::eprint_line;
+use crate::util::terminal;
+use crate::util::units;
+
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+const LINE_INTERVAL: Duration = Duration::from_secs(2);
+/// Goes to the beginning of the line, and clears it.
+const ERASE: &str = "\r\x1b[K";
+
+/// A terminal shows one line that changes, and is erased at the end. Anything else gets a line every few seconds. A quick task shows nothing.
+pub(crate) struct ProgressLine {
+    is_redrawn: bool,
+    is_shown: bool,
+    next: Instant,
+}
+
+impl ProgressLine {
+    pub(crate) fn new() -> Self {
+        let mut progress =
+            Self { is_redrawn: terminal::supports_ansi(&io::stderr()), is_shown: false, next: Instant::now() };
+        progress.next += progress.interval();
+        progress
+    }
+
+    /// Shows the line, if one is due.
+    pub(crate) fn show(&mut self, line: impl FnOnce() -> String) {
+        if Instant::now() < self.next {
+            return;
+        }
+        (self.next, self.is_shown) = (Instant::now() + self.interval(), true);
+        match self.is_redrawn {
+            // The terminal must not wrap the line meanwhile: only one row is erased.
+            true => drop(io::stderr().write_all(format!("{ERASE}\x1b[?7l{}\x1b[?7h", line()).as_bytes())),
+            false => eprint_line(&line()),
+        }
+    }
+
+    /// Shows lines until the work is done, also while that only waits.
+    pub(crate) async fn during<T>(work: impl Future<Output = T>, line: impl Fn() -> String) -> T {
+        let (mut progress, mut work) = (Self::new(), pin!(work));
+        loop {
+            tokio::select! {
+                biased;
+                () = sleep_until(progress.next) => progress.show(&line),
+                done = &mut work => return done,
+            }
+        }
+    }
+
+    fn interval(&self) -> Duration {
+        if self.is_redrawn { REDRAW_INTERVAL } else { LINE_INTERVAL }
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        if self.is_redrawn && self.is_shown {
+            let _ = io::stderr().write_all(ERASE.as_bytes());
+        }
+    }
+}
+
+/// `1 key`, `2 keys`.
+pub(crate) fn pluralize(count: u64, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
+}
+
+/// `12.3 MiB of 24.6 MiB (50 %)`, or only the first if `all` is 0.
+pub(crate) fn bytes_progress(bytes: u64, all: u64) -> String {
+    let percent = bytes.saturating_mul(100).checked_div(all);
+    percent.map_or_else(
+        || units::bytes(bytes),
+        |percent| format!("{} of {} ({percent} %)", units::bytes(bytes), units::bytes(all)),
+    )
+}

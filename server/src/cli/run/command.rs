@@ -1,0 +1,77 @@
+//! Runs a command: its runtime, its signals, and its last line.
+
+use std::fmt::Display;
+use std::io::Write;
+use std::process::{ExitCode, exit};
+use std::thread;
+use std::time::Duration;
+
+use crate::cli::common::{AdminError, CmdResult, Console, SignalPolicy, code};
+use crate::daemon::signals::{interrupted, interrupted_again};
+
+/// How long a task may take to end after a signal.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs a task that returns what to print.
+pub(super) fn run_and_print<E>(
+    task: impl Future<Output = Result<String, E>>,
+    failure: impl Fn(E) -> AdminError,
+) -> ExitCode {
+    run(SignalPolicy::Fail, async {
+        Console::stdout().write(task.await.map_err(failure)?)?;
+        Ok(code::OK)
+    })
+}
+
+/// Runs a task. A signal drops it, and it then removes its temporary files.
+pub(super) fn run(on_signal: SignalPolicy, task: impl Future<Output = CmdResult>) -> ExitCode {
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(&error, code::FAILED),
+    };
+    if on_signal != SignalPolicy::Handle {
+        // Without this thread, a task that hangs is ended by SIGKILL only.
+        let _ = thread::Builder::new().name("signals".to_owned()).spawn(exit_watchdog);
+    }
+    let ended = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            Ok(signal) = interrupted(), if on_signal != SignalPolicy::Handle => match on_signal {
+                SignalPolicy::Succeed => Ok(code::OK),
+                _ => Err(AdminError::new(format!("stopped by {signal}"))),
+            },
+            ended = task => ended,
+        }
+    });
+    // A thread may still wait for the standard input.
+    runtime.shutdown_background();
+    ended.map_or_else(|error| fail(&error, error.exit_code()), ExitCode::from)
+}
+
+/// Ends the process some seconds after a signal, or at a second one. A task does not end by itself while it writes to a pipe that
+/// nobody reads, or to a disk that hangs.
+fn exit_watchdog() {
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+    runtime.block_on(async {
+        if interrupted().await.is_err() {
+            return;
+        }
+        let _ = tokio::time::timeout(EXIT_TIMEOUT, interrupted_again()).await;
+        exit(code::FAILED.into());
+    });
+}
+
+/// Prints to stdout. If that works, the process ends with this code.
+pub(super) fn print(text: &str, code: u8) -> ExitCode {
+    Console::stdout().write(text).map_or_else(|error| fail(&error, error.exit_code()), |()| ExitCode::from(code))
+}
+
+pub(super) fn error_line(error: &dyn Display) -> String {
+    format!("quorate: {error}\n")
+}
+
+/// Prints the error to stderr. If that fails, the exit code still reports it.
+pub(super) fn fail(error: &dyn Display, code: u8) -> ExitCode {
+    let _ = std::io::stderr().write_all(error_line(error).as_bytes());
+    ExitCode::from(code)
+}

@@ -1,0 +1,39 @@
+//! The program `quorate`: runs what its command line asks for, and makes an exit code of the result.
+
+mod command;
+mod node;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use quorate::exit_code;
+
+use self::command::{fail, print, run_and_print};
+use super::commands::admin::ready;
+use super::commands::backup::{BackupError, restore_from, save};
+use super::common::{AdminError, Console, code};
+use crate::cli::Command;
+use crate::config::ConfigError;
+
+/// All of the program `quorate` but its allocator: reads the command line of this process, and runs a node or a command.
+pub fn main() -> ExitCode {
+    let with_code = |error: BackupError| AdminError::new(&error).with_code(error.exit_code());
+    match Command::parse(std::env::args_os()) {
+        Ok(Command::Serve(config)) => node::serve(&config),
+        Ok(Command::Inspect { dir, records }) => inspect(&dir, records),
+        Ok(Command::Admin(request)) => command::run(request.on_signal(), request.run_on(&mut Console::stdout())),
+        Ok(Command::Backup { file, api, stale }) => run_and_print(save(&api, &file, stale), AdminError::from),
+        Ok(Command::Ready { api }) => run_and_print(ready(&api), AdminError::new),
+        Ok(Command::Bench(bench)) => run_and_print(bench.measure(), AdminError::from),
+        Ok(Command::Restore { file, config }) => run_and_print(restore_from(&file, &config), with_code),
+        Err(ConfigError::Information(text)) => print(&text, code::OK),
+        Err(error) => fail(&error, code::USAGE),
+    }
+}
+
+fn inspect(dir: &Path, records: bool) -> ExitCode {
+    match quorate::inspect(dir, records) {
+        Ok(found) => print(&found.text, found.damage.map_or(code::OK, |_| exit_code::DAMAGED)),
+        Err(error) => fail(&format_args!("{}: {error}", dir.display()), code::FAILED),
+    }
+}

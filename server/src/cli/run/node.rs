@@ -1,0 +1,47 @@
+//! Runs a node: its log, and its runtime.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use quorate::exit_code;
+
+use super::command::{error_line, fail};
+use crate::config::ServerConfig;
+use crate::service::memory::MemoryShares;
+
+/// How long the process waits at its end until the last lines of the log are read.
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) fn serve(config: &ServerConfig) -> ExitCode {
+    let log = match crate::observability::logging::init_for(config) {
+        Ok(log) => log,
+        Err(error) => return fail(&error, 2),
+    };
+    let ended = run(config);
+    if let Err((error, _)) = &ended {
+        log.add_last(error_line(error).as_bytes());
+    }
+    log.flush(LOG_FLUSH_TIMEOUT);
+    ended.map_or_else(|(_, code)| ExitCode::from(code), |()| ExitCode::SUCCESS)
+}
+
+/// Runs the node. The error is the reason why it ended, and the exit code for it.
+fn run(config: &ServerConfig) -> Result<(), (String, u8)> {
+    crate::cli::warn_of_unknown_variables();
+    if !MemoryShares::of(config.memory_limit()).allow_huge_pages() {
+        // If the kernel refuses, they stay enabled.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        runtime.worker_threads(workers());
+    }
+    let runtime = runtime.enable_all().build().map_err(|error| (error.to_string(), exit_code::FAILED))?;
+    runtime.block_on(crate::daemon::serve(config)).map_err(|error| (error.to_string(), error.exit_code()))
+}
+
+/// One core is left for consensus, the disk threads and the kernel's part of the network. When all cores are busy, moving a task from one
+/// worker to another costs more than it gains.
+fn workers() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).max(1)
+}

@@ -1,0 +1,117 @@
+//! The flags that say who the node is, and how it gets into its cluster.
+
+use std::path::{Path, PathBuf};
+
+use quorate::{InitialState, Storage};
+use quorate_core::admission;
+use quorate_core::bootstrap::{self, DEFAULT_TOKEN};
+
+use super::values::FlagValues;
+use crate::config::dialect::resolve_data_dir;
+use crate::config::flags::go;
+use crate::config::flags::node::NodeSettings;
+use crate::config::{ConfigError, IgnoredSetting, NAME_RULE, is_name};
+use crate::util::address::Address;
+use crate::util::url::Url;
+
+pub(super) fn settings(flags: &mut FlagValues) -> Result<NodeSettings, ConfigError> {
+    let name = flags.text("name").to_owned();
+    if !is_name(&name) {
+        return Err(flags.invalid("name", NAME_RULE));
+    }
+    let dir = resolve_data_dir(flags.get("data-dir").map_or_else(|| format!("{name}.etcd").into(), PathBuf::from));
+    let (initial_state, is_member) = (flags.parsed("initial-cluster-state", parse_state)?, has_cluster(&dir));
+    let bootstraps = initial_state == InitialState::New && !is_member;
+    let list = initial_cluster(flags)?;
+    let listed: Vec<_> = list.iter().filter(|(listed, _)| *listed == name).map(|(_, url)| url.clone()).collect();
+    if bootstraps && listed.is_empty() && !list.is_empty() {
+        return Err(flags
+            .invalid("initial-cluster", &format!("this node, {name:?}, is not in the list; add it, or set --name")));
+    }
+    let peer_listen = peer_listen_addrs(flags)?;
+    Ok(NodeSettings {
+        name,
+        storage: Storage::Dir(dir),
+        peer_advertise: peer_advertise_addrs(flags, listed, &peer_listen, bootstraps)?,
+        peer_listen,
+        // With a list it would ask to be admitted. In etcd only `member add` admits, and decides whether as a learner.
+        initial_cluster: if bootstraps || is_member { list } else { Vec::new() },
+        initial_state,
+        join: Vec::new(),
+        force_new_cluster: flags.parsed("force-new-cluster", go::boolean)?,
+        dialect: None,
+    })
+}
+
+/// The token, if one was given. etcd compares none when a node joins, and Quorate's default is admitted everywhere.
+pub(super) fn token(flags: &FlagValues, state: InitialState) -> Option<&str> {
+    let token = flags.get("initial-cluster-token")?;
+    Some(if token == "etcd-cluster" || state == InitialState::Existing { DEFAULT_TOKEN } else { token })
+}
+
+fn parse_state(text: &str) -> Result<InitialState, &'static str> {
+    match text {
+        "new" => Ok(InitialState::New),
+        "existing" => Ok(InitialState::Existing),
+        _ => Err("write new or existing"),
+    }
+}
+
+/// A node that has only waited so far has data, too, but none of these files.
+fn has_cluster(dir: &Path) -> bool {
+    [bootstrap::FILE_NAME, bootstrap::FORMER_FILE_NAME, admission::FILE_NAME].iter().any(|name| dir.join(name).exists())
+}
+
+/// A member is listed once for each of its URLs. `member add` prints no name for another member that has not started.
+fn initial_cluster(flags: &FlagValues) -> Result<Vec<(String, Address)>, ConfigError> {
+    let mut list: Vec<(String, Address)> = Vec::new();
+    for entry in flags.list("initial-cluster").filter(|entry| !entry.starts_with('=')) {
+        let bad = |why: &str| flags.invalid("initial-cluster", &format!("{entry:?}: {why}"));
+        let named = entry.split_once('=').filter(|(name, _)| is_name(name.trim()));
+        let (name, url) = named.ok_or_else(|| bad("write name=http://host:port"))?;
+        let url = url.parse::<Url>().map_err(|error| bad(&error.to_string()))?.address.dialled();
+        if list.iter().any(|(_, listed)| *listed == url) {
+            return Err(bad("the URL is in the list twice; remove one of them"));
+        }
+        list.push((name.trim().to_owned(), url));
+    }
+    list.sort();
+    Ok(list)
+}
+
+/// Test fixtures start a single node at port 0. No other host can know that port.
+fn peer_listen_addrs(flags: &FlagValues) -> Result<Vec<Address>, ConfigError> {
+    match flags.addresses("listen-peer-urls")?.as_slice() {
+        [only] if only.port() == 0 => Ok(vec![only.dialled()]),
+        urls if urls.iter().any(|url| url.port() == 0) => {
+            Err(flags.invalid("listen-peer-urls", "in a list, write ports other than 0"))
+        }
+        urls => Ok(urls.to_vec()),
+    }
+}
+
+/// What peers dial. etcd lets a node advertise `0.0.0.0`, which leads to the loopback interface.
+fn peer_advertise_addrs(
+    flags: &mut FlagValues,
+    listed: Vec<Address>,
+    listen: &[Address],
+    bootstraps: bool,
+) -> Result<Vec<Address>, ConfigError> {
+    let explicit: Vec<_> = flags.addresses("initial-advertise-peer-urls")?.iter().map(Address::dialled).collect();
+    match (explicit.is_empty(), listed.is_empty()) {
+        (true, true) => Ok(listen.iter().map(reachable).collect()),
+        (true, false) => Ok(listed),
+        // etcd accepts a name in one place and its address in the other.
+        (false, false) if bootstraps && explicit != listed => {
+            let why = "--initial-cluster has other URLs for this node, and the cluster is bootstrapped with those";
+            flags.ignored.push(IgnoredSetting::new(flags.source("initial-advertise-peer-urls"), why));
+            Ok(listed)
+        }
+        (false, _) => Ok(explicit),
+    }
+}
+
+fn reachable(listen: &Address) -> Address {
+    let here = listen.is_wildcard().then(|| Address::of_this_host(listen.port()));
+    here.flatten().unwrap_or_else(|| listen.dialled())
+}

@@ -1,0 +1,138 @@
+//! etcd: its flags, its variables and its configuration file. It needs no routes, since the ordinary API includes etcd's.
+//!
+//! clap does not read these: it stops at the first flag that it does not know, and whoever moves over wants to see all at once.
+
+mod argv;
+mod file;
+mod flags;
+mod help;
+mod member;
+mod store;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod values;
+
+use std::ffi::OsString;
+
+use clap::{Args, Command, ValueEnum};
+use quorate_core::config::Timing;
+
+use self::values::FlagValues;
+use crate::config::flags::node::{CommonArgs, invalid_flag};
+use crate::config::flags::security::check_distinct;
+use crate::config::flags::{go, parser};
+use crate::config::{ConfigError, EtcdConfig, LogFormat, LogLevel, LogOutput, ServerConfig};
+use crate::util::url::Url;
+
+/// The configuration that a command line, without the program's name, and these variables make.
+pub(crate) fn config(
+    args: &[OsString],
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<ServerConfig, ConfigError> {
+    let (mut flags, own) = (FlagValues::default(), native_flags());
+    argv::read_env(&mut flags, variables)?;
+    let native_args = argv::read_flags(&mut flags, args, &own)?;
+    flags.check()?;
+    if let Some(path) = flags.get("config-file").map(str::to_owned) {
+        let source = flags.source("config-file");
+        flags.discard_for_config_file();
+        file::read(&mut flags, &path).map_err(|why| invalid_flag(&source, &path, &why))?;
+        flags.check()?;
+    }
+    let mut common: CommonArgs = parser::parse(own, native_args, None)?;
+    let settings = member::settings(&mut flags)?;
+    let is_self_signed = tls::set_files(&flags, &settings.storage, &mut common.security)?;
+    let mut config = common.base_config(settings)?;
+    if let Some(token) = member::token(&flags, config.initial_cluster_state) {
+        token.clone_into(&mut config.initial_cluster_token);
+    }
+    if flags.get("heartbeat-interval").or(flags.get("election-timeout")).is_some() {
+        config.timing = timing(&flags)?;
+    }
+    set_clients(&flags, &mut config)?;
+    tls::set_clients(&mut flags, &mut config, is_self_signed)?;
+    tls::set_peers(&mut flags, &mut config)?;
+    set_log(&flags, &mut config)?;
+    config.options = store::options(&mut flags)?;
+    config.ignored = flags.into_ignored();
+    Ok(config)
+}
+
+/// The flags that every node has, with etcd's timing.
+pub(super) fn native_flags() -> Command {
+    CommonArgs::augment_args(Command::new("quorate --dialect etcd").no_binary_name(true).args_override_self(true))
+        // The image sets this variable to every interface. That must not open a store whose URLs are on loopback.
+        .mut_arg("api_addr", |arg| arg.env(None::<&'static str>))
+        .mut_arg("heartbeat_ms", |arg| arg.default_value("100"))
+        .mut_arg("election_timeout_min_ms", |arg| arg.default_value("1000"))
+        .mut_arg("election_timeout_max_ms", |arg| arg.default_value("2000"))
+}
+
+/// etcd draws its timeouts between the flag's value and twice as much.
+fn timing(flags: &FlagValues) -> Result<Timing, ConfigError> {
+    let ms = |name| flags.parsed(name, go::integer::<u32>).map(u64::from);
+    let (heartbeat, election) = (ms("heartbeat-interval")?, ms("election-timeout")?);
+    Timing::new(heartbeat, election, 2 * election)
+        .map_err(|error| flags.invalid("election-timeout", &format!("{error}; change it or --heartbeat-interval")))
+}
+
+fn set_clients(flags: &FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+    let (all, http) = (flags.urls("listen-client-urls")?, flags.urls("listen-client-http-urls")?);
+    check_distinct(all.iter().chain(&http))?;
+    let mut listen_at = |name, urls: Vec<Url>| {
+        urls.into_iter().map(|url| config.security.listen_at(&flags.source(name), url)).collect::<Result<Vec<_>, _>>()
+    };
+    let (mut urls, http_listen) = (listen_at("listen-client-urls", all)?, listen_at("listen-client-http-urls", http)?);
+    urls.dedup();
+    let metrics = flags.urls("listen-metrics-urls")?;
+    listen_at("listen-metrics-urls", metrics.iter().filter(|url| url.is_https()).cloned().collect())?;
+    config.metrics_listen.extend(metrics);
+    config.api_listen.retain(|own| !urls.contains(own));
+    config.api_listen.splice(..0, urls);
+    if flags.get("advertise-client-urls").is_some() {
+        config.api_advertise = flags.urls("advertise-client-urls")?;
+        // The port that the system chooses is told instead.
+        config.api_advertise.retain(|url| url.address.port() != 0);
+    }
+    config.etcd = Some(EtcdConfig {
+        http_listen,
+        has_gateway: flags.parsed("enable-grpc-gateway", go::boolean)?,
+        hosts: flags.list("host-whitelist").filter(|host| *host != "*").map(str::to_owned).collect(),
+    });
+    Ok(())
+}
+
+fn set_log(flags: &FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+    config.log_level = match flags.get("log-level") {
+        _ if flags.parsed("debug", go::boolean)? => LogLevel::Debug,
+        None => config.log_level,
+        Some("dpanic" | "panic" | "fatal") => LogLevel::Error,
+        Some(level) => LogLevel::from_str(level, true)
+            .map_err(|_| flags.invalid("log-level", "write debug, info, warn, error, panic or fatal"))?,
+    };
+    config.log_format = match flags.get("log-format") {
+        None => config.log_format,
+        Some("json") => LogFormat::Json,
+        Some("console" | "text") => LogFormat::Text,
+        Some(_) => return Err(flags.invalid("log-format", "write json or console")),
+    };
+    // In etcd, 0 is the default.
+    if flags.get("warning-unary-request-duration").is_some()
+        && let after = flags.parsed("warning-unary-request-duration", go::duration)?
+        && !after.is_zero()
+    {
+        config.slow_threshold = after;
+    }
+    let outputs = flags.list("log-outputs").map(|output| match output {
+        // systemd connects stderr to the journal.
+        "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,
+        "stdout" => LogOutput::Stdout,
+        path => LogOutput::File(path.strip_prefix("file://").unwrap_or(path).into()),
+    });
+    config.log_outputs = outputs.collect();
+    if config.log_outputs.is_empty() {
+        return Err(flags.invalid("log-outputs", "write stderr, stdout or the path of a file"));
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! The flags about the store.
+
+use std::time::Duration;
+
+use quorate_kv::Retention;
+
+use super::values::FlagValues;
+use crate::config::flags::go;
+use crate::config::{ConfigError, IgnoredSetting, REQUEST_BYTES_MAX};
+use crate::service::{InitialSettings, StoreOptions};
+
+/// What a quota of 0 means in etcd.
+const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+/// etcd raises a shorter interval to this.
+const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+pub(super) fn options(flags: &mut FlagValues) -> Result<StoreOptions, ConfigError> {
+    let (seconds, revisions) = match flags.text("auto-compaction-mode") {
+        "periodic" => (flags.parsed("auto-compaction-retention", retention_seconds)?, 0),
+        "revision" => (0, flags.parsed("auto-compaction-retention", go::integer)?),
+        _ => return Err(flags.invalid("auto-compaction-mode", "write periodic or revision")),
+    };
+    let first = InitialSettings {
+        retention: Retention { seconds, ..Retention::UNLIMITED },
+        quota_bytes: match flags.parsed("quota-backend-bytes", go::integer::<i64>)? {
+            0 => DEFAULT_QUOTA_BYTES,
+            // A negative quota is none.
+            bytes => u64::try_from(bytes).unwrap_or(0),
+        },
+        txn_ops_max: flags.parsed("max-txn-ops", go::integer)?,
+    };
+    Ok(StoreOptions {
+        request_bytes_max: request_bytes_max(flags)?,
+        progress_interval: match flags.parsed("watch-progress-notify-interval", go::duration)? {
+            Duration::ZERO => StoreOptions::default().progress_interval,
+            every => every.max(PROGRESS_INTERVAL_MIN),
+        },
+        learners_max: flags.parsed("max-learners", go::integer)?,
+        strict_reconfig: flags.parsed("strict-reconfig-check", go::boolean)?,
+        revision_retention: Some(revisions).filter(|kept| *kept > 0),
+        token_ttl: match flags.parsed("auth-token-ttl", go::integer::<u32>)? {
+            0 => StoreOptions::default().token_ttl,
+            seconds => Duration::from_secs(seconds.into()),
+        },
+        initial: Some(first),
+        ..StoreOptions::default()
+    })
+}
+
+/// A number alone is hours.
+fn retention_seconds(text: &str) -> Result<u64, &'static str> {
+    match text.parse::<u32>() {
+        Ok(hours) => Ok(u64::from(hours) * 3600),
+        Err(_) => go::duration(text).map(|time| time.as_secs() + u64::from(time.subsec_nanos() > 0)),
+    }
+}
+
+/// Many set a limit far above what they write. They can start, and a longer write gets its error.
+fn request_bytes_max(flags: &mut FlagValues) -> Result<usize, ConfigError> {
+    let bytes: usize = flags.parsed("max-request-bytes", go::integer)?;
+    if bytes > REQUEST_BYTES_MAX {
+        let setting = format!("{} above {REQUEST_BYTES_MAX}", flags.source("max-request-bytes"));
+        flags.ignored.push(IgnoredSetting::new(setting, "Quorate takes no longer writes"));
+    }
+    Ok(bytes.min(REQUEST_BYTES_MAX))
+}

@@ -1,0 +1,113 @@
+//! The flags about TLS. In etcd the scheme of a URL decides whether it is used, and a file of CAs makes certificates required.
+
+use std::path::{Path, PathBuf};
+
+use quorate::inside::tls::{ClientCerts, TlsPolicy};
+use quorate::{PeerMode, Storage};
+
+use super::values::FlagValues;
+use crate::config::flags::go;
+use crate::config::flags::security::SecurityArgs;
+use crate::config::{ConfigError, IgnoredSetting, ServerConfig};
+use crate::util::url::Url;
+
+/// Puts etcd's files in the place of our own flags. Returns whether the node is to make its certificate.
+pub(super) fn set_files(flags: &FlagValues, storage: &Storage, own: &mut SecurityArgs) -> Result<bool, ConfigError> {
+    for (name, file) in [
+        ("cert-file", &mut own.cert_file),
+        ("key-file", &mut own.key_file),
+        ("trusted-ca-file", &mut own.trusted_ca_file),
+        ("peer-cert-file", &mut own.peer_cert_file),
+        ("peer-key-file", &mut own.peer_key_file),
+        ("peer-trusted-ca-file", &mut own.peer_trusted_ca_file),
+    ] {
+        *file = flags.get(name).map(PathBuf::from).or(file.take());
+    }
+    for (name, same) in [("peer-client-cert-file", &own.peer_cert_file), ("peer-client-key-file", &own.peer_key_file)] {
+        if flags.get(name).is_some_and(|file| Some(Path::new(file)) != same.as_deref()) {
+            let why = "a member has one certificate, whether it dials or is dialled; give one for serverAuth and clientAuth as \
+                       --peer-cert-file, and remove this flag";
+            return Err(flags.invalid(name, why));
+        }
+    }
+    own.client_cert_auth |= flags.parsed("client-cert-auth", go::boolean)?;
+    let is_self_signed = flags.parsed("auto-tls", go::boolean)? && own.cert_file.is_none() && own.tls_dir.is_none();
+    if let (true, Storage::Dir(dir)) = (is_self_signed, storage) {
+        let dir = dir.join("fixtures/client");
+        (own.cert_file, own.key_file) = (Some(dir.join("cert.pem")), Some(dir.join("key.pem")));
+    }
+    Ok(is_self_signed)
+}
+
+/// What is demanded of clients, once their addresses are known.
+pub(super) fn set_clients(
+    flags: &mut FlagValues,
+    config: &mut ServerConfig,
+    is_self_signed: bool,
+) -> Result<(), ConfigError> {
+    let choice = tls_policy(flags)?;
+    let security = &mut config.security;
+    let http_listen = config.etcd.iter().flat_map(|etcd| &etcd.http_listen);
+    let is_used = config.api_listen.iter().chain(http_listen).any(|address| security.has_tls_at(address))
+        || config.metrics_listen.iter().any(Url::is_https);
+    let allowed_hosts: Vec<_> = flags.list("client-cert-allowed-hostname").map(str::to_owned).collect();
+    if !allowed_hosts.is_empty() && security.clients.as_ref().is_none_or(|tls| tls.files.trusted_ca.is_none()) {
+        return Err(flags.invalid("client-cert-allowed-hostname", "this needs --cert-file and --trusted-ca-file"));
+    }
+    let Some(tls) = &mut security.clients else { return Ok(()) };
+    if flags.get("trusted-ca-file").is_some() {
+        tls.cn_is_user = tls.certificates == ClientCerts::Required;
+        tls.certificates = ClientCerts::Required;
+    }
+    (tls.is_self_signed, tls.allowed_hosts, tls.policy) = (is_self_signed, allowed_hosts, choice);
+    if !is_used {
+        security.clients = None;
+        flags.ignored.push(IgnoredSetting::new(
+            "TLS for clients",
+            "no URL for clients begins with https://, so all get in without it",
+        ));
+    } else if tls.certificates == ClientCerts::Required {
+        let open = security.plain.iter().map(|address| format!("the check of certificates at http://{address}"));
+        flags.ignored.extend(open.map(|check| IgnoredSetting::new(check, "that URL has no TLS")));
+    }
+    Ok(())
+}
+
+/// What is demanded of peers.
+pub(super) fn set_peers(flags: &mut FlagValues, config: &mut ServerConfig) -> Result<(), ConfigError> {
+    let security = &mut config.security;
+    for name in ["listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster"] {
+        security.check_peers(&flags.source(name), flags.text(name))?;
+    }
+    let checks_peers = flags.parsed("peer-client-cert-auth", go::boolean)?;
+    let urls = flags.urls("listen-peer-urls")?;
+    let plain = urls.iter().filter(|url| url.is_tls == Some(false)).count();
+    if security.peer_tls.is_none() && checks_peers {
+        flags.ignored.push(IgnoredSetting::new(flags.source("peer-client-cert-auth"), "there is no --peer-cert-file"));
+    }
+    if security.peer_tls.is_some() && security.peer_mode.is_none() && plain > 0 {
+        security.peer_mode = Some(if plain == urls.len() { PeerMode::Accept } else { PeerMode::Prefer });
+        let why =
+            "--listen-peer-urls has http://, so peers without TLS get in; write https://, or set --peer-tls require";
+        flags.ignored.push(IgnoredSetting::new("the check of peers' certificates", why));
+    }
+    Ok(())
+}
+
+fn tls_policy(flags: &FlagValues) -> Result<TlsPolicy, ConfigError> {
+    let is_13 = |name, default| match flags.text(name) {
+        "" => Ok(default),
+        "TLS1.2" => Ok(false),
+        "TLS1.3" => Ok(true),
+        _ => Err(flags.invalid(name, "write TLS1.2 or TLS1.3")),
+    };
+    let (without_12, without_13) = (is_13("tls-min-version", false)?, !is_13("tls-max-version", true)?);
+    if without_12 && without_13 {
+        return Err(flags.invalid("tls-max-version", "this is below --tls-min-version; change one of them"));
+    }
+    let suites_12: Vec<_> = flags.list("cipher-suites").map(str::to_owned).collect();
+    if suites_12.iter().any(|name| !name.starts_with("TLS_")) {
+        return Err(flags.invalid("cipher-suites", "write names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"));
+    }
+    Ok(TlsPolicy { disable_tls12: without_12, disable_tls13: without_13, tls12_suites: suites_12 })
+}

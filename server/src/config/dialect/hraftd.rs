@@ -1,0 +1,78 @@
+//! hraftd: a node may ask a member to add it to the cluster.
+
+use std::path::PathBuf;
+
+use clap::Parser;
+use quorate::{InitialState, Storage};
+use serde_json::json;
+
+use crate::config::flags::go;
+use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, invalid_flag};
+use crate::config::{ConfigError, Dialect, DialectListener, NAME_RULE, ServerConfig, is_name};
+use crate::util::address::Address;
+
+/// A node with the flags and the REST interface of hraftd.
+#[derive(Debug, Parser)]
+#[command(name = "quorate --dialect hraftd", version, max_term_width = 120, mut_arg("inmem", go::switch))]
+pub(crate) struct Args {
+    /// Directory for all durable data
+    raft_data_path: PathBuf,
+
+    /// Name of this node [default: --raddr]
+    #[arg(long)]
+    id: Option<String>,
+
+    /// Address at which this node listens for clients
+    #[arg(long, value_name = "ADDR", default_value = "localhost:11000")]
+    haddr: Address,
+
+    /// Address at which this node listens for its peers, and which they dial
+    #[arg(long, value_name = "ADDR", default_value = "localhost:12000")]
+    raddr: Address,
+
+    /// The --haddr of a node of the cluster to join
+    #[arg(long, value_name = "ADDR")]
+    join: Option<String>,
+
+    /// Keep everything in memory
+    #[arg(long)]
+    inmem: bool,
+
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl Args {
+    pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
+        check_dialable("--raddr", &self.raddr)?;
+        // In Go an empty text is a flag that is not set, and scripts write -join "$JOIN".
+        let address =
+            |text: String| text.parse::<Address>().map_err(|error| invalid_flag("--join", &text, &error.to_string()));
+        let join = self.join.filter(|text| !text.is_empty()).map(address).transpose()?;
+        let name = self.id.filter(|id| !id.is_empty()).unwrap_or_else(|| self.raddr.to_string());
+        if !is_name(&name) {
+            return Err(invalid_flag("--id", &name, NAME_RULE));
+        }
+        let request = json!({ "addr": self.raddr.to_string(), "id": name }).to_string();
+        let settings = NodeSettings {
+            name,
+            storage: if self.inmem {
+                Storage::Memory
+            } else {
+                Storage::Dir(super::resolve_data_dir(self.raft_data_path))
+            },
+            peer_listen: vec![self.raddr.clone()],
+            peer_advertise: vec![self.raddr],
+            initial_cluster: Vec::new(),
+            initial_state: if join.is_some() { InitialState::Existing } else { InitialState::New },
+            join: Vec::new(),
+            force_new_cluster: false,
+            dialect: Some(DialectListener {
+                dialect: Dialect::Hraftd,
+                listen: self.haddr,
+                join: join.map(|address| (address, request)),
+            }),
+        };
+        self.common.into_config(settings)
+    }
+}

@@ -1,0 +1,166 @@
+//! raft-starter: settings come from the environment, and the peers are known in advance.
+
+use std::fs;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
+
+use clap::{Parser, ValueEnum};
+use quorate::{InitialState, Storage};
+
+use crate::config::flags::node::{CommonArgs, NodeSettings, check_dialable, initial_members, invalid_flag};
+use crate::config::{ConfigError, Dialect, DialectListener, IgnoredSetting, NAME_RULE, ServerConfig, is_name};
+use crate::util::address::Address;
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum StoreBackend {
+    Boltdb,
+    Memory,
+}
+
+/// A node with the settings and the REST interface of raft-starter. Without any variable it is a cluster of one.
+#[derive(Debug, Parser)]
+#[command(name = "quorate --dialect raftstarter", version, max_term_width = 120)]
+pub(crate) struct Args {
+    /// Name of this node on the list of peers [default: the host's name]
+    #[arg(long, env = "NODE_ID", value_name = "NAME")]
+    node_id: Option<String>,
+
+    /// Directory for all durable data [default: /tmp/<NODE_ID>]
+    #[arg(long, env = "STATE_DIR", value_name = "DIR")]
+    state_dir: Option<PathBuf>,
+
+    /// `boltdb` keeps the state on disk, `memory` only in memory (a restart loses it)
+    #[arg(long, env = "KV_STORE", default_value = "boltdb")]
+    kv_store: StoreBackend,
+
+    /// Host at which this node listens for clients
+    #[arg(long, env = "HTTP_ADDR", value_name = "HOST", default_value = "0.0.0.0")]
+    http_addr: String,
+
+    #[arg(
+        long,
+        env = "HTTP_PORT",
+        value_name = "PORT",
+        default_value_t = 11000,
+        help = "Port at which this node listens for clients"
+    )]
+    http_port: u16,
+
+    /// Host at which this node listens for its peers
+    #[arg(long, env = "RAFT_ADDR", value_name = "HOST", default_value = "0.0.0.0")]
+    raft_addr: String,
+
+    #[arg(
+        long,
+        env = "RAFT_PORT",
+        value_name = "PORT",
+        default_value_t = 12000,
+        help = "Port at which this node listens for its peers"
+    )]
+    raft_port: u16,
+
+    /// Host that peers dial, without PEERS [default: the IPv4 address of the host's name]
+    #[arg(long, env = "RAFT_ADVERTISE_ADDR", value_name = "HOST")]
+    raft_advertise_addr: Option<String>,
+
+    /// Port that peers dial, without PEERS [default: RAFT_PORT]
+    #[arg(long, env = "RAFT_ADVERTISE_PORT", value_name = "PORT")]
+    raft_advertise_port: Option<u16>,
+
+    /// Every node of the cluster: node1@10.1.1.1:12000,node2@10.1.1.2:12000,… [default: this node alone]
+    #[arg(long, env = "PEERS", value_name = "NAME@ADDR,…")]
+    peers: Option<String>,
+
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl Args {
+    pub(crate) fn config(self) -> Result<ServerConfig, ConfigError> {
+        let name = match self.node_id.clone() {
+            Some(name) => name,
+            None => host_name()?,
+        };
+        if !is_name(&name) {
+            return Err(invalid_flag("NODE_ID", &name, NAME_RULE));
+        }
+        let peers = self.peers.as_deref().map_or(Ok(Vec::new()), |list| initial_members("PEERS", list, '@'))?;
+        let peer_advertise = self.advertised(&name, &peers)?;
+        let unused = self.overridden_by(&peer_advertise);
+        let settings = NodeSettings {
+            storage: match self.kv_store {
+                StoreBackend::Boltdb => Storage::Dir(
+                    self.state_dir
+                        .map_or_else(|| PathBuf::from("/tmp").join(name.replace('/', "_")), super::resolve_data_dir),
+                ),
+                StoreBackend::Memory => Storage::Memory,
+            },
+            name,
+            peer_listen: vec![address("RAFT_ADDR", &self.raft_addr, self.raft_port)?],
+            peer_advertise: vec![peer_advertise],
+            initial_cluster: peers,
+            initial_state: InitialState::New,
+            join: Vec::new(),
+            force_new_cluster: false,
+            dialect: Some(DialectListener {
+                dialect: Dialect::Raftstarter,
+                listen: address("HTTP_ADDR", &self.http_addr, self.http_port)?,
+                join: None,
+            }),
+        };
+        let config = self.common.into_config(settings)?;
+        config.security.check_peers("PEERS", self.peers.as_deref().unwrap_or_default())?;
+        Ok(ServerConfig { ignored: unused, ..config })
+    }
+
+    /// The address that peers dial. In raft-starter that is the entry in `peers`, whatever the node advertises.
+    fn advertised(&self, name: &str, peers: &[(String, Address)]) -> Result<Address, ConfigError> {
+        if let Some((_, listed)) = peers.iter().find(|(peer, _)| peer == name) {
+            return Ok(listed.clone());
+        }
+        if let Some(list) = &self.peers {
+            return Err(invalid_flag(
+                "PEERS",
+                list,
+                &format!("this node, {name:?}, is not in the list; add it, or set NODE_ID"),
+            ));
+        }
+        let host = self.raft_advertise_addr.clone().map_or_else(own_ip, Ok)?;
+        let explicit = address("RAFT_ADVERTISE_ADDR", &host, self.raft_advertise_port.unwrap_or(self.raft_port))?;
+        check_dialable("RAFT_ADVERTISE_ADDR", &explicit)?;
+        Ok(explicit)
+    }
+
+    /// The variables that name another address than the one that peers dial.
+    fn overridden_by(&self, dialled: &Address) -> Vec<IgnoredSetting> {
+        let is_other = |host: &&String| address("RAFT_ADVERTISE_ADDR", host, dialled.port()).as_ref() != Ok(dialled);
+        let host = self.raft_advertise_addr.as_ref().filter(is_other).map(|_| "RAFT_ADVERTISE_ADDR");
+        let port = self.raft_advertise_port.filter(|port| *port != dialled.port()).map(|_| "RAFT_ADVERTISE_PORT");
+        let why = format!("peers dial this node's entry in PEERS, {dialled}");
+        host.into_iter().chain(port).map(|variable| IgnoredSetting::new(variable, &why)).collect()
+    }
+}
+
+fn address(variable: &str, host: &str, port: u16) -> Result<Address, ConfigError> {
+    let is_bare_v6 = host.contains(':') && !host.starts_with('[');
+    let text = if is_bare_v6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    text.parse().map_err(|error| invalid_flag(variable, host, &format!("{error}")))
+}
+
+fn host_name() -> Result<String, ConfigError> {
+    let name = fs::read_to_string("/proc/sys/kernel/hostname");
+    let name =
+        name.map_err(|error| ConfigError::Usage(format!("cannot read the host's name ({error}); set NODE_ID")))?;
+    Ok(name.trim().to_owned())
+}
+
+fn own_ip() -> Result<String, ConfigError> {
+    let name = host_name()?;
+    let found = (name.as_str(), 0).to_socket_addrs().map(|addresses| addresses.into_iter().find(SocketAddr::is_ipv4));
+    match found {
+        Ok(Some(address)) => Ok(address.ip().to_string()),
+        _ => {
+            Err(ConfigError::Usage(format!("the host's name, {name:?}, has no IPv4 address; set RAFT_ADVERTISE_ADDR")))
+        }
+    }
+}

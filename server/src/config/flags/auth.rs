@@ -1,0 +1,44 @@
+//! A node's flags for the first user, and for the audit log.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::config::ConfigError;
+use crate::service::RootPassword;
+
+/// See the [module](self).
+#[derive(Debug, Args)]
+pub(crate) struct UserArgs {
+    /// File with a password. A cluster that has never had users gets the user root with it, and requires a login from its first request on
+    #[arg(long, env = "QUORATE_ROOT_PASSWORD_FILE", value_name = "FILE")]
+    root_password_file: Option<PathBuf>,
+
+    /// If the password of root is lost: set that of --root-password-file at this start, and require a login. Remove the flag afterwards
+    #[arg(long, env = "QUORATE_RESET_ROOT_PASSWORD")]
+    reset_root_password: bool,
+
+    /// File to which logins and administrative requests at this node are appended, as lines of JSON; - is stdout
+    #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
+    pub(crate) audit_log: Option<PathBuf>,
+}
+
+impl UserArgs {
+    pub(crate) fn root_password(&self) -> Result<Option<RootPassword>, ConfigError> {
+        let Some(path) = &self.root_password_file else {
+            let lacks = "--reset-root-password needs --root-password-file, with the new password";
+            return if self.reset_root_password { Err(ConfigError::Usage(lacks.to_owned())) } else { Ok(None) };
+        };
+        let bad = |why: &dyn std::fmt::Display| {
+            ConfigError::Usage(format!(
+                "--root-password-file {path:?}: {why}; name a file that has the password as its one line"
+            ))
+        };
+        let text = std::fs::read_to_string(path).map_err(|error| bad(&error))?;
+        match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
+            "" => Err(bad(&"it is empty")),
+            password if password.contains('\n') => Err(bad(&"it has several lines")),
+            password => Ok(Some(RootPassword { password: password.to_owned(), resets: self.reset_root_password })),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The variables that stand in for flags: `--data-dir` is `QUORATE_DATA_DIR`.
+//!
+//! A variable that is set but empty counts as not set: Compose files and unit files leave such variables. A misspelt
+//! variable would have no effect, and a node could start without its data: so each unknown variable is logged.
+
+use clap::{Arg, Command};
+
+use crate::config::ConfigError;
+use crate::util::comma_list::LIST_SUFFIX;
+
+const PREFIX: &str = "QUORATE_";
+
+/// `command` without the variables that are empty. If there is a `task`, the variables of a node are left out, too.
+///
+/// # Errors
+/// The value of a variable that is used has quotes or blanks around it, which would become part of a path or a name.
+pub(crate) fn apply(command: Command, subcommand: Option<&str>) -> Result<Command, ConfigError> {
+    let read = subcommand.map_or(Some(&command), |subcommand| command.find_subcommand(subcommand));
+    for arg in read.into_iter().flat_map(Command::get_arguments) {
+        let Some((name, value)) = variable(arg) else { continue };
+        let is_list = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with(LIST_SUFFIX)));
+        check(&name, if is_list { value.trim() } else { &value })?;
+    }
+    let command = if subcommand.is_some() { command.mut_args(|arg| arg.env(None::<&'static str>)) } else { command };
+    Ok(without_empty(command))
+}
+
+fn without_empty(command: Command) -> Command {
+    let is_empty = |arg: &Arg| variable(arg).is_some_and(|(_, value)| value.is_empty());
+    let command = command.mut_args(|arg| if is_empty(&arg) { arg.env(None::<&'static str>) } else { arg });
+    let sub: Vec<_> = command.get_subcommands().map(|sub| sub.get_name().to_owned()).collect();
+    sub.into_iter().fold(command, |command, name| command.mut_subcommand(name, without_empty))
+}
+
+/// The variable of a flag, and its value if it is set.
+fn variable(arg: &Arg) -> Option<(String, String)> {
+    let name = arg.get_env()?.to_string_lossy().into_owned();
+    let value = std::env::var_os(&name)?.to_string_lossy().into_owned();
+    Some((name, value))
+}
+
+fn check(name: &str, value: &str) -> Result<(), ConfigError> {
+    let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
+    let around = match value {
+        _ if is_quoted('"') || is_quoted('\'') => "quotes",
+        _ if value.trim() != value => "blanks or line ends",
+        _ => return Ok(()),
+    };
+    let text = format!("{name} {value:?}: there are {around} around the value, which would be part of it; remove them");
+    Err(ConfigError::Usage(text))
+}
+
+/// Adds the name of the variable to an error about a flag that was set by a variable, and not on the command line.
+pub(crate) fn annotate_error(command: &Command, error: ConfigError, args: &[String]) -> ConfigError {
+    let ConfigError::Usage(line) = &error else { return error };
+    let words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+    let Some(flag) = words.filter_map(|word| word.strip_prefix("--")).find(|flag| !flag.is_empty()) else {
+        return error;
+    };
+    let written = |arg: &String| arg.strip_prefix("--").is_some_and(|arg| arg.split('=').next() == Some(flag));
+    let source = command.get_arguments().find(|arg| arg.get_long() == Some(flag)).and_then(variable);
+    match source.filter(|(_, value)| !value.is_empty() && !args.iter().any(written)) {
+        Some((name, _)) => ConfigError::Usage(format!("{line} (--{flag} is set by the variable {name})")),
+        None => error,
+    }
+}
+
+/// The variables in `set` that have our prefix and are unknown, each with the known variable that is spelt most like it.
+pub(crate) fn unknown(set: impl IntoIterator<Item = String>, known: &[String]) -> Vec<(String, String)> {
+    // `quorate lock` and `quorate watch` set these for their commands.
+    let is_exported = |name: &str| name.starts_with("QUORATE_LOCK_") || name.starts_with("QUORATE_EVENT_");
+    let is_unknown = |name: &String| {
+        name.starts_with(PREFIX)
+            && !is_exported(name)
+            && !known.contains(name)
+            && !is_service_link(&name[PREFIX.len()..])
+    };
+    let nearest =
+        |name: &String| known.iter().min_by_key(|known| edit_distance(name, known)).cloned().unwrap_or_default();
+    set.into_iter().filter(is_unknown).map(|name| (name.clone(), nearest(&name))).collect()
+}
+
+/// Every variable of a command and of its subcommands.
+pub(crate) fn known_variables(command: &Command) -> Vec<String> {
+    let own = command.get_arguments().filter_map(|arg| Some(arg.get_env()?.to_string_lossy().into_owned()));
+    own.chain(command.get_subcommands().flat_map(known_variables)).collect()
+}
+
+/// Whether Kubernetes or Docker has set the variable. They describe every service to each container, in variables named after
+/// the service. For a service called `quorate`, or `quorate-…`, these are `QUORATE_SERVICE_HOST`, `QUORATE_PORT` or
+/// `QUORATE_PORT_8080_TCP_ADDR`.
+pub(crate) fn is_service_link(rest: &str) -> bool {
+    let rest = format!("_{rest}");
+    let is_port = |after: &str| after.is_empty() || after.starts_with('_');
+    rest.ends_with("_SERVICE_HOST") || rest.contains("_SERVICE_PORT") || rest.split("_PORT").skip(1).any(is_port)
+}
+
+/// How many letters have to be put in, taken out or changed (Levenshtein).
+fn edit_distance(a: &str, b: &str) -> usize {
+    let mut row: Vec<usize> = (0..=b.len()).collect();
+    for (i, x) in a.bytes().enumerate() {
+        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
+        for (j, y) in b.bytes().enumerate() {
+            let changed = diagonal + usize::from(x != y);
+            diagonal = row[j + 1];
+            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
+        }
+    }
+    row[b.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn misspelt_variables_are_found_and_service_links_are_not() {
+        let known = ["QUORATE_DATA_DIR", "QUORATE_INITIAL_CLUSTER", "QUORATE_NAME"].map(str::to_owned);
+        let found = |name: &str| unknown([name.to_owned()], &known).pop().map(|(_, nearest)| nearest);
+        for (name, nearest) in [
+            ("QUORATE_DATADIR", Some("QUORATE_DATA_DIR")),
+            ("QUORATE_INITIAL_CLUSTERS", Some("QUORATE_INITIAL_CLUSTER")),
+            ("QUORATE_NAME", None),
+            ("PATH", None),
+            ("QUORATE_PORT", None),
+            ("QUORATE_SERVICE_HOST", None),
+            ("QUORATE_SERVICE_PORT_API", None),
+            ("QUORATE_PORT_8080_TCP_ADDR", None),
+            ("QUORATE_PEERS_PORT_2380_TCP", None),
+        ] {
+            assert_eq!(found(name).as_deref(), nearest, "{name}");
+        }
+    }
+
+    #[test]
+    fn quoted_or_padded_values_are_rejected() {
+        for value in ["\"/data\"", "'a'", "/data ", "a\n"] {
+            assert!(check("QUORATE_DATA_DIR", value).is_err(), "{value:?}");
+        }
+        for value in ["", "/data", "a \"b\"", "\""] {
+            assert_eq!(check("QUORATE_DATA_DIR", value), Ok(()), "{value:?}");
+        }
+    }
+
+    #[test]
+    fn edit_distance_is_levenshtein() {
+        for (a, b, letters) in [("", "abc", 3), ("abc", "abc", 0), ("kitten", "sitting", 3), ("DATADIR", "DATA_DIR", 1)]
+        {
+            assert_eq!(edit_distance(a, b), letters, "{a} {b}");
+        }
+    }
+}

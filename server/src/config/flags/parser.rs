@@ -1,0 +1,99 @@
+//! Lets clap read a command line, and makes one line of its errors.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Command, FromArgMatches};
+
+use super::environment;
+use crate::config::ConfigError;
+
+/// The flags of `command`, or one line that says what is wrong with them. `task` is the subcommand that `args` name.
+pub(crate) fn parse<A: FromArgMatches>(
+    command: Command,
+    args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    subcommand: Option<&str>,
+) -> Result<A, ConfigError> {
+    let program = subcommand
+        .map_or_else(|| command.get_name().to_owned(), |subcommand| format!("{} {subcommand}", command.get_name()));
+    let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
+    let is_late = |word: &&str| subcommand.is_none() && command.find_subcommand(word).is_some();
+    let late_subcommand = args.iter().skip(2).filter_map(|word| word.to_str()).find(is_late);
+    let matches = environment::apply(command, subcommand)?.try_get_matches_from(&args);
+    let parsed = matches.and_then(|matches| A::from_arg_matches(&matches));
+    parsed.map_err(|error| to_config_error(&error, &program, tip(&error, &program, late_subcommand)))
+}
+
+/// `-name` and `-name=x` become `--name` and `--name=x`. So does everything else that begins with one dash and a letter
+/// and is longer than a short flag, so that an error shows the whole name of the flag.
+pub(crate) fn normalize_flag(arg: OsString) -> OsString {
+    match arg.to_str().and_then(|text| text.strip_prefix('-')) {
+        Some(text) if text.len() > 1 && text.starts_with(|c: char| c.is_ascii_alphabetic()) => {
+            format!("--{text}").into()
+        }
+        _ => arg,
+    }
+}
+
+/// [`normalize_flag`] for all words before `--`, but not for the one short flag that has a value.
+pub(crate) fn normalize_flags(args: &[OsString]) -> Vec<OsString> {
+    let (own, rest) = args.split_at(args.iter().position(|word| word == "--").unwrap_or(args.len()));
+    let is_format = |word: &str| ["text", "json", "raw"].contains(&word.trim_start_matches('='));
+    let is_short = |word: &OsString| word.to_str().and_then(|word| word.strip_prefix("-o")).is_some_and(is_format);
+    let own = own.iter().cloned().map(|word| if is_short(&word) { word } else { normalize_flag(word) });
+    own.chain(rest.iter().cloned()).collect()
+}
+
+/// The way out of a common mistake, for which clap would name a word that is merely spelt alike. `late_task` is a command behind other words.
+fn tip(error: &clap::Error, program: &str, late_subcommand: Option<&str>) -> Option<String> {
+    let word = match error.kind() {
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg)?.to_string(),
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?.to_string(),
+        _ => return None,
+    };
+    let tip = match (program, word.as_str()) {
+        ("quorate", "set") => "`quorate put` writes a key",
+        ("quorate", "health") => "`quorate status` says how the cluster is",
+        ("quorate", "version") => "use `quorate --version`",
+        ("quorate", "help") => "use `quorate --help`",
+        ("quorate get", "--prefix") => "`quorate list PREFIX` prints all keys with a prefix",
+        ("quorate lock", word) if !word.starts_with('-') => "put -- before the command: `quorate lock NAME -- COMMAND`",
+        (_, "--password") => "others can read a command line: use --password-file, or the variable QUORATE_PASSWORD",
+        (_, flag) if flag.starts_with('-') => {
+            return late_subcommand
+                .map(|subcommand| format!("flags follow the command: `quorate {subcommand} {flag} ...`"));
+        }
+        _ => return None,
+    };
+    Some(tip.to_owned())
+}
+
+/// clap's error message on one line, without the usage. A `tip` replaces those of clap.
+fn to_config_error(error: &clap::Error, program: &str, tip: Option<String>) -> ConfigError {
+    let text = error.to_string();
+    if !error.use_stderr() {
+        return ConfigError::Information(text);
+    }
+    let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("For more information"));
+    let tip = tip.map(|tip| format!("tip: {tip}"));
+    let lines: Vec<_> = lines.filter(|line| tip.is_none() || !line.starts_with("tip:")).chain(tip.as_deref()).collect();
+    let line = lines.join("; ").replace(":; ", ": ");
+    let line = line.strip_prefix("error: ").unwrap_or(&line);
+    let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let help = match ETCD_FLAGS.iter().find(|(theirs, _)| *theirs == unknown) {
+        Some((_, ours)) if ["quorate", "quorate restore"].contains(&program) => {
+            format!("etcd's {unknown} is {ours} here; or add --dialect etcd")
+        }
+        _ => format!("{program} --help lists every flag"),
+    };
+    ConfigError::Usage(format!("{line} ({help})"))
+}
+
+/// Flags that people who know etcd try, and that are merely spelt like others of ours.
+const ETCD_FLAGS: [(&str, &str); 4] = [
+    ("--listen-client-urls", "--api-addr"),
+    ("--advertise-client-urls", "--advertise-client-url"),
+    ("--listen-peer-urls", "--peer-url"),
+    ("--initial-advertise-peer-urls", "--advertise-peer-url"),
+];

@@ -1,0 +1,218 @@
+//! The flags for TLS and for the token of peers, which every dialect has. The files of TLS are read when the node starts.
+
+use std::path::PathBuf;
+
+use quorate::inside::tls::{ClientCerts, TlsPolicy};
+use quorate::{PeerMode, PeerToken, TlsFiles};
+
+use crate::config::{ConfigError, ListenerTls, Security, ServerConfig};
+use crate::util::address::Address;
+use crate::util::url::Url;
+
+/// See the [module](self).
+#[derive(Debug, clap::Args)]
+pub(crate) struct SecurityArgs {
+    /// TLS for clients and peers, with the files of `quorate tls init`: DIR/ca.pem, DIR/NAME.pem and DIR/NAME-key.pem. The flags
+    /// below replace single files. All are read again when they change
+    #[arg(long, env = "QUORATE_TLS_DIR", value_name = "DIR")]
+    pub(crate) tls_dir: Option<PathBuf>,
+
+    /// Certificate that this node shows to clients. With it, the API has TLS at every address that does not begin with http://
+    #[arg(long, env = "QUORATE_CERT_FILE", value_name = "FILE")]
+    pub(crate) cert_file: Option<PathBuf>,
+
+    /// The key of --cert-file
+    #[arg(long, env = "QUORATE_KEY_FILE", value_name = "FILE")]
+    pub(crate) key_file: Option<PathBuf>,
+
+    /// CAs whose certificates clients may show. The common name of such a certificate is the client's user
+    #[arg(long, env = "QUORATE_TRUSTED_CA_FILE", value_name = "FILE")]
+    pub(crate) trusted_ca_file: Option<PathBuf>,
+
+    /// Refuse clients without such a certificate
+    #[arg(long, env = "QUORATE_CLIENT_CERT_AUTH")]
+    pub(crate) client_cert_auth: bool,
+
+    /// Certificate that this node shows to its peers. With it, peers use TLS, and check each other
+    #[arg(long, env = "QUORATE_PEER_CERT_FILE", value_name = "FILE")]
+    pub(crate) peer_cert_file: Option<PathBuf>,
+
+    /// The key of --peer-cert-file
+    #[arg(long, env = "QUORATE_PEER_KEY_FILE", value_name = "FILE")]
+    pub(crate) peer_key_file: Option<PathBuf>,
+
+    /// CAs whose certificates peers must show
+    #[arg(long, env = "QUORATE_PEER_TRUSTED_CA_FILE", value_name = "FILE")]
+    pub(crate) peer_trusted_ca_file: Option<PathBuf>,
+
+    /// To give a running cluster TLS or a token, restart all nodes with `accept`, then with `prefer`, then with `require`
+    /// [default: require]
+    #[arg(long, env = "QUORATE_PEER_TLS", value_name = "STEP")]
+    pub(crate) peer_tls: Option<PeerMode>,
+
+    /// File with a secret of at least 16 bytes, the same on all nodes: peers without TLS must prove that they know it
+    #[arg(long, env = "QUORATE_PEER_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) peer_token_file: Option<PathBuf>,
+}
+
+impl SecurityArgs {
+    /// The settings of the node with this name.
+    pub(crate) fn security(self, name: &str) -> Result<Security, ConfigError> {
+        let in_dir = |file: String| self.tls_dir.as_ref().map(|dir| dir.join(file));
+        let files = |prefix: &str, cert: Option<PathBuf>, key: Option<PathBuf>, ca: Option<PathBuf>| {
+            let ca = ca.or_else(|| in_dir("ca.pem".to_owned()));
+            let own = match (cert, key) {
+                (Some(cert), Some(key)) => Some((cert, key)),
+                (Some(_), None) => return Err(needs(&format!("--{prefix}cert-file"), &format!("--{prefix}key-file"))),
+                (None, Some(_)) => return Err(needs(&format!("--{prefix}key-file"), &format!("--{prefix}cert-file"))),
+                (None, None) => in_dir(format!("{name}.pem")).zip(in_dir(format!("{name}-key.pem"))),
+            };
+            match (own, ca) {
+                (Some((cert, key)), Some(ca)) => Ok(Some(TlsFiles::new(cert, key).trust(ca))),
+                (Some((cert, key)), None) => Ok(Some(TlsFiles::new(cert, key))),
+                (None, Some(_)) => Err(needs(&format!("--{prefix}trusted-ca-file"), &format!("--{prefix}cert-file"))),
+                (None, None) => Ok(None),
+            }
+        };
+        let clients = files("", self.cert_file, self.key_file, self.trusted_ca_file)?;
+        let peer_tls = files("peer-", self.peer_cert_file, self.peer_key_file, self.peer_trusted_ca_file)?;
+        let certificates =
+            match (clients.as_ref().is_some_and(|files| files.trusted_ca.is_some()), self.client_cert_auth) {
+                (true, true) => ClientCerts::Required,
+                (true, false) => ClientCerts::Optional,
+                (false, true) => return Err(needs("--client-cert-auth", "--cert-file and --trusted-ca-file")),
+                (false, false) => ClientCerts::None,
+            };
+        if peer_tls.as_ref().is_some_and(|files| files.trusted_ca.is_none()) {
+            return Err(needs("--peer-cert-file", "--peer-trusted-ca-file, since peers check each other"));
+        }
+        let peer_token = self.peer_token_file.map(PeerToken::from_file).transpose();
+        let peer_token = peer_token.map_err(|why| ConfigError::Usage(format!("--peer-token-file: {why}")))?;
+        if self.peer_tls.is_some() && peer_tls.is_none() && peer_token.is_none() {
+            return Err(needs("--peer-tls", "--peer-cert-file, --tls-dir or --peer-token-file"));
+        }
+        let clients = clients.map(|files| ListenerTls {
+            files,
+            is_self_signed: false,
+            certificates,
+            cn_is_user: true,
+            allowed_hosts: Vec::new(),
+            policy: TlsPolicy::default(),
+        });
+        Ok(Security { clients, peer_tls, peer_token, peer_mode: self.peer_tls, ..Security::default() })
+    }
+}
+
+impl Security {
+    /// Takes note of an address for clients, which `flag` has set.
+    pub(crate) fn listen_at(&mut self, flag: &str, url: Url) -> Result<Address, ConfigError> {
+        if url.is_https() && self.clients.is_none() {
+            return Err(needs(&format!("{flag} {url}"), "--cert-file and --key-file, or --tls-dir"));
+        }
+        if url.is_tls == Some(false) {
+            self.plain.insert(url.address.clone());
+        }
+        Ok(url.address)
+    }
+
+    /// Refuses a value of `flag` that promises TLS between peers if there is none. `http://` promises nothing: the lists of a
+    /// cluster stay as they are when it gets TLS.
+    pub(crate) fn check_peers(&self, flag: &str, value: &str) -> Result<(), ConfigError> {
+        if self.peer_tls.is_none() && value.to_ascii_lowercase().contains("https://") {
+            let files = "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --tls-dir";
+            return Err(needs(&format!("{flag} with https://"), files));
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a list with one address both with TLS and without.
+pub(crate) fn check_distinct<'a>(urls: impl IntoIterator<Item = &'a Url> + Clone) -> Result<(), ConfigError> {
+    let is_plain = |url: &&Url| url.is_tls == Some(false);
+    let has_twin = |url: &&Url| urls.clone().into_iter().any(|other| other.is_https() && other.address == url.address);
+    match urls.clone().into_iter().filter(is_plain).find(has_twin) {
+        Some(url) => Err(ConfigError::Usage(format!("{url} is given with http:// and with https://; use two ports"))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses settings that would not protect clients as they seem to.
+pub(crate) fn check_listeners(config: &ServerConfig) -> Result<(), ConfigError> {
+    let Some(tls) = &config.security.clients else { return Ok(()) };
+    let Some(plain) = config.security.plain.first() else { return Ok(()) };
+    let advice = "write https:// or no scheme in --api-addr and --client-url";
+    if tls.certificates == ClientCerts::Required {
+        return Err(ConfigError::Usage(format!(
+            "--client-cert-auth would not hold at http://{plain}; {advice}. --metrics-addr serves probes without TLS"
+        )));
+    }
+    if config.dialect.is_none() && !config.api_listen.iter().any(|address| config.security.has_tls_at(address)) {
+        return Err(ConfigError::Usage(format!(
+            "there is a certificate for clients, but http://{plain} is without TLS; {advice}, or give only --peer-cert-file and its like"
+        )));
+    }
+    Ok(())
+}
+
+fn needs(setting: &str, missing: &str) -> ConfigError {
+    ConfigError::Usage(format!("{setting} needs {missing}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(args: &str) -> Result<ServerConfig, ConfigError> {
+        ServerConfig::parse(std::iter::once("quorate").chain(args.split_whitespace()))
+    }
+
+    #[test]
+    fn tls_dir_supplies_files_and_flags_override_them() {
+        let config = parse("--name n1 --tls-dir d --cert-file c --key-file k --peer-url https://a:1").expect("valid");
+        let node = config.node_config(config.api_listen());
+        assert_eq!(node.peer_tls, Some(TlsFiles::new("d/n1.pem", "d/n1-key.pem").trust("d/ca.pem")));
+        assert_eq!([node.peer_addrs, node.api_addrs], [["a:1"], ["https://127.0.0.1:8080"]]);
+        assert_eq!(node.peer_mode, PeerMode::Require);
+        let clients = config.security.clients.expect("it has TLS");
+        assert_eq!(
+            (clients.files, clients.certificates),
+            (TlsFiles::new("c", "k").trust("d/ca.pem"), ClientCerts::Optional)
+        );
+    }
+
+    #[test]
+    fn advertised_urls_show_tls_in_their_scheme() {
+        for (args, reported) in [
+            ("--tls-dir d --api-addr http://a:1 --client-url a:2", &["a:1", "https://a:2"][..]),
+            ("--tls-dir d --advertise-client-url b:1", &["https://b:1"]),
+            ("--advertise-client-url https://proxy:1", &["https://proxy:1"]),
+        ] {
+            let config = parse(args).expect(args);
+            assert_eq!(config.node_config(config.api_listen()).api_addrs, reported, "{args}");
+        }
+    }
+
+    #[test]
+    fn conflicting_tls_flags_are_rejected() {
+        for (args, part) in [
+            ("--cert-file c", "--cert-file needs --key-file"),
+            ("--tls-dir d --peer-key-file k", "--peer-key-file needs --peer-cert-file"),
+            ("--trusted-ca-file a", "--trusted-ca-file needs --cert-file"),
+            ("--cert-file c --key-file k --client-cert-auth", "--trusted-ca-file"),
+            ("--peer-cert-file c --peer-key-file k", "--peer-trusted-ca-file"),
+            ("--peer-tls accept", "--peer-tls needs"),
+            ("--tls-dir d --peer-tls maybe", "accept, prefer or require"),
+            ("--peer-token-file /nowhere", "/nowhere"),
+            ("--client-url https://a:1", "--client-url https://a:1 needs --cert-file"),
+            ("--peer-url https://a:1", "--peer-url with https://"),
+            ("--join https://a:1 --peer-url b:1", "--join with https://"),
+            ("--initial-cluster default=https://a:1", "--initial-cluster with https://"),
+            ("--tls-dir d --api-addr http://a:1", "http://a:1 is without TLS"),
+            ("--tls-dir d --api-addr http://a:1 --client-url https://a:1", "two ports"),
+            ("--tls-dir d --client-cert-auth --client-url http://a:1", "would not hold at http://a:1"),
+        ] {
+            let Err(ConfigError::Usage(line)) = parse(args) else { panic!("{args} was taken") };
+            assert!(line.lines().count() == 1 && line.contains(part), "{args}: {line}");
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Log lines on stderr, unless etcd's `--log-outputs` names other places.
+//!
+//! openraft's events are in the same stream, under targets that begin with `openraft`. Below `debug` only its
+//! errors are shown: while a peer is away, openraft warns several times a second, and the node itself reports it once. At
+//! `debug` and `trace` all events of openraft are shown.
+//!
+//! The process never waits for the reader of its log: see [`Lines`].
+
+mod audit;
+mod level;
+mod lines;
+mod outputs;
+mod zap;
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::Write;
+
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, fmt, reload};
+
+pub(crate) use self::audit::AuditLog;
+pub(crate) use self::level::{level, name_of, set_level};
+pub use self::lines::Lines;
+use self::outputs::LogSinks;
+use crate::config::{ConfigError, LogFormat, LogLevel, LogOutput, ServerConfig};
+use crate::util::terminal;
+
+/// Sends every event of the process, and the messages of panics, to stderr. Returns the queue, which is to be flushed before
+/// the process ends. Only the first call of a process has an effect on events.
+pub fn init(level: LogLevel, format: LogFormat) -> Lines {
+    start(
+        level,
+        LogStyle { format, has_colours: terminal::has_colours(&std::io::stderr()), is_etcd: false },
+        std::io::stderr(),
+    )
+}
+
+/// As [`init`], with the level, the format and the outputs of `config`.
+///
+/// # Errors
+/// A log file cannot be opened.
+pub fn init_for(config: &ServerConfig) -> Result<Lines, ConfigError> {
+    let has_colours = config.log_outputs.iter().eq([&LogOutput::Stderr]) && terminal::has_colours(&std::io::stderr());
+    let style = LogStyle { format: config.log_format, has_colours, is_etcd: config.etcd.is_some() };
+    Ok(start(config.log_level, style, LogSinks::open(&config.log_outputs)?))
+}
+
+/// How a line looks.
+struct LogStyle {
+    format: LogFormat,
+    has_colours: bool,
+    is_etcd: bool,
+}
+
+fn start(level: LogLevel, style: LogStyle, out: impl Write + Send + 'static) -> Lines {
+    let queue = Lines::start(out, |lost| {
+        tracing::warn!(lost, "lines of this log were lost: stderr was not read in time");
+    });
+    let lines = fmt::layer().with_writer(queue.clone());
+    let lines = match style.format {
+        LogFormat::Json if style.is_etcd => lines.event_format(zap::Zap).boxed(),
+        LogFormat::Json => lines.with_ansi(false).json().flatten_event(true).with_current_span(false).boxed(),
+        LogFormat::Text => lines.with_ansi(style.has_colours).boxed(),
+    };
+    let (filter, handle) = reload::Layer::new(level::targets(level));
+    // An embedding program that has set a subscriber of its own keeps it.
+    if tracing_subscriber::registry().with(lines.with_filter(filter)).try_init().is_ok() {
+        level::register(level, handle);
+        // The default hook writes to stderr itself, and would wait for a slow reader.
+        std::panic::set_hook(Box::new(|panic| {
+            let backtrace = Backtrace::capture();
+            match backtrace.status() {
+                BacktraceStatus::Captured => tracing::error!(%backtrace, "a thread {panic}"),
+                _ => tracing::error!("a thread {panic}"),
+            }
+        }));
+    }
+    queue
+}

@@ -1,0 +1,237 @@
+//! The layer that follows each request to its end. It adds no task and no wake-up.
+//!
+//! A request of HTTP ends with the head of its answer. A call of gRPC ends with its status, which is in the head or in the trailers. If the
+//! future or the body is dropped before that, the client has left.
+
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll, ready};
+
+use axum::BoxError;
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
+use openraft_rt::{AsyncRuntime, Instant};
+use tonic::{Code, Status};
+use tower::{Layer, Service};
+
+use super::counts::{RequestMetrics, SeriesCounts, SeriesId};
+use super::names::DIALECT;
+
+/// The status of a request whose client has left, as nginx and gRPC's gateway have it.
+const CLIENT_LEFT: usize = 499;
+
+/// What the paths of a router mean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RouteSet {
+    /// They are those of the REST API, and of etcd.
+    Native,
+    /// They are another system's, and count as one route.
+    Dialect,
+}
+
+/// See the [module](self). `R` has the clock.
+pub(crate) struct CountLayer<R> {
+    requests: Arc<RequestMetrics>,
+    paths: RouteSet,
+    runtime: PhantomData<fn() -> R>,
+}
+
+impl<R> CountLayer<R> {
+    pub(crate) fn new(requests: Arc<RequestMetrics>, paths: RouteSet) -> Self {
+        Self { requests, paths, runtime: PhantomData }
+    }
+}
+
+impl<R> Clone for CountLayer<R> {
+    fn clone(&self) -> Self {
+        Self::new(self.requests.clone(), self.paths)
+    }
+}
+
+impl<R, S> Layer<S> for CountLayer<R> {
+    type Service = CountService<R, S>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        CountService { layer: self.clone(), inner }
+    }
+}
+
+/// A service whose requests are counted.
+pub(crate) struct CountService<R, S> {
+    layer: CountLayer<R>,
+    inner: S,
+}
+
+impl<R, S: Clone> Clone for CountService<R, S> {
+    fn clone(&self) -> Self {
+        self.layer.layer(self.inner.clone())
+    }
+}
+
+impl<R: AsyncRuntime, S: Service<Request, Response = Response, Future: Unpin>> Service<Request> for CountService<R, S> {
+    type Response = Response;
+    type Error = S::Error;
+    type Future = CountFuture<R, S::Future>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request) -> Self::Future {
+        let CountLayer { requests, paths, .. } = &self.layer;
+        let path = if *paths == RouteSet::Native { request.uri().path() } else { DIALECT };
+        let handle =
+            SeriesHandle { series: requests.find(request.method().as_str(), path), requests: requests.clone() };
+        handle.counts().started.fetch_add(1, Relaxed);
+        if !request.body().is_end_stream() {
+            observe(request.body_mut(), ReceivedBytes(handle.clone()));
+        }
+        let call = Some(TrackedRequest { handle, started: Some(R::Instant::now()) });
+        CountFuture { call, inner: self.inner.call(request) }
+    }
+}
+
+/// The future of an answer.
+pub(crate) struct CountFuture<R: AsyncRuntime, F> {
+    call: Option<TrackedRequest<R>>,
+    inner: F,
+}
+
+impl<R: AsyncRuntime, E, F: Future<Output = Result<Response, E>> + Unpin> Future for CountFuture<R, F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let mut response = ready!(Pin::new(&mut self.inner).poll(context))?;
+        if let Some(call) = self.call.take() {
+            call.on_response(&mut response);
+        }
+        Poll::Ready(Ok(response))
+    }
+}
+
+/// Where a request is counted.
+#[derive(Clone)]
+struct SeriesHandle {
+    requests: Arc<RequestMetrics>,
+    series: SeriesId,
+}
+
+impl SeriesHandle {
+    fn counts(&self) -> &SeriesCounts {
+        self.requests.counts(self.series)
+    }
+}
+
+/// A request, which ends exactly once.
+struct TrackedRequest<R: AsyncRuntime> {
+    handle: SeriesHandle,
+    /// `None` when it has ended.
+    started: Option<R::Instant>,
+}
+
+impl<R: AsyncRuntime> TrackedRequest<R> {
+    fn on_response(mut self, response: &mut Response) {
+        match response.status() {
+            status if !self.handle.series.is_grpc => self.end(status.as_u16().into()),
+            StatusCode::OK => self.end_by(response.headers()),
+            // What clients make of an answer that is not gRPC's.
+            StatusCode::NOT_FOUND => self.end(Code::Unimplemented as usize),
+            _ => self.end(Code::Unknown as usize),
+        }
+        match response.body().size_hint().exact() {
+            // Nothing is left to learn from the body, which saves a box.
+            Some(bytes) if self.started.is_none() => self.sent(bytes),
+            _ => observe(response.body_mut(), self),
+        }
+    }
+
+    fn sent(&self, bytes: u64) {
+        self.handle.counts().sent_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    /// Ends it if these headers or trailers have a status of gRPC.
+    fn end_by(&mut self, headers: &HeaderMap) {
+        if let Some(code) = headers.get(Status::GRPC_STATUS) {
+            self.end(Code::from_bytes(code.as_bytes()) as usize);
+        }
+    }
+
+    fn end(&mut self, code: usize) {
+        if let Some(started) = self.started.take() {
+            self.handle.counts().end(code, Some(started.elapsed()));
+        }
+    }
+}
+
+impl<R: AsyncRuntime> Drop for TrackedRequest<R> {
+    fn drop(&mut self) {
+        if self.started.is_some() {
+            let code = if self.handle.series.is_grpc { Code::Cancelled as usize } else { CLIENT_LEFT };
+            // Without a time: a destructor may run outside of any task, where a simulated machine has no clock.
+            self.handle.counts().end(code, None);
+        }
+    }
+}
+
+/// Looks at what a body yields.
+trait BodyObserver: Send + Unpin + 'static {
+    /// `None`: the body has ended, or failed.
+    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>);
+}
+
+impl<R: AsyncRuntime> BodyObserver for TrackedRequest<R> {
+    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>) {
+        let Some(frame) = frame else { return self.end(Code::Internal as usize) };
+        if let Some(data) = frame.data_ref() {
+            self.sent(data.len() as u64);
+        } else if let Some(trailers) = frame.trailers_ref() {
+            self.end_by(trailers);
+        }
+    }
+}
+
+/// Counts the bytes of a request.
+struct ReceivedBytes(SeriesHandle);
+
+impl BodyObserver for ReceivedBytes {
+    fn on_frame(&mut self, frame: Option<&Frame<Bytes>>) {
+        if let Some(data) = frame.and_then(Frame::data_ref) {
+            self.0.counts().received_bytes.fetch_add(data.len() as u64, Relaxed);
+        }
+    }
+}
+
+fn observe(body: &mut Body, observer: impl BodyObserver) {
+    *body = Body::new(ObservedBody { body: std::mem::take(body), observer });
+}
+
+struct ObservedBody<O> {
+    body: Body,
+    observer: O,
+}
+
+impl<O: BodyObserver> HttpBody for ObservedBody<O> {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        self.observer.on_frame(frame.as_ref().and_then(|frame| frame.as_ref().ok()));
+        // `Body` wraps the error again, and handlers look for its cause one level down.
+        Poll::Ready(frame.map(|frame| frame.map_err(axum::Error::into_inner)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

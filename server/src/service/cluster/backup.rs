@@ -1,0 +1,72 @@
+//! Backups, and the note that tells every node of the last one.
+
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt, stream};
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, SnapshotParts};
+use quorate_kv::{Action, LastBackup};
+
+use crate::service::{Error, Idempotency, Store};
+
+/// So long the end of a backup waits for its note, so that the next command of the client sees it.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What is noted once a backup has been sent.
+pub(crate) struct BackupRecorder<P: Platform> {
+    store: Store<P>,
+    /// `None` if the date is not known.
+    backup: Option<LastBackup>,
+}
+
+impl<P: Platform> Store<P> {
+    /// See [`Node::backup`](quorate::Node::backup).
+    pub(crate) async fn backup(&self, consistency: Consistency) -> Result<(SnapshotParts, BackupRecorder<P>), Error> {
+        let mut backup = None;
+        if let Some(host) = self.host() {
+            let revision = self.node.read(consistency).await?.query(|state| quorate_kv::revision(state))?;
+            backup = Some(LastBackup { time_s: host.now_s(), revision, node: self.node.name().to_owned() });
+        }
+        let parts = self.node.backup(consistency).await?;
+        // Afterwards, so that the rights are no older than the backup.
+        self.read_as_root(Consistency::Stale).await?;
+        Ok((parts, BackupRecorder { store: self.as_node(), backup }))
+    }
+}
+
+impl<P: Platform> BackupRecorder<P> {
+    /// The same parts, up to the first error. If all of them are taken and none is an error, the backup is noted.
+    /// Each is made on a thread, since it reads the disk.
+    pub(crate) fn record_after<T: Send + 'static, E: Send + 'static>(
+        self,
+        parts: impl Iterator<Item = Result<T, E>> + Send + 'static,
+    ) -> impl Stream<Item = Result<T, E>> {
+        let parts = stream::unfold(Some((self, parts)), |sending| async move {
+            let (recorder, mut parts) = sending?;
+            // If this fails, the backup lacks its trailer.
+            let (part, parts) = P::Runtime::spawn_blocking(move || (parts.next(), parts)).await.ok()?;
+            let Some(part) = part else {
+                // They pin pages of the store.
+                drop(parts);
+                recorder.record().await;
+                return None;
+            };
+            let rest = part.is_ok().then_some((recorder, parts));
+            Some((part, rest))
+        });
+        parts.fuse()
+    }
+
+    /// It is only tried: a backup must also work without a quorum, on a full disk, and beside older programs.
+    async fn record(self) {
+        let Self { store, backup: Some(backup) } = self else { return };
+        // In a task, since a client that has all bytes may hang up.
+        let recording = P::Runtime::spawn(async move {
+            if let Err(error) = store.propose(&Action::NoteBackup(backup), &Idempotency::default(), 0).await {
+                tracing::info!("a backup was sent completely, but `quorate status` may not show it: {error}");
+            }
+        });
+        let _ = P::Runtime::timeout(RECORD_TIMEOUT, recording).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! Asks all members what only each of them knows. It needs no leader, and goes over the connections between the nodes.
+//!
+//! Questions and answers are JSON. Members may run different programs, so both only get more fields, each with a default. While a login is
+//! required, a question is signed as a command is.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate::inside::{FanoutError, Platform};
+use quorate::{Bytes, Consistency, NodeId};
+use quorate_kv::auth::{Caller, Permissions};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::service::Store;
+
+/// How long a member may take. A member that hangs delays whoever asks by this much.
+const FANOUT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What one member has said.
+pub(crate) struct MemberResponse<A> {
+    pub(crate) id: NodeId,
+    pub(crate) name: String,
+    pub(crate) result: Result<A, FanoutError>,
+}
+
+impl<P: Platform> Store<P> {
+    /// From now on `handler` answers the questions of this topic at this node, as long as this store is in use. It must not hold a clone of the
+    /// store or of the node: they would never be dropped.
+    pub(crate) fn register_query<Q, A, F>(&self, topic: &str, handler: impl Fn(Self, Q) -> F + Send + Sync + 'static)
+    where
+        Q: DeserializeOwned,
+        A: Serialize,
+        F: Future<Output = A> + Send + 'static,
+    {
+        self.register_handler(topic, false, handler);
+    }
+
+    /// The same for what only root may know. Each member judges the caller by its own state: the one that asks may not have heard of the login.
+    pub(crate) fn register_root_query<Q, A, F>(
+        &self,
+        topic: &str,
+        handler: impl Fn(Self, Q) -> F + Send + Sync + 'static,
+    ) where
+        Q: DeserializeOwned,
+        A: Serialize,
+        F: Future<Output = A> + Send + 'static,
+    {
+        self.register_handler(topic, true, handler);
+    }
+
+    fn register_handler<Q, A, F>(
+        &self,
+        topic: &str,
+        needs_root: bool,
+        handler: impl Fn(Self, Q) -> F + Send + Sync + 'static,
+    ) where
+        Q: DeserializeOwned,
+        A: Serialize,
+        F: Future<Output = A> + Send + 'static,
+    {
+        let store = Arc::downgrade(&self.shared);
+        self.node.register_fanout(topic, move |query| {
+            let store = store.upgrade().map(|shared| Self { shared, context: Default::default() });
+            let started = store.ok_or_else(|| "it is stopping".to_owned()).and_then(|store| {
+                let (caller, query) = Caller::of(&query).map_err(|error| error.to_string())?;
+                Ok((handler(store.clone(), decode(&query)?), store, caller))
+            });
+            async move {
+                let (response, store, caller) = started?;
+                let response = encode(&response.await);
+                if needs_root {
+                    let view = store.node.read(Consistency::Stale).await.map_err(|error| error.to_string())?;
+                    let authorized = view.query(|state| Permissions::of(state, &caller)?.root());
+                    authorized.map_err(|error| error.to_string())?.map_err(|why| why.to_string())?;
+                }
+                response
+            }
+        });
+    }
+
+    /// Asks every member, and this node also if it is none. The result is in the order of their names.
+    pub(crate) async fn fan_out<A: DeserializeOwned>(
+        &self,
+        topic: &str,
+        query: impl Serialize,
+    ) -> Vec<MemberResponse<A>> {
+        let query = encode(&query).expect("a question has no map whose keys are not text");
+        let responses = self.node.fanout_query(topic, self.signed(query), FANOUT_TIMEOUT).await;
+        let members = self.node.cluster().nodes;
+        let results = responses.into_iter().map(|(id, response)| {
+            let member = members.iter().find(|member| member.id == id);
+            let name = match member {
+                Some(member) => member.member.name.clone(),
+                None if id == self.node.node_id() => self.node.name().to_owned(),
+                None => id.to_string(),
+            };
+            MemberResponse {
+                id,
+                name,
+                result: response.and_then(|response| decode(&response).map_err(FanoutError::Rejected)),
+            }
+        });
+        let mut results: Vec<_> = results.collect();
+        results.sort_by(|a, b| a.name.cmp(&b.name));
+        results
+    }
+}
+
+fn encode(message: &impl Serialize) -> Result<Bytes, String> {
+    serde_json::to_vec(message).map(Bytes::from).map_err(|error| error.to_string())
+}
+
+fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, String> {
+    serde_json::from_slice(bytes).map_err(|error| format!("the two programs do not understand each other: {error}"))
+}

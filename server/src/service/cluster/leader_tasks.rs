@@ -1,0 +1,89 @@
+//! What the leader does for the store without a request: it admits the nodes of reserved seats, compacts by revisions, counts a store that has got its first
+//! settings, and lets tokens age.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use openraft_rt::{AsyncRuntime, Instant};
+use quorate::Consistency;
+use quorate::inside::{Moment, Platform};
+use quorate_kv::auth::AuthCommand;
+
+use crate::service::{Error, MemberTable, Store};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// As etcd has it.
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
+/// A new leader forgets the time that no command has told. With each one, a token can get younger by this much.
+const CLOCK_TICK_INTERVAL: Duration = Duration::from_secs(30);
+
+impl<P: Platform> Store<P> {
+    /// Runs until the node stops.
+    pub(crate) async fn run_leader_tasks(self) {
+        let store = self.as_node();
+        P::Runtime::select3(store.node.stopped(), store.run_maintenance(), store.run_compactor()).await;
+    }
+
+    async fn run_maintenance(&self) {
+        let (mut logged, mut last_tick) = (BTreeSet::new(), Moment::<P>::now());
+        loop {
+            P::Runtime::sleep(POLL_INTERVAL).await;
+            if let Ok(view) = self.node.read(Consistency::Stale).await {
+                // The gate learns from this whether a login is required.
+                drop(self.permissions(&view));
+            }
+            if self.node.leadership().current().is_local {
+                // What fails is tried again with the next look.
+                let errors = self.fill_slots().await.unwrap_or_default();
+                errors.difference(&logged).for_each(|warning| tracing::warn!("{warning}"));
+                logged = errors;
+                drop(self.count_usage(Consistency::Stale).await);
+                if self.auth_enabled_hint() && last_tick.elapsed() >= CLOCK_TICK_INTERVAL {
+                    last_tick = Instant::now();
+                    drop(self.write(AuthCommand::Nothing(()).into_command()).await);
+                }
+            }
+        }
+    }
+
+    /// Returns why nodes that answer were not admitted.
+    async fn fill_slots(&self) -> Result<BTreeSet<String>, Error> {
+        // Not `view`: a store that only gets REST requests keeps no history.
+        let view = self.node.read(Consistency::Stale).await?;
+        if self.options.initial.is_some() && !self.load_identity(&view)? {
+            // The first settings had to wait until all members were upgraded.
+            self.initialize().await?;
+        }
+        let mut table = MemberTable::of(&view)?;
+        drop(view);
+        let before = table.registry.clone();
+        table.reconcile();
+        if table.registry != before {
+            table = self.set_members(|reconciled| Ok(reconciled.clone())).await?;
+        }
+        for node in table.nodes_to_remove() {
+            self.node.remove_member(&node.to_string(), false).await?;
+            tracing::warn!(%node, "removed a node whose member id was removed while it joined; to add it again, empty its data directory");
+        }
+        let tries = table.reserved().map(|slot| async move {
+            let error = self.admit_node(slot).await.err()?;
+            Some(format!("member {:x} is reserved, and its node cannot be added yet: {error}", slot.id))
+        });
+        Ok(join_all(tries).await.into_iter().flatten().collect())
+    }
+
+    async fn run_compactor(&self) {
+        let Some(retained) = self.options.revision_retention else { return std::future::pending().await };
+        loop {
+            P::Runtime::sleep(COMPACTION_INTERVAL).await;
+            if self.node.leadership().current().is_local
+                && let Ok(history) = self.history().await
+                && history.oldest.is_some_and(|begins| history.revision.saturating_sub(retained) > begins)
+                && let Err(error) = self.compact((history.revision - retained).cast_signed()).await
+            {
+                tracing::warn!("the history was not compacted; the leader tries again in five minutes: {error}");
+            }
+        }
+    }
+}

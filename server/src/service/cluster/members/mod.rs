@@ -1,0 +1,157 @@
+//! Members by their public ids. A seat that is only reserved is no voter, so adding a member never costs the quorum.
+
+mod table;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Consistency, MemberError, NewMember, View};
+use quorate_kv::{Action, KvError, MemberRegistry, MemberSlot};
+use rand::Rng;
+
+pub(crate) use self::table::{MemberInfo, MemberTable};
+use crate::service::{Error, ServiceError, Store};
+
+/// So often a change of the roll is tried while others change it, too.
+const ATTEMPTS_MAX: usize = 16;
+
+impl MemberTable {
+    pub(crate) fn of(view: &View) -> Result<Self, Error> {
+        Ok(Self { membership: view.membership().clone(), registry: view.query(|state| MemberRegistry::read(state))? })
+    }
+}
+
+impl<P: Platform> Store<P> {
+    pub(crate) async fn member_table(&self, consistency: Consistency) -> Result<MemberTable, Error> {
+        self.member_table_in(&self.view(consistency).await?)
+    }
+
+    /// The newest roster, if the caller may change it.
+    async fn member_table_as_root(&self) -> Result<MemberTable, Error> {
+        let view = self.view(Consistency::Linearizable).await?;
+        self.permissions(&view)?.root()?;
+        self.member_table_in(&view)
+    }
+
+    fn member_table_in(&self, view: &View) -> Result<MemberTable, Error> {
+        // A node that joined by itself while its seat was reserved may have got that since.
+        self.load_identity(view)?;
+        let mut table = MemberTable::of(view)?;
+        // Members tell each other where their clients reach them. The membership may lack that.
+        for known in self.node.cluster().nodes {
+            table.membership.members.entry(known.id).and_modify(|member| member.api_addrs = known.member.api_addrs);
+        }
+        Ok(table)
+    }
+
+    /// A member as clients see it. The membership has no schemes: this node tells how it reaches the others.
+    pub(crate) fn with_schemes(&self, mut info: MemberInfo) -> MemberInfo {
+        if info.node.is_some() && self.host().is_some_and(|host| host.has_peer_tls()) {
+            info.peer_urls.iter_mut().for_each(|url| *url = url.replacen("http://", "https://", 1));
+        }
+        info
+    }
+
+    /// Changes the newest roll. Returns what `change` says, once this node has applied it.
+    pub(crate) async fn set_members<T>(
+        &self,
+        change: impl Fn(&mut MemberTable) -> Result<T, ServiceError>,
+    ) -> Result<T, Error> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut table = self.member_table_as_root().await?;
+            let before = table.registry.clone();
+            table.reconcile();
+            let result = change(&mut table)?;
+            if table.registry == before {
+                return Ok(result);
+            }
+            match self.execute(&Action::Enrol(MemberRegistry { edition: before.edition + 1, ..table.registry })).await {
+                Err(Error::Kv(KvError::Outdated)) => {}
+                Err(error) => return Err(error),
+                Ok(_) => {
+                    self.catch_up().await;
+                    return Ok(result);
+                }
+            }
+        }
+        Err(KvError::Outdated.into())
+    }
+
+    /// Clients look at a change at once, and with a stale read. It is made, whether this works or not.
+    async fn catch_up(&self) {
+        drop(self.node.read(Consistency::Linearizable).await);
+    }
+
+    /// Reserves an id for the node that will be at these URLs. Returns it, and all members.
+    pub(crate) async fn add_member(&self, urls: &[String], is_learner: bool) -> Result<(u64, Vec<MemberInfo>), Error> {
+        let id = P::Runtime::thread_rng().next_u64().max(1);
+        let learners_max = self.options.learners_max;
+        self.set_members(|table| table.reserve(id, urls, is_learner, learners_max).map(|()| (id, table.list()))).await
+    }
+
+    pub(crate) async fn update_member(&self, id: u64, urls: &[String]) -> Result<Vec<MemberInfo>, Error> {
+        self.set_members(|table| table.update(id, urls).map(|()| table.list())).await
+    }
+
+    pub(crate) async fn remove_member(&self, id: u64) -> Result<Vec<MemberInfo>, Error> {
+        let cancel = |table: &mut MemberTable| {
+            let node = table.find(id)?.node;
+            if node.is_none() {
+                table.cancel(id);
+            }
+            Ok((node, table.list()))
+        };
+        let (node, mut others) = self.set_members(cancel).await?;
+        others.retain(|other| other.id != id);
+        let Some(node) = node else { return Ok(others) };
+        let has_voters = others.iter().any(|other| other.node.is_some() && !other.is_learner);
+        match self.node.remove_member(&node.to_string(), !self.options.strict_reconfig).await {
+            Ok(_) if node == self.node.node_id() => {}
+            Ok(_) => self.catch_up().await,
+            Err(MemberError::WouldLoseQuorum(_)) if has_voters => return Err(ServiceError::Unhealthy.into()),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(others)
+    }
+
+    pub(crate) async fn promote_member(&self, id: u64) -> Result<Vec<MemberInfo>, Error> {
+        let table = self.member_table_as_root().await?;
+        let learner = Some(table.find(id)?).filter(|info| info.is_learner).ok_or(ServiceError::NotLearner)?;
+        match self.node.promote_member(&learner.node.ok_or(ServiceError::LearnerNotReady)?.to_string()).await {
+            Ok(_) => self.catch_up().await,
+            Err(MemberError::Conflict(_) | MemberError::Unreachable(_)) => {
+                return Err(ServiceError::LearnerNotReady.into());
+            }
+            Err(error) => return Err(error.into()),
+        }
+        let promoted = |info: MemberInfo| MemberInfo { is_learner: info.is_learner && info.id != id, ..info };
+        Ok(table.list().into_iter().map(promoted).collect())
+    }
+
+    /// Only the leader does it, as with etcd: scripts find the leader that way.
+    pub(crate) async fn move_leader(&self, id: u64) -> Result<(), Error> {
+        let table = self.member_table_as_root().await?;
+        if !self.node.leadership().current().is_local {
+            return Err(ServiceError::NotLeader.into());
+        }
+        let voter = table.find(id).ok().and_then(|info| info.node).filter(|node| table.membership.is_voter(*node));
+        let voter = voter.ok_or(ServiceError::BadTransferee)?;
+        match self.node.transfer_leadership(Some(&voter.to_string())).await? == voter {
+            true => Ok(()),
+            false => Err(Error::NotApplied(quorate::Reason::LeaderChanged)),
+        }
+    }
+
+    /// Adds the node that waits at the URLs of a reserved seat, if there is one. The seat names it first: so it has its id from the entry on
+    /// that makes it a member.
+    pub(crate) async fn admit_node(&self, slot: &MemberSlot) -> Result<(), Error> {
+        let peer_addrs = table::addrs(&slot.peer_urls)?;
+        let (node, name) = match self.node.newcomer_at(&peer_addrs).await {
+            Err(MemberError::Unreachable(_)) => return Ok(()),
+            found => found?,
+        };
+        if self.set_members(|table| Ok(table.assign(slot, node))).await? {
+            self.node.add_member(NewMember { name, peer_addrs, learner: slot.is_learner }).await?;
+        }
+        Ok(())
+    }
+}

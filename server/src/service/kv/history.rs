@@ -1,0 +1,72 @@
+//! The history of the store: how much of it is kept, and compaction.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::Consistency;
+use quorate::inside::Platform;
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::{Action, KvError, Retention};
+
+use crate::service::{Error, Store};
+
+/// Between two checks whether a compaction is complete.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How far the history goes back.
+pub(crate) struct HistoryStatus {
+    pub(crate) revision: u64,
+    /// The oldest revision that can be read; `None` if no history is kept yet.
+    pub(crate) oldest: Option<u64>,
+    pub(crate) retention: Retention,
+}
+
+impl<P: Platform> Store<P> {
+    pub(crate) async fn history(&self) -> Result<HistoryStatus, Error> {
+        let view = self.node.read(Consistency::Linearizable).await?;
+        Ok(view.query(|state| HistoryStatus {
+            revision: quorate_kv::revision(state),
+            oldest: quorate_kv::keeps_history(state).then(|| quorate_kv::compacted(state)),
+            retention: Retention::read(state),
+        })?)
+    }
+
+    pub(crate) async fn set_retention(&self, retention: Retention) -> Result<(), Error> {
+        self.execute(&Action::Retain(retention)).await.map(drop)
+    }
+
+    pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader, Error> {
+        let compacted = self.execute(&Action::Compact { revision }).await;
+        if matches!(compacted, Err(Error::Kv(KvError::Compacted))) {
+            self.warn_if_size_compacted(revision).await;
+        }
+        Ok(compacted?.0)
+    }
+
+    /// A client that compacts to a revision expects to read and watch from it. Tells the operator if the limit of bytes has dropped it before.
+    async fn warn_if_size_compacted(&self, revision: i64) {
+        let view = self.node.read(Consistency::Stale).await;
+        let found =
+            view.and_then(|view| view.query(|state| (quorate_kv::compacted_for_size(state), Retention::read(state))));
+        if let Ok((Some(begins), retention)) = found
+            && revision < begins.cast_signed()
+            && self.warned_compaction.fetch_max(begins, Ordering::Relaxed) < begins
+        {
+            tracing::warn!(
+                revision,
+                begins,
+                keep_bytes = retention.bytes,
+                "the history's size limit has overtaken a client's own compaction: its lists and watches may fail as compacted. Raise \
+                 keep_bytes with PUT /cluster/history"
+            );
+        }
+    }
+
+    /// Waits until this node has removed what was compacted, or cannot go on with that.
+    pub(crate) async fn wait_until_compacted(&self) {
+        while self.node.cluster().disk_full.is_empty() && self.usage().await.is_ok_and(|usage| usage.is_compacting) {
+            P::Runtime::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

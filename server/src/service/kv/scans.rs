@@ -1,0 +1,221 @@
+//! Reads whose size is not known beforehand.
+//!
+//! ```text
+//! attempt       where                 until it has read     memory
+//! first         the caller's task     a step                no more than that
+//! short         8 threads             32 steps
+//! long          4 threads             all                   reserved as it grows
+//! ```
+//!
+//! Each attempt starts over. So a small read needs no thread and waits for no large one, and no task holds its worker for longer than a step.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{MeteredState, ReadError, Reason, StateRef, View, Work};
+use quorate_kv::Reserve;
+
+use crate::service::limiter::WorkLimiter;
+use crate::service::memory::{MemoryPool, PoolPressure, Reservation, Reserved};
+use crate::service::{Error, RequestPhase, Store};
+
+/// So long a large read waits for memory, and the large response to a write.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(30);
+const WRITE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// See the module.
+pub(crate) struct ScanLimits {
+    short: WorkLimiter,
+    long: WorkLimiter,
+    /// For passes over the whole store, which would keep the turns of long reads for minutes.
+    full: WorkLimiter,
+    memory: MemoryPool,
+}
+
+impl ScanLimits {
+    pub(crate) fn new(memory_bytes: usize) -> Self {
+        Self {
+            short: WorkLimiter::new(8),
+            long: WorkLimiter::new(4),
+            full: WorkLimiter::new(1),
+            memory: MemoryPool::new(memory_bytes),
+        }
+    }
+
+    /// Tells whether reads wait for memory.
+    pub(crate) fn demand(&self) -> PoolPressure {
+        self.memory.empty().pressure()
+    }
+}
+
+/// Who waits for a read.
+#[derive(Clone, Copy)]
+pub(crate) enum ScanConsumer {
+    /// It takes the result as soon as it can. The turn lasts until then, or results would pile up in front of a busy runtime.
+    Request,
+    /// It may not be polled for a long time, because its client does not read. The turn ends with the read.
+    Stream,
+}
+
+/// A result, and its encoding as protobuf or JSON beside it.
+fn with_encoding(bytes: usize) -> usize {
+    bytes.saturating_mul(5) / 2
+}
+
+/// What to wait for after an attempt has needed more than it got. Several times as much, so that there are few attempts; but the whole pool, which one
+/// slow client can hold up, only for a read that is known to need most of it.
+fn next_reservation(needed: usize, pool_bytes: usize) -> usize {
+    if needed > pool_bytes / 4 * 3 { pool_bytes } else { (needed * 4).min(needed + (pool_bytes - needed) / 2) }
+}
+
+impl<P: Platform> Store<P> {
+    /// Runs a read whose result is small.
+    pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        view: &View,
+        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
+    ) -> Result<T, ReadError> {
+        self.query_charged(Work::default(), view, read).await
+    }
+
+    /// The same for a read that is also charged for `other` work.
+    pub(crate) async fn query_charged<T: Send + 'static>(
+        &self,
+        other: Work,
+        view: &View,
+        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
+    ) -> Result<T, ReadError> {
+        let found = self.query_within(other, u64::MAX, view, read).await?;
+        Ok(found.expect("no state has so many removed rows").0)
+    }
+
+    /// The same, with whether it was a long read. `None` if it passes over more removed rows than so many.
+    pub(crate) async fn query_within<T: Send + 'static>(
+        &self,
+        other: Work,
+        removed_max: u64,
+        view: &View,
+        read: impl Fn(&dyn StateRef) -> T + Send + Sync + 'static,
+    ) -> Result<Option<(T, bool)>, ReadError> {
+        let read = Arc::new(read);
+        let first = read.clone();
+        let first = move |state: &dyn StateRef, _: Reserve<'_>| first(state);
+        if let Some(found) =
+            self.try_short_scan(ScanConsumer::Stream, other, removed_max, view, Arc::new(first)).await?
+        {
+            return Ok(Some((found, false)));
+        }
+        let long = move |view: &View| view.query_bounded(removed_max, &*read);
+        Ok(self.on_thread(&self.scans.long, ScanConsumer::Stream, view, long).await?.map(|found| (found, true)))
+    }
+
+    /// Runs a read whose result may be large. It must ask before it holds more memory, and give up if that is refused.
+    pub(crate) async fn query_reserving<T: Send + 'static>(
+        &self,
+        consumer: ScanConsumer,
+        other: Work,
+        view: &View,
+        read: impl Fn(&dyn StateRef, Reserve<'_>) -> Result<T, Error> + Send + Sync + 'static,
+    ) -> Result<Reserved<T>, Error> {
+        let read = Arc::new(read);
+        if let Some(found) = self.try_short_scan(consumer, other, u64::MAX, view, read.clone()).await? {
+            return found.map(Reserved::from);
+        }
+        let pool = &self.scans.memory;
+        let (mut memory, least) = (pool.empty(), with_encoding(self.options.budgets.batch().bytes as usize));
+        loop {
+            let read = read.clone();
+            let attempt = move |state: &dyn StateRef| {
+                let (mut needed, mut fits) = (0, true);
+                let found = read(state, &mut |bytes| {
+                    needed = needed.max(with_encoding(bytes));
+                    fits = fits
+                        && (needed <= memory.bytes()
+                            || memory.try_grow(needed + needed / 16)
+                            || memory.try_grow(needed));
+                    fits
+                });
+                memory.shrink(needed);
+                if fits { Ok(found.map(|value| Reserved { value, memory: Some(memory) })) } else { Err(needed) }
+            };
+            let needed =
+                match self.on_thread(&self.scans.long, ScanConsumer::Stream, view, |view| view.query(attempt)).await? {
+                    Ok(found) => return found,
+                    Err(needed) if needed > pool.bytes() => {
+                        return Err(Error::ResponseTooLarge { bytes_max: pool.bytes() / 5 * 2 });
+                    }
+                    Err(needed) => needed,
+                };
+            let reserved = pool.reserve(next_reservation(needed.max(least), pool.bytes()));
+            let reserved = P::Runtime::timeout(MEMORY_TIMEOUT, reserved).await;
+            memory = reserved.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
+        }
+    }
+
+    /// Memory for the response to a write, unless that takes long: the write is applied, so its response is sent in any case.
+    pub(crate) async fn reserve_response(&self, bytes: usize) -> Option<Reservation> {
+        P::Runtime::timeout(WRITE_MEMORY_TIMEOUT, self.scans.memory.reserve(with_encoding(bytes))).await.ok()
+    }
+
+    /// Runs a pass over the whole store.
+    pub(crate) async fn full_scan<T: Send + 'static>(
+        &self,
+        view: &View,
+        read: impl FnOnce(&dyn StateRef) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
+        self.on_thread(&self.scans.full, ScanConsumer::Stream, view, |view| view.query(read)).await
+    }
+
+    /// The first two attempts; `None` if the read is longer. It is refused memory only once its result is of no use.
+    async fn try_short_scan<T: Send + 'static>(
+        &self,
+        consumer: ScanConsumer,
+        other: Work,
+        removed_max: u64,
+        view: &View,
+        read: Arc<impl Fn(&dyn StateRef, Reserve<'_>) -> T + Send + Sync + 'static>,
+    ) -> Result<Option<T>, ReadError> {
+        let within = move |view: &View, limit: Work| {
+            let found = view.query_bounded(limit.rows.min(removed_max), |state| {
+                let metered = MeteredState::new(state, limit);
+                metered
+                    .charge(other)
+                    .then(|| read(&metered, &mut |_| !metered.is_exhausted()))
+                    .filter(|_| !metered.is_exhausted())
+            });
+            found.map(Option::flatten)
+        };
+        let budgets = self.options.budgets;
+        match within(view, budgets.step)? {
+            Some(found) => Ok(Some(found)),
+            None => {
+                let read = move |view: &View| within(view, budgets.short_scan());
+                Box::pin(self.on_thread(&self.scans.short, consumer, view, read)).await
+            }
+        }
+    }
+
+    /// The turn lasts at least until the read ends, also if its caller has gone.
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        limiter: &WorkLimiter,
+        consumer: ScanConsumer,
+        view: &View,
+        read: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let _timer = self.timer(RequestPhase::Scan);
+        let (permit, view) = (limiter.acquire::<P>().await, view.clone());
+        let found = P::Runtime::spawn_blocking(move || {
+            (read(&view), matches!(consumer, ScanConsumer::Request).then_some(permit))
+        });
+        found.await.map_err(|error| ReadError(Reason::Failed(format!("the read ended by itself: {error}"))))?.0
+    }
+}
+
+#[test]
+fn a_read_waits_for_the_whole_pool_only_if_it_needs_most_of_it() {
+    let reservations = std::iter::successors(Some(2), |got| (*got < 240).then(|| next_reservation(got + 1, 240)));
+    assert_eq!(Vec::from_iter(reservations), [2, 12, 52, 146, 193, 240]);
+}

@@ -1,0 +1,245 @@
+//! Locks and elections. Both are a queue of keys `name/lease`, in the order of their creation, whose first one holds. Clients of etcd that do
+//! this by themselves use the same keys.
+
+use std::collections::VecDeque;
+
+use openraft_rt::AsyncRuntime;
+use quorate::inside::Platform;
+use quorate::{Bytes, Reason};
+use quorate_kv::api::{
+    Compare, CompareResult, CompareTarget, DeleteRangeRequest, Event, KeyValue, Operand, PutRequest, RangeRequest,
+    Request, Response, ResponseHeader, SortOrder, SortTarget, TxnRequest, TxnResponse,
+};
+use quorate_kv::{KeyRange, KvError};
+
+use crate::service::kv::scans::ScanConsumer;
+use crate::service::{Error, EventFilter, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup};
+
+/// The time to live of the lease that a client gets who brings none.
+pub(crate) const LOCK_TTL_S: i64 = 60;
+
+/// A place in a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LockKey {
+    pub(crate) name: Bytes,
+    pub(crate) key: Bytes,
+    /// The revision that created the key. Each holder has a greater one than the one before.
+    pub(crate) revision: i64,
+    pub(crate) lease: i64,
+}
+
+impl<P: Platform> Store<P> {
+    /// Waits until the key of this lease is the first of its queue; `None` if it was deleted before. A key that is there keeps its place.
+    pub(crate) async fn campaign(
+        &self,
+        name: Bytes,
+        lease: i64,
+        value: Bytes,
+    ) -> Result<Option<(ResponseHeader, LockKey)>, Error> {
+        let lease = if lease == 0 { self.grant(0, LOCK_TTL_S).await?.1 } else { lease };
+        let mut lock_key = LockKey::new(name, lease);
+        let (get, first) = (lock_key.get(), Request::Range(first_key_range(&lock_key.name)));
+        let create = vec![lock_key.put(value.clone()), get.clone(), first.clone()];
+        let (header, [own, first]) = range_results(self.txn(txn(lock_key.exists(), create, vec![get, first])).await?);
+        let own = own.ok_or_else(Error::unexpected_response)?;
+        lock_key.revision = own.create_revision;
+        if own.value != value {
+            self.proclaim(&lock_key, value).await?;
+        }
+        if first.is_some_and(|first| first.key == lock_key.key) {
+            return Ok(Some((header, lock_key)));
+        }
+        let mut waiting = DequeueOnDrop(Some((self.clone(), lock_key.clone())));
+        let acquired = self.wait_until_first(&lock_key).await?;
+        waiting.0 = None;
+        Ok(acquired.map(|header| (header, lock_key)))
+    }
+
+    async fn wait_until_first(&self, lock_key: &LockKey) -> Result<Option<ResponseHeader>, Error> {
+        let before = RangeRequest {
+            sort_order: SortOrder::Descend.into(),
+            max_create_revision: lock_key.revision - 1,
+            ..first_key_range(&lock_key.name)
+        };
+        loop {
+            let response = self.txn(txn(lock_key.exists(), vec![Request::Range(before.clone())], vec![])).await?;
+            if !response.succeeded {
+                return Ok(None);
+            }
+            let (header, [before]) = range_results(response);
+            let Some(before) = before else { return Ok(Some(header)) };
+            self.wait_for_deletion(header, [&before.key, &lock_key.key]).await?;
+        }
+    }
+
+    /// Waits until one of these keys may have been deleted after the revision in the header.
+    pub(crate) async fn wait_for_deletion(&self, header: ResponseHeader, keys: [&Bytes; 2]) -> Result<(), Error> {
+        let mut watch = WatchStream::new(self.clone());
+        for key in keys {
+            let filter = EventFilter { puts: false, ..EventFilter::ALL_EVENTS };
+            watch.add(None, WatchSpec { filter, ..watcher_after(header, KeyRange::Key(key.clone())) }).await?;
+        }
+        next_events(&mut watch).await.map(drop)
+    }
+
+    /// Gives the key of a ticket another value.
+    pub(crate) async fn proclaim(&self, lock_key: &LockKey, value: Bytes) -> Result<ResponseHeader, Error> {
+        let done = self.txn(txn(lock_key.exists(), vec![lock_key.put(value)], vec![])).await?;
+        Ok(done.header.filter(|_| done.succeeded).ok_or(ServiceError::ElectionNotLeader)?)
+    }
+
+    pub(crate) async fn resign(&self, lock_key: &LockKey) -> Result<ResponseHeader, Error> {
+        Ok(self.txn(txn(lock_key.exists(), vec![lock_key.delete()], vec![])).await?.header.unwrap_or_default())
+    }
+
+    /// The first of a queue now.
+    pub(crate) async fn holder(&self, name: &[u8]) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
+        let mut first = self.range_for(ScanConsumer::Stream, first_key_range(name)).await?.value;
+        Ok((first.header.unwrap_or_default(), first.kvs.pop()))
+    }
+}
+
+impl LockKey {
+    /// The place of a lease, before it is taken.
+    pub(crate) fn new(name: Bytes, lease: i64) -> Self {
+        let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
+        let key = Bytes::from([&name, suffix.as_bytes()].concat());
+        Self { name, key, revision: 0, lease }
+    }
+
+    pub(crate) fn exists(&self) -> Compare {
+        let (target, operand) = (CompareTarget::Create.into(), Some(Operand::CreateRevision(self.revision)));
+        Compare { key: self.key.clone(), target, operand, ..Compare::default() }
+    }
+
+    fn is_first(&self) -> Compare {
+        let RangeRequest { key, range_end, .. } = first_key_range(&self.name);
+        let operand = Some(Operand::CreateRevision(self.revision - 1));
+        Compare { key, range_end, result: CompareResult::Greater.into(), operand, ..self.exists() }
+    }
+
+    pub(crate) fn get(&self) -> Request {
+        Request::Range(RangeRequest { key: self.key.clone(), ..RangeRequest::default() })
+    }
+
+    pub(crate) fn put(&self, value: Bytes) -> Request {
+        Request::Put(PutRequest { key: self.key.clone(), value, lease: self.lease, ..PutRequest::default() })
+    }
+
+    pub(crate) fn delete(&self) -> Request {
+        Request::DeleteRange(DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() })
+    }
+}
+
+/// Takes a key out of its queue when its client stops waiting. Not if it is the first by then: the client may have asked again at another node,
+/// and hold the lock.
+struct DequeueOnDrop<P: Platform>(Option<(Store<P>, LockKey)>);
+
+impl<P: Platform> Drop for DequeueOnDrop<P> {
+    fn drop(&mut self) {
+        let Some((store, lock_key)) = self.0.take() else { return };
+        let unless_first = Request::Txn(txn(lock_key.is_first(), vec![], vec![lock_key.delete()]));
+        let leave = txn(lock_key.exists(), vec![unless_first], vec![]);
+        // If this fails, the key goes with its lease.
+        drop(P::Runtime::spawn(async move { drop(store.txn(leave).await) }));
+    }
+}
+
+/// Follows the first of a queue: every holder, and every value of it.
+pub(crate) struct ElectionObserver<P: Platform> {
+    store: Store<P>,
+    name: Bytes,
+    /// `None` at the beginning, and after a compaction has overtaken it.
+    watch: Option<WatchStream<P>>,
+    events: VecDeque<Event>,
+    holder: Option<KeyValue>,
+}
+
+impl<P: Platform> ElectionObserver<P> {
+    pub(crate) fn new(store: Store<P>, name: Bytes) -> Self {
+        Self { store, name, watch: None, events: VecDeque::new(), holder: None }
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<(ResponseHeader, KeyValue), Error> {
+        loop {
+            match self.next_holder().await {
+                Ok((_, holder)) if holder == self.holder => {}
+                Ok((header, Some(holder))) => return Ok((header, self.holder.insert(holder).clone())),
+                Ok((_, None)) => self.holder = None,
+                Err(Error::Kv(KvError::Compacted)) => (self.watch, self.events) = (None, VecDeque::new()),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The holder at the next revision at which it may have changed.
+    async fn next_holder(&mut self) -> Result<(ResponseHeader, Option<KeyValue>), Error> {
+        let Some(watch) = &mut self.watch else {
+            let (header, holder) = self.store.holder(&self.name).await?;
+            self.watch
+                .insert(WatchStream::new(self.store.clone()))
+                .add(None, watcher_after(header, first_key_range(&self.name).key_range()))
+                .await?;
+            return Ok((header, holder));
+        };
+        loop {
+            let Some(event) = self.events.pop_front() else {
+                self.events.shrink_to_fit();
+                self.events = next_events(watch).await?.ok_or(KvError::Compacted)?.into();
+                continue;
+            };
+            let KeyValue { key, mod_revision: revision, .. } = event.kv.unwrap_or_default();
+            if self.holder.as_ref().is_none_or(|holder| holder.key == key) {
+                let then = RangeRequest { revision, serializable: true, ..first_key_range(&self.name) };
+                let holder = self.store.range_for(ScanConsumer::Stream, then).await?.value.kvs.pop();
+                return Ok((self.store.header(revision.unsigned_abs()), holder));
+            }
+        }
+    }
+}
+
+/// Waits for events; `None` if some were compacted. A node without a leader would not hear of them, so its client has to ask another one.
+async fn next_events<P: Platform>(watch: &mut WatchStream<P>) -> Result<Option<Vec<Event>>, Error> {
+    loop {
+        match watch.wait(true).await {
+            WatchWakeup::Events => {}
+            WatchWakeup::NoLeader => return Err(Error::NotApplied(Reason::NoLeader)),
+            WatchWakeup::Stopped => return Err(Error::NotApplied(Reason::Stopping)),
+        }
+        match watch.next().await? {
+            Some(WatchUpdate::Events { events, .. }) if !events.value.is_empty() => return Ok(Some(events.value)),
+            Some(WatchUpdate::Compacted { .. }) => return Ok(None),
+            Some(WatchUpdate::Canceled { why, .. }) => return Err(why),
+            Some(WatchUpdate::Events { .. }) | None => {}
+        }
+    }
+}
+
+fn watcher_after(header: ResponseHeader, key_range: KeyRange) -> WatchSpec {
+    WatchSpec {
+        range: key_range,
+        next: header.revision.unsigned_abs() + 1,
+        filter: EventFilter::ALL_EVENTS,
+        takes_fragments: true,
+    }
+}
+
+pub(crate) fn first_key_range(name: &[u8]) -> RangeRequest {
+    // '0' is the byte after '/'.
+    let (key, range_end) = ([name, b"/"].concat().into(), [name, b"0"].concat().into());
+    RangeRequest { key, range_end, limit: 1, sort_target: SortTarget::Create.into(), ..RangeRequest::default() }
+}
+
+pub(crate) fn txn(compare: Compare, success: Vec<Request>, failure: Vec<Request>) -> TxnRequest {
+    let ops = |requests: Vec<Request>| requests.into_iter().map(Into::into).collect();
+    TxnRequest { compare: vec![compare], success: ops(success), failure: ops(failure) }
+}
+
+/// What each range of a transaction found.
+pub(crate) fn range_results<const N: usize>(done: TxnResponse) -> (ResponseHeader, [Option<KeyValue>; N]) {
+    let mut ranges = done.responses.into_iter().filter_map(|op| match op.response {
+        Some(Response::Range(mut range)) => Some(range.kvs.pop()),
+        _ => None,
+    });
+    (done.header.unwrap_or_default(), std::array::from_fn(|_| ranges.next().flatten()))
+}

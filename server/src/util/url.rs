@@ -1,0 +1,45 @@
+//! Addresses that say whether TLS is spoken there.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::address::{Address, AddressError};
+
+/// An [`Address`], which may also begin with `https://`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Url {
+    pub(crate) address: Address,
+    /// `None` without a scheme.
+    pub(crate) is_tls: Option<bool>,
+}
+
+impl Url {
+    pub(crate) fn is_https(&self) -> bool {
+        self.is_tls == Some(true)
+    }
+}
+
+impl FromStr for Url {
+    type Err = AddressError;
+
+    fn from_str(text: &str) -> Result<Self, AddressError> {
+        Ok(match text.trim().split_once("://") {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => {
+                Self { address: format!("http://{rest}").parse()?, is_tls: Some(true) }
+            }
+            scheme => Self { address: text.parse()?, is_tls: scheme.map(|_| false) },
+        })
+    }
+}
+
+/// As members report it: only TLS has a scheme.
+impl fmt::Display for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.is_https() { "https://" } else { "" }, self.address)
+    }
+}
+
+/// The URL of an address that a member reports.
+pub(crate) fn with_scheme(reported: &str) -> String {
+    if reported.contains("://") { reported.to_owned() } else { format!("http://{reported}") }
+}
