@@ -8,7 +8,8 @@ use prost::{DecodeError, Message};
 use quorate_core::{Context, LogId, StateMachine, Work};
 use quorate_kv::api::{Event, EventType, KeyValue, RangeRequest, Request, TxnRequest};
 use quorate_kv::{
-    self as kv, Action, Answer, Done, IdempotentCommand, IdempotentResponse, Kv, Put, Retention, Settings,
+    self as kv, IdempotentCommand, IdempotentResponse, Kv, KvCommand, KvOutcome, KvResponse, PutCommand, Retention,
+    Settings,
 };
 
 use super::input::Input;
@@ -39,7 +40,7 @@ impl Store {
     /// An empty one with a history.
     pub fn new() -> Self {
         let (mut state, context) = (BTreeMap::new(), Context::new(LogId::default()).as_version(Kv.version()));
-        Kv.apply(&context, &Action::Begin { cluster: 1 }.encode(), &mut state);
+        Kv.apply(&context, &KvCommand::Init { cluster: 1 }.encode(), &mut state);
         Self { state, context }
     }
 
@@ -48,9 +49,9 @@ impl Store {
         if txn.check().is_err() {
             return;
         }
-        let outcome = self.execute(&Action::Txn(txn.clone())).outcome;
+        let outcome = self.execute(&KvCommand::Txn(txn.clone())).outcome;
         if txn.only_reads() && outcome.is_ok() {
-            assert_eq!(kv::read_txn(&self.state, &txn).map(Done::Txn), outcome);
+            assert_eq!(kv::read_txn(&self.state, &txn).map(KvOutcome::Txn), outcome);
         }
     }
 
@@ -64,26 +65,28 @@ impl Store {
             1 => self.txn(single(Request::Put(Message::decode(bytes)?))),
             2 => self.txn(single(Request::DeleteRange(Message::decode(bytes)?))),
             3 => self.txn(Message::decode(bytes)?),
-            4 => drop(self.execute(&Action::Compact { revision: id })),
-            5 => drop(self.execute(&Action::Grant { id, ttl_s: second.cast_signed() })),
-            6 => drop(self.execute(&Action::Renew { ids: vec![id, second.cast_signed()] })),
-            7 => drop(self.execute(&Action::Revoke { id })),
-            8 => drop(self.execute(&Action::Retain(Retention { seconds: first, bytes: second }))),
+            4 => drop(self.execute(&KvCommand::Compact { revision: id })),
+            5 => drop(self.execute(&KvCommand::LeaseGrant { id, ttl_s: second.cast_signed() })),
+            6 => drop(self.execute(&KvCommand::LeaseRenew { ids: vec![id, second.cast_signed()] })),
+            7 => drop(self.execute(&KvCommand::LeaseRevoke { id })),
+            8 => drop(self.execute(&KvCommand::SetRetention(Retention { seconds: first, bytes: second }))),
             10 => {
                 let (key, value) = (Bytes::copy_from_slice(numbers.bytes(2)), Bytes::copy_from_slice(bytes));
-                self.execute(&Action::Put(Put { key, value, condition: None, lease: id, ttl_s: second.cast_signed() }));
+                let mut put = PutCommand::from(kv::api::PutRequest { key, value, lease: id, ..Default::default() });
+                put.ttl_s = second.cast_signed();
+                self.execute(&KvCommand::Put(put));
             }
             11 => self.apply_twice(Message::decode(bytes)?),
-            12 => drop(self.execute(&Action::Configure(Settings::default().with_work_max(SMALL_BUDGET)))),
+            12 => drop(self.execute(&KvCommand::SetLimits(Settings::default().with_work_max(SMALL_BUDGET)))),
             _ => self.wait(Duration::from_secs(first % 10_000)),
         }
         Ok(())
     }
 
-    fn execute(&mut self, action: &Action) -> Answer {
+    fn execute(&mut self, action: &KvCommand) -> KvResponse {
         let (revision, keys) = (kv::revision(&self.state), self.keys(0));
         let answer = Kv.apply(&self.context, &action.encode(), &mut self.state);
-        let answer = Answer::decode(&answer).expect("the machine understands what has passed the checks");
+        let answer = KvResponse::decode(&answer).expect("the machine understands what has passed the checks");
         assert_eq!(answer.revision, kv::revision(&self.state));
         assert!((revision..=revision + u64::from(answer.outcome.is_ok())).contains(&answer.revision));
         self.check_since(revision, keys);

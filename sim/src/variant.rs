@@ -3,7 +3,7 @@
 use std::fmt;
 
 use quorate::{Node, Work};
-use quorate_kv::BOUNDED;
+use quorate_kv::UNIFIED;
 use quorate_server::Budgets;
 use quorate_sim::SplitMix;
 use quorate_sim::plan::Plan;
@@ -11,7 +11,7 @@ use quorate_sim::platform::SimPlatform;
 
 /// This many of 1000 runs begin at the oldest version that has their interface.
 const OLDEST_PER_MILLE: u32 = 350;
-/// Of the other runs that have upgrades, this many of 1000 begin one version before the newest.
+/// Of the other runs that have upgrades, this many of 1000 begin one or two versions before the newest.
 const UPGRADED_PER_MILLE: u32 = 700;
 
 /// See the module. By default a run begins at the oldest version that has its interface, with production's budgets.
@@ -28,7 +28,8 @@ impl ServerVariant {
         let mut rng = SplitMix::labelled(plan.seed, "machine version");
         let is_oldest = rng.chance(OLDEST_PER_MILLE);
         let is_upgraded = plan.setup.upgrades && rng.chance(UPGRADED_PER_MILLE);
-        Self { version: (!is_oldest).then_some(BOUNDED - u32::from(is_upgraded)), has_small_steps: true }
+        let behind = if is_upgraded { 1 + u32::from(rng.chance(500)) } else { 0 };
+        Self { version: (!is_oldest).then_some(UNIFIED - behind), has_small_steps: true }
     }
 
     /// `None` if the plan has an unknown word.
@@ -70,12 +71,15 @@ mod tests {
     #[test]
     fn seeds_start_at_every_version_and_plans_record_it() {
         let mut versions = Vec::new();
-        for mut plan in (0..40).map(Plan::draw) {
+        for mut plan in (0..100).map(Plan::draw) {
             let variant = ServerVariant::draw(&plan);
             plan.workload.api = format!("etcd{variant}");
             assert_eq!(ServerVariant::of(&plan), Some(variant));
             versions.push(variant.first_version(1));
         }
-        assert!([1, BOUNDED - 1, BOUNDED].iter().all(|version| versions.contains(version)), "{versions:?}");
+        assert!(
+            [1, UNIFIED - 2, UNIFIED - 1, UNIFIED].iter().all(|version| versions.contains(version)),
+            "{versions:?}"
+        );
     }
 }

@@ -11,7 +11,7 @@ use openraft_rt::AsyncRuntime;
 use quorate::{Node, NodeConfig};
 use quorate_core::bootstrap::InitialCluster;
 use quorate_core::config::Timing;
-use quorate_kv::{Command, Document, Kv};
+use quorate_kv::{Document, Kv, KvCommand, PutCommand};
 use quorate_sim::platform::{Machine, SimPlatform, SimRuntime, World, WorldConfig, run, start};
 
 /// Counts the allocated bytes. Everything that is simulated here is in one process.
@@ -68,7 +68,7 @@ fn memory_growth(writes: u32) -> usize {
         let settled = MEMORY.allocated();
         for number in 0..writes {
             let document = Document::parse(&Bytes::from(number.to_string())).expect("JSON");
-            let command = Command::Put { key: Bytes::from_static(b"k"), document, condition: None }.encode();
+            let command = KvCommand::Put(PutCommand::document(Bytes::from_static(b"k"), document, None)).encode();
             nodes[0].write(command).await.expect("nothing is wrong");
             SimRuntime::sleep(QUIET / writes).await;
         }

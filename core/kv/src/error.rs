@@ -62,11 +62,14 @@ pub enum KvError {
          use smaller ranges, split it, or raise the limit"
     )]
     TooMuchWork,
+    /// The command is malformed or unknown to this machine version, or the stored revision is corrupt.
+    #[error("the state machine cannot apply the command")]
+    InvalidCommand,
 }
 
 impl KvError {
     /// All of them, each at the place of its code.
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 19] = [
         Self::EmptyKey,
         Self::KeyNotFound,
         Self::ValueProvided,
@@ -85,6 +88,7 @@ impl KvError {
         Self::Corrupt,
         Self::Outdated,
         Self::TooMuchWork,
+        Self::InvalidCommand,
     ];
 
     /// Its number in the machine's answers, from 1. It never changes.

@@ -256,7 +256,7 @@ fn values_that_are_not_json_are_read_as_base64_documents() {
     {
         let put = api::PutRequest { key: "a".into(), value: Bytes::copy_from_slice(value), ..Default::default() };
         let txn = api::TxnRequest { success: vec![api::Request::Put(put).into()], ..Default::default() };
-        Kv.apply(&Context::new(LogId::default()).as_version(1), &Action::Txn(txn).encode(), &mut state);
+        Kv.apply(&Context::new(LogId::default()).as_version(1), &KvCommand::Txn(txn).encode(), &mut state);
         assert_eq!(get(&state, b"a").expect("it was put").value, shown);
     }
 }

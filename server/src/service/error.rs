@@ -133,7 +133,7 @@ impl Error {
         if let Self::NotApplied(reason) = self { Self::Unknown(reason) } else { self }
     }
 
-    pub(super) fn unexpected_response() -> Self {
+    pub(crate) fn unexpected_response() -> Self {
         Self::Internal("an answer to another question".to_owned())
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate::{Bytes, Reason};
 use quorate_kv::auth::Caller;
-use quorate_kv::{Answer, CachedResponse, Done, IdempotentResponse};
+use quorate_kv::{CachedResponse, IdempotentResponse, KvOutcome, KvResponse};
 use sha2::{Digest, Sha256};
 
 use super::error::{Error, IdempotencyError};
@@ -25,6 +25,9 @@ struct IdempotencyKey {
 }
 
 impl Idempotency {
+    /// For a request without an idempotency key.
+    pub(crate) const NONE: &Self = &Self(None);
+
     /// Two requests with one `key` are the same if all of their `parts` are.
     pub(crate) fn new<'a>(key: &[u8], parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
         Self(Some(Arc::new(IdempotencyKey {
@@ -73,8 +76,8 @@ impl Idempotency {
                 if !is_cut {
                     return Ok((response, choice));
                 }
-                let Answer { revision, outcome } = Answer::decode(&response)?;
-                let succeeded = if let Ok(Done::Txn(txn)) = outcome { Some(txn.succeeded) } else { None };
+                let KvResponse { revision, outcome } = KvResponse::decode(&response)?;
+                let succeeded = if let Ok(KvOutcome::Txn(txn)) = outcome { Some(txn.succeeded) } else { None };
                 Err(IdempotencyError::ResponseDropped { revision, succeeded }.into())
             }
         }

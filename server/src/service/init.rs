@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Consistency, Reason, View};
-use quorate_kv::{Action, Retention, Settings};
+use quorate_kv::{KvCommand, Retention, Settings};
 
 use super::{Error, Idempotency, InitialSettings, MemberTable, RequestPhase, ServiceError, Store};
 
@@ -53,7 +53,7 @@ impl<P: Platform> Store<P> {
         if self.is_etcd_learner.load(Ordering::Acquire) { Err(ServiceError::Learner.into()) } else { Ok(()) }
     }
 
-    /// Before something is written that is no [`Action`]: a history that was that of another cluster becomes one of this cluster. So its revisions go on
+    /// Before something is written that is no [`KvCommand`]: a history that was that of another cluster becomes one of this cluster. So its revisions go on
     /// above all that clients can remember.
     pub(crate) async fn adopt_history(&self) -> Result<(), Error> {
         if self.is_history_adopted.load(Ordering::Acquire) {
@@ -83,7 +83,7 @@ impl<P: Platform> Store<P> {
         }
         for action in self.volume_action(&view).await?.into_iter().chain(self.init_actions(&view)?) {
             // The client's own request is not applied, whatever becomes of this one.
-            self.as_node().propose(&action, &Idempotency::default(), 0).await.map_err(Error::before_write)?;
+            self.as_node().propose(&action, Idempotency::NONE).await.map_err(Error::before_write)?;
         }
         match self.load_identity(&self.read_timed(Consistency::Linearizable).await?)? {
             true => Ok(()),
@@ -92,7 +92,7 @@ impl<P: Platform> Store<P> {
     }
 
     /// A history that is about to begin gets a limit that fits the volume, unless flags give it one.
-    async fn volume_action(&self, view: &View) -> Result<Option<Action>, Error> {
+    async fn volume_action(&self, view: &View) -> Result<Option<KvCommand>, Error> {
         let is_new = !view.query(|state| quorate_kv::keeps_history(state))? && self.options.initial.is_none();
         if !is_new || self.host().is_none() || view.membership().machine_version() < quorate_kv::BOUNDED {
             return Ok(None);
@@ -100,7 +100,7 @@ impl<P: Platform> Store<P> {
         let store = self.clone();
         let space = P::Runtime::spawn_blocking(move || store.host()?.disk_space()).await.ok().flatten();
         // Others may have filled most of a shared volume.
-        Ok(space.map(|space| Action::NoteVolume {
+        Ok(space.map(|space| KvCommand::SetVolumeSize {
             bytes: space.total_bytes.min(2 * (space.free_bytes + space.data_bytes)),
         }))
     }
@@ -125,17 +125,17 @@ impl<P: Platform> Store<P> {
     }
 
     /// What has to be proposed.
-    fn init_actions(&self, view: &View) -> Result<Vec<Action>, Error> {
+    fn init_actions(&self, view: &View) -> Result<Vec<KvCommand>, Error> {
         let mut actions = Vec::new();
         if !self.is_own_cluster(view)? {
-            actions.push(Action::Begin { cluster: self.node.cluster_id().0 });
+            actions.push(KvCommand::Init { cluster: self.node.cluster_id().0 });
         }
         let Some(first) = self.options.initial else { return Ok(actions) };
-        let configure = Action::Configure(first.settings());
+        let configure = KvCommand::SetLimits(first.settings());
         let (settings, retention) = stored_settings(view)?;
         if settings.is_none() && view.membership().machine_version() >= configure.version() {
             let is_default = retention == Retention::default() || !view.query(|state| Retention::is_set(state))?;
-            actions.extend(is_default.then_some(Action::Retain(first.retention)));
+            actions.extend(is_default.then_some(KvCommand::SetRetention(first.retention)));
             actions.push(configure);
         }
         Ok(actions)

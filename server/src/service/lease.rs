@@ -7,12 +7,12 @@ use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Bytes, Consistency, StateRef, Work};
 use quorate_kv::api::ResponseHeader;
-use quorate_kv::{Action, Done, Lease, Reserve};
+use quorate_kv::{KvCommand, KvOutcome, Lease, Reserve};
 use rand::Rng;
 
 use super::kv::scans::ScanConsumer;
 use super::memory::Reserved;
-use super::{Error, Idempotency, Store};
+use super::{Error, Executed, Idempotency, Store};
 
 /// What an id or a key in a list takes in memory, beside the key's bytes.
 const ITEM_BYTES: usize = 64;
@@ -33,22 +33,13 @@ pub(crate) struct LeaseDetails {
 }
 
 impl<P: Platform> Store<P> {
-    /// Makes a lease with this id, or with a new one if it is 0. Returns its id and time to live.
-    pub(crate) async fn grant(&self, id: i64, ttl_s: i64) -> Result<(ResponseHeader, i64, i64), Error> {
-        self.grant_idempotent(id, ttl_s, &Idempotency::default()).await
-    }
-
-    pub(crate) async fn grant_idempotent(
-        &self,
-        id: i64,
-        ttl_s: i64,
-        idempotency: &Idempotency,
-    ) -> Result<(ResponseHeader, i64, i64), Error> {
+    /// Makes a lease with this id, or with a new one if it is 0. Returns the revision, its id and its TTL.
+    pub(crate) async fn grant(&self, id: i64, ttl_s: i64, idempotency: &Idempotency) -> Result<(u64, i64, i64), Error> {
         let id = if id == 0 { Self::new_lease_id() } else { id };
-        match self.execute_idempotent(&Action::Grant { id, ttl_s }, idempotency, id).await? {
-            (header, Done::Ttls(ttls), id) => Ok((header, id, ttls.first().copied().unwrap_or_default())),
-            _ => Err(Error::unexpected_response()),
-        }
+        let Executed { revision, outcome, lease } =
+            self.execute(&KvCommand::LeaseGrant { id, ttl_s }, idempotency).await?;
+        let KvOutcome::Ttls(ttls) = outcome else { return Err(Error::unexpected_response()) };
+        Ok((revision, lease, ttls.first().copied().unwrap_or_default()))
     }
 
     /// Two leases get the same id once in a very long time: then the second one is refused, and nothing else happens.
@@ -57,30 +48,18 @@ impl<P: Platform> Store<P> {
     }
 
     /// Renews leases, and returns the time to live of each; 0 if there is no such lease.
-    pub(crate) async fn renew(&self, ids: Vec<i64>) -> Result<(ResponseHeader, Vec<i64>), Error> {
-        self.renew_idempotent(ids, &Idempotency::default()).await
-    }
-
-    pub(crate) async fn renew_idempotent(
-        &self,
-        ids: Vec<i64>,
-        idempotency: &Idempotency,
-    ) -> Result<(ResponseHeader, Vec<i64>), Error> {
+    pub(crate) async fn renew(&self, ids: Vec<i64>, idempotency: &Idempotency) -> Result<(u64, Vec<i64>), Error> {
         if self.auth_enabled_hint() && self.node.machine_version() < quorate_kv::BOUNDED {
             Box::pin(self.check_renewal(ids.clone())).await?;
         }
-        match self.execute_idempotent(&Action::Renew { ids }, idempotency, 0).await? {
-            (header, Done::Ttls(ttls), _) => Ok((header, ttls)),
-            _ => Err(Error::unexpected_response()),
-        }
+        let Executed { revision, outcome, .. } = self.execute(&KvCommand::LeaseRenew { ids }, idempotency).await?;
+        let KvOutcome::Ttls(ttls) = outcome else { return Err(Error::unexpected_response()) };
+        Ok((revision, ttls))
     }
 
-    pub(crate) async fn revoke(&self, id: i64) -> Result<ResponseHeader, Error> {
-        self.revoke_idempotent(id, &Idempotency::default()).await
-    }
-
-    pub(crate) async fn revoke_idempotent(&self, id: i64, idempotency: &Idempotency) -> Result<ResponseHeader, Error> {
-        Ok(self.execute_idempotent(&Action::Revoke { id }, idempotency, 0).await?.0)
+    /// Returns the revision.
+    pub(crate) async fn revoke(&self, id: i64, idempotency: &Idempotency) -> Result<u64, Error> {
+        Ok(self.execute(&KvCommand::LeaseRevoke { id }, idempotency).await?.revision)
     }
 
     /// Earlier versions of the machine let every user renew every lease.

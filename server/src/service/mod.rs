@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! gRPC ─┐
-//!       ├─► Store: checks ─► Node::write(Action) / Node::read ─► answer with etcd's messages
+//!       ├─► Store: checks ─► Node::write(KvCommand) / Node::read ─► answer with etcd's messages
 //! …    ─┘          watch  ─► events of this node's state
 //! ```
 
@@ -24,20 +24,17 @@ mod options;
 pub(crate) mod origin;
 mod uncancellable;
 mod watch;
+mod write;
 
-use crate::service::kv::range;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use quorate::inside::Platform;
-use quorate::{Consistency, DefragmentError, Node, Reason, View};
+use quorate::{Consistency, DefragmentError, Node, View};
 use quorate_core::StateRef;
-use quorate_kv::api::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, Request, RequestOp, Response, ResponseHeader,
-    TxnRequest, TxnResponse,
-};
-use quorate_kv::{Action, Answer, Done, Settings, Usage};
+use quorate_kv::api::ResponseHeader;
+use quorate_kv::{KvCommand, Settings, Usage};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::auth::{AuditEvent, Auditor, Authz, Credentials, NewPassword, RootCheck, RootPassword};
@@ -62,10 +59,12 @@ pub(crate) use self::options::{InitialSettings, StoreOptions};
 pub(crate) use self::watch::{
     EventFeed, EventFilter, FeedCursor, WatchSpec, WatchStats, WatchStream, WatchSync, WatchUpdate, WatchWakeup,
 };
+pub(crate) use self::write::Executed;
 
 use self::auth::{Authenticator, CallerContext};
 use self::diagnostics::Diagnostics;
 use self::kv::page_counts::PageCounts;
+use self::kv::range;
 use self::kv::scans::ScanLimits;
 use self::limiter::WorkLimiter;
 use self::memory::{MemoryPool, MemoryShares};
@@ -171,96 +170,6 @@ impl<P: Platform> Store<P> {
         self.header_of(&self.view(Consistency::Stale).await?)
     }
 
-    /// Has an action committed, and returns what it did.
-    async fn execute(&self, action: &Action) -> Result<(ResponseHeader, Done), Error> {
-        self.execute_idempotent(action, &Idempotency::default(), 0).await.map(|(header, done, _)| (header, done))
-    }
-
-    /// The same for a write that may be a repeat. Also returns the [choice](quorate_kv::Once::choice) of its first copy.
-    async fn execute_idempotent(
-        &self,
-        action: &Action,
-        idempotency: &Idempotency,
-        choice: i64,
-    ) -> Result<(ResponseHeader, Done, i64), Error> {
-        if !self.is_initialized() {
-            Box::pin(self.initialize()).await?;
-        }
-        self.propose(action, idempotency, choice).await
-    }
-
-    async fn propose(
-        &self,
-        action: &Action,
-        idempotency: &Idempotency,
-        choice: i64,
-    ) -> Result<(ResponseHeader, Done, i64), Error> {
-        self.check_version(action.version().max(if idempotency.has_key() {
-            quorate_kv::IdempotentCommand::VERSION
-        } else {
-            0
-        }))
-        .await?;
-        let command = action.encode();
-        if command.len() > self.options.request_bytes_max {
-            let (bytes, bytes_max) = (command.len() as u64, self.options.request_bytes_max as u64);
-            return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
-        }
-        let written = self.write(idempotency.wrap(command, choice, self.caller())).await?;
-        self.last_write_index.fetch_max(written.log_id.index, Ordering::AcqRel);
-        let (response, choice) = idempotency.unwrap_reply(written.response, choice)?;
-        let Answer { revision, outcome } = Answer::decode(&response)?;
-        self.record_action(action, revision, outcome.as_ref().ok());
-        Ok((self.header(revision), outcome?, choice))
-    }
-
-    /// Whether all members have this version of the machine.
-    async fn check_version(&self, version: u32) -> Result<(), Error> {
-        if self.node.machine_version() < version {
-            // A node that has just started may not know what its cluster has agreed on.
-            let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
-            if let Some(old) = view.membership().members.values().find(|member| member.machine_version < version) {
-                let why = "runs an older program, which does not know this request: upgrade all members";
-                return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
-        match self.single_op(Request::Put(request), &Idempotency::default()).await? {
-            (header, Response::Put(response)) => Ok(PutResponse { header: Some(header), ..response }),
-            _ => Err(Error::unexpected_response()),
-        }
-    }
-
-    pub(crate) async fn delete_range(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
-        self.delete_range_idempotent(request, &Idempotency::default()).await
-    }
-
-    pub(crate) async fn delete_range_idempotent(
-        &self,
-        request: DeleteRangeRequest,
-        idempotency: &Idempotency,
-    ) -> Result<DeleteRangeResponse, Error> {
-        match self.single_op(Request::DeleteRange(request), idempotency).await? {
-            (header, Response::DeleteRange(response)) => Ok(DeleteRangeResponse { header: Some(header), ..response }),
-            _ => Err(Error::unexpected_response()),
-        }
-    }
-
-    /// A single operation is a transaction with nothing else in it.
-    async fn single_op(
-        &self,
-        request: Request,
-        idempotency: &Idempotency,
-    ) -> Result<(ResponseHeader, Response), Error> {
-        let txn = TxnRequest { success: vec![RequestOp::from(request)], ..TxnRequest::default() };
-        let TxnResponse { header, responses, .. } = self.txn_idempotent(txn, idempotency).await?;
-        let response = responses.into_iter().next().and_then(|op| op.response);
-        Ok((header.unwrap_or_default(), response.ok_or_else(Error::unexpected_response)?))
-    }
-
     /// Returns this node's unused disk space to the file system.
     pub(crate) async fn defragment(&self) -> Result<(), Error> {
         // Scripts compact, defragment, and then expect the space.
@@ -285,7 +194,7 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn configure(&self, settings: Settings) -> Result<(), Error> {
-        self.execute(&Action::Configure(settings)).await?;
+        self.execute(&KvCommand::SetLimits(settings), Idempotency::NONE).await?;
         self.count_usage(Consistency::Linearizable).await.map_err(Error::after_write)
     }
 
@@ -297,7 +206,7 @@ impl<P: Platform> Store<P> {
             && usage.used_bytes.is_none()
             && let Some(bytes) = self.full_scan(&view, |state| quorate_kv::uncounted_bytes(state)).await?
         {
-            self.execute(&Action::Counted { bytes }).await?;
+            self.execute(&KvCommand::AddUsage { bytes }, Idempotency::NONE).await?;
         }
         Ok(())
     }

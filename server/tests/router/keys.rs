@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::Request;
 use http_body_util::BodyExt;
 use quorate::Consistency;
-use quorate_kv::Action;
+use quorate_kv::KvCommand;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
@@ -30,7 +30,7 @@ impl Server {
     /// Drops the history before now.
     async fn compact(&self) {
         let revision = self.list("limit=1").await["revision"].as_i64().expect("a revision");
-        self.node.write(Action::Compact { revision }.encode()).await.expect("it is written");
+        self.node.write(KvCommand::Compact { revision }.encode()).await.expect("it is written");
     }
 }
 

@@ -4,7 +4,7 @@ use axum::Router;
 use prost::Message;
 use quorate::{Node, Reason, WriteError};
 use quorate_kv::api::{RangeRequest, RangeResponse, Request};
-use quorate_kv::{Action, KvError, Retention, Settings};
+use quorate_kv::{KvCommand, KvError, Retention, Settings};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::subject::OpResponse;
 
@@ -33,7 +33,7 @@ pub(super) async fn execute(node: &Node<SimPlatform>, etcd: &Router, op: &Op) ->
             call(etcd, "Lease/LeaseGrant", &LeaseGrantRequest { id: op.id(), ttl: *ttl_s }).await
         }
         OpKind::Revoke { lease } => call(etcd, "Lease/LeaseRevoke", &LeaseId { id: *lease }).await,
-        OpKind::Scan(scan) if scan.is_direct => propose(node, Action::Txn(requests::scan(op, *scan))).await,
+        OpKind::Scan(scan) if scan.is_direct => propose(node, KvCommand::Txn(requests::scan(op, *scan))).await,
         OpKind::Scan(scan) => call(etcd, "KV/Txn", &requests::scan(op, *scan)).await,
         OpKind::List { limit, revision } => return list(etcd, *limit, *revision).await,
         OpKind::Read { times, revision } => {
@@ -47,9 +47,9 @@ pub(super) async fn execute(node: &Node<SimPlatform>, etcd: &Router, op: &Op) ->
 /// etcd's API has no such requests, so the node is asked as the REST API asks it.
 async fn configure(node: &Node<SimPlatform>, limits_history: bool) -> CallStep {
     if limits_history {
-        propose(node, Action::Retain(Retention { bytes: HISTORY_BYTES, ..Retention::default() })).await?;
+        propose(node, KvCommand::SetRetention(Retention { bytes: HISTORY_BYTES, ..Retention::default() })).await?;
     }
-    propose(node, Action::Configure(Settings::default().with_work_max(BUDGET))).await
+    propose(node, KvCommand::SetLimits(Settings::default().with_work_max(BUDGET))).await
 }
 
 async fn load(etcd: &Router, batches: &[impl Message]) -> CallStep {
@@ -60,8 +60,8 @@ async fn load(etcd: &Router, batches: &[impl Message]) -> CallStep {
     Ok(revision)
 }
 
-async fn propose(node: &Node<SimPlatform>, action: Action) -> CallStep {
-    match node.write(action.encode()).await.map(|written| quorate_kv::Answer::decode(&written.response)) {
+async fn propose(node: &Node<SimPlatform>, action: KvCommand) -> CallStep {
+    match node.write(action.encode()).await.map(|written| quorate_kv::KvResponse::decode(&written.response)) {
         Ok(Ok(done)) => done.outcome.map(|_| done.revision).map_err(|error| rejected(error.to_string())),
         // The members have not agreed on the version yet.
         Ok(Err(_)) => Err(result_of(Outcome::Failed)),

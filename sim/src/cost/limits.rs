@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::Work;
-use quorate_kv::Action;
+use quorate_kv::KvCommand;
 use quorate_server::Budgets;
 use quorate_sim::cost::{ApplyCall, Costs};
 
@@ -69,10 +69,11 @@ pub(super) fn costs() -> Costs {
 }
 
 pub(super) fn work_max(call: &ApplyCall<'_>) -> Work {
-    let own = match call.command.map(Action::decode) {
+    let own = match call.command.map(KvCommand::decode) {
         None => TICK_ROWS,
-        Some(Ok(Action::Txn(txn))) if txn.is_small() => PART_ROWS * txn.size().rows,
-        Some(Ok(Action::Txn(_))) => TXN_ROWS,
+        Some(Ok(KvCommand::Put(_))) => PART_ROWS,
+        Some(Ok(KvCommand::Txn(txn))) if txn.is_small() => PART_ROWS * txn.size().rows,
+        Some(Ok(KvCommand::Txn(_))) => TXN_ROWS,
         Some(_) => 0,
     };
     let deleted_keys = call.deleted.iter().filter(|row| quorate_kv::is_row_of_key(row)).count() as u64;

@@ -10,7 +10,7 @@ use quorate_check::history::Violation;
 use quorate_check::log_order::FOLLOWS;
 use quorate_core::{Context, StateMachine};
 use quorate_kv::api::{Event, EventType};
-use quorate_kv::{self as kv, Action, Answer, Kv, KvError, PendingDelete, Retention};
+use quorate_kv::{self as kv, Kv, KvCommand, KvError, KvResponse, PendingDelete, Retention};
 use quorate_sim::subject::{Applied, Committed, VersionsByIndex};
 
 use super::limits::{BATCH_KEYS, HISTORY_ROW};
@@ -73,16 +73,16 @@ impl EventHistory {
             return Ok(());
         };
         if Kv.apply(context, command, &mut self.state) != *response {
-            return Err((FOLLOWS, format!("a replay does not give the response {:?}", Answer::decode(response))));
+            return Err((FOLLOWS, format!("a replay does not give the response {:?}", KvResponse::decode(response))));
         }
         self.record_changes(context, before, &pending);
         let events = &self.events[first_event..];
         let is_batch = events.len() == BATCH_KEYS as usize && events.iter().all(|it| it.r#type() == EventType::Put);
-        match (Action::decode(command), Answer::decode(response).map(|response| response.outcome)) {
+        match (KvCommand::decode(command), KvResponse::decode(response).map(|response| response.outcome)) {
             (_, Ok(Err(KvError::TooMuchWork))) if !events.is_empty() => {
                 Err((CHANGES_NOTHING, format!("{} keys changed", events.len())))
             }
-            (Ok(Action::Revoke { id }), Ok(Ok(_))) => self.check_revoked(context, id),
+            (Ok(KvCommand::LeaseRevoke { id }), Ok(Ok(_))) => self.check_revoked(context, id),
             _ if is_batch && !pending.is_empty() => self.check_length(),
             _ if is_batch => self.check_pace(&backlog).and_then(|()| self.check_length()),
             _ => Ok(()),

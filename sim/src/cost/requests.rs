@@ -1,7 +1,7 @@
 //! The transactions of each operation.
 
 use bytes::Bytes;
-use quorate_kv::Action;
+use quorate_kv::KvCommand;
 use quorate_kv::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Operand, PutRequest, RangeRequest, Request, RequestOp,
     TxnRequest,
@@ -61,8 +61,8 @@ pub(super) fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
 }
 
 pub(super) fn describe(command: &Bytes) -> String {
-    match Action::decode(command) {
-        Ok(Action::Txn(TxnRequest { compare, success, .. })) => {
+    match KvCommand::decode(command) {
+        Ok(KvCommand::Txn(TxnRequest { compare, success, .. })) => {
             let (conditions, operations, last) =
                 (compare.len(), success.len(), success.last().and_then(|op| op.request.as_ref()));
             format!(

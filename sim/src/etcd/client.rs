@@ -10,7 +10,7 @@ use quorate_check::etcd::request::{Range, Span, Step, Write, WriteOutput, WriteR
 use quorate_check::etcd::store::COMPACTED;
 use quorate_check::etcd::{Op, Outcome, Page};
 use quorate_kv::api::{DeleteRangeResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnResponse};
-use quorate_kv::{self as kv, Action};
+use quorate_kv::{self as kv, KvCommand};
 use quorate_sim::platform::{SimPlatform, SimRuntime};
 use quorate_sim::subject;
 
@@ -44,9 +44,9 @@ pub(super) async fn execute(services: EtcdServices, op: Op) -> subject::OpRespon
 
 /// etcd's API has no such request, so the node is asked as the REST API asks it.
 async fn set_retention(node: &Node<SimPlatform>, seconds: u64) -> subject::OpResponse<Outcome> {
-    let (outcome, disk_full) = match node.write(Action::Retain(retain(seconds)).encode()).await {
+    let (outcome, disk_full) = match node.write(KvCommand::SetRetention(retain(seconds)).encode()).await {
         Ok(response) => {
-            let decoded = kv::Answer::decode(&response.response).ok().and_then(|decoded| write_response(&decoded));
+            let decoded = kv::KvResponse::decode(&response.response).ok().and_then(|decoded| write_response(&decoded));
             (Outcome::Written(decoded.expect("an answer to this action")), false)
         }
         Err(WriteError::NotApplied(reason)) => (Outcome::NotApplied, matches!(reason, Reason::DiskFull(_))),

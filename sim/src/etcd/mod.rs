@@ -125,12 +125,12 @@ impl Subject for EtcdSubject {
     }
 
     fn command_in_words(command: &Bytes) -> String {
-        let write = kv::Action::decode(command).ok().and_then(|action| translate::write(&action));
+        let write = kv::KvCommand::decode(command).ok().and_then(|action| translate::write(&action));
         write.map_or_else(|| format!("a command of {} B", command.len()), |write| write.to_string())
     }
 
     fn response_in_words(response: &Bytes) -> String {
-        let reply = kv::Answer::decode(response).ok().and_then(|reply| translate::write_response(&reply));
+        let reply = kv::KvResponse::decode(response).ok().and_then(|reply| translate::write_response(&reply));
         reply.map_or_else(|| format!("an answer of {} B", response.len()), |reply| reply.to_string())
     }
 

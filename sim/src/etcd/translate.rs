@@ -5,7 +5,7 @@ use quorate_check::etcd::request::{
     Condition, Delete, Found, KeyValue, Put, Range, Span, Step, StepResult, Txn, Write, WriteOutput, WriteResponse,
 };
 use quorate_check::etcd::watches::Event;
-use quorate_kv::{Action, Retention, api};
+use quorate_kv::{KvCommand, Retention, api};
 
 pub(super) fn text(bytes: &Bytes) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -95,15 +95,22 @@ pub(super) fn txn_request(txn: &Txn) -> api::TxnRequest {
 }
 
 /// The write that an action of the log is; `None` if no simulated client asks for such a one.
-pub(super) fn write(action: &Action) -> Option<Write> {
+pub(super) fn write(action: &KvCommand) -> Option<Write> {
     let write = match action {
-        Action::Begin { cluster } => Write::Begin(*cluster),
-        Action::Txn(request) => Write::Txn(txn(request)?),
-        Action::Compact { revision } => Write::Compact(number(*revision)),
-        Action::Grant { id, ttl_s } => Write::Grant { id: *id, ttl_s: *ttl_s },
-        Action::Renew { ids } => Write::Renew(ids.clone()),
-        Action::Revoke { id } => Write::Revoke(*id),
-        Action::Retain(retention) if *retention == retain(retention.seconds) => Write::Retain(retention.seconds),
+        KvCommand::Init { cluster } => Write::Begin(*cluster),
+        KvCommand::Txn(request) => Write::Txn(txn(request)?),
+        // To the model, a put is a transaction with one step.
+        KvCommand::Put(put) if *put == put.request.clone().into() => {
+            let success = vec![api::Request::Put(put.request.clone()).into()];
+            Write::Txn(txn(&api::TxnRequest { success, ..Default::default() })?)
+        }
+        KvCommand::Compact { revision } => Write::Compact(number(*revision)),
+        KvCommand::LeaseGrant { id, ttl_s } => Write::Grant { id: *id, ttl_s: *ttl_s },
+        KvCommand::LeaseRenew { ids } => Write::Renew(ids.clone()),
+        KvCommand::LeaseRevoke { id } => Write::Revoke(*id),
+        KvCommand::SetRetention(retention) if *retention == retain(retention.seconds) => {
+            Write::Retain(retention.seconds)
+        }
         _ => return None,
     };
     Some(write)
@@ -205,11 +212,15 @@ pub(super) fn txn_result(response: &api::TxnResponse) -> Option<WriteOutput> {
 }
 
 /// The answer of the machine to an action.
-pub(super) fn write_response(response: &quorate_kv::Answer) -> Option<WriteResponse> {
+pub(super) fn write_response(response: &quorate_kv::KvResponse) -> Option<WriteResponse> {
     let outcome = match &response.outcome {
-        Ok(quorate_kv::Done::Done) => Ok(WriteOutput::Done),
-        Ok(quorate_kv::Done::Txn(response)) => Ok(txn_result(response)?),
-        Ok(quorate_kv::Done::Ttls(ttls)) => Ok(WriteOutput::Ttls(ttls.clone())),
+        Ok(quorate_kv::KvOutcome::Empty) => Ok(WriteOutput::Done),
+        Ok(quorate_kv::KvOutcome::Txn(response)) => Ok(txn_result(response)?),
+        Ok(quorate_kv::KvOutcome::Put { prev_kv, .. }) => {
+            let put = StepResult::Put { revision: response.revision, before: prev_kv.as_ref().map(key_value) };
+            Ok(WriteOutput::Txn(true, vec![put]))
+        }
+        Ok(quorate_kv::KvOutcome::Ttls(ttls)) => Ok(WriteOutput::Ttls(ttls.clone())),
         Ok(_) => return None,
         Err(error) => Err(error.to_string()),
     };

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Collected};
 use quorate::Health;
 use quorate_check::history::{Condition, Consistency, Item, ListVia, Op, Outcome};
 use quorate_core::snapshot::{ChunkVerifier, Part, PartReader, SnapshotError};
-use quorate_kv::Scan;
+use quorate_kv::Listing;
 use quorate_sim::subject::OpResponse;
 use serde_json::Value;
 use tower::ServiceExt;
@@ -129,13 +129,14 @@ async fn back_up(app: &Router, op: &Op) -> Option<Outcome> {
         return parse_outcome(op, &head, &body);
     }
     let state = restored(&body).unwrap_or_else(|error| panic!("{op} was answered with a backup of which {error}"));
-    let scan = Scan { prefix: prefix.as_bytes(), after: None, items_max: usize::MAX, bytes_max: usize::MAX };
-    let items = quorate_kv::list(&state, scan).items.into_iter().map(|item| Item {
+    let listing =
+        Listing { prefix: prefix.clone().into(), items_max: usize::MAX, bytes_max: usize::MAX, ..Listing::default() };
+    let items = listing.page(&state).expect("the current revision can be read").kvs.into_iter().map(|item| Item {
         key: text(&item.key),
         value: text(&item.value),
-        mod_revision: item.mod_revision,
-        create_revision: Some(item.create_revision),
-        version: Some(item.version),
+        mod_revision: item.mod_revision.unsigned_abs(),
+        create_revision: Some(item.create_revision.unsigned_abs()),
+        version: Some(item.version.unsigned_abs()),
     });
     Some(Outcome::List { revision: quorate_kv::revision(&state), items: items.collect() })
 }

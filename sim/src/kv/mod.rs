@@ -12,7 +12,7 @@ use quorate_check::history::{Condition, Consistency, Guard, ListVia, Op, Operati
 use quorate_check::log_order::{self, Entry, LogPosition, NO_PHANTOM, kv_model};
 use quorate_check::revision_order::{self, Evidence, LogWrite};
 use quorate_core::StateMachine;
-use quorate_kv::{self as kv, Limits};
+use quorate_kv::{self as kv, KvCommand, KvOutcome, KvResponse, Limits};
 use quorate_sim::plan::{Plan, Workload};
 use quorate_sim::platform::SimPlatform;
 use quorate_sim::run::ReportOf;
@@ -165,25 +165,25 @@ impl Subject for KvSubject {
 
     fn command_in_words(command: &Bytes) -> String {
         let only = |condition: Option<kv::Condition>| condition.map_or(String::new(), |c| format!(" if it is {c}"));
-        match kv::Command::decode(command) {
-            Ok(kv::Command::Put { key, document, condition }) => {
-                format!("put {}={}{}", text(&key), text(&document.bytes()), only(condition))
+        match KvCommand::decode(command) {
+            Ok(KvCommand::Put(put)) => {
+                format!("put {}={}{}", text(&put.request.key), text(&put.request.value), only(put.condition))
             }
-            Ok(kv::Command::Delete { key, condition }) => format!("delete {}{}", text(&key), only(condition)),
-            Err(_) => format!("a command of {} B", command.len()),
+            Ok(KvCommand::Delete { key, condition }) => format!("delete {}{}", text(&key), only(condition)),
+            _ => format!("a command of {} B", command.len()),
         }
     }
 
     fn response_in_words(response: &Bytes) -> String {
-        let Ok(kv::Response { revision, outcome }) = kv::Response::decode(response) else {
+        let Ok(KvResponse { revision, outcome }) = KvResponse::decode(response) else {
             return format!("an answer of {} B", response.len());
         };
         match outcome {
-            kv::Outcome::Put { create_revision, version } => {
+            Ok(KvOutcome::Put { create_revision, version, .. }) => {
                 format!("revision {revision}, created at {create_revision}, version {version}")
             }
-            kv::Outcome::Delete { deleted: false } => format!("nothing there, revision {revision}"),
-            kv::Outcome::Missed { mod_revision } => {
+            Ok(KvOutcome::Delete { deleted: false }) => format!("nothing there, revision {revision}"),
+            Ok(KvOutcome::ConditionFailed { mod_revision }) => {
                 let at = mod_revision.map_or("not there".to_owned(), |at| format!("at {at}"));
                 format!("it is {at}, revision {revision}")
             }
@@ -254,22 +254,25 @@ fn decode(committed: &Committed) -> Result<DecodedEntry, Violation> {
             [],
         )
     };
-    let response = kv::Response::decode(&committed.response).map_err(|_| phantom("response"))?;
+    let response = KvResponse::decode(&committed.response).map_err(|_| phantom("response"))?;
     let revision = response.revision;
     let response = match response.outcome {
-        kv::Outcome::Put { create_revision, version } => kv_model::Response::Put { revision, create_revision, version },
-        kv::Outcome::Delete { deleted } => kv_model::Response::Delete { revision, deleted },
-        kv::Outcome::Missed { mod_revision } => kv_model::Response::Missed { revision, mod_revision },
-        kv::Outcome::Invalid { reason } => kv_model::Response::Other(reason),
-    };
-    let command = kv::Command::decode(&committed.command).map_err(|_| phantom("command"))?;
-    let condition = command.condition().map(|condition| model_condition(condition).ok_or_else(|| phantom("condition")));
-    let condition = condition.transpose()?;
-    let (command, value) = match command {
-        kv::Command::Put { key, document, .. } => {
-            (kv_model::Command::Put(text(&key), condition), Some(text(&document.bytes())))
+        Ok(KvOutcome::Put { create_revision, version, .. }) => {
+            kv_model::Response::Put { revision, create_revision, version }
         }
-        kv::Command::Delete { key, .. } => (kv_model::Command::Delete(text(&key), condition), None),
+        Ok(KvOutcome::Delete { deleted }) => kv_model::Response::Delete { revision, deleted },
+        Ok(KvOutcome::ConditionFailed { mod_revision }) => kv_model::Response::Missed { revision, mod_revision },
+        other => kv_model::Response::Other(format!("{other:?}")),
+    };
+    let model = |condition: Option<kv::Condition>| {
+        condition.map(|condition| model_condition(&condition).ok_or_else(|| phantom("condition"))).transpose()
+    };
+    let (command, value) = match KvCommand::decode(&committed.command) {
+        Ok(KvCommand::Put(put)) if put.is_document => {
+            (kv_model::Command::Put(text(&put.request.key), model(put.condition)?), Some(text(&put.request.value)))
+        }
+        Ok(KvCommand::Delete { key, condition }) => (kv_model::Command::Delete(text(&key), model(condition)?), None),
+        _ => return Err(phantom("command")),
     };
     let at = LogPosition { index, term, time: committed.time };
     Ok((Entry { at, serial: index, command, response }, value))

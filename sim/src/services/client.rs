@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant as _};
 use quorate::WriteError;
-use quorate_kv::{Action, Settings};
+use quorate_kv::{KvCommand, Settings};
 use quorate_sim::platform::{SimInstant, SimRuntime};
 use quorate_sim::subject::OpResponse;
 use serde_json::{Value, json};
@@ -109,7 +109,7 @@ async fn observe(gateway: &GatewayClient, name: &str, lasts_ms: u64) -> Outcome 
 /// etcd's API has no such request, so the node is asked as the REST API asks it.
 async fn set_quota(gateway: &GatewayClient, quota_bytes: u64) -> Outcome {
     let settings = Settings::new(quota_bytes, Settings::default().txn_ops_max);
-    match gateway.node.write(Action::Configure(settings).encode()).await {
+    match gateway.node.write(KvCommand::SetLimits(settings).encode()).await {
         Ok(_) => Outcome::Done(0),
         Err(WriteError::NotApplied(_)) => Outcome::Failed,
         Err(WriteError::Unknown(_)) => Outcome::Unknown,

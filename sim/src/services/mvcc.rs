@@ -8,7 +8,7 @@ use quorate_check::history::Violation;
 use quorate_check::log_order::FOLLOWS;
 use quorate_core::{Context, StateMachine};
 use quorate_kv::api::{KeyValue, RangeRequest, Request};
-use quorate_kv::{self as kv, Action, Answer, Kv, KvError, MemberRegistry};
+use quorate_kv::{self as kv, Kv, KvCommand, KvError, KvResponse, MemberRegistry};
 use quorate_sim::subject::{Applied, Committed, VersionsByIndex};
 
 use crate::entries::entries;
@@ -30,7 +30,7 @@ pub(super) struct RevisionHistory {
 pub(super) struct RevisionKeys {
     keys: Vec<KeyValue>,
     /// What made it; `None`: a lease expired.
-    pub(super) cause: Option<Action>,
+    pub(super) cause: Option<KvCommand>,
     /// How far the store was compacted before the next one.
     pub(super) compacted: u64,
 }
@@ -50,7 +50,7 @@ impl RevisionHistory {
                 Some(command) => mvcc.apply(&context, command)?,
                 None => Kv.on_deadline(&context, &mut mvcc.state),
             }
-            mvcc.record(command.and_then(|command| Action::decode(&command.command).ok()));
+            mvcc.record(command.and_then(|command| KvCommand::decode(&command.command).ok()));
             mvcc.check_count()?;
         }
         Ok(mvcc)
@@ -58,7 +58,7 @@ impl RevisionHistory {
 
     fn apply(&mut self, context: &Context, command: &Committed) -> Result<(), Violation> {
         let (usage, alarms) = (kv::usage(&self.state), MemberRegistry::read(&self.state).alarms);
-        let (action, response) = (Action::decode(&command.command), Answer::decode(&command.response));
+        let (action, response) = (KvCommand::decode(&command.command), KvResponse::decode(&command.response));
         let what =
             || format!("{action:?} at {} was answered {response:?}, with {usage:?} and {alarms:?}", command.at.index);
         if Kv.apply(context, &command.command, &mut self.state) != command.response {
@@ -74,7 +74,7 @@ impl RevisionHistory {
         Ok(())
     }
 
-    fn record(&mut self, cause: Option<Action>) {
+    fn record(&mut self, cause: Option<KvCommand>) {
         let (now, compacted) = (kv::revision(&self.state), kv::compacted(&self.state));
         let next = self.revisions.last_key_value().map_or(1, |(last, _)| last + 1);
         for revision in next.max(compacted)..=now {
@@ -102,9 +102,9 @@ impl RevisionHistory {
     }
 }
 
-fn grows(action: &Action) -> bool {
+fn grows(action: &KvCommand) -> bool {
     match action {
-        Action::Txn(txn) => txn.success.iter().any(|op| matches!(op.request, Some(Request::Put(_)))),
-        other => matches!(other, Action::Grant { .. }),
+        KvCommand::Txn(txn) => txn.success.iter().any(|op| matches!(op.request, Some(Request::Put(_)))),
+        other => matches!(other, KvCommand::Put(_) | KvCommand::LeaseGrant { .. }),
     }
 }

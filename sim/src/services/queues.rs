@@ -2,7 +2,7 @@
 
 use quorate_check::history::Violation;
 use quorate_check::log_order::REAL_TIME;
-use quorate_kv::Action;
+use quorate_kv::KvCommand;
 use quorate_kv::api::KeyValue;
 
 use super::mvcc::RevisionHistory;
@@ -69,7 +69,7 @@ fn check_next(mvcc: &RevisionHistory, name: &str, [last, reported]: [u64; 2], in
 /// Also of a key whose client was not told yet: no node can know that another one does not tell it.
 fn check_holders(mvcc: &RevisionHistory, name: &str, history: &[Operation]) -> Result<(), Violation> {
     for (before, (at, after)) in mvcc.revisions.values().zip(mvcc.revisions.iter().skip(1)) {
-        let (Some(holder), Some(Action::Txn(txn))) = (before.first(name), &after.cause) else { continue };
+        let (Some(holder), Some(KvCommand::Txn(txn))) = (before.first(name), &after.cause) else { continue };
         let releases_it = |operation: &Operation| match &operation.op {
             Op::Unlock(key) => holder.key == *key && txn.compare.is_empty(),
             Op::Resign(held) => is_key_of(held, holder),

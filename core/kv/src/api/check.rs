@@ -159,7 +159,7 @@ fn changes(op: &RequestOp) -> Vec<Effect<'_>> {
     }
 }
 
-fn check_key(key: &Bytes) -> Result<(), KvError> {
+pub(crate) fn check_key(key: &Bytes) -> Result<(), KvError> {
     match key.len() {
         0 => Err(KvError::EmptyKey),
         len if len > KEY_BYTES_MAX => Err(KvError::KeyTooLong),

@@ -9,6 +9,8 @@ mod size;
 
 use bytes::Bytes;
 
+pub(crate) use self::check::check_key;
+
 /// Who answers, and at which revision. The machine fills in the revision only.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ResponseHeader {

@@ -27,7 +27,8 @@ pub use self::command::{
 };
 pub use self::permissions::{PermissionError, Permissions};
 pub use self::users::{Access, AuthStatus, Permission, ROOT, Role, User};
-use crate::{Response, revision};
+use crate::command::legacy;
+use crate::revision;
 
 /// The first version of the machine that knows all this.
 pub const VERSION: u32 = 3;
@@ -41,7 +42,7 @@ pub(crate) fn apply(
 ) -> Bytes {
     let (caller, command) = match Caller::of(command) {
         Ok(signed) => signed,
-        Err(malformed) => return Response::invalid(revision(state), malformed.0).encode(),
+        Err(malformed) => return legacy::invalid(revision(state), malformed.0),
     };
     let response = Permissions::of(state, &caller).and_then(|permissions| {
         if !AuthCommand::matches(&command) {
@@ -51,7 +52,7 @@ pub(crate) fn apply(
         }
         match AuthCommand::from_command(&command) {
             Ok(edit) => edit.check(&permissions).map(|()| edit.apply(state).into_response()),
-            Err(malformed) => Ok(Response::invalid(revision(state), malformed.0).encode()),
+            Err(malformed) => Ok(legacy::invalid(revision(state), malformed.0)),
         }
     });
     response.unwrap_or_else(PermissionError::into_response)

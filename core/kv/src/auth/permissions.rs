@@ -11,7 +11,7 @@ use super::caller::{Caller, Proof};
 use super::users::{Access, AuthStatus, Permission, ROOT, Role, User};
 use crate::api::{Request, TxnRequest};
 use crate::key_range_set::{KeyRangeSet, RangeEnd};
-use crate::{Action, BOUNDED, Command, IdempotentCommand, KeyRange, each_attached};
+use crate::{BOUNDED, IdempotentCommand, KeyRange, KvCommand, PutCommand, each_attached};
 
 /// The first bytes of the answer to a command that is barred: field 20, which no other answer has.
 const TAG: [u8; 2] = [0xa0, 0x01];
@@ -154,7 +154,7 @@ impl Permissions {
         self.grants.as_ref().map(|grants| &*grants.name)
     }
 
-    /// For an encoded [`Command`], [`Action`] or [`IdempotentCommand`], in a version of the machine.
+    /// For an encoded [`KvCommand`] or [`IdempotentCommand`], in a version of the machine.
     pub(super) fn command(
         &self,
         version: u32,
@@ -165,19 +165,19 @@ impl Permissions {
         let idempotent =
             IdempotentCommand::matches(command).then(|| IdempotentCommand::from_command(command).ok()).flatten();
         let write = idempotent.as_ref().map_or(command, |idempotent| &idempotent.write);
-        let changes = |key: &Bytes, has_condition| grants.allow_change(&KeyRange::Key(key.clone()), has_condition);
-        let is_allowed = match Action::begins(write).then(|| Action::decode(write)) {
-            None => Command::decode(write).is_ok_and(|one| changes(one.key(), one.condition().is_some())),
-            Some(Ok(Action::Txn(txn))) => return self.txn(state, &txn),
-            Some(Ok(Action::Renew { ids })) if version >= BOUNDED => {
+        let changes = |key: &Bytes, reads| grants.allow_change(&KeyRange::Key(key.clone()), reads);
+        let is_allowed = match KvCommand::decode_in(version, write) {
+            Ok(KvCommand::Put(PutCommand { request: put, condition, .. })) => {
+                changes(&put.key, put.prev_kv || condition.is_some()) && grants.allow_lease(state, put.lease)
+            }
+            Ok(KvCommand::Delete { key, condition }) => changes(&key, condition.is_some()),
+            Ok(KvCommand::Txn(txn)) => return self.txn(state, &txn),
+            Ok(KvCommand::LeaseRenew { ids }) if version >= BOUNDED => {
                 BTreeSet::from_iter(ids).into_iter().all(|id| grants.allow_lease(state, id))
             }
-            Some(Ok(Action::Put(put))) => {
-                changes(&put.key, put.condition.is_some()) && grants.allow_lease(state, put.lease)
-            }
-            Some(Ok(Action::Grant { .. } | Action::Renew { .. })) => true,
-            Some(Ok(Action::Revoke { id })) => grants.allow_lease(state, id),
-            Some(_) => false,
+            Ok(KvCommand::LeaseGrant { .. } | KvCommand::LeaseRenew { .. }) => true,
+            Ok(KvCommand::LeaseRevoke { id }) => grants.allow_lease(state, id),
+            _ => false,
         };
         is_allowed.then_some(()).ok_or(PermissionError::NotPermitted)
     }

@@ -6,7 +6,7 @@ use quorate_core::{Context, LogId, StateMachine};
 
 use super::*;
 use crate::api::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest};
-use crate::{Action, Command, Condition, IdempotentCommand, KeyRange, Kv};
+use crate::{Command, Condition, IdempotentCommand, KeyRange, Kv, KvCommand};
 
 /// A store that requires a login, with the user `ann` and her role `app`.
 struct Rig(BTreeMap<Bytes, Bytes>);
@@ -72,7 +72,7 @@ impl Rig {
 fn each_write_requires_its_permissions() {
     let one = |access, key: &'static str| (access, Bytes::from(key), Bytes::new());
     let mut rig = Rig::new([one(Access::Read, "r"), one(Access::Write, "w"), one(Access::ReadWrite, "rw")]);
-    for action in [Action::Grant { id: 7, ttl_s: 60 }, Action::Txn(txn(vec![put("other", 7)], vec![]))] {
+    for action in [KvCommand::LeaseGrant { id: 7, ttl_s: 60 }, KvCommand::Txn(txn(vec![put("other", 7)], vec![]))] {
         rig.apply(&Caller::Node, action.encode()).expect("a node may");
     }
     let get = |key: &'static str| Request::Range(RangeRequest { key: key.into(), ..RangeRequest::default() });
@@ -84,7 +84,7 @@ fn each_write_requires_its_permissions() {
         ..txn(vec![], vec![])
     };
     let delete = |key: &'static str, condition| Command::Delete { key: key.into(), condition }.encode();
-    let act = |txn| Action::Txn(txn).encode();
+    let act = |txn| KvCommand::Txn(txn).encode();
     let cases = [
         (true, act(txn(vec![put("w", 0), get("r")], vec![take("rw")]))),
         (false, act(txn(vec![put("r", 0)], vec![]))),
@@ -95,10 +95,10 @@ fn each_write_requires_its_permissions() {
         (true, act(compare("r"))),
         (false, act(compare("w"))),
         (false, act(txn(vec![put("w", 7)], vec![]))),
-        (false, Action::Revoke { id: 7 }.encode()),
-        (true, Action::Revoke { id: 8 }.encode()),
-        (true, Action::Grant { id: 9, ttl_s: 5 }.encode()),
-        (false, Action::Compact { revision: 1 }.encode()),
+        (false, KvCommand::LeaseRevoke { id: 7 }.encode()),
+        (true, KvCommand::LeaseRevoke { id: 8 }.encode()),
+        (true, KvCommand::LeaseGrant { id: 9, ttl_s: 5 }.encode()),
+        (false, KvCommand::Compact { revision: 1 }.encode()),
         (true, delete("w", None)),
         (false, delete("w", Some(Condition::Absent))),
         (false, delete("r", None)),
@@ -175,7 +175,7 @@ fn older_machine_versions_ignore_auth_commands() {
     let mut state = BTreeMap::new();
     for command in [
         AuthCommand::AddRole("app".to_owned()).into_command(),
-        Caller::Node.sign(Action::Begin { cluster: 1 }.encode()),
+        Caller::Node.sign(KvCommand::Init { cluster: 1 }.encode()),
     ] {
         Kv.apply(&Context::new(LogId::new(1, 1)).as_version(VERSION - 1), &command, &mut state);
     }

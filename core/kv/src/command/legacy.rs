@@ -1,300 +1,182 @@
-//! Commands and responses of the key-value machine, and their encoding.
+//! The encodings of a put and a delete before machine version [`UNIFIED`]. Old logs contain them, and a node proposes
+//! them until all members are upgraded.
 //!
-//! Both are protobuf messages with explicit tags; a payload is sliced out of the message, not copied. New kinds of
-//! command get new tags. A command is decoded strictly. If it has a field that this version does not know, or is not
-//! in canonical form, the whole command is malformed. To ignore a field, such as a condition, would be to do something
-//! else than was asked. So a new kind must not be proposed before every member knows it: a member that does not know it
-//! would answer it as invalid and change nothing, while the others would apply it. (Conditions came with a new version of the
-//! protocol between nodes, so no cluster has members that do not know them.)
+//! | since version | command | response |
+//! |---|---|---|
+//! | 0 | [`CommandV0`]: a JSON document without a lease, or a delete | [`ResponseV0`], whose errors are texts |
+//! | 1 | a transaction with one put: etcd's `Put` | that of a transaction |
+//! | 2 | [`PutV2`]: any value, with a precondition or a new lease | today's |
+//!
+//! Every version also responds to a malformed command with a [`ResponseV0`].
 
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::{Condition, Document};
+use super::codec::{decode_condition, proto};
+use super::{KvCommand, KvOutcome, KvResponse, Malformed, PutCommand};
+use crate::api::{PutRequest, Request, Response, TxnRequest};
+use crate::{Document, HISTORY, KvError, QUOTAS, UNIFIED};
 
-/// A write to the key-value machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Sets a key.
-    Put {
-        /// 1 to [`crate::KEY_BYTES_MAX`] bytes, any bytes.
-        key: Bytes,
-        /// Its new value.
-        document: Document,
-        /// What must hold of the key; `None`: nothing.
-        condition: Option<Condition>,
-    },
-    /// Removes a key.
-    Delete {
-        /// 1 to [`crate::KEY_BYTES_MAX`] bytes, any bytes.
-        key: Bytes,
-        /// What must hold of the key; `None`: nothing.
-        condition: Option<Condition>,
-    },
+/// The first version that has an encoding for this put.
+pub(super) fn put_version(put: &PutCommand) -> u32 {
+    match () {
+        () if put.is_plain_document() => 0,
+        () if !put.with_version && put.condition.is_none() && put.ttl_s == 0 => HISTORY,
+        () if put.with_version && !put.uses_previous() => QUOTAS,
+        () => UNIFIED,
+    }
 }
 
-/// The machine's answer to a command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Response {
-    /// The store's revision after the command.
-    pub revision: u64,
-    /// What the command did.
-    pub outcome: Outcome,
-}
-
-/// What a command did.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The key has its new value.
-    Put {
-        /// The revision at which the key was created: this one, if it was not there before.
-        create_revision: u64,
-        /// Writes to the key since it was created, this one included: 1 if it was not there before.
-        version: u64,
-    },
-    /// The key is not there.
-    Delete {
-        /// Whether it was there before.
-        deleted: bool,
-    },
-    /// The command's condition did not hold, and nothing was changed.
-    Missed {
-        /// The revision that last changed the key; `None` if it is not there.
-        mod_revision: Option<u64>,
-    },
-    /// The command was invalid, and nothing was changed.
-    Invalid {
-        /// Why, for people.
-        reason: String,
-    },
-}
-
-/// The bytes are not a command, or not a response, that this version knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Malformed(pub(crate) &'static str);
-
-impl Command {
-    /// The key that the command is about.
-    pub fn key(&self) -> &Bytes {
-        match self {
-            Self::Put { key, .. } | Self::Delete { key, .. } => key,
+/// `None` if the command has only today's encoding.
+pub(super) fn encode(command: &KvCommand) -> Option<Bytes> {
+    let v0 = |kind, condition| Some(CommandV0 { kind: Some(kind), condition }.encode_to_vec().into());
+    let put = match command {
+        KvCommand::Put(put) => put,
+        KvCommand::Delete { key, condition } => {
+            return v0(KindV0::Delete(key.clone()), condition.clone().map(Into::into));
         }
-    }
-
-    /// What must hold of the key for the command to take effect.
-    pub fn condition(&self) -> Option<&Condition> {
-        match self {
-            Self::Put { condition, .. } | Self::Delete { condition, .. } => condition.as_ref(),
+        _ => return None,
+    };
+    let (request, condition) = (put.request.clone(), put.condition.clone().map(Into::into));
+    let kind = match (put_version(put), request) {
+        (0, PutRequest { key, value, .. }) => return v0(KindV0::Put(PutV0 { key, value }), condition),
+        (HISTORY, put) => {
+            proto::Kind::Txn(TxnRequest { success: vec![Request::Put(put).into()], ..Default::default() })
         }
-    }
-
-    /// The command as bytes.
-    pub fn encode(&self) -> Bytes {
-        let kind = match self {
-            Self::Put { key, document, .. } => {
-                proto::Kind::Put(proto::Put { key: key.clone(), value: document.bytes() })
-            }
-            Self::Delete { key, .. } => proto::Kind::Delete(proto::Delete { key: key.clone() }),
-        };
-        proto::Command { kind: Some(kind), condition: Condition::encoded(self.condition()) }.encode_to_vec().into()
-    }
-
-    /// The command in `bytes`. The document is a slice of `bytes` and is not checked again: it was a [`Document`] when
-    /// it was encoded, and the result of a check could differ between replicas with different versions of the JSON parser.
-    ///
-    /// # Errors
-    /// See [`Malformed`].
-    pub fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
-        let message = proto::Command::decode(bytes.clone()).map_err(|_| Malformed("not a command"))?;
-        if message.encoded_len() != bytes.len() {
-            return Err(Malformed("a command with parts that this version does not know"));
+        (QUOTAS, PutRequest { key, value, lease, .. }) => {
+            proto::Kind::PutV2(PutV2 { key, value, condition, lease, ttl_s: put.ttl_s })
         }
-        let condition = Condition::decoded(message.condition)?;
-        match message.kind {
-            Some(proto::Kind::Put(put)) => {
-                Ok(Self::Put { key: put.key, document: Document::trusted(put.value), condition })
-            }
-            Some(proto::Kind::Delete(delete)) => Ok(Self::Delete { key: delete.key, condition }),
-            None => Err(Malformed("an empty command")),
-        }
+        _ => return None,
+    };
+    Some(proto::Command { kind: Some(kind) }.encode_to_vec().into())
+}
+
+/// Whether a replica of this version takes the bytes for a [`CommandV0`], whose field numbers are below 4.
+pub(crate) fn is_v0(version: u32, bytes: &Bytes) -> bool {
+    version < HISTORY || bytes.first().is_none_or(|tag| tag >> 3 < 4)
+}
+
+pub(crate) fn decode_v0(bytes: &Bytes) -> Result<KvCommand, Malformed> {
+    let message = CommandV0::decode(bytes.clone()).map_err(|_| Malformed("not a command"))?;
+    if message.encoded_len() != bytes.len() {
+        return Err(Malformed("a command with parts that this version does not know"));
+    }
+    let condition = decode_condition(message.condition)?;
+    Ok(match message.kind.ok_or(Malformed("an empty command"))? {
+        KindV0::Put(put) => KvCommand::Put(PutCommand::document(put.key, Document::trusted(put.value), condition)),
+        KindV0::Delete(key) => KvCommand::Delete { key, condition },
+    })
+}
+
+impl TryFrom<PutV2> for PutCommand {
+    type Error = Malformed;
+
+    fn try_from(PutV2 { key, value, condition, lease, ttl_s }: PutV2) -> Result<Self, Malformed> {
+        let request = PutRequest { key, value, lease, ..PutRequest::default() };
+        Ok(Self { request, condition: decode_condition(condition)?, ttl_s, is_document: false, with_version: true })
     }
 }
 
-impl Condition {
-    pub(crate) fn encoded(condition: Option<&Self>) -> Option<proto::Condition> {
-        condition.map(|condition| proto::Condition { kind: Some(condition.into()) })
-    }
-
-    pub(crate) fn decoded(condition: Option<proto::Condition>) -> Result<Option<Self>, Malformed> {
-        condition.map(|condition| condition.kind.map(Self::from).ok_or(Malformed("an empty condition"))).transpose()
+/// Unwraps the outcome of a put that was proposed as a transaction.
+pub(super) fn outcome_of(command: &KvCommand, outcome: KvOutcome) -> KvOutcome {
+    let KvCommand::Put(_) = command else { return outcome };
+    let KvOutcome::Txn(mut txn) = outcome else { return outcome };
+    match txn.responses.pop().and_then(|op| op.response) {
+        Some(Response::Put(put)) => KvOutcome::Put { create_revision: 0, version: 0, prev_kv: put.prev_kv },
+        _ => KvOutcome::Txn(txn),
     }
 }
 
-impl From<&Condition> for proto::ConditionKind {
-    fn from(condition: &Condition) -> Self {
-        let revisions = |revisions: &[u64]| proto::Revisions { revisions: revisions.to_vec() };
-        match condition {
-            Condition::Present => Self::Present(proto::Empty {}),
-            Condition::Absent => Self::Absent(proto::Empty {}),
-            Condition::ChangedAt(at) => Self::ChangedAt(revisions(at)),
-            Condition::NotChangedAt(at) => Self::NotChangedAt(revisions(at)),
+/// The response to a [`CommandV0`].
+pub(crate) fn encode_response(KvResponse { revision, outcome }: KvResponse) -> Bytes {
+    let outcome = match outcome {
+        Ok(KvOutcome::Put { create_revision, version, prev_kv }) => {
+            OutcomeV0::Put(proto::PutOutcome { create_revision, version, prev_kv })
         }
-    }
+        Ok(KvOutcome::ConditionFailed { mod_revision }) => OutcomeV0::Failed(proto::Failed { mod_revision }),
+        Ok(other) => OutcomeV0::Delete(other == KvOutcome::Delete { deleted: true }),
+        Err(KvError::EmptyKey | KvError::KeyTooLong) => return invalid(revision, "the key is empty or too long"),
+        Err(error) => return invalid(revision, &error.to_string()),
+    };
+    ResponseV0 { revision, outcome: Some(outcome) }.encode_to_vec().into()
 }
 
-impl From<proto::ConditionKind> for Condition {
-    fn from(condition: proto::ConditionKind) -> Self {
-        match condition {
-            proto::ConditionKind::Present(_) => Self::Present,
-            proto::ConditionKind::Absent(_) => Self::Absent,
-            proto::ConditionKind::ChangedAt(at) => Self::ChangedAt(at.revisions),
-            proto::ConditionKind::NotChangedAt(at) => Self::NotChangedAt(at.revisions),
-        }
-    }
+/// The response to a command that cannot be applied. `reason` is part of the machine's version.
+pub(crate) fn invalid(revision: u64, reason: &str) -> Bytes {
+    ResponseV0 { revision, outcome: Some(OutcomeV0::Invalid(reason.to_owned())) }.encode_to_vec().into()
 }
 
-impl Response {
-    pub(crate) fn invalid(revision: u64, reason: &str) -> Self {
-        Self { revision, outcome: Outcome::Invalid { reason: reason.to_owned() } }
-    }
-
-    /// The response as bytes.
-    pub fn encode(&self) -> Bytes {
-        let outcome = match &self.outcome {
-            Outcome::Put { create_revision, version } => {
-                proto::Outcome::Put(proto::PutDone { create_revision: *create_revision, version: *version })
-            }
-            Outcome::Delete { deleted } => proto::Outcome::Delete(proto::DeleteDone { deleted: *deleted }),
-            Outcome::Missed { mod_revision } => proto::Outcome::Missed(proto::Missed { mod_revision: *mod_revision }),
-            Outcome::Invalid { reason } => proto::Outcome::Invalid(proto::Invalid { reason: reason.clone() }),
-        };
-        proto::Response { revision: self.revision, outcome: Some(outcome) }.encode_to_vec().into()
-    }
-
-    /// The response in `bytes`.
-    ///
-    /// # Errors
-    /// See [`Malformed`].
-    pub fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
-        let message = proto::Response::decode(bytes.clone()).map_err(|_| Malformed("not a response"))?;
-        let outcome = match message.outcome {
-            Some(proto::Outcome::Put(put)) => {
-                Outcome::Put { create_revision: put.create_revision, version: put.version }
-            }
-            Some(proto::Outcome::Delete(delete)) => Outcome::Delete { deleted: delete.deleted },
-            Some(proto::Outcome::Missed(missed)) => Outcome::Missed { mod_revision: missed.mod_revision },
-            Some(proto::Outcome::Invalid(invalid)) => Outcome::Invalid { reason: invalid.reason },
-            None => return Err(Malformed("a response of a kind that this version does not know")),
-        };
-        Ok(Self { revision: message.revision, outcome })
-    }
+pub(super) fn decode_response(bytes: &Bytes) -> Result<KvResponse, Malformed> {
+    let (revision, outcome) = decode_response_v0(bytes)?;
+    let error = |reason: String| [KvError::NoSpace, KvError::Corrupt].into_iter().find(|it| it.to_string() == reason);
+    Ok(KvResponse { revision, outcome: outcome.map_err(|reason| error(reason).unwrap_or(KvError::InvalidCommand)) })
 }
 
-/// The messages. A tag that was ever released must never be used for anything else.
-pub(crate) mod proto {
-    use bytes::Bytes;
+pub(crate) fn decode_response_v0(bytes: &Bytes) -> Result<(u64, Result<KvOutcome, String>), Malformed> {
+    let message = ResponseV0::decode(bytes.clone()).map_err(|_| Malformed("not a response"))?;
+    let outcome = match message.outcome.ok_or(Malformed("a response of a kind that this version does not know"))? {
+        OutcomeV0::Put(put) => Ok(put.into()),
+        OutcomeV0::Delete(deleted) => Ok(KvOutcome::Delete { deleted }),
+        OutcomeV0::Failed(proto::Failed { mod_revision }) => Ok(KvOutcome::ConditionFailed { mod_revision }),
+        OutcomeV0::Invalid(reason) => Err(reason),
+    };
+    Ok((message.revision, outcome))
+}
 
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Command {
-        #[prost(oneof = "Kind", tags = "1, 2")]
-        pub(crate) kind: Option<Kind>,
-        #[prost(message, optional, tag = "3")]
-        pub(crate) condition: Option<Condition>,
-    }
+#[derive(Clone, PartialEq, prost::Message)]
+struct CommandV0 {
+    #[prost(oneof = "KindV0", tags = "1, 2")]
+    kind: Option<KindV0>,
+    #[prost(message, optional, tag = "3")]
+    condition: Option<proto::Condition>,
+}
 
-    #[derive(Clone, PartialEq, prost::Oneof)]
-    pub(crate) enum Kind {
-        #[prost(message, tag = "1")]
-        Put(Put),
-        #[prost(message, tag = "2")]
-        Delete(Delete),
-    }
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum KindV0 {
+    #[prost(message, tag = "1")]
+    Put(PutV0),
+    #[prost(message, tag = "2")]
+    Delete(Bytes),
+}
 
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Condition {
-        #[prost(oneof = "ConditionKind", tags = "1, 2, 3, 4")]
-        pub(crate) kind: Option<ConditionKind>,
-    }
+#[derive(Clone, PartialEq, prost::Message)]
+struct PutV0 {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    value: Bytes,
+}
 
-    #[derive(Clone, PartialEq, prost::Oneof)]
-    pub(crate) enum ConditionKind {
-        #[prost(message, tag = "1")]
-        Present(Empty),
-        #[prost(message, tag = "2")]
-        Absent(Empty),
-        #[prost(message, tag = "3")]
-        ChangedAt(Revisions),
-        #[prost(message, tag = "4")]
-        NotChangedAt(Revisions),
-    }
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PutV2 {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    value: Bytes,
+    #[prost(message, optional, tag = "3")]
+    condition: Option<proto::Condition>,
+    #[prost(int64, tag = "4")]
+    lease: i64,
+    #[prost(int64, tag = "5")]
+    ttl_s: i64,
+}
 
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Empty {}
+#[derive(Clone, PartialEq, prost::Message)]
+struct ResponseV0 {
+    #[prost(uint64, tag = "1")]
+    revision: u64,
+    #[prost(oneof = "OutcomeV0", tags = "2, 3, 4, 5")]
+    outcome: Option<OutcomeV0>,
+}
 
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Revisions {
-        #[prost(uint64, repeated, tag = "1")]
-        pub(crate) revisions: Vec<u64>,
-    }
-
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Put {
-        #[prost(bytes = "bytes", tag = "1")]
-        pub(crate) key: Bytes,
-        #[prost(bytes = "bytes", tag = "2")]
-        pub(crate) value: Bytes,
-    }
-
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Delete {
-        #[prost(bytes = "bytes", tag = "1")]
-        pub(crate) key: Bytes,
-    }
-
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Response {
-        #[prost(uint64, tag = "1")]
-        pub(crate) revision: u64,
-        #[prost(oneof = "Outcome", tags = "2, 3, 4, 5")]
-        pub(crate) outcome: Option<Outcome>,
-    }
-
-    #[derive(Clone, PartialEq, prost::Oneof)]
-    pub(crate) enum Outcome {
-        #[prost(message, tag = "2")]
-        Put(PutDone),
-        #[prost(message, tag = "3")]
-        Delete(DeleteDone),
-        #[prost(message, tag = "4")]
-        Invalid(Invalid),
-        #[prost(message, tag = "5")]
-        Missed(Missed),
-    }
-
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct PutDone {
-        #[prost(uint64, tag = "1")]
-        pub(crate) create_revision: u64,
-        #[prost(uint64, tag = "2")]
-        pub(crate) version: u64,
-    }
-
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct DeleteDone {
-        #[prost(bool, tag = "1")]
-        pub(crate) deleted: bool,
-    }
-
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Missed {
-        #[prost(uint64, optional, tag = "1")]
-        pub(crate) mod_revision: Option<u64>,
-    }
-
-    #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Invalid {
-        #[prost(string, tag = "1")]
-        pub(crate) reason: String,
-    }
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum OutcomeV0 {
+    #[prost(message, tag = "2")]
+    Put(proto::PutOutcome),
+    #[prost(message, tag = "3")]
+    Delete(bool),
+    #[prost(message, tag = "4")]
+    Invalid(String),
+    #[prost(message, tag = "5")]
+    Failed(proto::Failed),
 }

@@ -16,12 +16,14 @@ use quorate_core::{StateMut, StateRef};
 
 use self::records::{BOUNDS, Bounds, IdempotencyRecord, Records};
 use crate::api::TxnResponse;
-use crate::{Action, Answer, Done, KvError, Malformed, Outcome, Response};
+use crate::{KvError, KvOutcome, KvResponse, Malformed};
 
 /// The first byte of its encoding: field 15, which no command or action has.
 const TAG: u8 = 15 << 3 | 2;
+/// The first bytes of [`IdempotentResponse::First`]: field 16.
+const FIRST_TAG: [u8; 2] = [0x82, 0x01];
 
-/// A write with the name that its client gave it. Unlike an [`Action`], it does not let the history begin.
+/// A write with the name that its client gave it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct IdempotentCommand {
     /// The name. It is stored twice, so it should be short: a hash, for example.
@@ -33,7 +35,7 @@ pub struct IdempotentCommand {
     /// What the proposer chose at random and the answer does not tell, such as the id of a new lease. A repeat gets that of the first copy.
     #[prost(int64, tag = "3")]
     pub choice: i64,
-    /// An encoded [`Command`](crate::Command) or [`Action`].
+    /// An encoded [`KvCommand`](crate::KvCommand).
     #[prost(bytes = "bytes", tag = "4")]
     pub write: Bytes,
 }
@@ -149,20 +151,28 @@ impl IdempotentCommand {
     /// `None` for a refusal that an operator can end, by a limit, an alarm or an upgrade: the same request must be possible afterwards.
     fn to_cache(&self, response: &Bytes, bytes_max: usize) -> Option<CachedResponse> {
         let whole = CachedResponse { choice: self.choice, answer: response.clone(), is_cut: false };
-        if !Action::begins(&self.write) {
-            return (!matches!(Response::decode(response).ok()?.outcome, Outcome::Invalid { .. })).then_some(whole);
-        }
-        let Answer { revision, outcome } = Answer::decode(response).ok()?;
-        let cut = |succeeded| Done::Txn(TxnResponse { succeeded, ..Default::default() });
+        let KvResponse { revision, outcome } = KvResponse::decode(response).ok()?;
+        let cut = |succeeded| KvOutcome::Txn(TxnResponse { succeeded, ..Default::default() });
         let short = match outcome {
-            Err(KvError::NoSpace | KvError::Corrupt | KvError::TooMuchWork) => return None,
+            Err(KvError::NoSpace | KvError::Corrupt | KvError::TooMuchWork | KvError::InvalidCommand) => return None,
             // Earlier programs make the whole answer, and must keep the same.
-            Ok(Done::Unanswered { succeeded }) => cut(succeeded),
+            Ok(KvOutcome::ResponseTooLarge { succeeded }) => cut(succeeded),
             _ if response.len() <= bytes_max => return Some(whole),
-            Ok(Done::Txn(txn)) => cut(txn.succeeded),
-            _ => Done::Done,
+            Ok(KvOutcome::Txn(txn)) => cut(txn.succeeded),
+            _ => KvOutcome::Empty,
         };
-        Some(CachedResponse { answer: Answer { revision, outcome: Ok(short) }.encode(), is_cut: true, ..whole })
+        Some(CachedResponse { answer: KvResponse { revision, outcome: Ok(short) }.encode(), is_cut: true, ..whole })
+    }
+}
+
+impl KvResponse {
+    /// Decodes what the machine returned for any entry. `None` unless it applied a [`KvCommand`](crate::KvCommand) for
+    /// that entry: a cached response does not count.
+    pub fn of_applied(bytes: &Bytes) -> Option<Self> {
+        match bytes.starts_with(&FIRST_TAG).then(|| IdempotentResponse::from_response(bytes)) {
+            Some(Ok(IdempotentResponse::First(inner))) => Self::decode(&inner).ok(),
+            _ => Self::decode(bytes).ok(),
+        }
     }
 }
 

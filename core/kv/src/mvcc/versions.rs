@@ -1,5 +1,7 @@
 //! One key as it is stored: now, at an earlier revision, and all of its changes.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use quorate_core::StateRef;
@@ -10,15 +12,24 @@ use super::record::{Revision, SkipLinks, Tombstone};
 use super::state::compacted;
 use super::visible::Visible;
 use crate::api::KeyValue;
-use crate::{KvError, rows};
+use crate::{Document, KvError, rows};
 
 /// A key with its value, to the byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredValue {
     /// The key.
     pub kv: KeyValue,
-    /// Whether the value was written as a [`Document`](crate::Document). Other values may be JSON, too.
+    /// Whether the value was written as a [`Document`]. Other values may be JSON, too.
     pub is_document: bool,
+}
+
+impl StoredValue {
+    /// The value as a JSON document. Other bytes become `{"base64": "…"}`.
+    pub fn into_json(self) -> Bytes {
+        let value = self.kv.value;
+        let is_json = self.is_document || Document::parse(&value).is_ok_and(|document| document.into_bytes() == value);
+        if is_json { value } else { format!(r#"{{"base64":"{}"}}"#, STANDARD.encode(&value)).into() }
+    }
 }
 
 /// A key at a revision; `None` is now.

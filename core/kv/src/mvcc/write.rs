@@ -5,13 +5,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use quorate_core::{StateMut, Value, Work};
+use quorate_core::{StateMut, Work};
 
 use super::history::{self, HistoryEntry, Previous, TOMBSTONE};
 use super::range_tombstone::{Fragment, RangeTombstone};
 use super::record::{Record, Revision, SkipLinks};
 use super::sweep::{self, Allowance};
 use super::visible::Visible;
+use crate::api::PutRequest;
 use crate::quota::weight;
 use crate::rows::{RECORD, RevisionCounter, key_of, lease_of, reattach, row};
 
@@ -23,14 +24,6 @@ pub(crate) struct WriteTxn<'a> {
     counter: RevisionCounter,
     /// What its deletes of ranges may still remove by themselves. They leave the rest to range tombstones.
     allowance: Allowance,
-}
-
-/// What a put writes.
-pub(crate) struct NewValue {
-    pub(crate) value: Value,
-    /// 0: none.
-    pub(crate) lease: i64,
-    pub(crate) is_json: bool,
 }
 
 impl<'a> WriteTxn<'a> {
@@ -60,10 +53,17 @@ impl<'a> WriteTxn<'a> {
         self.allowance.0.rows
     }
 
-    /// Sets a key. Returns its record, and the one before.
-    pub(crate) fn put(&mut self, key: &Bytes, new: NewValue) -> (Record, Option<Record>) {
+    /// Applies a put that was checked. Returns the key's new record and its previous one.
+    pub(crate) fn put(&mut self, request: &PutRequest, is_json: bool) -> (Record, Option<Record>) {
+        let key = &request.key;
+        let kept = (request.ignore_value || request.ignore_lease).then(|| history::current(self.state, key)).flatten();
+        let lease = kept.as_ref().filter(|_| request.ignore_lease).map_or(request.lease, |kept| kept.lease);
+        let (value, is_json) = match kept.filter(|_| request.ignore_value) {
+            Some(kept) => (kept.value, kept.is_json),
+            None => (request.value.clone().into(), is_json),
+        };
         if self.counter.is_sweeping {
-            sweep::release(self.state, &mut self.counter, key, new.lease);
+            sweep::release(self.state, &mut self.counter, key, lease);
         }
         let old = history::stored_record(self.state, key);
         let tombstone = if old.is_none() { history::tombstone(self.state, key) } else { None };
@@ -75,7 +75,6 @@ impl<'a> WriteTxn<'a> {
             (None, Some(tombstone)) => tombstone.links.next(tombstone.at),
             (None, None) => SkipLinks::FIRST,
         };
-        let NewValue { value, lease, is_json } = new;
         self.counter.added = self.counter.added.map(|added| added + weight(key, &value));
         let record = Record { create_revision, at, version, lease, is_json, links, value };
         if tombstone.is_some() {
@@ -150,4 +149,26 @@ impl<'a> WriteTxn<'a> {
         self.next.sub += places;
         keys
     }
+}
+
+/// Puts a JSON document into a store that keeps no history.
+pub(crate) fn put_without_history(state: &mut dyn StateMut, current: RevisionCounter, request: &PutRequest) -> Record {
+    let (revision, old) = (current.revision + 1, history::stored_record(state, &request.key));
+    let (create_revision, version) = old.map_or((revision, 1), |old| (old.create_revision, old.version + 1));
+    let (at, links) = (Revision { main: revision, sub: 0 }, SkipLinks::short(version));
+    let record =
+        Record { create_revision, at, version, lease: 0, is_json: true, links, value: request.value.clone().into() };
+    state.put_value(row(RECORD, &request.key).into(), record.encode());
+    RevisionCounter { revision, ..RevisionCounter::default() }.write(state);
+    record
+}
+
+/// Deletes a key from a store that keeps no history. Returns whether it existed.
+pub(crate) fn delete_without_history(state: &mut dyn StateMut, current: RevisionCounter, key: &[u8]) -> bool {
+    let exists = history::stored_record(state, key).is_some();
+    if exists {
+        state.delete(&row(RECORD, key));
+        RevisionCounter { revision: current.revision + 1, ..RevisionCounter::default() }.write(state);
+    }
+    exists
 }

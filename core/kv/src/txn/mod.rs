@@ -18,11 +18,11 @@ use crate::key_range_set::KeyRangeSet;
 use crate::mvcc::range::{bytes_for, check_revision, memory_of, range, range_within};
 use crate::mvcc::state::{HistoryState, last_compaction};
 use crate::mvcc::visible::Visible;
-use crate::mvcc::write::{NewValue, WriteTxn};
+use crate::mvcc::write::WriteTxn;
 use crate::mvcc::{history, sweep};
 use crate::quota::Quota;
 use crate::rows::{RECORD, RevisionCounter, revision};
-use crate::{BOUNDED, Done, KeyRange, KvError, QUOTAS, Reserve, lease};
+use crate::{BOUNDED, KeyRange, KvError, KvOutcome, QUOTAS, Reserve, lease};
 
 /// Every replica makes the answer of a transaction that writes, while nothing else is applied. So the ranges that it reads may have this many bytes.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -50,7 +50,7 @@ pub(crate) fn apply(
     current: RevisionCounter,
     quota: Quota,
     txn: &TxnRequest,
-) -> Result<Done, KvError> {
+) -> Result<KvOutcome, KvError> {
     let work_max = (version >= BOUNDED).then(|| quota.work_max());
     work_max.map_or(Ok(()), |work_max| budget::check_size(txn, work_max))?;
     txn.check_within(quota.txn_ops_max())?;
@@ -64,8 +64,8 @@ pub(crate) fn apply(
     let mut budget = ResponseBudget(Some(RESPONSE_BYTES_MAX));
     let done = execute(&mut writer, &plan, &mut budget, &mut KeyRangeSet::default())?;
     Ok(match budget.0 {
-        Some(_) => Done::Txn(TxnResponse { header: ResponseHeader::at(writer.revision()), ..done }),
-        None => Done::Unanswered { succeeded: plan.succeeded },
+        Some(_) => KvOutcome::Txn(TxnResponse { header: ResponseHeader::at(writer.revision()), ..done }),
+        None => KvOutcome::ResponseTooLarge { succeeded: plan.succeeded },
     })
 }
 
@@ -175,13 +175,14 @@ fn check(
             *read += bytes_for(state, range, READ_BYTES_MAX);
             if *read > READ_BYTES_MAX { Err(KvError::TooLarge) } else { Ok(()) }
         }
-        TxnStep::Op(Request::Put(put)) => check_put(state, put),
+        TxnStep::Op(Request::Put(put)) => check_put(state, put, false),
         TxnStep::Op(Request::DeleteRange(_) | Request::Txn(_)) => Ok(()),
     })
 }
 
-fn check_put(state: &dyn StateMut, put: &PutRequest) -> Result<(), KvError> {
-    if put.lease != 0 && lease::lease(state, put.lease).is_none() {
+/// Whether a put can be applied. `grants_lease` says that the same command creates its lease.
+pub(crate) fn check_put(state: &dyn StateMut, put: &PutRequest, grants_lease: bool) -> Result<(), KvError> {
+    if put.lease != 0 && !grants_lease && lease::lease(state, put.lease).is_none() {
         return Err(KvError::LeaseNotFound);
     }
     let keeps = put.ignore_value || put.ignore_lease;
@@ -230,18 +231,7 @@ fn execute_op(
             Response::Range(found)
         }
         Request::Put(put) => {
-            let old =
-                if put.ignore_value || put.ignore_lease { history::current(writer.state(), &put.key) } else { None };
-            let mut new = NewValue { value: put.value.clone().into(), lease: put.lease, is_json: false };
-            if let Some(old) = old {
-                if put.ignore_value {
-                    (new.value, new.is_json) = (old.value, old.is_json);
-                }
-                if put.ignore_lease {
-                    new.lease = old.lease;
-                }
-            }
-            let (_, old) = writer.put(&put.key, new);
+            let (_, old) = writer.put(put, false);
             let prev_kv = old.filter(|_| put.prev_kv).and_then(|old| budget.fit(old.into_kv(put.key.clone())));
             Response::Put(PutResponse { header: ResponseHeader::at(writer.revision()), prev_kv })
         }

@@ -2,7 +2,7 @@
 
 use quorate_core::Work;
 use quorate_kv::api::{Compare, CompareResult, CompareTarget, Operand, PutRequest, RangeRequest, Request, TxnRequest};
-use quorate_kv::{Action, BOUNDED, KvError, Settings, range, read_txn, txn_work, usage};
+use quorate_kv::{BOUNDED, KvCommand, KvError, Settings, range, read_txn, txn_work, usage};
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
 
@@ -91,11 +91,11 @@ fn a_transaction_fits_an_exact_budget_and_changes_nothing_with_less() {
             store.limit_work(less);
             let before = store.state.rows.clone();
             assert_eq!(txn_work(&store.state, &txn), Err(KvError::TooMuchWork), "{what}, {less}");
-            assert_eq!(store.execute(Action::Txn(txn.clone())), Err(KvError::TooMuchWork), "{what}, {less}");
+            assert_eq!(store.execute(KvCommand::Txn(txn.clone())), Err(KvError::TooMuchWork), "{what}, {less}");
             assert_eq!(store.state.rows, before, "{what}, {less}");
         }
         store.limit_work(work);
-        store.execute(Action::Txn(txn)).expect(what);
+        store.execute(KvCommand::Txn(txn)).expect(what);
     }
 }
 
@@ -112,8 +112,8 @@ fn version_3_applies_what_exceeds_the_default_budget_of_version_4() {
     for (version, is_applied) in [(BOUNDED - 1, true), (BOUNDED, false)] {
         store.version = version;
         for (within, above) in [(rows(799), rows(800)), (bytes("big"), bytes("big+"))] {
-            store.execute(Action::Txn(within)).expect("it is within the budget");
-            assert_eq!(store.execute(Action::Txn(above)).err(), (!is_applied).then_some(KvError::TooMuchWork));
+            store.execute(KvCommand::Txn(within)).expect("it is within the budget");
+            assert_eq!(store.execute(KvCommand::Txn(above)).err(), (!is_applied).then_some(KvError::TooMuchWork));
         }
     }
 }
@@ -127,7 +127,7 @@ fn a_rejected_transaction_visits_no_more_rows_than_the_budget() {
     let count = |key: &str, revision| Request::Range(RangeRequest { count_only: true, revision, ..get(key, "l") });
     for txn in [comparing(vec![older("k", "l", 99); 20]), txn(vec![count("k", 0); 20]), txn(vec![count("k", 2); 20])] {
         store.state.take_visited();
-        assert_eq!(store.execute(Action::Txn(txn)), Err(KvError::TooMuchWork));
+        assert_eq!(store.execute(KvCommand::Txn(txn)), Err(KvError::TooMuchWork));
         let visited = store.state.take_visited();
         assert!(visited <= 200, "{visited} rows");
     }
@@ -136,7 +136,7 @@ fn a_rejected_transaction_visits_no_more_rows_than_the_budget() {
 #[test]
 fn small_transactions_deletes_revocations_and_compactions_are_exempt() {
     let mut store = Store::new(BOUNDED);
-    store.execute(Action::Grant { id: 7, ttl_s: 60 }).expect("a lease");
+    store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 60 }).expect("a lease");
     let leased = |number| PutRequest { key: format!("l{number}").into(), lease: 7, ..PutRequest::default() };
     store.write(puts(0..100, 10).chain((0..100).map(leased).map(Request::Put)));
     store.limit_work(Work { rows: 1, bytes: 1 });
@@ -146,16 +146,16 @@ fn small_transactions_deletes_revocations_and_compactions_are_exempt() {
         failure: vec![Request::Range(get(&key(0), "")).into()],
         ..txn(puts(0..6, 10))
     };
-    store.execute(Action::Txn(eight.clone())).expect("it is small");
+    store.execute(KvCommand::Txn(eight.clone())).expect("it is small");
     let nine = TxnRequest { success: txn(puts(0..7, 10)).success, ..eight };
     let old = txn([Request::Range(RangeRequest { revision: 2, ..get(&key(0), "") })]);
     for large in [nine, old, comparing(vec![older("x", "y", 99)]), txn([Request::Range(get("x", "y"))])] {
-        assert_eq!(store.execute(Action::Txn(large)), Err(KvError::TooMuchWork));
+        assert_eq!(store.execute(KvCommand::Txn(large)), Err(KvError::TooMuchWork));
     }
 
     store.write([delete("k", "l")]);
-    store.execute(Action::Revoke { id: 7 }).expect("a revocation");
-    store.execute(Action::Compact { revision: store.revision() }).expect("a compaction");
+    store.execute(KvCommand::LeaseRevoke { id: 7 }).expect("a revocation");
+    store.execute(KvCommand::Compact { revision: store.revision() }).expect("a compaction");
     store.pass(0);
     assert_eq!(range(&store.state, &get("\0", "\0")).map(|found| found.count), Ok(0));
     assert_eq!(usage(&store.state).used_bytes, Some(0));

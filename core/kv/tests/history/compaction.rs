@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use quorate_kv::api::RangeRequest;
-use quorate_kv::{Action, BOUNDED, Retention, Settings, compacted, events, hash, range, uncounted_bytes, usage};
+use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, events, hash, range, uncounted_bytes, usage};
 
 use crate::store::{Store, delete, get, key, put, puts};
 
@@ -33,7 +33,7 @@ fn run_step(store: &mut Store, step: &Trigger) {
     match *step {
         Trigger::Put(first, keys, len) => store.write(puts(first..first + keys, len)),
         Trigger::Delete(first, keys) => store.write([delete(&key(first), &key(first + keys))]),
-        Trigger::Compact(back) => drop(store.execute(Action::Compact { revision: store.revision() - back })),
+        Trigger::Compact(back) => drop(store.execute(KvCommand::Compact { revision: store.revision() - back })),
         Trigger::WriteNothing => store.write_nothing(),
         Trigger::Tick => drop(store.tick()),
     }
@@ -83,11 +83,11 @@ fn a_second_compaction_and_the_upgrade_may_come_after_any_step() {
     for (first, second) in [(3, 4), (3, 5), (4, 5)] {
         let run = |upgrade, advance| {
             let mut store = start.clone();
-            store.execute(Action::Compact { revision: first }).expect("a compaction");
+            store.execute(KvCommand::Compact { revision: first }).expect("a compaction");
             for at in 0..20 {
                 store.version += u32::from(at == upgrade);
                 match at == advance {
-                    true => drop(store.execute(Action::Compact { revision: second }).expect("a compaction")),
+                    true => drop(store.execute(KvCommand::Compact { revision: second }).expect("a compaction")),
                     false => store.write_nothing(),
                 }
             }
@@ -110,7 +110,7 @@ fn a_step_visits_few_rows_however_large_a_revision_is() {
     // The deletion is the compacted revision, or before it.
     for (revision, version) in [(3, BOUNDED), (4, BOUNDED), (3, BOUNDED - 1), (4, BOUNDED - 1)] {
         let mut store = Store { version, ..start.clone() };
-        store.execute(Action::Compact { revision }).expect("a compaction");
+        store.execute(KvCommand::Compact { revision }).expect("a compaction");
         let (mut write_max, mut tick_max, mut ticks) = (0, 0, 0);
         while usage(&store.state.rows).is_compacting {
             store.state.take_visited();
@@ -131,7 +131,7 @@ fn compaction_keeps_pace_with_batched_writes_without_a_tick() {
     const LIMIT: usize = 50_000;
     for (version, keys) in [(BOUNDED, 8), (BOUNDED, 100), (BOUNDED - 1, 100)] {
         let mut store = Store::new(version);
-        store.execute(Action::Retain(Retention { seconds: 0, bytes: LIMIT as u64 })).expect("a retention");
+        store.execute(KvCommand::SetRetention(Retention { seconds: 0, bytes: LIMIT as u64 })).expect("a retention");
         for _ in 0..5_000 / keys {
             store.now += Duration::from_millis(1);
             store.write(puts(0..keys, 10));
@@ -148,9 +148,9 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
     for store in [&mut old, &mut new] {
         (0..12_000).step_by(100).for_each(|first| store.write(puts(first..first + 100, 10)));
         store.write([delete(&key(0), &key(50))]);
-        store.execute(Action::Compact { revision: store.revision() }).expect("it is compacted");
+        store.execute(KvCommand::Compact { revision: store.revision() }).expect("it is compacted");
         store.state.take_visited();
-        store.execute(Action::Configure(Settings::default())).expect("it has settings");
+        store.execute(KvCommand::SetLimits(Settings::default())).expect("it has settings");
     }
     assert!(old.state.take_visited() > 20_000 && new.state.take_visited() < 10_100);
     assert_eq!((uncounted_bytes(&old.state), usage(&new.state).used_bytes), (None, None));
@@ -161,7 +161,7 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
     }
     assert_eq!(uncounted_bytes(&new.state), Some(bytes));
     for _ in 0..2 {
-        new.execute(Action::Counted { bytes }).expect("it is counted");
+        new.execute(KvCommand::AddUsage { bytes }).expect("it is counted");
         assert_eq!(usage(&new.state), usage(&old.state));
     }
 }
@@ -170,7 +170,7 @@ fn a_large_store_is_counted_outside_of_apply_with_the_same_result() {
 fn a_timed_step_removes_fewer_rows_the_more_clients_write() {
     let mut store = Store::new(BOUNDED);
     (0..2).for_each(|_| store.write(puts(0..3_000, 0)));
-    store.execute(Action::Compact { revision: 3 }).expect("a compaction");
+    store.execute(KvCommand::Compact { revision: 3 }).expect("a compaction");
     let removed = [0, 36, 0].map(|writes| {
         (0..writes).for_each(|_| store.write_nothing());
         let before = store.state.rows.keys().filter(|row| row[0] == 0xff).count();

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use quorate_core::Work;
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, Response};
 use quorate_kv::{
-    Action, BOUNDED, Contents, Done, KvError, Listing, Scan, attached, compacted, events, first_event_revision, hash,
-    last_change, list, pending_deletes, range, stored, usage, versions,
+    BOUNDED, Contents, KvCommand, KvError, KvOutcome, Listing, Scan, attached, compacted, events, first_event_revision,
+    hash, last_change, list, pending_deletes, range, stored, usage, versions,
 };
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
@@ -60,19 +60,19 @@ fn put_with(number: usize, lease: i64) -> Request {
     })
 }
 
-fn actions(step: &Step, revision: i64) -> Vec<Action> {
+fn actions(step: &Step, revision: i64) -> Vec<KvCommand> {
     match *step {
         // One at a time, since a batch sweeps.
         Step::Put { first, keys, lease } => {
-            (first..KEYS.min(first + keys)).map(|number| Action::Txn(txn([put_with(number, lease)]))).collect()
+            (first..KEYS.min(first + keys)).map(|number| KvCommand::Txn(txn([put_with(number, lease)]))).collect()
         }
         Step::Delete { first, keys, prev_kv } => {
             let range_end = if first + keys > KEYS { bytes("\0") } else { bytes(&key(first + keys)) };
             let request = DeleteRangeRequest { key: bytes(&key(first)), range_end, prev_kv };
-            vec![Action::Txn(txn([put("a", 1), Request::DeleteRange(request)].into_iter().skip(keys % 2)))]
+            vec![KvCommand::Txn(txn([put("a", 1), Request::DeleteRange(request)].into_iter().skip(keys % 2)))]
         }
-        Step::Revoke(id) => vec![Action::Revoke { id }, Action::Grant { id, ttl_s: 60 }],
-        Step::Compact { back } => vec![Action::Compact { revision: revision - back }],
+        Step::Revoke(id) => vec![KvCommand::LeaseRevoke { id }, KvCommand::LeaseGrant { id, ttl_s: 60 }],
+        Step::Compact { back } => vec![KvCommand::Compact { revision: revision - back }],
         Step::Sweep => Vec::new(),
     }
 }
@@ -108,7 +108,7 @@ fn readings(store: &Store) -> Vec<String> {
 fn filled(version: u32) -> Store {
     let mut store = Store::new(version);
     for id in 1..=LEASES {
-        store.execute(Action::Grant { id, ttl_s: 60 }).expect("a lease");
+        store.execute(KvCommand::LeaseGrant { id, ttl_s: 60 }).expect("a lease");
     }
     store.write((0..KEYS).map(|number| put_with(number, (number as i64 % 4).min(LEASES))));
     store
@@ -150,7 +150,7 @@ proptest! {
 /// A store with a budget that makes steps of 100 keys, and so many keys.
 fn large(keys: usize, lease: i64) -> Store {
     let mut store = Store::new(BOUNDED);
-    store.execute(Action::Grant { id: 7, ttl_s: 10 }).expect("a lease");
+    store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 10 }).expect("a lease");
     store.write((0..keys).map(|number| put_with(number, lease)));
     store.limit_work(Work { rows: 3_200, bytes: 1 << 20 });
     store.state.take_visited();
@@ -166,7 +166,7 @@ fn work_per_command_and_sweep_step_is_independent_of_the_key_count() {
     type End = fn(&mut Store);
     let ends: [(i64, End); 3] = [
         (0, |store| store.write([delete("k", "l")])),
-        (7, |store| drop(store.execute(Action::Revoke { id: 7 }))),
+        (7, |store| drop(store.execute(KvCommand::LeaseRevoke { id: 7 }))),
         (7, |store| {
             store.now += std::time::Duration::from_secs(10);
             store.tick();
@@ -197,8 +197,8 @@ fn work_per_command_and_sweep_step_is_independent_of_the_key_count() {
 fn a_transaction_sees_its_own_large_deletes_and_sweeps_one_step() {
     let mut store = large(1_000, 0);
     let count = Request::Range(RangeRequest { count_only: true, ..get("k", "l") });
-    let done = store.execute(Action::Txn(txn([delete("k0100", "k0400"), delete("k0300", "k0600"), count])));
-    let Ok(Done::Txn(done)) = done else { panic!("{done:?}") };
+    let done = store.execute(KvCommand::Txn(txn([delete("k0100", "k0400"), delete("k0300", "k0600"), count])));
+    let Ok(KvOutcome::Txn(done)) = done else { panic!("{done:?}") };
     let numbers = done.responses.into_iter().map(|op| match op.response {
         Some(Response::DeleteRange(deleted)) => deleted.deleted,
         Some(Response::Range(found)) => found.count,
@@ -213,7 +213,7 @@ fn batched_writes_sweep_without_a_tick_and_compaction_waits_for_the_sweep() {
     let mut store = large(1_000, 0);
     store.write([delete("k", "l")]);
     store.write([put("other", 1)]);
-    store.execute(Action::Compact { revision: store.revision() }).expect("a compaction");
+    store.execute(KvCommand::Compact { revision: store.revision() }).expect("a compaction");
     assert_eq!(events(&store.state.rows, 3, 0), Err(KvError::Compacted));
     for batch in 0..5 {
         assert!(!pending_deletes(&store.state.rows, 0).is_empty() && usage(&store.state.rows).is_compacting);
@@ -236,7 +236,7 @@ fn single_puts_cannot_outrun_the_sweep() {
 fn leases_with_already_deleted_keys_expire_over_several_ticks() {
     let mut store = Store::new(BOUNDED);
     for id in 1..=40 {
-        store.execute(Action::Grant { id, ttl_s: 10 }).expect("a lease");
+        store.execute(KvCommand::LeaseGrant { id, ttl_s: 10 }).expect("a lease");
         store.write((0..100).map(|number| put_with(100 * id as usize + number, id)));
     }
     store.limit_work(Work { rows: 3_200, bytes: 1 << 20 });
@@ -253,6 +253,6 @@ fn a_sweep_of_other_keys_does_not_count_against_a_transaction() {
     let reading = txn([Request::Range(get("a", "b")), put("c", 1)]);
     let before = quorate_kv::txn_work(&store.state, &reading);
     store.write([delete("k0500", "l")]);
-    store.execute(Action::Revoke { id: 7 }).expect("it ends");
+    store.execute(KvCommand::LeaseRevoke { id: 7 }).expect("it ends");
     assert_eq!((quorate_kv::txn_work(&store.state, &reading), pending_deletes(&store.state, 0).len()), (before, 2));
 }

@@ -1,7 +1,7 @@
 //! The messages and rows that version 4 adds, to the byte. `budget.rs` has its counts.
 
 use quorate_core::Work;
-use quorate_kv::{Action, Answer, BOUNDED, IdempotentCommand, KvError, Settings};
+use quorate_kv::{BOUNDED, IdempotentCommand, KvCommand, KvError, KvResponse, Settings};
 
 use crate::store::{Store, puts};
 
@@ -17,10 +17,10 @@ fn words(words: &[u64]) -> Vec<u8> {
 
 #[test]
 fn encoding_of_the_work_budget_and_its_error() {
-    let configure = Action::Configure(Settings::new(0, 16).with_work_max(Work { rows: 100, bytes: 120 }));
+    let configure = KvCommand::SetLimits(Settings::new(0, 16).with_work_max(Work { rows: 100, bytes: 120 }));
     assert_eq!(configure.encode()[..], [0x5a, 8, 0x10, 16, 0x1a, 4, 0x08, 100, 0x10, 120]);
-    assert_eq!(Action::decode(&configure.encode()), Ok(configure.clone()));
-    assert_eq!(Answer { revision: 1, outcome: Err(KvError::TooMuchWork) }.encode()[..], [0x08, 1, 0x48, 18]);
+    assert_eq!(KvCommand::decode(&configure.encode()), Ok(configure.clone()));
+    assert_eq!(KvResponse { revision: 1, outcome: Err(KvError::TooMuchWork) }.encode()[..], [0x08, 1, 0x48, 18]);
 
     let mut store = Store::new(BOUNDED - 1);
     let before = store.state.rows.clone();
@@ -36,9 +36,9 @@ fn encoding_of_the_work_budget_and_its_error() {
 #[test]
 fn encoding_of_lease_rows() {
     let mut store = Store::new(BOUNDED);
-    store.execute(Action::Grant { id: 7, ttl_s: 60 }).expect("a lease");
+    store.execute(KvCommand::LeaseGrant { id: 7, ttl_s: 60 }).expect("a lease");
     store.pass(1);
-    store.execute(Action::Renew { ids: vec![7] }).expect("a renewal");
+    store.execute(KvCommand::LeaseRenew { ids: vec![7] }).expect("a renewal");
     assert_eq!(row(&store, b"l\0\0\0\0\0\0\0\x07"), Some(words(&[60, 61 * SECOND, 60 * SECOND])));
     assert_eq!(row(&store, b"mnext"), Some(words(&[60 * SECOND])));
     store.pass(59);
@@ -64,7 +64,7 @@ fn encoding_of_a_range_tombstone_split_by_a_put() {
 fn encoding_of_the_compaction_cursor() {
     let mut store = Store::new(BOUNDED);
     (0..2).for_each(|_| store.write(puts(0..6, 10)));
-    store.execute(Action::Compact { revision: 3 }).expect("a compaction");
+    store.execute(KvCommand::Compact { revision: 3 }).expect("a compaction");
     let cursor = |revision, sub, writes, excused| {
         Some([words(&[revision]), vec![sub, 0, 0, 0, writes, 0, 0, 0], words(excused)].concat())
     };
@@ -83,7 +83,7 @@ fn encoding_of_the_idempotency_record_of_a_user() {
         let mut store = Store::new(version);
         let ann = store.add_user([]);
         store.pass(1);
-        let write = Action::Renew { ids: Vec::new() }.encode();
+        let write = KvCommand::LeaseRenew { ids: Vec::new() }.encode();
         let request = IdempotentCommand { key: "x".into(), fingerprint: "f".into(), choice: 0, write };
         store.apply(&ann, request.into_command()).expect("it needs no permission");
         assert_eq!((row(&store, b"j\0\0\0\0\0\0\0\0"), row(&store, b"oann")), (Some(order), share));

@@ -3,16 +3,16 @@
 use bytes::Bytes;
 use quorate_kv::api::{PutRequest, Request};
 use quorate_kv::auth::{Access, Permission, PermissionError, Permissions};
-use quorate_kv::{Action, BOUNDED, Done, IdempotentCommand, KvError, TTL_S_MAX, lease};
+use quorate_kv::{BOUNDED, IdempotentCommand, KvCommand, KvError, KvOutcome, TTL_S_MAX, lease};
 
 use crate::store::{Store, bytes, delete, txn};
 
 fn grant(store: &mut Store, id: i64, ttl_s: i64) {
-    store.execute(Action::Grant { id, ttl_s }).expect("a lease");
+    store.execute(KvCommand::LeaseGrant { id, ttl_s }).expect("a lease");
 }
 
 fn revoke(store: &mut Store, id: i64) {
-    store.execute(Action::Revoke { id }).expect("a revocation");
+    store.execute(KvCommand::LeaseRevoke { id }).expect("a revocation");
 }
 
 fn attach(key: &str, lease: i64) -> Request {
@@ -37,7 +37,7 @@ fn a_revoked_lease_leaves_no_rows_however_often_it_was_renewed_or_granted() {
         store.write([attach("a", 7)]);
         for _ in 0..renewals {
             store.pass(6);
-            assert_eq!(store.execute(Action::Renew { ids: vec![7] }), Ok(Done::Ttls(vec![10])));
+            assert_eq!(store.execute(KvCommand::LeaseRenew { ids: vec![7] }), Ok(KvOutcome::Ttls(vec![10])));
         }
         assert_eq!(lease_rows(&store), "alt", "{renewals} renewals");
         revoke(&mut store, 7);
@@ -83,7 +83,7 @@ fn a_lease_of_version_3_leaves_no_rows_once_it_has_outlived_its_first_deadline()
     grant(&mut store, 7, 10);
     store.version = BOUNDED;
     store.pass(6);
-    store.execute(Action::Renew { ids: vec![7] }).expect("a renewal");
+    store.execute(KvCommand::LeaseRenew { ids: vec![7] }).expect("a renewal");
     store.pass(6);
     revoke(&mut store, 7);
     assert_eq!(lease_rows(&store), "");
@@ -112,9 +112,9 @@ fn ttl_ranges_from_one_to_nine_billion_seconds() {
     let mut store = Store::new(BOUNDED);
     assert_eq!(TTL_S_MAX, 9_000_000_000);
     for (id, ttl_s, granted) in [(1, 0, 1), (2, 1, 1), (3, TTL_S_MAX, TTL_S_MAX)] {
-        assert_eq!(store.execute(Action::Grant { id, ttl_s }), Ok(Done::Ttls(vec![granted])));
+        assert_eq!(store.execute(KvCommand::LeaseGrant { id, ttl_s }), Ok(KvOutcome::Ttls(vec![granted])));
     }
-    assert_eq!(store.execute(Action::Grant { id: 4, ttl_s: TTL_S_MAX + 1 }), Err(KvError::TtlTooLarge));
+    assert_eq!(store.execute(KvCommand::LeaseGrant { id: 4, ttl_s: TTL_S_MAX + 1 }), Err(KvError::TtlTooLarge));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_lease_that_is_renewed_many_times_in_one_command_is_checked_once() {
     store.write((0..500).map(|number| attach(&format!("a{number}"), 7)));
     store.write([delete("a", "b")]);
     store.state.take_visited();
-    store.apply(&ann, Action::Renew { ids: vec![7; 100] }.encode()).expect("it is permitted");
+    store.apply(&ann, KvCommand::LeaseRenew { ids: vec![7; 100] }.encode()).expect("it is permitted");
     let visited = store.state.take_visited();
     assert!(visited <= 5_000, "{visited} rows");
 }
@@ -163,7 +163,7 @@ fn a_renewal_needs_write_permission_on_all_keys_from_version_4_on() {
     store.pass(1);
     // Lease 4 has no keys, and 5 does not exist.
     for (ids, is_permitted) in [(vec![1, 4, 5], true), (vec![2], false), (vec![3], false), (vec![1, 3], false)] {
-        let plain = Action::Renew { ids: ids.clone() }.encode();
+        let plain = KvCommand::LeaseRenew { ids: ids.clone() }.encode();
         let named = IdempotentCommand { key: Bytes::from("x"), write: plain.clone(), ..IdempotentCommand::default() }
             .into_command();
         for command in [plain, named] {

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 use quorate_core::{Context, LogId, StateMachine, StateMut, StateRef, Value, ValueTail};
 use quorate_kv::api::{Compare, CompareTarget, Operand, PutRequest, RangeRequest, RangeResponse, Request, TxnRequest};
-use quorate_kv::{Action, BOUNDED, Kv, RangeStream, RemainingCount, range, range_page};
+use quorate_kv::{BOUNDED, Kv, KvCommand, RangeStream, RemainingCount, range, range_page};
 
 use crate::store::{Store, bytes, delete, get, key, put, puts, txn};
 
@@ -143,9 +143,9 @@ fn only_responses_read_values() {
         ..Compare::default()
     };
     let touch = Request::Put(PutRequest { key: bytes(&key(60)), ignore_value: true, ..PutRequest::default() });
-    let mut apply = |action: Action| drop(Kv.apply(&context, &action.encode(), &mut state));
-    apply(Action::Txn(TxnRequest { compare: vec![exists], ..txn(puts(0..50, 300).chain([touch])) }));
-    apply(Action::Txn(txn([delete(&key(40), &key(70))])));
+    let mut apply = |action: KvCommand| drop(Kv.apply(&context, &action.encode(), &mut state));
+    apply(KvCommand::Txn(TxnRequest { compare: vec![exists], ..txn(puts(0..50, 300).chain([touch])) }));
+    apply(KvCommand::Txn(txn([delete(&key(40), &key(70))])));
     for revision in [0, first] {
         let all = RangeRequest { revision, ..get("k", "l") };
         let keys = range(&state, &RangeRequest { keys_only: true, ..all.clone() }).expect("keys");
@@ -153,7 +153,7 @@ fn only_responses_read_values() {
         assert_eq!((keys.kvs.len(), count), if revision == 0 { (70, 70) } else { (100, 100) });
     }
     let rows = state.rows.len();
-    Kv.apply(&context, &Action::Compact { revision: first + 2 }.encode(), &mut state);
+    Kv.apply(&context, &KvCommand::Compact { revision: first + 2 }.encode(), &mut state);
     Kv.on_deadline(&context, &mut state);
     assert!(state.rows.len() < rows - 100);
     assert_eq!(state.take_cost().1, 0);

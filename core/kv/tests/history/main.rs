@@ -25,8 +25,9 @@ use quorate_kv::api::{
     Compare, DeleteRangeRequest, Event, Operand, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quorate_kv::{
-    Action, Answer, BOUNDED, CachedResponse, Command, Condition, Document, Done, IdempotentCommand, IdempotentResponse,
-    KeyRange, Kv, KvError, Put, SKIPPED_BY_NEW_CLUSTER, attached, events, events_in, lease, range, revision,
+    BOUNDED, CachedResponse, Command, Condition, Document, IdempotentCommand, IdempotentResponse, KeyRange, Kv,
+    KvCommand, KvError, KvOutcome, KvResponse, Put, SKIPPED_BY_NEW_CLUSTER, attached, events, events_in, lease, range,
+    revision,
 };
 
 type State = BTreeMap<Bytes, Bytes>;
@@ -35,7 +36,7 @@ type State = BTreeMap<Bytes, Bytes>;
 enum Step {
     PutDocument(Bytes, u8),
     DeleteDocument(Bytes),
-    Act(Action),
+    Act(KvCommand),
     Read(RangeRequest),
     /// So many milliseconds pass, and the machine is called if it wants to be.
     Pass(u64),
@@ -112,21 +113,21 @@ fn txns() -> impl Strategy<Value = TxnRequest> {
     txn(prop_oneof![5 => op, 1 => inner].boxed())
 }
 
-fn single_puts() -> impl Strategy<Value = Action> {
+fn single_puts() -> impl Strategy<Value = KvCommand> {
     let condition = prop::option::of(prop::sample::select(vec![Condition::Present, Condition::Absent]));
     (keys(), values(), condition, 0i64..4, 0i64..2)
-        .prop_map(|(key, value, condition, lease, ttl_s)| Action::Put(Put { key, value, condition, lease, ttl_s }))
+        .prop_map(|(key, value, condition, lease, ttl_s)| KvCommand::Put(Put { key, value, condition, lease, ttl_s }))
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let act = prop_oneof![
-        1 => Just(Action::Begin { cluster: 7 }),
+        1 => Just(KvCommand::Init { cluster: 7 }),
         4 => single_puts(),
-        12 => txns().prop_map(Action::Txn),
-        2 => (0i64..30).prop_map(|revision| Action::Compact { revision }),
-        3 => (0i64..4, -1i64..4).prop_map(|(id, ttl_s)| Action::Grant { id, ttl_s }),
-        1 => vec(1i64..4, 0..3).prop_map(|ids| Action::Renew { ids }),
-        1 => (1i64..4).prop_map(|id| Action::Revoke { id }),
+        12 => txns().prop_map(KvCommand::Txn),
+        2 => (0i64..30).prop_map(|revision| KvCommand::Compact { revision }),
+        3 => (0i64..4, -1i64..4).prop_map(|(id, ttl_s)| KvCommand::LeaseGrant { id, ttl_s }),
+        1 => vec(1i64..4, 0..3).prop_map(|ids| KvCommand::LeaseRenew { ids }),
+        1 => (1i64..4).prop_map(|id| KvCommand::LeaseRevoke { id }),
     ];
     vec(
         prop_oneof![
@@ -178,9 +179,9 @@ impl Fixture {
             }
             Step::Act(action) => {
                 let bytes = action.encode();
-                prop_assert_eq!(Action::decode(&bytes), Ok(action.clone()));
+                prop_assert_eq!(KvCommand::decode(&bytes), Ok(action.clone()));
                 let response = Kv.apply(&context.as_version(version.max(action.version())), &bytes, &mut self.state);
-                prop_assert_eq!(Answer::decode(&response), Ok(self.model.apply(action, self.time)), "{:?}", action);
+                prop_assert_eq!(KvResponse::decode(&response), Ok(self.model.apply(action, self.time)), "{:?}", action);
             }
             Step::Read(request) => {
                 prop_assert_eq!(range(&self.state, request), self.model.range(None, request), "{:?}", request);
@@ -290,7 +291,7 @@ proptest! {
     fn version_4_matches_the_model_for_any_upgrade_point(steps in steps(), upgrade in 0..20_usize) {
         let mut fixture = Fixture::default();
         // The model refuses these compactions, as version 1 does.
-        let steps = steps.iter().filter(|step| !matches!(step, Step::Act(Action::Compact { revision: ..=1 })));
+        let steps = steps.iter().filter(|step| !matches!(step, Step::Act(KvCommand::Compact { revision: ..=1 })));
         for (at, step) in steps.enumerate() {
             fixture.step(step, BOUNDED - u32::from(at < upgrade))?;
         }
@@ -302,7 +303,7 @@ proptest! {
 #[test]
 fn a_long_history_of_one_key_is_readable_at_every_revision() {
     let mut fixture = Fixture::default();
-    fixture.step(&Step::Act(Action::Begin { cluster: 7 }), 1).expect("as the model");
+    fixture.step(&Step::Act(KvCommand::Init { cluster: 7 }), 1).expect("as the model");
     let key = Bytes::from_static(b"a");
     for n in 0..5_000 {
         let step = match n % 7 {
@@ -311,7 +312,7 @@ fn a_long_history_of_one_key_is_readable_at_every_revision() {
         };
         fixture.step(&step, 1).expect("as the model");
         if n == 1_500 {
-            fixture.step(&Step::Act(Action::Compact { revision: 1_000 }), 1).expect("as the model");
+            fixture.step(&Step::Act(KvCommand::Compact { revision: 1_000 }), 1).expect("as the model");
         }
     }
     fixture.compare().expect("as the model");
@@ -324,12 +325,12 @@ fn a_new_cluster_id_bumps_the_revision() {
     let mut apply = |command: Bytes| Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
     let put = |value: &'static str| {
         let put = PutRequest { key: "a".into(), value: value.into(), ..PutRequest::default() };
-        Action::Txn(TxnRequest { success: vec![Request::Put(put).into()], ..TxnRequest::default() }).encode()
+        KvCommand::Txn(TxnRequest { success: vec![Request::Put(put).into()], ..TxnRequest::default() }).encode()
     };
     let mut revisions = Vec::new();
-    let start = |cluster| Action::Begin { cluster }.encode();
+    let start = |cluster| KvCommand::Init { cluster }.encode();
     for command in [start(7), put("1"), put("2"), start(7), start(8), start(8), put("3")] {
-        revisions.push(Answer::decode(&apply(command)).expect("an answer").revision);
+        revisions.push(KvResponse::decode(&apply(command)).expect("an answer").revision);
     }
     let far = SKIPPED_BY_NEW_CLUSTER;
     assert_eq!(revisions, [1, 2, 3, 3, far + 3, far + 3, far + 4]);
@@ -348,8 +349,8 @@ fn a_restore_bumps_the_revision_even_without_a_history() {
         let (context, mut state) =
             (Context::new(LogId::new(1, 1)).as_version(version).after_restores(restores), State::new());
         for _ in 0..2 {
-            let response = Kv.apply(&context, &Action::Begin { cluster: 7 }.encode(), &mut state);
-            assert_eq!(Answer::decode(&response).expect("an answer").revision, revision);
+            let response = Kv.apply(&context, &KvCommand::Init { cluster: 7 }.encode(), &mut state);
+            assert_eq!(KvResponse::decode(&response).expect("an answer").revision, revision);
         }
     }
 }
@@ -359,9 +360,9 @@ fn a_restore_bumps_the_revision_even_without_a_history() {
 fn events_and_reads_of_large_values_are_bounded_in_size() {
     let (mut state, megabyte) = (State::new(), Bytes::from(vec![0; 1 << 20]));
     let mut act = |success: Vec<RequestOp>| {
-        let command = Action::Txn(TxnRequest { success, ..TxnRequest::default() }).encode();
+        let command = KvCommand::Txn(TxnRequest { success, ..TxnRequest::default() }).encode();
         let response = Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
-        Answer::decode(&response).expect("an answer").outcome
+        KvResponse::decode(&response).expect("an answer").outcome
     };
     let put = |key: String| {
         Request::Put(PutRequest { key: key.into(), value: megabyte.clone(), ..PutRequest::default() }).into()
@@ -400,8 +401,8 @@ fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
     let delete = DeleteRangeRequest { key: "a".into(), range_end: "b".into(), prev_kv: true };
     let apply = |state: &mut State, command| Kv.apply(&Context::new(LogId::new(1, 1)).as_version(2), &command, state);
     let mut before = State::new();
-    apply(&mut before, Action::Txn(txn(keys.iter().map(|key| put(key, &megabyte)).collect())).encode());
-    apply(&mut before, Action::Txn(txn(vec![put("a00", &Bytes::new())])).encode());
+    apply(&mut before, KvCommand::Txn(txn(keys.iter().map(|key| put(key, &megabyte)).collect())).encode());
+    apply(&mut before, KvCommand::Txn(txn(vec![put("a00", &Bytes::new())])).encode());
     for (what, mut ops) in [
         ("one key", reads("a01", 0)),
         ("an old value", reads("a00", 2)),
@@ -412,7 +413,7 @@ fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
         ops.push(put("last", &Bytes::new()));
         let request = IdempotentCommand {
             key: "k".into(),
-            write: Action::Txn(txn(ops)).encode(),
+            write: KvCommand::Txn(txn(ops)).encode(),
             ..IdempotentCommand::default()
         };
         let mut state = before.clone();
@@ -421,8 +422,8 @@ fn an_oversized_response_is_dropped_and_the_writes_are_applied() {
         let IdempotentResponse::First(response) = send() else { panic!("{what} is not carried out") };
         assert!(response.len() < 100, "{what}: {} bytes", response.len());
         assert_eq!(
-            Answer::decode(&response),
-            Ok(Answer { revision: 4, outcome: Ok(Done::Unanswered { succeeded: true }) })
+            KvResponse::decode(&response),
+            Ok(KvResponse { revision: 4, outcome: Ok(KvOutcome::ResponseTooLarge { succeeded: true }) })
         );
         assert!(matches!(send(), IdempotentResponse::Repeated(CachedResponse { is_cut: true, .. })), "{what}");
         let last = range(&state, &RangeRequest { key: "last".into(), ..RangeRequest::default() });
@@ -436,7 +437,7 @@ fn events_of_one_key_are_found_without_scanning_the_history() {
     let mut state = State::new();
     for n in 0..1_000 {
         let put = Request::Put(PutRequest { key: format!("{}", n % 400).into(), ..PutRequest::default() });
-        let command = Action::Txn(TxnRequest { success: vec![put.into()], ..TxnRequest::default() }).encode();
+        let command = KvCommand::Txn(TxnRequest { success: vec![put.into()], ..TxnRequest::default() }).encode();
         Kv.apply(&Context::new(LogId::new(1, 1)).as_version(1), &command, &mut state);
     }
     let batch = events_in(&state, &KeyRange::Key("0".into()), 1, 1_000).expect("the history");
@@ -449,10 +450,10 @@ fn events_of_one_key_are_found_without_scanning_the_history() {
 fn a_renewed_lease_expires_although_others_did_meanwhile() {
     let mut fixture = Fixture::default();
     let steps = [
-        Step::Act(Action::Grant { id: 1, ttl_s: 1 }),
+        Step::Act(KvCommand::LeaseGrant { id: 1, ttl_s: 1 }),
         Step::Pass(1),
-        Step::Act(Action::Renew { ids: vec![1] }),
-        Step::Act(Action::Grant { id: 2, ttl_s: 2 }),
+        Step::Act(KvCommand::LeaseRenew { ids: vec![1] }),
+        Step::Act(KvCommand::LeaseGrant { id: 2, ttl_s: 2 }),
         Step::Pass(2_000),
     ];
     steps.iter().try_for_each(|step| fixture.step(step, 1)).expect("as the model");

@@ -10,7 +10,7 @@ use quorate_kv::api::{
     PutResponse, RangeRequest, RangeResponse, Request, RequestOp, Response, ResponseHeader, SortOrder, SortTarget,
     TxnRequest, TxnResponse,
 };
-use quorate_kv::{Action, Answer, Done, KeyRange, KvError, Put, TTL_S_MIN};
+use quorate_kv::{KeyRange, KvCommand, KvError, KvOutcome, KvResponse, Put, TTL_S_MIN};
 
 type Keys = BTreeMap<Bytes, KeyValue>;
 
@@ -90,12 +90,12 @@ impl Model {
         self.commit(keys, events);
     }
 
-    pub fn apply(&mut self, action: &Action, time: Duration) -> Answer {
+    pub fn apply(&mut self, action: &KvCommand, time: Duration) -> KvResponse {
         let outcome = self.execute(action, time);
-        Answer { revision: self.revision.unsigned_abs(), outcome }
+        KvResponse { revision: self.revision.unsigned_abs(), outcome }
     }
 
-    fn execute(&mut self, action: &Action, time: Duration) -> Result<Done, KvError> {
+    fn execute(&mut self, action: &KvCommand, time: Duration) -> Result<KvOutcome, KvError> {
         if self.compacted.is_none() {
             let keys = self.now();
             self.revision = self.revision.max(1);
@@ -103,54 +103,58 @@ impl Model {
             self.compacted = Some(self.revision);
         }
         match action {
-            Action::Begin { .. } => Ok(Done::Done),
-            Action::Txn(txn) => self.txn(txn).map(Done::Txn),
-            Action::Compact { revision } => match revision {
+            KvCommand::Init { .. } => Ok(KvOutcome::Empty),
+            KvCommand::Txn(txn) => self.txn(txn).map(KvOutcome::Txn),
+            KvCommand::Compact { revision } => match revision {
                 revision if *revision <= self.compacted.unwrap_or(self.revision) => Err(KvError::Compacted),
                 revision if *revision > self.revision => Err(KvError::FutureRevision),
                 revision => {
                     self.compacted = Some(*revision);
-                    Ok(Done::Done)
+                    Ok(KvOutcome::Empty)
                 }
             },
-            Action::Grant { id, .. } if *id == 0 || self.leases.contains_key(id) => Err(KvError::LeaseExists),
-            Action::Grant { id, ttl_s } => {
+            KvCommand::LeaseGrant { id, .. } if *id == 0 || self.leases.contains_key(id) => Err(KvError::LeaseExists),
+            KvCommand::LeaseGrant { id, ttl_s } => {
                 let ttl_s = (*ttl_s).max(TTL_S_MIN);
                 self.leases.insert(*id, (ttl_s, time + Duration::from_secs(ttl_s.unsigned_abs())));
-                Ok(Done::Ttls(vec![ttl_s]))
+                Ok(KvOutcome::Ttls(vec![ttl_s]))
             }
-            Action::Renew { ids } => {
+            KvCommand::LeaseRenew { ids } => {
                 let ttls = ids.iter().map(|id| {
                     let Some((ttl_s, expires)) = self.leases.get_mut(id) else { return 0 };
                     *expires = time + Duration::from_secs(ttl_s.unsigned_abs());
                     *ttl_s
                 });
-                Ok(Done::Ttls(ttls.collect()))
+                Ok(KvOutcome::Ttls(ttls.collect()))
             }
-            Action::Revoke { id } => {
+            KvCommand::LeaseRevoke { id } => {
                 self.leases.contains_key(id).then_some(()).ok_or(KvError::LeaseNotFound)?;
                 self.revoke(*id);
-                Ok(Done::Done)
+                Ok(KvOutcome::Empty)
             }
-            Action::Put(put) => self.put_if(put.clone(), time),
+            KvCommand::Put(put) => self.put_if(put.clone(), time),
             _ => unreachable!("the test makes no other"),
         }
     }
 
-    fn put_if(&mut self, Put { key, value, condition, lease, ttl_s }: Put, time: Duration) -> Result<Done, KvError> {
+    fn put_if(
+        &mut self,
+        Put { key, value, condition, lease, ttl_s }: Put,
+        time: Duration,
+    ) -> Result<KvOutcome, KvError> {
         let (mut keys, mut events) = (self.now(), Vec::new());
         let mod_revision = keys.get(&key).map(|kv| kv.mod_revision.unsigned_abs());
         if condition.is_some_and(|condition| !condition.holds(mod_revision)) {
-            return Ok(Done::Missed { mod_revision });
+            return Ok(KvOutcome::ConditionFailed { mod_revision });
         }
         if ttl_s != 0 {
-            self.execute(&Action::Grant { id: lease, ttl_s }, time)?;
+            self.execute(&KvCommand::LeaseGrant { id: lease, ttl_s }, time)?;
         }
         (lease == 0 || self.leases.contains_key(&lease)).then_some(()).ok_or(KvError::LeaseNotFound)?;
         self.put(&mut keys, &mut events, &PutRequest { key: key.clone(), value, lease, ..PutRequest::default() });
         let (create_revision, version) = (keys[&key].create_revision.unsigned_abs(), keys[&key].version.unsigned_abs());
         self.commit(keys, events);
-        Ok(Done::Put { create_revision, version })
+        Ok(KvOutcome::Put { create_revision, version })
     }
 
     fn revoke(&mut self, id: i64) {

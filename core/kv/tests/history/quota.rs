@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use quorate_core::{Context, LogId, StateMachine};
 use quorate_kv::api::{DeleteRangeRequest, PutRequest, Request, TxnRequest};
 use quorate_kv::{
-    Action, Alarm, Answer, BOUNDED, Kv, KvError, MemberRegistry, Settings, check_readable, hash, revision, usage,
+    Alarm, BOUNDED, Kv, KvCommand, KvError, KvResponse, MemberRegistry, Settings, check_readable, hash, revision, usage,
 };
 
 /// A state, and the version of its machine.
@@ -24,8 +24,11 @@ fn context(version: u32) -> Context {
 }
 
 impl Store {
-    fn execute(&mut self, action: Action) -> Result<(), KvError> {
-        Answer::decode(&Kv.apply(&context(self.1), &action.encode(), &mut self.0)).expect("an answer").outcome.map(drop)
+    fn execute(&mut self, action: KvCommand) -> Result<(), KvError> {
+        KvResponse::decode(&Kv.apply(&context(self.1), &action.encode(), &mut self.0))
+            .expect("an answer")
+            .outcome
+            .map(drop)
     }
 
     /// Puts so many bytes, or deletes.
@@ -35,11 +38,11 @@ impl Store {
             Some(len) => Request::Put(PutRequest { key, value: vec![0; len].into(), ..PutRequest::default() }),
             None => Request::DeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }),
         };
-        self.execute(Action::Txn(TxnRequest { success: vec![request.into()], ..TxnRequest::default() }))
+        self.execute(KvCommand::Txn(TxnRequest { success: vec![request.into()], ..TxnRequest::default() }))
     }
 
     fn compact(&mut self) -> Result<(), KvError> {
-        self.execute(Action::Compact { revision: revision(&self.0).cast_signed() })
+        self.execute(KvCommand::Compact { revision: revision(&self.0).cast_signed() })
     }
 
     fn remove_old_rows(&mut self) {
@@ -50,12 +53,12 @@ impl Store {
 #[test]
 fn a_full_store_accepts_puts_again_after_a_delete_and_a_compaction() {
     let mut store = Store::default();
-    store.execute(Action::Configure(Settings::new(1_000, 128))).expect("settings");
+    store.execute(KvCommand::SetLimits(Settings::new(1_000, 128))).expect("settings");
     for key in [1, 2] {
         store.change(key, Some(600)).expect("it was not full before");
     }
     assert_eq!(store.change(3, Some(1)), Err(KvError::NoSpace));
-    assert_eq!(store.execute(Action::Grant { id: 1, ttl_s: 5 }), Err(KvError::NoSpace));
+    assert_eq!(store.execute(KvCommand::LeaseGrant { id: 1, ttl_s: 5 }), Err(KvError::NoSpace));
     store.change(1, None).expect("deletions go on");
     assert_eq!(store.change(3, Some(1)), Err(KvError::NoSpace), "the history has the value");
     store.compact().expect("compactions go on");
@@ -66,26 +69,26 @@ fn a_full_store_accepts_puts_again_after_a_delete_and_a_compaction() {
 #[test]
 fn an_alarm_lasts_until_the_next_registry_version_or_a_restore() {
     let registry = |edition, kind| {
-        Action::Enrol(MemberRegistry { edition, alarms: vec![Alarm { member: 1, kind }], seats: vec![] })
+        KvCommand::SetMembers(MemberRegistry { edition, alarms: vec![Alarm { member: 1, kind }], seats: vec![] })
     };
     let mut store = Store::default();
-    store.execute(Action::Begin { cluster: 1 }).expect("it begins");
+    store.execute(KvCommand::Init { cluster: 1 }).expect("it begins");
     store.execute(registry(1, Alarm::NO_SPACE)).expect("the first edition");
     assert_eq!((store.change(1, Some(1)), store.change(1, None)), (Err(KvError::NoSpace), Ok(())));
     assert_eq!(store.execute(registry(1, Alarm::CORRUPT)), Err(KvError::Outdated));
     store.execute(registry(2, Alarm::CORRUPT)).expect("the next edition");
     assert_eq!((store.change(1, None), check_readable(&store.0)), (Err(KvError::Corrupt), Err(KvError::Corrupt)));
-    store.execute(Action::Begin { cluster: 2 }).expect("it was restored");
+    store.execute(KvCommand::Init { cluster: 2 }).expect("it was restored");
     assert_eq!((store.change(1, Some(1)), MemberRegistry::read(&store.0)), (Ok(()), MemberRegistry::default()));
 }
 
 #[test]
 fn version_1_ignores_the_features_of_version_2() {
     let mut store = Store::default();
-    Kv.apply(&context(1), &Action::Configure(Settings::default()).encode(), &mut store.0);
+    Kv.apply(&context(1), &KvCommand::SetLimits(Settings::default()).encode(), &mut store.0);
     assert!(store.0.is_empty());
-    let response = Kv.apply(&context(1), &Action::Compact { revision: 1 }.encode(), &mut store.0);
-    assert_eq!(Answer::decode(&response).expect("an answer").outcome, Err(KvError::Compacted));
+    let response = Kv.apply(&context(1), &KvCommand::Compact { revision: 1 }.encode(), &mut store.0);
+    assert_eq!(KvResponse::decode(&response).expect("an answer").outcome, Err(KvError::Compacted));
     assert_eq!((store.compact(), store.compact()), (Ok(()), Err(KvError::Compacted)));
 }
 
@@ -98,9 +101,9 @@ proptest! {
         counts_from in 0usize..80,
         version in prop::sample::select(vec![2, BOUNDED]),
     ) {
-        let configure = Action::Configure(Settings::default());
+        let configure = KvCommand::SetLimits(Settings::default());
         let (mut store, mut lens) = (Store(BTreeMap::new(), version), BTreeMap::new());
-        store.execute(Action::Begin { cluster: 1 }).expect("it begins");
+        store.execute(KvCommand::Init { cluster: 1 }).expect("it begins");
         let mut hashes = BTreeMap::new();
         for (at, (key, len, compacts)) in steps.into_iter().enumerate() {
             store.change(key, len).expect("there is no quota");

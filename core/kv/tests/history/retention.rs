@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::{Context, LogId, StateMachine};
-use quorate_kv::{Action, BOUNDED, Command, Document, Kv, Retention, compacted, revision};
+use quorate_kv::{BOUNDED, Command, Document, Kv, KvCommand, Retention, compacted, revision};
 
 type State = BTreeMap<Bytes, Bytes>;
 
@@ -23,7 +23,7 @@ impl Store {
     fn new(retention: Retention, version: u32) -> Self {
         let mut store =
             Self { state: State::new(), version, index: 0, now: Duration::from_secs(5), revisions: Vec::new() };
-        store.apply(&Action::Retain(retention).encode());
+        store.apply(&KvCommand::SetRetention(retention).encode());
         store
     }
 
@@ -107,18 +107,18 @@ fn retention_defaults_to_one_hour_and_is_configurable() {
     }
     let oldest = compacted(&store.state);
     assert!((36..=42).contains(&oldest), "{oldest}");
-    store.apply(&Action::Retain(Retention::UNLIMITED).encode());
+    store.apply(&KvCommand::SetRetention(Retention::UNLIMITED).encode());
     store.pass(Duration::from_secs(1_000_000));
     store.put(10);
     assert_eq!(compacted(&store.state), oldest);
-    store.apply(&Action::Retain(Retention { seconds: 60, bytes: 0 }).encode());
+    store.apply(&KvCommand::SetRetention(Retention { seconds: 60, bytes: 0 }).encode());
     store.pass(Duration::ZERO);
     store.pass(Duration::from_secs(60));
     assert_eq!(compacted(&store.state), revision(&store.state));
 }
 
 mod of_version_4 {
-    use quorate_kv::{Action, BOUNDED, Retention, Settings, compacted, compacted_for_size};
+    use quorate_kv::{BOUNDED, KvCommand, Retention, Settings, compacted, compacted_for_size};
 
     use crate::store::{CountingState, Store, put};
 
@@ -128,12 +128,12 @@ mod of_version_4 {
     fn default_size_limit_follows_volume_and_quota_until_it_is_set() {
         let mut store = Store { state: CountingState::default(), version: BOUNDED, now: Default::default() };
         for (action, bytes) in [
-            (Action::NoteVolume { bytes: 80 * GIB }, 10 * GIB),
-            (Action::NoteVolume { bytes: 8 * GIB }, 10 * GIB),
-            (Action::Configure(Settings::new(16 * GIB, 128)), 4 * GIB),
-            (Action::Configure(Settings::new(GIB, 128)), GIB),
-            (Action::Configure(Settings::new(0, 128)), 10 * GIB),
-            (Action::Retain(Retention { seconds: 1, bytes: 5 }), 5),
+            (KvCommand::SetVolumeSize { bytes: 80 * GIB }, 10 * GIB),
+            (KvCommand::SetVolumeSize { bytes: 8 * GIB }, 10 * GIB),
+            (KvCommand::SetLimits(Settings::new(16 * GIB, 128)), 4 * GIB),
+            (KvCommand::SetLimits(Settings::new(GIB, 128)), GIB),
+            (KvCommand::SetLimits(Settings::new(0, 128)), 10 * GIB),
+            (KvCommand::SetRetention(Retention { seconds: 1, bytes: 5 }), 5),
         ] {
             store.execute(action.clone()).expect("it is applied");
             assert_eq!(Retention::read(&store.state.rows).bytes, bytes, "after {action:?}");
@@ -144,14 +144,14 @@ mod of_version_4 {
     fn an_existing_history_keeps_its_limit() {
         let mut store = Store { state: CountingState::default(), version: BOUNDED, now: Default::default() };
         store.write([put("a", 1)]);
-        store.execute(Action::NoteVolume { bytes: 80 * GIB }).expect("it is applied");
+        store.execute(KvCommand::SetVolumeSize { bytes: 80 * GIB }).expect("it is applied");
         assert_eq!(Retention::read(&store.state.rows), Retention::default());
     }
 
     #[test]
     fn size_limit_applies_without_ticks_and_reports_its_compaction() {
         let mut store = Store::new(BOUNDED);
-        store.execute(Action::Retain(Retention { seconds: 10, bytes: 10_000 })).expect("a retention");
+        store.execute(KvCommand::SetRetention(Retention { seconds: 10, bytes: 10_000 })).expect("a retention");
         store.write([put("a", 1_000)]);
         store.pass(1);
         store.write([put("a", 1_000)]);

@@ -11,7 +11,7 @@ use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, Request, Txn
 use quorate_kv::auth::{
     AuthCommand, AuthResponse, Caller, Password, Permission, PermissionError, Proof, RolePermission, UserRole,
 };
-use quorate_kv::{Action, Answer, Done, Kv, KvError, Retention, Settings, revision};
+use quorate_kv::{Kv, KvCommand, KvError, KvOutcome, KvResponse, Retention, Settings, revision};
 
 /// As in a node, a scan also passes over the rows that were removed.
 #[derive(Clone, Default)]
@@ -87,13 +87,13 @@ impl Store {
     /// At revision 1. It counts its bytes, and keeps its whole history.
     pub fn new(version: u32) -> Self {
         let mut store = Self::without_settings(version);
-        store.execute(Action::Configure(Settings::new(0, OPS_MAX))).expect("settings");
+        store.execute(KvCommand::SetLimits(Settings::new(0, OPS_MAX))).expect("settings");
         store
     }
 
     pub fn without_settings(version: u32) -> Self {
         let mut store = Self { state: CountingState::default(), version, now: Duration::ZERO };
-        store.execute(Action::Retain(Retention::UNLIMITED)).expect("a retention");
+        store.execute(KvCommand::SetRetention(Retention::UNLIMITED)).expect("a retention");
         store
     }
 
@@ -102,22 +102,22 @@ impl Store {
         PermissionError::from_response(&response).map_or(Ok(response), Err)
     }
 
-    pub fn execute(&mut self, action: Action) -> Result<Done, KvError> {
+    pub fn execute(&mut self, action: KvCommand) -> Result<KvOutcome, KvError> {
         let response = self.apply(&Caller::Node, action.encode()).expect("a node has all permissions");
-        Answer::decode(&response).expect("a response").outcome
+        KvResponse::decode(&response).expect("a response").outcome
     }
 
     pub fn write(&mut self, requests: impl IntoIterator<Item = Request>) {
-        self.execute(Action::Txn(txn(requests))).expect("the transaction is applied");
+        self.execute(KvCommand::Txn(txn(requests))).expect("the transaction is applied");
     }
 
     /// A write that changes nothing, and so only makes a step of the compaction.
     pub fn write_nothing(&mut self) {
-        self.execute(Action::Renew { ids: Vec::new() }).expect("a renewal");
+        self.execute(KvCommand::LeaseRenew { ids: Vec::new() }).expect("a renewal");
     }
 
     pub fn limit_work(&mut self, work_max: Work) {
-        self.execute(Action::Configure(Settings::new(0, OPS_MAX).with_work_max(work_max))).expect("settings");
+        self.execute(KvCommand::SetLimits(Settings::new(0, OPS_MAX).with_work_max(work_max))).expect("settings");
     }
 
     pub fn revision(&self) -> i64 {

@@ -10,7 +10,7 @@ use super::messages::{
     ProclaimRequest, ResignRequest, UnlockRequest,
 };
 use super::routes::GrpcRoutes;
-use crate::service::{Authz, ElectionObserver, LockKey, ServiceError};
+use crate::service::{Authz, ElectionObserver, Idempotency, LockKey, ServiceError};
 
 pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     routes
@@ -21,7 +21,8 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
             Ok(LockResponse { header: Some(header), key: lock_key.key })
         })
         .unary("Unlock", &["lock/unlock"], Authz::Permission, |store, UnlockRequest { key }| async move {
-            let deleted = store.delete_range(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }).await?;
+            let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
+            let deleted = store.delete_range(request, Idempotency::NONE).await?;
             Ok(HeaderOnly { header: deleted.header })
         })
         .service("v3electionpb.Election")

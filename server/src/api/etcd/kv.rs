@@ -2,14 +2,15 @@
 
 use futures_util::{TryStreamExt, stream};
 use quorate::inside::Platform;
-use quorate_kv::api::RangeRequest;
+use quorate_kv::api::{PutRequest, PutResponse, RangeRequest};
+use quorate_kv::{KvOutcome, PutCommand};
 use tonic::Status;
 
 use super::messages::{CompactionRequest, HeaderOnly, RangeStreamResponse};
 use super::method::{UnaryResponse, WireFormat};
 use super::routes::{GrpcRoutes, IntoUnary};
 use crate::service::memory::Reserved;
-use crate::service::{Authz, RangeOutput, RootCheck};
+use crate::service::{Authz, Error, Executed, Idempotency, RangeOutput, RootCheck};
 
 impl IntoUnary for RangeOutput {
     async fn respond<P: Platform>(self, format: WireFormat) -> Result<UnaryResponse, Status> {
@@ -45,9 +46,13 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
             let chunks = stream::once(chunks).try_flatten().err_into();
             chunks.map_ok(move |Reserved { value, memory }| Reserved { value: wrap(value), memory })
         })
-        .unary("Put", &["kv/put"], Authz::Permission, |store, request| async move { store.put(request).await })
+        .unary("Put", &["kv/put"], Authz::Permission, |store, request: PutRequest| async move {
+            let Executed { revision, outcome, .. } = store.put(PutCommand::from(request), Idempotency::NONE).await?;
+            let KvOutcome::Put { prev_kv, .. } = outcome else { return Err(Error::unexpected_response()) };
+            Ok(PutResponse { header: Some(store.header(revision)), prev_kv })
+        })
         .unary("DeleteRange", &["kv/deleterange"], Authz::Permission, |store, request| async move {
-            store.delete_range(request).await
+            store.delete_range(request, Idempotency::NONE).await
         })
         .unary("Txn", &["kv/txn"], Authz::Permission, |store, request| async move { store.txn_reserved(request).await })
         .unary(

@@ -12,7 +12,7 @@ use super::messages::{
 use super::method::{CallMetadata, MessageStream};
 use super::routes::GrpcRoutes;
 use crate::service::memory::Reserved;
-use crate::service::{Authz, Error, LeaseDetails, Store};
+use crate::service::{Authz, Error, Idempotency, LeaseDetails, Store};
 
 /// So many renewals become one write at most.
 const RENEWAL_BATCH_MAX: usize = 1_000;
@@ -21,14 +21,16 @@ pub(super) fn add<P: Platform>(routes: GrpcRoutes<P>) -> GrpcRoutes<P> {
     routes
         .service("etcdserverpb.Lease")
         .unary("LeaseGrant", &["lease/grant"], Authz::Permission, |store, LeaseGrantRequest { ttl, id }| async move {
-            let (header, id, ttl) = store.grant(id, ttl).await?;
-            Ok(LeaseGrantResponse { header: Some(header), id, ttl, error: String::new() })
+            let (revision, id, ttl) = store.grant(id, ttl, Idempotency::NONE).await?;
+            Ok(LeaseGrantResponse { header: Some(store.header(revision)), id, ttl, error: String::new() })
         })
         .unary(
             "LeaseRevoke",
             &["lease/revoke", "kv/lease/revoke"],
             Authz::Permission,
-            |store, LeaseId { id }| async move { Ok(HeaderOnly { header: Some(store.revoke(id).await?) }) },
+            |store, LeaseId { id }| async move {
+                Ok(HeaderOnly { header: Some(store.header(store.revoke(id, Idempotency::NONE).await?)) })
+            },
         )
         .unary("LeaseLeases", &["lease/leases", "kv/lease/leases"], Authz::Permission, |store, Empty {}| async move {
             let listed = |(header, ids): (_, Vec<_>)| LeaseLeasesResponse {
@@ -84,6 +86,7 @@ fn keep_alive<P: Platform>(
 }
 
 async fn renew<P: Platform>(store: &Store<P>, ids: Vec<i64>) -> Result<Vec<LeaseKeepAliveResponse>, Error> {
-    let (header, ttls) = store.renew(ids.clone()).await?;
-    Ok(ids.into_iter().zip(ttls).map(|(id, ttl)| LeaseKeepAliveResponse { header: Some(header), id, ttl }).collect())
+    let (revision, ttls) = store.renew(ids.clone(), Idempotency::NONE).await?;
+    let header = Some(store.header(revision));
+    Ok(ids.into_iter().zip(ttls).map(|(id, ttl)| LeaseKeepAliveResponse { header, id, ttl }).collect())
 }

@@ -62,6 +62,7 @@ fn kv_code(error: KvError) -> Code {
         KvError::LeaseExists => Code::FailedPrecondition,
         KvError::NoSpace => Code::ResourceExhausted,
         KvError::Corrupt => Code::DataLoss,
+        KvError::InvalidCommand => Code::Internal,
         KvError::Outdated => Code::Unavailable,
         _ => Code::InvalidArgument,
     }

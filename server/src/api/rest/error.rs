@@ -76,6 +76,7 @@ impl From<KvError> for Problem {
                 Kind::TooLarge,
                 "the transaction reads more than 16 MiB; give its reads a limit, or read in another request",
             ),
+            KvError::InvalidCommand => Self::new(Kind::Internal, error.to_string()),
             KvError::TooMuchWork => Self::new(Kind::TooLarge, error.to_string()),
             KvError::TooManyOps => invalid(
                 "the transaction has too many conditions or operations; split it, or raise txn_ops_max with PUT /cluster/limits",

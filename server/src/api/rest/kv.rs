@@ -17,8 +17,8 @@ use bytes::Bytes;
 use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_core::ClusterId;
-use quorate_kv::api::{DeleteRangeRequest, KeyValue};
-use quorate_kv::{self as kv, Command, Condition, Document, KeyRange, KvError, Put, StoredValue};
+use quorate_kv::api::{DeleteRangeRequest, KeyValue, PutRequest};
+use quorate_kv::{self as kv, Condition, Document, KeyRange, KvCommand, KvError, KvOutcome, PutCommand, StoredValue};
 use serde::Serialize;
 use serde_json::json;
 
@@ -27,12 +27,11 @@ use super::body::{check_whole, is_raw, read_body};
 use super::headers::{set_header, with_read_headers};
 use super::query::QueryParams;
 use super::response::{document, json};
-use super::store::unexpected;
 use super::write::RestWrite;
 use super::{item, precondition, store};
 use crate::api::etag;
 use crate::api::problem::{Kind, Problem};
-use crate::service::{Error, Idempotency};
+use crate::service::{Error, Executed, Idempotency};
 use crate::util::percent;
 
 /// Answer to a `PUT`.
@@ -116,14 +115,15 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Req
 
 pub(crate) async fn put<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    let put = parse_put(&head, &api).await.map_err(Problem::for_write)?;
+    let mut put = parse_put(&head, &api).await.map_err(Problem::for_write)?;
     let is_raw = is_raw(&head.headers);
     let write = RestWrite::new(head, read_body(body, api.limits.value_bytes_max).await?)?;
-    write.respond(put_value(&api, Put { value: write.body.clone(), ..put }, is_raw, &write.idempotency).await)
+    (put.request.value, put.with_version) = (write.body.clone(), true);
+    write.respond(put_value(&api, put, is_raw, &write.idempotency).await)
 }
 
 /// What the head of a `PUT` says: all but the value.
-async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<Put, Problem> {
+async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<PutCommand, Problem> {
     let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
     let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
     if ttl_s != 0 && lease != 0 {
@@ -132,7 +132,9 @@ async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<Put, P
     let key = path_key(&head.uri)?;
     check_whole(&head.headers)?;
     let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
-    Ok(Put { key, value: Bytes::new(), condition: precondition::of_write(&head.headers, cluster)?, lease, ttl_s })
+    let mut put = PutCommand::from(PutRequest { key, lease, ..PutRequest::default() });
+    (put.condition, put.ttl_s) = (precondition::of_write(&head.headers, cluster)?, ttl_s);
+    Ok(put)
 }
 
 const NOT_JSON_HINT: &str =
@@ -140,29 +142,22 @@ const NOT_JSON_HINT: &str =
 
 async fn put_value<P: Platform>(
     api: &RestApi<P>,
-    put: Put,
+    mut put: PutCommand,
     is_raw: bool,
     idempotency: &Idempotency,
 ) -> Result<Response, Problem> {
-    let document = match Document::parse(&put.value) {
-        parsed if is_raw => parsed.ok().filter(|document| document.bytes().len() == put.value.len()),
-        parsed => Some(parsed.map_err(|error| Problem::not_json(&error, Some(NOT_JSON_HINT)))?),
-    };
-    let (kv::Response { revision, outcome }, lease) = match document {
-        // A command needs no history, and every member knows it.
-        Some(document) if put.lease == 0 && put.ttl_s == 0 => (
-            api.store.command(&Command::Put { key: put.key, document, condition: put.condition }, idempotency).await?,
-            0,
-        ),
-        _ => {
-            let (lease, value) = (put.lease, document.map_or(put.value, Document::into_bytes));
-            Box::pin(api.store.put_if(Put { value, ..put }, idempotency)).await.map_err(|error| match error {
-                Error::Kv(KvError::LeaseNotFound) => Problem::lease_not_found(lease),
-                error => error.into(),
-            })?
-        }
-    };
-    let kv::Outcome::Put { create_revision, version } = outcome else {
+    match Document::parse(&put.request.value) {
+        Ok(document) if is_raw => put.is_document = document.bytes().len() == put.request.value.len(),
+        Ok(document) => (put.request.value, put.is_document) = (document.into_bytes(), true),
+        Err(_) if is_raw => {}
+        Err(error) => return Err(Problem::not_json(&error, Some(NOT_JSON_HINT))),
+    }
+    let named = put.request.lease;
+    let Executed { revision, outcome, lease } = api.store.put(put, idempotency).await.map_err(|error| match error {
+        Error::Kv(KvError::LeaseNotFound) => Problem::lease_not_found(named),
+        error => error.into(),
+    })?;
+    let KvOutcome::Put { create_revision, version, .. } = outcome else {
         return Err(outcome_problem(revision, outcome, api.node.cluster_id()));
     };
     let lease = (lease != 0).then(|| item::lease_text(lease));
@@ -175,18 +170,18 @@ pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: 
     let (head, _) = request.into_parts();
     let command = parse_delete(&head, &api).await.map_err(Problem::for_write)?;
     let write = RestWrite::new(head, Bytes::new())?;
-    let done = api.store.command(&command, &write.idempotency).await.map_err(Problem::from);
-    write.respond(done.and_then(|kv::Response { revision, outcome }| match outcome {
-        kv::Outcome::Delete { deleted } => Ok(json(&DeleteJson { revision, deleted })),
+    let done = api.store.execute(&command, &write.idempotency).await.map_err(Problem::from);
+    write.respond(done.and_then(|Executed { revision, outcome, .. }| match outcome {
+        KvOutcome::Delete { deleted } => Ok(json(&DeleteJson { revision, deleted })),
         other => Err(outcome_problem(revision, other, api.node.cluster_id())),
     }))
 }
 
-async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<Command, Problem> {
+async fn parse_delete<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<KvCommand, Problem> {
     QueryParams::parse(&head.uri, &[])?;
     let key = path_key(&head.uri)?;
     let cluster = store::cluster(&api.node, Consistency::Linearizable).await?;
-    Ok(Command::Delete { key, condition: precondition::of_write(&head.headers, cluster)? })
+    Ok(KvCommand::Delete { key, condition: precondition::of_write(&head.headers, cluster)? })
 }
 
 /// `DELETE /kv?prefix=`
@@ -206,17 +201,15 @@ async fn delete_prefix<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Resu
         return Err(Problem::new(Kind::InvalidQuery, detail));
     }
     let (key, range_end) = item::prefix_bounds(&prefix);
-    let done = api
-        .store
-        .delete_range_idempotent(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.idempotency)
-        .await?;
+    let done =
+        api.store.delete_range(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.idempotency).await?;
     Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "count": done.deleted })))
 }
 
-fn outcome_problem(revision: u64, outcome: kv::Outcome, cluster: ClusterId) -> Problem {
+fn outcome_problem(revision: u64, outcome: KvOutcome, cluster: ClusterId) -> Problem {
     match outcome {
-        kv::Outcome::Missed { mod_revision } => Problem::precondition_failed(revision, mod_revision, cluster),
-        other => unexpected(other),
+        KvOutcome::ConditionFailed { mod_revision } => Problem::precondition_failed(revision, mod_revision, cluster),
+        _ => Error::unexpected_response().into(),
     }
 }
 

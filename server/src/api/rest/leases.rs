@@ -46,7 +46,7 @@ pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: R
     let write = read_write(request).await?;
     let granted = async {
         let LeaseGrantBody { ttl } = write.json(r#"{"ttl": 60}, in seconds"#)?;
-        let (_, id, ttl) = api.store.grant_idempotent(0, checked_ttl(ttl)?, &write.idempotency).await?;
+        let (_, id, ttl) = api.store.grant(0, checked_ttl(ttl)?, &write.idempotency).await?;
         Ok(json(&json!({ "id": lease_text(id), "ttl": ttl })))
     };
     write.respond(granted.await)
@@ -85,7 +85,7 @@ pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: R
             let detail = "a renewal has no body: a lease keeps the ttl that it was made with";
             return Err(Problem::new(Kind::InvalidRequest, detail));
         }
-        match api.store.renew_idempotent(vec![id], &write.idempotency).await?.1[..] {
+        match api.store.renew(vec![id], &write.idempotency).await?.1[..] {
             [ttl] if ttl > 0 => Ok(json(&json!({ "id": lease_text(id), "ttl": ttl }))),
             _ => Err(Problem::lease_not_found(id)),
         }
@@ -97,9 +97,8 @@ pub(crate) async fn revoke<P: Platform>(State(api): State<RestApi<P>>, request: 
     let write = read_write(request).await?;
     let revoked = async {
         let id = path_id(&write.uri)?;
-        let header =
-            api.store.revoke_idempotent(id, &write.idempotency).await.map_err(|error| lease_problem(id, error))?;
-        Ok(json(&json!({ "revision": header.revision })))
+        let revision = api.store.revoke(id, &write.idempotency).await.map_err(|error| lease_problem(id, error))?;
+        Ok(json(&json!({ "revision": revision })))
     };
     write.respond(revoked.await)
 }

@@ -3,10 +3,9 @@
 use quorate::inside::Platform;
 use quorate::{Consistency, Node, StateRef, View};
 use quorate_core::ClusterId;
-use quorate_kv::{self as kv, Command, KEY_BYTES_MAX};
+use quorate_kv::KEY_BYTES_MAX;
 
-use crate::api::problem::{Kind, Outcome, Problem};
-use crate::service::{Idempotency, Store};
+use crate::api::problem::{Kind, Problem};
 
 /// Checks that a key is not empty and not too long.
 pub(crate) fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
@@ -26,23 +25,6 @@ pub(crate) async fn cluster<P: Platform>(node: &Node<P>, consistency: Consistenc
         node.read(consistency).await?;
     }
     Ok(node.cluster_id())
-}
-
-/// Returns the answer of the state machine, once the command is committed and applied.
-pub(crate) async fn write<P: Platform>(store: &Store<P>, command: &Command) -> Result<kv::Response, Problem> {
-    store.command(command, &Idempotency::default()).await.map_err(|error| Problem::from(error).for_write())
-}
-
-/// The state machine refused the command, or its answer is of another kind. Unless a quota or an alarm is why, this version and the one that
-/// applied the command disagree about the format.
-pub(crate) fn unexpected(outcome: kv::Outcome) -> Problem {
-    match outcome {
-        kv::Outcome::Invalid { reason } if reason == kv::KvError::NoSpace.to_string() => {
-            Problem::from(kv::KvError::NoSpace).for_write()
-        }
-        kv::Outcome::Invalid { reason } => Problem::new(Kind::Internal, reason).with_outcome(Outcome::NotApplied),
-        other => Problem::new(Kind::Internal, format!("unexpected answer {other:?}")).with_outcome(Outcome::Unknown),
-    }
 }
 
 /// The result of `query` on the state. A node that has received nothing from a cluster returns an error, not an empty store.

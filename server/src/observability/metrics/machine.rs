@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate::{Bytes, Context, StateMachine, StateMut, StateRef};
 use quorate_kv::api::{Request, Response, TxnResponse};
 use quorate_kv::auth::Caller;
-use quorate_kv::{Action, Answer, Done, IdempotentCommand, IdempotentResponse, Kv, Outcome};
+use quorate_kv::{IdempotentCommand, Kv, KvCommand, KvOutcome, KvResponse};
 
 use super::page::MetricsPage;
 
@@ -63,23 +63,14 @@ impl CountingKv {
     }
 
     fn count(&self, command: &Bytes, response: &Bytes) {
-        let counter = match Answer::decode(response) {
-            Ok(Answer { outcome: Ok(Done::Txn(txn)), .. }) => (self.count_each(&txn) > 1).then_some(&self.txns),
-            Ok(Answer { outcome: Ok(Done::Unanswered { succeeded }), .. }) => {
+        let counter = match KvResponse::of_applied(response).and_then(|response| response.outcome.ok()) {
+            Some(KvOutcome::Put { .. }) => Some(&self.puts),
+            Some(KvOutcome::Delete { .. }) => Some(&self.deletes),
+            Some(KvOutcome::Txn(txn)) => (self.count_each(&txn) > 1).then_some(&self.txns),
+            Some(KvOutcome::ResponseTooLarge { succeeded }) => {
                 self.count_requested(command, succeeded).is_some_and(|ops| ops > 1).then_some(&self.txns)
             }
-            Ok(Answer { outcome: Ok(Done::Put { .. }), .. }) => Some(&self.puts),
-            Ok(_) => None,
-            // The answer to a command of the REST API.
-            Err(_) => match quorate_kv::Response::decode(response).map(|response| response.outcome) {
-                Ok(Outcome::Put { .. }) => Some(&self.puts),
-                Ok(Outcome::Delete { .. }) => Some(&self.deletes),
-                Ok(_) => None,
-                Err(_) => match IdempotentResponse::from_response(response) {
-                    Ok(IdempotentResponse::First(response)) => return self.count(command, &response),
-                    _ => None,
-                },
-            },
+            _ => None,
         };
         if let Some(counter) = counter {
             counter.fetch_add(1, Relaxed);
@@ -105,7 +96,7 @@ impl CountingKv {
     fn count_requested(&self, command: &Bytes, succeeded: bool) -> Option<usize> {
         let (_, command) = Caller::of(command).ok()?;
         let write = IdempotentCommand::from_command(&command).map_or(command, |idempotency| idempotency.write);
-        let Action::Txn(txn) = Action::decode(&write).ok()? else { return None };
+        let KvCommand::Txn(txn) = KvCommand::decode(&write).ok()? else { return None };
         let ops = if succeeded { &txn.success } else { &txn.failure };
         for request in ops.iter().filter_map(|op| op.request.as_ref()) {
             let counter = match request {
@@ -123,7 +114,7 @@ impl CountingKv {
 #[cfg(test)]
 mod tests {
     use quorate::{Node, NodeConfig};
-    use quorate_kv::Put;
+    use quorate_kv::IdempotentResponse;
     use quorate_kv::api::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
     use super::*;
@@ -143,7 +134,7 @@ mod tests {
         };
         let nested = Request::Txn(txn(vec![put(0), delete, range.clone()]));
         for (op, expected) in [(put(0), [1, 0, 0, 0]), (put(7), [1, 0, 0, 0]), (nested, [2, 1, 1, 1])] {
-            node.write(Action::Txn(txn(vec![op])).encode()).await.expect("it is applied");
+            node.write(KvCommand::Txn(txn(vec![op])).encode()).await.expect("it is applied");
             let counts = [&machine.puts, &machine.deletes, &machine.ranges, &machine.txns];
             assert_eq!(counts.map(|count| count.load(Relaxed)), expected);
         }
@@ -155,8 +146,9 @@ mod tests {
         let put = RequestOp::from(Request::Put(PutRequest { key: "a".into(), ..PutRequest::default() }));
         let range = RequestOp::from(Request::Range(RangeRequest { key: "a".into(), ..RangeRequest::default() }));
         let txn = TxnRequest { success: vec![put, range.clone()], failure: vec![range], ..TxnRequest::default() };
-        let write = Action::Txn(txn).encode();
-        let response = |succeeded| Answer { revision: 2, outcome: Ok(Done::Unanswered { succeeded }) }.encode();
+        let write = KvCommand::Txn(txn).encode();
+        let response =
+            |succeeded| KvResponse { revision: 2, outcome: Ok(KvOutcome::ResponseTooLarge { succeeded }) }.encode();
         let idempotent = IdempotentCommand { key: "name".into(), write: write.clone(), ..IdempotentCommand::default() }
             .into_command();
         for (command, response, expected) in [
@@ -174,7 +166,8 @@ mod tests {
         let machine = std::sync::Arc::new(CountingKv::default());
         let node = Node::start(NodeConfig::in_memory("n1"), machine.clone()).await.expect("it starts");
         node.ready().await.expect("it leads");
-        let put = Action::Put(Put { key: "a".into(), value: "x".into(), condition: None, lease: 0, ttl_s: 0 }).encode();
+        let put =
+            KvCommand::Put(PutRequest { key: "a".into(), value: "x".into(), ..PutRequest::default() }.into()).encode();
         let idempotent =
             IdempotentCommand { key: "name".into(), write: put.clone(), ..IdempotentCommand::default() }.into_command();
         for (command, expected) in [(put, 1), (idempotent.clone(), 2), (idempotent, 2)] {

@@ -6,7 +6,7 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Consistency, SnapshotParts};
-use quorate_kv::{Action, LastBackup};
+use quorate_kv::{KvCommand, LastBackup};
 
 use crate::service::{Error, Idempotency, Store};
 
@@ -63,7 +63,7 @@ impl<P: Platform> BackupRecorder<P> {
         let Self { store, backup: Some(backup) } = self else { return };
         // In a task, since a client that has all bytes may hang up.
         let recording = P::Runtime::spawn(async move {
-            if let Err(error) = store.propose(&Action::NoteBackup(backup), &Idempotency::default(), 0).await {
+            if let Err(error) = store.propose(&KvCommand::RecordBackup(backup), Idempotency::NONE).await {
                 tracing::info!("a backup was sent completely, but `quorate status` may not show it: {error}");
             }
         });

@@ -6,7 +6,7 @@ use openraft_rt::Instant;
 use quorate::inside::{Moment, Platform, Stopwatch};
 use quorate::{Bytes, Consistency, ReadError, View, WriteError, Written};
 use quorate_kv::api::{Request, Response, TxnRequest, TxnResponse};
-use quorate_kv::{self as kv, Action, Done, Outcome};
+use quorate_kv::{KvCommand, KvOutcome};
 
 use super::observer::{RequestObserver, WriteEffect};
 use super::phase::RequestPhase;
@@ -55,25 +55,23 @@ impl<P: Platform> Store<P> {
         }
     }
 
-    /// Says what a command about a key has done.
-    pub(crate) fn record_command(&self, key: &[u8], response: &kv::Response) {
+    /// Says what a command has done. The store was at `revision` after it.
+    pub(crate) fn record_command(&self, command: &KvCommand, revision: u64, outcome: Option<&KvOutcome>) {
         let Some(observer) = self.observer() else { return };
-        let changes = matches!(response.outcome, Outcome::Put { .. } | Outcome::Delete { deleted: true });
-        observer.record_write(changes.then_some(WriteEffect::Modified { revision: response.revision, key }));
-    }
-
-    /// Says what an action has done. The store was at `revision` after it.
-    pub(crate) fn record_action(&self, action: &Action, revision: u64, done: Option<&Done>) {
-        let Some(observer) = self.observer() else { return };
-        observer.record_write(match (action, done) {
-            (Action::Txn(request), Some(Done::Txn(response))) => {
+        observer.record_write(match (command, outcome) {
+            (KvCommand::Txn(request), Some(KvOutcome::Txn(response))) => {
                 first_changed(request, response).map(|key| WriteEffect::Modified { revision, key })
             }
-            (Action::Txn(request), Some(Done::Unanswered { succeeded })) => {
+            (KvCommand::Txn(request), Some(KvOutcome::ResponseTooLarge { succeeded })) => {
                 certainly_changed(request, *succeeded).map(|key| WriteEffect::Modified { revision, key })
             }
-            (Action::Put(put), Some(Done::Put { .. })) => Some(WriteEffect::Modified { revision, key: &put.key }),
-            (Action::Revoke { id }, Some(_)) => Some(WriteEffect::Revoked { revision, lease: *id }),
+            (KvCommand::Put(put), Some(KvOutcome::Put { .. })) => {
+                Some(WriteEffect::Modified { revision, key: &put.request.key })
+            }
+            (KvCommand::Delete { key, .. }, Some(KvOutcome::Delete { deleted: true })) => {
+                Some(WriteEffect::Modified { revision, key })
+            }
+            (KvCommand::LeaseRevoke { id }, Some(_)) => Some(WriteEffect::Revoked { revision, lease: *id }),
             _ => None,
         });
     }

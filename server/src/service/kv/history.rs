@@ -7,9 +7,9 @@ use openraft_rt::AsyncRuntime;
 use quorate::Consistency;
 use quorate::inside::Platform;
 use quorate_kv::api::ResponseHeader;
-use quorate_kv::{Action, KvError, Retention};
+use quorate_kv::{KvCommand, KvError, Retention};
 
-use crate::service::{Error, Store};
+use crate::service::{Error, Idempotency, Store};
 
 /// Between two checks whether a compaction is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -33,15 +33,15 @@ impl<P: Platform> Store<P> {
     }
 
     pub(crate) async fn set_retention(&self, retention: Retention) -> Result<(), Error> {
-        self.execute(&Action::Retain(retention)).await.map(drop)
+        self.execute(&KvCommand::SetRetention(retention), Idempotency::NONE).await.map(drop)
     }
 
     pub(crate) async fn compact(&self, revision: i64) -> Result<ResponseHeader, Error> {
-        let compacted = self.execute(&Action::Compact { revision }).await;
+        let compacted = self.execute(&KvCommand::Compact { revision }, Idempotency::NONE).await;
         if matches!(compacted, Err(Error::Kv(KvError::Compacted))) {
             self.warn_if_size_compacted(revision).await;
         }
-        Ok(compacted?.0)
+        Ok(self.header(compacted?.revision))
     }
 
     /// A client that compacts to a revision expects to read and watch from it. Tells the operator if the limit of bytes has dropped it before.

@@ -3,36 +3,37 @@
 use quorate::inside::Platform;
 use quorate::{Consistency, View};
 use quorate_core::StateRef;
-use quorate_kv::{Action, Command, Done, KeyRange, KvError, ListPage, Listing, Outcome, Put, Response};
+use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse, Request, Response, TxnRequest, TxnResponse};
+use quorate_kv::{KeyRange, KvCommand, KvError, ListPage, Listing, PutCommand};
 
-use crate::service::{Error, Idempotency, Store};
+use crate::service::{Error, Executed, Idempotency, Store};
 
 impl<P: Platform> Store<P> {
-    /// Has a command committed, and returns what it did.
-    pub(crate) async fn command(&self, command: &Command, idempotency: &Idempotency) -> Result<Response, Error> {
-        self.adopt_history().await?;
-        if idempotency.has_key() {
-            Box::pin(self.check_version(quorate_kv::IdempotentCommand::VERSION)).await?;
+    /// Puts one key. A new lease gets its id here.
+    pub(crate) async fn put(&self, mut put: PutCommand, idempotency: &Idempotency) -> Result<Executed, Error> {
+        put.request.check()?;
+        self.record_key(&put.request.key);
+        if put.ttl_s != 0 {
+            put.request.lease = Self::new_lease_id();
         }
-        let written = self.write(idempotency.wrap(command.encode(), 0, self.caller())).await?;
-        let response = Response::decode(&idempotency.unwrap_reply(written.response, 0)?.0)?;
-        self.record_command(command.key(), &response);
-        Ok(response)
+        if put.request.prev_kv && self.has_large_values(std::slice::from_ref(&put.request.key)).await {
+            return Ok(Box::pin(self.execute_heavy(KvCommand::Put(put), idempotency)).await?.value);
+        }
+        self.execute(&KvCommand::Put(put), idempotency).await
     }
 
-    /// Puts any bytes, or with a lease; a new lease gets its id here. Answers as to a command, and with the lease.
-    pub(crate) async fn put_if(&self, mut put: Put, idempotency: &Idempotency) -> Result<(Response, i64), Error> {
-        if put.ttl_s != 0 {
-            put.lease = Self::new_lease_id();
+    /// Deletes a range, as a transaction with one operation.
+    pub(crate) async fn delete_range(
+        &self,
+        request: DeleteRangeRequest,
+        idempotency: &Idempotency,
+    ) -> Result<DeleteRangeResponse, Error> {
+        let txn = TxnRequest { success: vec![Request::DeleteRange(request).into()], ..TxnRequest::default() };
+        let TxnResponse { header, mut responses, .. } = self.short_txn(txn, idempotency).await?.value;
+        match responses.pop().and_then(|op| op.response) {
+            Some(Response::DeleteRange(response)) => Ok(DeleteRangeResponse { header, ..response }),
+            _ => Err(Error::unexpected_response()),
         }
-        let lease = put.lease;
-        let (header, done, lease) = self.execute_idempotent(&Action::Put(put), idempotency, lease).await?;
-        let outcome = match done {
-            Done::Put { create_revision, version } => Outcome::Put { create_revision, version },
-            Done::Missed { mod_revision } => Outcome::Missed { mod_revision },
-            _ => return Err(Error::unexpected_response()),
-        };
-        Ok((Response { revision: header.revision.unsigned_abs(), outcome }, lease))
     }
 
     /// Reads keys of `span` in a state that keeps its history. Returns its revision, too.

@@ -71,7 +71,7 @@ impl<P: Platform> Store<P> {
         if request_id.is_some() {
             // It changes nothing, and is refused if the key is that of another request. The queue says what a repeat gets: the first answer would
             // promise a lock that may be lost by now.
-            self.renew_idempotent(Vec::new(), idempotency).await.map_err(Error::before_write)?;
+            self.renew(Vec::new(), idempotency).await.map_err(Error::before_write)?;
         }
         if request.wait == Some(Duration::ZERO)
             && let Some(holder) = self.lock_state(&request.name, 0).await?.holder
@@ -108,7 +108,7 @@ impl<P: Platform> Store<P> {
         let (key, revision) =
             holder.map_or_else(|| (LockKey::new(name.clone(), 0).key, -1), |holder| (holder.key, token));
         let lock_key = LockKey { name, key, revision, lease: 0 };
-        self.txn_idempotent(txn(lock_key.exists(), vec![lock_key.delete()], vec![]), idempotency).await
+        Ok(self.short_txn(txn(lock_key.exists(), vec![lock_key.delete()], vec![]), idempotency).await?.value)
     }
 }
 
@@ -175,12 +175,12 @@ async fn keep_alive<P: Platform>(store: &Store<P>, lease: i64, ttl_s: i64, is_ne
     }
     if is_inherited {
         // Nobody may have renewed it for most of its time.
-        drop(store.renew(vec![lease]).await);
+        drop(store.renew(vec![lease], Idempotency::NONE).await);
     }
     loop {
         P::Runtime::sleep(Duration::from_secs(ttl_s.unsigned_abs()) / RENEWALS_PER_TTL).await;
         // If the lease ends, its key is deleted, and the wait sees that.
-        drop(store.renew(vec![lease]).await);
+        drop(store.renew(vec![lease], Idempotency::NONE).await);
     }
 }
 
@@ -206,7 +206,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
                 (id, store.time_to_live(id, false).await?.value.lease.ok_or(KvError::LeaseNotFound)?.0.ttl_s, false)
             }
             LockLease::NewWithTtl(ttl_s) => {
-                let (_, id, ttl_s) = store.grant(0, ttl_s).await.map_err(Error::before_write)?;
+                let (_, id, ttl_s) = store.grant(0, ttl_s, Idempotency::NONE).await.map_err(Error::before_write)?;
                 (id, ttl_s, true)
             }
         };
@@ -233,7 +233,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         };
         if owns_lease && is_unused {
             let store = store.clone();
-            drop(P::Runtime::spawn(async move { drop(store.revoke(lease).await) }));
+            drop(P::Runtime::spawn(async move { drop(store.revoke(lease, Idempotency::NONE).await) }));
         }
         let entered = entered?;
         let may_dequeue = entered.succeeded;
@@ -282,7 +282,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
             }
         }
         if self.owns_lease && !is_fresh {
-            return Ok(store.renew(vec![lock_key.lease]).await?.1 != [0]);
+            return Ok(store.renew(vec![lock_key.lease], Idempotency::NONE).await?.1 != [0]);
         }
         Ok(true)
     }
@@ -295,7 +295,7 @@ impl<'a, P: Platform> LockWaiter<'a, P> {
         let is_gone = is_lost || (self.may_dequeue && store.txn(leave).await?.succeeded);
         // A repeat that finds no place makes another lease.
         if is_gone && self.owns_lease {
-            drop(store.revoke(self.lock_key.lease).await);
+            drop(store.revoke(self.lock_key.lease, Idempotency::NONE).await);
         }
         Ok(())
     }

@@ -13,7 +13,9 @@ use quorate_kv::api::{
 use quorate_kv::{KeyRange, KvError};
 
 use crate::service::kv::scans::ScanConsumer;
-use crate::service::{Error, EventFilter, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup};
+use crate::service::{
+    Error, EventFilter, Idempotency, ServiceError, Store, WatchSpec, WatchStream, WatchUpdate, WatchWakeup,
+};
 
 /// The time to live of the lease that a client gets who brings none.
 pub(crate) const LOCK_TTL_S: i64 = 60;
@@ -36,7 +38,7 @@ impl<P: Platform> Store<P> {
         lease: i64,
         value: Bytes,
     ) -> Result<Option<(ResponseHeader, LockKey)>, Error> {
-        let lease = if lease == 0 { self.grant(0, LOCK_TTL_S).await?.1 } else { lease };
+        let lease = if lease == 0 { self.grant(0, LOCK_TTL_S, Idempotency::NONE).await?.1 } else { lease };
         let mut lock_key = LockKey::new(name, lease);
         let (get, first) = (lock_key.get(), Request::Range(first_key_range(&lock_key.name)));
         let create = vec![lock_key.put(value.clone()), get.clone(), first.clone()];

@@ -2,8 +2,8 @@
 
 use quorate::Bytes;
 use quorate_core::StateRef;
-use quorate_kv::api::{KeyValue, RangeRequest};
-use quorate_kv::{KEY_BYTES_MAX, Scan};
+use quorate_kv::api::KeyValue;
+use quorate_kv::{KEY_BYTES_MAX, Listing};
 
 /// So much is read at once.
 const PAGE_ITEMS_MAX: usize = 64;
@@ -45,24 +45,16 @@ impl LockState {
 /// document `a/1`.
 fn each_lock_key(state: &dyn StateRef, prefix: &[u8], mut each: impl FnMut(KeyValue)) {
     let is_number = |rest: &[u8]| rest.strip_prefix(b"-").unwrap_or(rest).iter().all(u8::is_ascii_hexdigit);
-    let mut after: Option<Vec<u8>> = None;
-    loop {
-        let scan = Scan { prefix, after: after.as_deref(), items_max: PAGE_ITEMS_MAX, bytes_max: PAGE_BYTES_MAX };
-        let page = quorate_kv::list(state, scan);
-        let keys = page.items.iter().map(|item| &item.key).filter(|key| is_number(&key[prefix.len()..]));
-        keys.filter_map(|key| leased(state, key)).for_each(&mut each);
-        let Some(last) = page.items.last().filter(|_| page.more) else { return };
-        let mut last = last.key.to_vec();
+    let (prefix, items_max, bytes_max) = (Bytes::copy_from_slice(prefix), PAGE_ITEMS_MAX, PAGE_BYTES_MAX);
+    let mut listing = Listing { prefix: prefix.clone(), items_max, bytes_max, ..Listing::default() };
+    while let Ok(page) = listing.page(state) {
+        page.kvs.into_iter().filter(|kv| kv.lease != 0 && is_number(&kv.key[prefix.len()..])).for_each(&mut each);
+        let Some(mut last) = page.next.map(Vec::from) else { return };
         if let Some(slash) = last[prefix.len()..].iter().position(|byte| *byte == b'/') {
             // The greatest key below that longer name.
             last.truncate(prefix.len() + slash + 1);
             last.resize(KEY_BYTES_MAX, u8::MAX);
         }
-        after = Some(last);
+        listing.after = Some(last.into());
     }
-}
-
-fn leased(state: &dyn StateRef, key: &Bytes) -> Option<KeyValue> {
-    let found = quorate_kv::range(state, &RangeRequest { key: key.clone(), ..RangeRequest::default() });
-    found.ok()?.kvs.pop().filter(|kv| kv.lease != 0)
 }

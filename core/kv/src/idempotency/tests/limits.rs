@@ -15,7 +15,7 @@ struct Table {
 
 /// The response of an action, with exactly this length.
 fn response(len: usize) -> Bytes {
-    let encode = |ttls| Answer { revision: 1, outcome: Ok(Done::Ttls(vec![1; ttls])) }.encode();
+    let encode = |ttls| KvResponse { revision: 1, outcome: Ok(KvOutcome::Ttls(vec![1; ttls])) }.encode();
     (len - 10..len).map(encode).find(|bytes| bytes.len() == len).expect("one has this length")
 }
 
@@ -40,7 +40,7 @@ impl Table {
             key: key.to_be_bytes().to_vec().into(),
             fingerprint: vec![0; fingerprint_len].into(),
             choice: 0,
-            write: Action::Renew { ids: Vec::new() }.encode(),
+            write: KvCommand::LeaseRenew { ids: Vec::new() }.encode(),
         };
         once.apply_within(&SCALED, self.now, user, &mut self.state, |_, _| response(response_len))
     }

@@ -33,7 +33,7 @@ fn put(condition: Option<Condition>) -> Bytes {
 fn echo(len: usize) -> Bytes {
     let put = Request::Put(PutRequest { key: "a".into(), value: vec![0; len].into(), ..PutRequest::default() });
     let get = Request::Range(RangeRequest { key: "a".into(), ..RangeRequest::default() });
-    Action::Txn(TxnRequest { success: vec![put.into(), get.into()], ..TxnRequest::default() }).encode()
+    KvCommand::Txn(TxnRequest { success: vec![put.into(), get.into()], ..TxnRequest::default() }).encode()
 }
 
 fn send(state: &mut State, key: &'static str, choice: i64, write: Bytes) -> IdempotentResponse {
@@ -63,7 +63,7 @@ fn a_write_rejected_by_the_quota_can_be_retried() {
     let act = |state: &mut State, write: Bytes| Kv.apply(&context(Duration::ZERO), &write, state);
     act(&mut state, put(None));
     for (quota_bytes, revision) in [(1, 1), (0, 3)] {
-        act(&mut state, Action::Configure(Settings::new(quota_bytes, 128)).encode());
+        act(&mut state, KvCommand::SetLimits(Settings::new(quota_bytes, 128)).encode());
         assert!(matches!(send(&mut state, "x", 0, put(None)), IdempotentResponse::First(_)));
         assert!(matches!(send(&mut state, "y", 0, echo(1)), IdempotentResponse::First(_)));
         assert_eq!(crate::revision(&state), revision);
@@ -108,9 +108,9 @@ proptest! {
                 (IdempotentResponse::Repeated(kept), Some((_, first_len, response))) => {
                     prop_assert_eq!(len, first_len);
                     prop_assert!(if kept.is_cut { len >= 300 } else { kept.answer == response && len < 600 }, "{kept:?}");
-                    let [kept, first] = [&kept.answer, &response].map(|bytes| Answer::decode(bytes).expect("an answer"));
+                    let [kept, first] = [&kept.answer, &response].map(|bytes| KvResponse::decode(bytes).expect("an answer"));
                     prop_assert_eq!(kept.revision, first.revision);
-                    prop_assert!(matches!(kept.outcome, Ok(Done::Txn(txn)) if txn.succeeded));
+                    prop_assert!(matches!(kept.outcome, Ok(KvOutcome::Txn(txn)) if txn.succeeded));
                 }
                 other => prop_assert!(false, "{other:?}"),
             }

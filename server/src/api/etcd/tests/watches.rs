@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::{join, join_all};
 use quorate_kv::api::{DeleteRangeRequest, DeleteRangeResponse};
-use quorate_kv::{Command, Document, KEY_BYTES_MAX};
+use quorate_kv::{Document, KEY_BYTES_MAX, KvCommand, PutCommand};
 
 use super::limits::{key, put_all, start_small};
 use super::*;
@@ -197,8 +197,8 @@ async fn a_watch_from_a_revision_without_events_is_cancelled_and_the_next_revisi
         node.ready().await.expect("it leads");
         let document = Document::parse(&"1".into()).expect("JSON");
         for _ in 0..commands {
-            let put = Command::Put { key: key(0), document: document.clone(), condition: None };
-            node.write(put.encode()).await.expect("it is written");
+            let put = KvCommand::Put(PutCommand::document(key(0), document.clone(), None));
+            node.write(put.encode_for(node.machine_version())).await.expect("it is written");
         }
         let app = routes(Store::new(node));
         let first_response = async |start_revision| {

@@ -14,7 +14,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::post;
 use quorate::inside::Platform;
-use quorate_kv::{Command, Document};
+use quorate_kv::{Document, KvCommand, PutCommand};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -83,7 +83,7 @@ async fn set<P: Platform>(api: RestApi<P>, values: ValueType, body: Body) -> Res
 
 async fn remove<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<(), Problem> {
     let key = path_key(&uri).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?;
-    write(&api.store, &Command::Delete { key: key.into(), condition: None }).await
+    write(&api.store, &KvCommand::Delete { key: key.into(), condition: None }).await
 }
 
 fn path_key(uri: &Uri) -> Result<String, Problem> {
@@ -93,14 +93,14 @@ fn path_key(uri: &Uri) -> Result<String, Problem> {
     String::from_utf8(key).map_err(|_| invalid("the key is not text in UTF-8".to_owned()))
 }
 
-async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) -> Result<Vec<Command>, Problem> {
+async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) -> Result<Vec<KvCommand>, Problem> {
     let value_bytes_max = api.limits.value_bytes_max;
     let body = read_body(body, value_bytes_max.saturating_mul(BODY_LIMIT_FACTOR)).await?;
     let bytes = 2 * body.len();
     api.store.decode(bytes, move || parse(&body, values, value_bytes_max)).await?.value
 }
 
-fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> Result<Vec<Command>, Problem> {
+fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> Result<Vec<KvCommand>, Problem> {
     let PostedPairs(entries) = serde_json::from_slice(body).map_err(|error| {
         Problem::new(Kind::InvalidRequest, format!("the body is not a JSON object of keys and values: {error}"))
     })?;
@@ -115,7 +115,7 @@ fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> Result<Vec<C
         let key = checked_key(key.into_bytes())?.into();
         let value = Box::<str>::from(value).into_boxed_bytes().into_vec().into();
         let document = Document::parse(&value).map_err(|error| Problem::not_json(&error, None))?;
-        Ok(Command::Put { key, document, condition: None })
+        Ok(KvCommand::Put(PutCommand::document(key, document, None)))
     };
     entries.into_iter().map(command).collect()
 }

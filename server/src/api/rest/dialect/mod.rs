@@ -16,17 +16,16 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use quorate::inside::Platform;
 use quorate::{Consistency, MemberError, NewMember, Node};
-use quorate_kv::{self as kv, Command, KeyRange, Limits};
+use quorate_kv::{self as kv, KeyRange, KvCommand, Limits};
 use tower::util::MapResponseLayer;
 
 use self::keys::ValueType;
 use super::api::RestApi;
 use super::response::uncached;
-use super::store::unexpected;
 use super::{precondition, store};
 use crate::api::problem::Problem;
 pub use crate::config::{Dialect, FlagNames};
-use crate::service::Store;
+use crate::service::{Idempotency, Store};
 use crate::util::address::Address;
 
 /// A dialect's routes over `node`, whose state machine is [`quorate_kv::Kv`].
@@ -58,16 +57,14 @@ fn sniffed_response(body: Bytes) -> Response {
 
 /// The document at `key`, from a linearizable read.
 async fn read<P: Platform>(from: &Store<P>, key: &[u8]) -> Result<Option<Bytes>, Problem> {
-    let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(Bytes::copy_from_slice(key))).await?;
-    Ok(store::query(&view, |state| kv::get(state, key))?.map(|found| found.value))
+    let key = Bytes::copy_from_slice(key);
+    let view = from.read_keys(Consistency::Linearizable, &KeyRange::Key(key.clone())).await?;
+    Ok(store::query(&view, |state| kv::stored(state, &key, None))??.map(kv::StoredValue::into_json))
 }
 
 /// Returns when the command is committed and applied.
-async fn write<P: Platform>(to: &Store<P>, command: &Command) -> Result<(), Problem> {
-    match store::write(to, command).await?.outcome {
-        kv::Outcome::Put { .. } | kv::Outcome::Delete { .. } => Ok(()),
-        other => Err(unexpected(other)),
-    }
+async fn write<P: Platform>(to: &Store<P>, command: &KvCommand) -> Result<(), Problem> {
+    to.execute(command, Idempotency::NONE).await.map(drop).map_err(|error| Problem::from(error).for_write())
 }
 
 /// Adds a voter, unless it is a member at this address already: in these systems a node asks to be added at every start.

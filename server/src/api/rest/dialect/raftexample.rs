@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use quorate::MemberError;
 use quorate::inside::Platform;
-use quorate_kv::{Command, Document};
+use quorate_kv::{Document, KvCommand, PutCommand};
 use serde::{Deserialize, Serialize};
 
 use super::{add_voter, read, sniffed_response, write};
@@ -71,7 +71,7 @@ async fn handle<P: Platform>(
 async fn put<P: Platform>(api: &RestApi<P>, key: &str, body: Body) -> Result<Response, Problem> {
     let key = checked_key(key.into()).map_err(|problem| problem.with_outcome(Outcome::NotApplied))?.into();
     let value = read_body(body, api.limits.value_bytes_max).await?;
-    write(&api.store, &Command::Put { key, document: encode_value(&value), condition: None }).await?;
+    write(&api.store, &KvCommand::Put(PutCommand::document(key, encode_value(&value), None))).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

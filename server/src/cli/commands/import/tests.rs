@@ -9,7 +9,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use quorate::{Consistency, Node, NodeConfig};
 use quorate_kv::api::{KeyValue, PutRequest, RangeRequest, Request, RequestOp, TxnRequest};
-use quorate_kv::{Action, Answer, KEY_BYTES_MAX, SKIPPED_BY_NEW_CLUSTER};
+use quorate_kv::{KEY_BYTES_MAX, KvCommand, KvResponse, SKIPPED_BY_NEW_CLUSTER};
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 
@@ -89,14 +89,14 @@ impl ServedNode {
         Self { node, address: address.to_string(), client }
     }
 
-    async fn apply(&self, action: Action) {
+    async fn apply(&self, action: KvCommand) {
         let written = self.node.write(action.encode()).await.expect("it is committed");
-        Answer::decode(&written.response).expect("an answer").outcome.expect("it is done");
+        KvResponse::decode(&written.response).expect("an answer").outcome.expect("it is done");
     }
 
     async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) {
         let put = PutRequest { key: key.into(), value: value.into(), lease, ..PutRequest::default() };
-        self.apply(Action::Txn(TxnRequest {
+        self.apply(KvCommand::Txn(TxnRequest {
             success: vec![RequestOp::from(Request::Put(put))],
             ..TxnRequest::default()
         }))
@@ -124,7 +124,7 @@ impl ServedNode {
 async fn import_preserves_keys_and_leases_and_revisions_increase() {
     let (dir, old) = (Dir::new(), ServedNode::empty().await);
     for id in [-5, 7, 8] {
-        old.apply(Action::Grant { id, ttl_s: 1_000 + id }).await;
+        old.apply(KvCommand::LeaseGrant { id, ttl_s: 1_000 + id }).await;
     }
     for n in 0..150 {
         // Each of these keys is the very next one after another: pages must not skip it.
@@ -144,7 +144,7 @@ async fn import_preserves_keys_and_leases_and_revisions_increase() {
         assert_eq!(new.lease(id).await, old.lease(id).await);
     }
     new.put("\0", "later", 0).await;
-    new.apply(Action::Revoke { id: 7 }).await;
+    new.apply(KvCommand::LeaseRevoke { id: 7 }).await;
     assert_eq!(new.keys_at(first).await, old.keys_at(0).await);
     let changed = &new.keys_at(0).await[0];
     assert_eq!((changed.create_revision, changed.mod_revision, changed.version), (2, first + 1, 3));
@@ -153,13 +153,13 @@ async fn import_preserves_keys_and_leases_and_revisions_increase() {
 #[tokio::test]
 async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
     let (dir, old) = (Dir::new(), ServedNode::empty().await);
-    old.apply(Action::Grant { id: 7, ttl_s: 1_000 }).await;
+    old.apply(KvCommand::LeaseGrant { id: 7, ttl_s: 1_000 }).await;
     old.put("a", "before", 0).await;
     old.put("lock", "", 7).await;
     let at = old.current_header().await;
     assert!(read(&old.client, at, &mut dir.sorter()).await.expect("it is read").warnings().is_empty());
     old.put("a", "after", 0).await;
-    old.apply(Action::Revoke { id: 7 }).await;
+    old.apply(KvCommand::LeaseRevoke { id: 7 }).await;
 
     let mut rows = dir.sorter();
     let report = read(&old.client, at, &mut rows).await.expect("it is read");
@@ -176,7 +176,7 @@ async fn later_writes_are_omitted_with_a_warning_and_revoked_leases_expire() {
     tokio::time::timeout(Duration::from_secs(60), expired).await.expect("the lease ends");
     assert_eq!(new.keys_at(0).await, old.keys_at(at.revision).await[..1]);
 
-    old.apply(Action::Compact { revision: 5 }).await;
+    old.apply(KvCommand::Compact { revision: 5 }).await;
     assert!(matches!(read(&old.client, at, &mut dir.sorter()).await, Err(ImportError::Compacted)));
 }
 

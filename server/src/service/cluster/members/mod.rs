@@ -5,11 +5,11 @@ mod table;
 use openraft_rt::AsyncRuntime;
 use quorate::inside::Platform;
 use quorate::{Consistency, MemberError, NewMember, View};
-use quorate_kv::{Action, KvError, MemberRegistry, MemberSlot};
+use quorate_kv::{KvCommand, KvError, MemberRegistry, MemberSlot};
 use rand::Rng;
 
 pub(crate) use self::table::{MemberInfo, MemberTable};
-use crate::service::{Error, ServiceError, Store};
+use crate::service::{Error, Idempotency, ServiceError, Store};
 
 /// So often a change of the roll is tried while others change it, too.
 const ATTEMPTS_MAX: usize = 16;
@@ -64,7 +64,13 @@ impl<P: Platform> Store<P> {
             if table.registry == before {
                 return Ok(result);
             }
-            match self.execute(&Action::Enrol(MemberRegistry { edition: before.edition + 1, ..table.registry })).await {
+            match self
+                .execute(
+                    &KvCommand::SetMembers(MemberRegistry { edition: before.edition + 1, ..table.registry }),
+                    Idempotency::NONE,
+                )
+                .await
+            {
                 Err(Error::Kv(KvError::Outdated)) => {}
                 Err(error) => return Err(error),
                 Ok(_) => {

@@ -1,0 +1,116 @@
+//! Applies one decoded command. A command either fails before its first change or succeeds completely.
+
+use bytes::Bytes;
+use quorate_core::{Context, StateMut};
+
+use crate::api::check_key;
+use crate::lease::expiry;
+use crate::mvcc::state::{self, HistoryState, RetentionDue};
+use crate::mvcc::write::{self, WriteTxn};
+use crate::mvcc::{history, retention, sweep};
+use crate::rows::RevisionCounter;
+use crate::{Condition, KvCommand, KvError, KvOutcome, PutCommand, QUOTAS, stats, txn};
+
+/// `current` and `history` are what the state contains.
+pub(super) fn apply(
+    context: &Context,
+    command: KvCommand,
+    mut current: RevisionCounter,
+    mut history: Option<HistoryState>,
+    state: &mut dyn StateMut,
+) -> Result<KvOutcome, KvError> {
+    if history.is_none() && command.starts_history() {
+        history = Some(state::start_history(state));
+        current = RevisionCounter::read(state).unwrap_or_default();
+    }
+    let (has_history, mut history) = (history.is_some(), history.unwrap_or(HistoryState::at(current.revision)));
+    let (quota, version) = (history.quota, context.version);
+    match command {
+        KvCommand::Put(command) => {
+            quota.check_write(current, true)?;
+            return put(context, command, current, has_history, state);
+        }
+        KvCommand::Delete { key, condition } => {
+            quota.check_write(current, false)?;
+            check_key(&key)?;
+            return Ok(failed(state, &key, condition).unwrap_or_else(|| KvOutcome::Delete {
+                deleted: match has_history {
+                    true => WriteTxn::new(state, current).delete(&key).is_some(),
+                    false => write::delete_without_history(state, current, &key),
+                },
+            }));
+        }
+        KvCommand::Txn(request) => return txn::apply(state, version, current, quota, &request),
+        KvCommand::Compact { revision } => {
+            quota.check_write(current, false)?;
+            if version < QUOTAS || !state::compact_early(state, revision) {
+                history.compact(current.revision, revision)?;
+                history.write(state);
+            }
+        }
+        KvCommand::LeaseGrant { id, ttl_s } => {
+            quota.check_write(current, true)?;
+            return Ok(KvOutcome::Ttls(vec![expiry::grant(state, context, id, ttl_s)?]));
+        }
+        KvCommand::LeaseRenew { ids } => {
+            let ttls = ids.into_iter().map(|id| expiry::renew(state, context.time, id).unwrap_or(0));
+            return Ok(KvOutcome::Ttls(ttls.collect()));
+        }
+        KvCommand::LeaseRevoke { id } => {
+            quota.check_write(current, false)?;
+            expiry::revoke(state, id, sweep::step_size(version, quota))?;
+        }
+        KvCommand::Init { cluster } => history.claim(state, cluster, version >= QUOTAS && context.restores > 0),
+        KvCommand::SetRetention(retention) => {
+            retention.write(state);
+            HistoryState { due: RetentionDue::NOW, ..history }.write(state);
+        }
+        KvCommand::SetLimits(settings) => {
+            if retention::follows_quota(state) {
+                history.due = RetentionDue::NOW;
+            }
+            stats::configure(state, version, history, settings);
+        }
+        KvCommand::SetMembers(registry) => {
+            registry.write(state, &mut history.quota)?;
+            history.write(state);
+        }
+        KvCommand::RecordBackup(backup) => backup.write(state),
+        KvCommand::AddUsage { bytes } => stats::add_uncounted(state, current, history, bytes),
+        KvCommand::SetVolumeSize { bytes } => retention::note_volume(state, current, history, bytes),
+    }
+    Ok(KvOutcome::Empty)
+}
+
+fn put(
+    context: &Context,
+    command: PutCommand,
+    current: RevisionCounter,
+    has_history: bool,
+    state: &mut dyn StateMut,
+) -> Result<KvOutcome, KvError> {
+    let is_json = command.is_plain_document();
+    let PutCommand { request, condition, ttl_s, with_version, .. } = command;
+    request.check()?;
+    if let Some(failed) = failed(state, &request.key, condition) {
+        return Ok(failed);
+    }
+    txn::check_put(state, &request, ttl_s != 0)?;
+    if ttl_s != 0 {
+        expiry::grant(state, context, request.lease, ttl_s)?;
+    }
+    let (record, previous) = match has_history {
+        true => WriteTxn::new(state, current).put(&request, is_json),
+        false => (write::put_without_history(state, current, &request), None),
+    };
+    let (create_revision, version) = if with_version { (record.create_revision, record.version) } else { (0, 0) };
+    let prev_kv = previous.filter(|_| request.prev_kv).map(|previous| previous.into_kv(request.key));
+    Ok(KvOutcome::Put { create_revision, version, prev_kv })
+}
+
+/// The outcome of a write whose precondition fails.
+fn failed(state: &dyn StateMut, key: &Bytes, condition: Option<Condition>) -> Option<KvOutcome> {
+    let condition = condition?;
+    let mod_revision = history::current(state, key).map(|record| record.at.main);
+    (!condition.holds(mod_revision)).then_some(KvOutcome::ConditionFailed { mod_revision })
+}

@@ -1,0 +1,98 @@
+//! The state machine: the entry point of every write, after Raft has committed it.
+//!
+//! ```text
+//! log entry ─► auth: permissions ─► idempotency: cached response? ─► decode ─► apply.rs ─► mvcc, txn, lease, …
+//! ```
+//!
+//! Each write and each deadline also makes one bounded step of compaction, of sweeping, and (a deadline only) of lease
+//! expiry.
+
+mod apply;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_core::{Context, Layout, StateMachine, StateMut, StateRef};
+
+use crate::command::legacy;
+use crate::lease::expiry;
+use crate::mvcc::compaction::{self, Trigger};
+use crate::mvcc::retention::limit_history;
+use crate::mvcc::state::HistoryState;
+use crate::mvcc::{layout, sweep};
+use crate::rows::{RevisionCounter, revision};
+use crate::{BOUNDED, HISTORY, IdempotentCommand, KvCommand, KvResponse, UNIFIED, auth};
+
+/// The key-value state machine. It applies an encoded [`KvCommand`] and returns an encoded [`KvResponse`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Kv;
+
+impl StateMachine for Kv {
+    fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+        if context.version < auth::VERSION {
+            return write_idempotent(context, None, command, state);
+        }
+        auth::apply(context.version, command, state, |user, command, state| {
+            write_idempotent(context, user, command, state)
+        })
+    }
+
+    fn version(&self) -> u32 {
+        UNIFIED
+    }
+
+    fn layout(&self) -> Layout {
+        layout::layout()
+    }
+
+    fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
+        let history = HistoryState::read(state).filter(|_| context.version >= HISTORY)?;
+        // Old rows go as soon as the cluster calls, whatever the time is.
+        let is_sweeping = || RevisionCounter::read(state).is_some_and(|current| current.is_sweeping);
+        let history = if history.is_compacting() || is_sweeping() { context.time } else { history.due.expires };
+        Some(expiry::next_deadline(state).map_or(history, |lease| lease.min(history)))
+    }
+
+    fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
+        let Some(current) = RevisionCounter::read(state).filter(|_| context.version >= HISTORY) else { return };
+        let Some(history) = limit_history(state, context, current, Trigger::Tick) else { return };
+        let step = sweep::step_size(context.version, history.quota);
+        if current.is_sweeping {
+            sweep::step(state, step);
+        }
+        expiry::expire(state, context, step);
+    }
+}
+
+/// Applies a command that may have an idempotency key. Its record counts against the share of `user`.
+fn write_idempotent(context: &Context, user: Option<&str>, command: &Bytes, state: &mut dyn StateMut) -> Bytes {
+    if context.version < IdempotentCommand::VERSION || !IdempotentCommand::matches(command) {
+        return write(context, command, state);
+    }
+    let (user, write) = (user.filter(|_| context.version >= BOUNDED), |command: &_, state: &mut dyn StateMut| {
+        write(context, command, state)
+    });
+    match IdempotentCommand::from_command(command) {
+        Ok(idempotent) => idempotent.apply(context.time, user, state, write).into_response(),
+        Err(malformed) => legacy::invalid(revision(state), malformed.0),
+    }
+}
+
+fn write(context: &Context, bytes: &Bytes, state: &mut dyn StateMut) -> Bytes {
+    let Some(current) = RevisionCounter::read(state) else {
+        // To continue from a guess would assign revisions twice.
+        return legacy::invalid(0, "the stored revision is damaged");
+    };
+    let current = if current.is_sweeping { sweep::before_write(state, context.version, current) } else { current };
+    let history =
+        (context.version >= HISTORY).then(|| limit_history(state, context, current, Trigger::Write)).flatten();
+    let outcome = match KvCommand::decode_in(context.version, bytes) {
+        Ok(command) => apply::apply(context, command, current, history, state),
+        Err(malformed) => return legacy::invalid(current.revision, malformed.0),
+    };
+    if context.version >= BOUNDED && (current.is_sweeping || history.is_some_and(|history| history.is_compacting())) {
+        compaction::keep_pace(state, current);
+    }
+    let response = KvResponse { revision: revision(state), outcome };
+    if legacy::is_v0(context.version, bytes) { legacy::encode_response(response) } else { response.encode() }
+}

@@ -1,0 +1,119 @@
+//! The write path. Every API turns a request into a [`KvCommand`] and calls [`Store::execute`].
+//!
+//! ```text
+//! KvCommand ─► encode ─► idempotency key ─► caller ─► Node::write ─► log ─► Kv::apply ─► KvResponse ─► Executed
+//! ```
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft_rt::AsyncRuntime;
+use prost::Message as _;
+use quorate::inside::Platform;
+use quorate::{Bytes, Consistency, Reason};
+use quorate_kv::{IdempotentCommand, KvCommand, KvOutcome, KvResponse};
+
+use super::memory::Reserved;
+use super::uncancellable::uncancellable;
+use super::{Error, Idempotency, IdempotencyError, Store};
+
+/// How long a heavy write waits for those before it.
+const HEAVY_TIMEOUT: Duration = Duration::from_secs(5);
+/// A write that returns more than this is heavy.
+const LIGHT_RESPONSE_BYTES: usize = 256 << 10;
+
+/// A command that was applied without an error.
+pub(crate) struct Executed {
+    pub(crate) revision: u64,
+    pub(crate) outcome: KvOutcome,
+    /// The lease of a put or a grant. A retry gets the id that its first attempt chose.
+    pub(crate) lease: i64,
+}
+
+impl<P: Platform> Store<P> {
+    /// Commits and applies a command.
+    pub(crate) async fn execute(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed, Error> {
+        if !command.starts_history() {
+            self.adopt_history().await?;
+        } else if !self.is_initialized() {
+            Box::pin(self.initialize()).await?;
+        }
+        self.propose(command, idempotency).await
+    }
+
+    /// As [`execute`](Self::execute), without initializing the store first.
+    pub(super) async fn propose(&self, command: &KvCommand, idempotency: &Idempotency) -> Result<Executed, Error> {
+        let key_version = if idempotency.has_key() { IdempotentCommand::VERSION } else { 0 };
+        self.check_version(command.version().max(key_version)).await?;
+        let bytes = command.encode_for(self.node.machine_version());
+        // The REST API limits the size of a document by itself.
+        if command.starts_history() && bytes.len() > self.options.request_bytes_max {
+            let (bytes, bytes_max) = (bytes.len() as u64, self.options.request_bytes_max as u64);
+            return Err(Error::NotApplied(Reason::TooLarge { bytes, bytes_max }));
+        }
+        let lease = match command {
+            KvCommand::Put(put) => put.request.lease,
+            KvCommand::LeaseGrant { id, .. } => *id,
+            _ => 0,
+        };
+        let written = self.write(idempotency.wrap(bytes, lease, self.caller())).await?;
+        self.last_write_index.fetch_max(written.log_id.index, Ordering::AcqRel);
+        let (response, lease) = idempotency.unwrap_reply(written.response, lease)?;
+        let KvResponse { revision, outcome } = KvResponse::decode_for(command, &response)?;
+        self.record_command(command, revision, outcome.as_ref().ok());
+        match outcome? {
+            KvOutcome::ResponseTooLarge { succeeded } => {
+                Err(IdempotencyError::ResponseDropped { revision, succeeded: Some(succeeded) }.into())
+            }
+            outcome => Ok(Executed { revision, outcome, lease }),
+        }
+    }
+
+    /// Executes a command that takes much work or returns much data. A node proposes one of these at a time, so other
+    /// writes wait for few of them, and few of their responses are in memory without a reservation.
+    pub(super) async fn execute_heavy(
+        &self,
+        command: KvCommand,
+        idempotency: &Idempotency,
+    ) -> Result<Reserved<Executed>, Error> {
+        let permit = P::Runtime::timeout(HEAVY_TIMEOUT, self.heavy_txns.acquire::<P>()).await;
+        let permit = permit.map_err(|_| Error::NotApplied(Reason::Overloaded))?;
+        let (store, idempotency) = (self.clone(), idempotency.clone());
+        uncancellable::<P, _>(async move {
+            let (_permit, value) = (permit, store.execute(&command, &idempotency).await?);
+            let len = match &value.outcome {
+                KvOutcome::Txn(txn) => txn.encoded_len(),
+                KvOutcome::Put { prev_kv: Some(kv), .. } => kv.encoded_len(),
+                _ => 0,
+            };
+            let memory = if len > LIGHT_RESPONSE_BYTES { store.reserve_response(len).await } else { None };
+            Ok(Reserved { value, memory })
+        })
+        .await
+    }
+
+    /// Whether a write that returns the values of these keys is heavy, as far as this node knows.
+    pub(super) async fn has_large_values(&self, keys: &[Bytes]) -> bool {
+        if keys.is_empty() {
+            return false;
+        }
+        let bytes = self.node.read(Consistency::Stale).await.and_then(|view| {
+            view.query(|state| keys.iter().filter_map(|key| quorate_kv::value_len(state, key)).sum::<usize>())
+        });
+        // A node that cannot read rejects the write, too.
+        bytes.unwrap_or(0) > LIGHT_RESPONSE_BYTES
+    }
+
+    /// Fails unless all members have this machine version.
+    pub(super) async fn check_version(&self, version: u32) -> Result<(), Error> {
+        if self.node.machine_version() < version {
+            // A node that has just started may not know its cluster's version.
+            let view = Box::pin(self.node.read(Consistency::Linearizable)).await?;
+            if let Some(old) = view.membership().members.values().find(|member| member.machine_version < version) {
+                let why = "runs an older program, which does not know this request: upgrade all members";
+                return Err(Error::NotReady(format!("member {:?} {why}", old.name)));
+            }
+        }
+        Ok(())
+    }
+}
