@@ -8,8 +8,8 @@ use quorate_core::disk::{Disk, Step, Wake, Worker};
 
 use crate::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Locks a mutex whose holders never leave it half changed, so that a panic elsewhere does not spread.
-pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Locks `mutex`, ignoring poison so that a panic does not spread. Holders must never leave the data half updated.
+pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -153,7 +153,7 @@ pub use view::View;
 #[allow(missing_docs, reason = "each is described where it is")]
 pub mod inside {
     pub use crate::inspect::{has_data, inspect_on};
-    pub use crate::jobs::{Jobs, JobsStopped};
+    pub use crate::jobs::{Jobs, JobsStopped, lock};
     pub use crate::node::{FanoutError, read_bootstrap};
     pub use crate::node::{SlowForwarded, Stopwatch, WriteTimes};
     pub use crate::platform::{Moment, Platform, RowMeter};
