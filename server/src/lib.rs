@@ -21,6 +21,7 @@
 mod api;
 mod cli;
 mod client;
+mod compat;
 mod config;
 mod daemon;
 mod http;
@@ -39,9 +40,13 @@ pub use cli::common::AdminError;
 pub use cli::run::main;
 pub use cli::{Command, warn_of_unknown_variables};
 pub use client::Endpoints;
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use compat::*;
 pub use config::{ConfigError, LogFormat, LogLevel, ServerConfig};
 pub use daemon::signals::{interrupted, interrupted_again};
 pub use daemon::{ServeError, serve};
-pub use observability::logging as telemetry;
+pub use observability::logging;
 pub use service::Budgets;
 pub use util::address::{Address, AddressError};

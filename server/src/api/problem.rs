@@ -1,48 +1,11 @@
-//! Error responses, as `application/problem+json` (RFC 9457).
+//! Error responses of the REST API, as `application/problem+json` (RFC 9457).
 //!
-//! The `type` is `urn:quorate:problem:` and one of these names, which never change their meaning. A problem with a
-//! write also has an `outcome`: `not-applied` (safe to send again), `unknown` (the write may have been applied, or may
-//! still be) or, only for `answer-not-kept`, `applied`. A problem with a read has no `outcome`.
+//! The `type` is `urn:quorate:problem:` followed by the name of a [`ProblemType`]; a name never changes its meaning.
+//! A failed write also has an `outcome`: `not-applied` (safe to retry), `unknown` (the write may have been applied, or
+//! may still be) or, only for `answer-not-kept`, `applied`. A failed read has no `outcome`.
 //!
-//! | type | status | when | `RequestRetry-After` |
-//! |---|---|---|---|
-//! | `not-found` | 404 | no such path, user, role or permission | |
-//! | `method-not-allowed` | 405 | the path has other methods, listed in `Allow` | |
-//! | `key-not-found` | 404 | the key does not exist at the revision that was read | |
-//! | `invalid-key` | 400 | empty, or a bad percent-escape | |
-//! | `invalid-query` | 400 | an unknown, repeated or malformed query parameter | |
-//! | `invalid-json` | 400 | the body is not exactly one JSON value, or nests too deep; `line` and `column` say where | |
-//! | `invalid-request` | 400 | the body could not be read, the node refused the request, or a precondition is unknown | |
-//! | `unauthenticated` | 401 | the store requires a login; the password is wrong, or the token has ended | |
-//! | `too-many-logins` | 429 | too many logins from this address have failed | 1 |
-//! | `forbidden` | 403 | the user lacks a right; or a browser sends it for a page of another origin; or the host name is unknown; `detail` says how to allow it | |
-//! | `precondition-failed` | 412 | the condition does not hold at `revision`; `ETag` is that of the key, if it exists | |
-//! | `too-large` | 413 | the key or the value is over its limit, `bytes_max` | |
-//! | `uri-too-long`, `headers-too-large` | 414, 431 | the head of the request is over its limit | |
-//! | `no-leader` | 503 | no leader is known | 1 |
-//! | `leader-changed` | 503 | the leader changed during the request | 1 |
-//! | `unreachable` | 503 | the leader, or a quorum, cannot be reached | 1 |
-//! | `timeout` | 503 | the deadline passed before anything was done | 1 |
-//! | `overloaded` | 503 | a queue or the memory for requests under way is full, or the disk or the state machine is too slow | 1 |
-//! | `disk-full` | 507 | the disk of the leader, or of too many voters, is full; `detail` names the nodes; reads still work | 1 |
-//! | `stopping` | 503 | the node is stopping | 1 |
-//! | `removed` | 503 | the node was removed from its cluster and will stop; send the request to another node | 1 |
-//! | `not-admitted` | 503 | the cluster refuses the node, which will stop; send the request to another node | 1 |
-//! | `not-live`, `not-ready` | 503 | the answer of `/livez`, `/readyz` when it is not `ok` | 1 |
-//! | `compacted` | 410 | the history does not go back to the revision; it `begins` later | |
-//! | `future-revision` | 400 | the store has not reached the revision | |
-//! | `lease-not-found` | 404 | the lease has ended, or never existed | |
-//! | `locked` | 409 | another client holds the lock, and the time to wait for it is over | |
-//! | `idempotency-key-reused` | 422 | the `Idempotency-Key` is that of another request | |
-//! | `answer-not-kept` | 409 | a write that was applied at `revision`, and whose response was too large to return or to keep | |
-//! | `member-not-found` | 404 | no member has this name or id | |
-//! | `conflict` | 409 | the change conflicts with the current members or users, or another change is under way | |
-//! | `would-lose-quorum` | 409 | after the change, the voters that can be reached would be no quorum | |
-//! | `outcome-unknown` | 504 | a write failed after it was sent on; `detail` says why | |
-//! | `storage` | 500 | the node's storage failed; the node stops itself, another one may answer | |
-//! | `internal` | 500 | the node does not understand the answer of its state machine, or its Raft task has stopped | |
-//!
-//! `outcome-unknown` has no `RequestRetry-After` on purpose: a client that sends the write again may apply it twice.
+//! The statuses 429, 503 and 507 come with `Retry-After: 1`. `outcome-unknown` does not, because a retry could apply
+//! the write twice.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -51,175 +14,131 @@ use quorate_core::ClusterId;
 use serde::Serialize;
 
 use super::etag;
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::problem::*;
 
-/// The `type` of a problem. See the module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the module's table says it")]
-pub enum Kind {
-    NotFound,
-    MethodNotAllowed,
-    KeyNotFound,
-    InvalidKey,
-    InvalidQuery,
-    InvalidJson,
-    InvalidRequest,
-    PreconditionFailed,
-    Forbidden,
-    TooLarge,
-    NoLeader,
-    LeaderChanged,
-    Unreachable,
-    Timeout,
-    Overloaded,
-    DiskFull,
-    Stopping,
-    Removed,
-    NotAdmitted,
-    NotLive,
-    NotReady,
-    MemberNotFound,
-    Conflict,
-    WouldLoseQuorum,
-    OutcomeUnknown,
-    Storage,
-    Internal,
-}
-
-impl Kind {
-    /// (last part of the `type`, status, title)
-    const fn row(self) -> (&'static str, StatusCode, &'static str) {
-        match self {
-            Self::NotFound => ("not-found", StatusCode::NOT_FOUND, "no such path"),
-            Self::MethodNotAllowed => {
-                ("method-not-allowed", StatusCode::METHOD_NOT_ALLOWED, "the path does not have this method")
-            }
-            Self::KeyNotFound => ("key-not-found", StatusCode::NOT_FOUND, "the key does not exist"),
-            Self::InvalidKey => ("invalid-key", StatusCode::BAD_REQUEST, "the key is not valid"),
-            Self::InvalidQuery => ("invalid-query", StatusCode::BAD_REQUEST, "the query is not valid"),
-            Self::InvalidJson => ("invalid-json", StatusCode::BAD_REQUEST, "the body is not exactly one JSON value"),
-            Self::InvalidRequest => ("invalid-request", StatusCode::BAD_REQUEST, "the request is not valid"),
-            Self::PreconditionFailed => (
-                "precondition-failed",
-                StatusCode::PRECONDITION_FAILED,
-                "the key does not meet the request's condition",
-            ),
-            Self::Forbidden => ("forbidden", StatusCode::FORBIDDEN, "the request is not allowed"),
-            Self::TooLarge => ("too-large", StatusCode::PAYLOAD_TOO_LARGE, "the key or the value is too large"),
-            Self::NoLeader => ("no-leader", StatusCode::SERVICE_UNAVAILABLE, "no leader is known"),
-            Self::LeaderChanged => ("leader-changed", StatusCode::SERVICE_UNAVAILABLE, "the leader changed"),
-            Self::Unreachable => ("unreachable", StatusCode::SERVICE_UNAVAILABLE, "the cluster cannot be reached"),
-            Self::Timeout => ("timeout", StatusCode::SERVICE_UNAVAILABLE, "the deadline passed"),
-            Self::Overloaded => ("overloaded", StatusCode::SERVICE_UNAVAILABLE, "the node is overloaded"),
-            Self::DiskFull => ("disk-full", StatusCode::INSUFFICIENT_STORAGE, "the disk is full"),
-            Self::Stopping => ("stopping", StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"),
-            Self::Removed => ("removed", StatusCode::SERVICE_UNAVAILABLE, "the node was removed from its cluster"),
-            Self::NotAdmitted => ("not-admitted", StatusCode::SERVICE_UNAVAILABLE, "the cluster refuses the node"),
-            Self::NotLive => ("not-live", StatusCode::SERVICE_UNAVAILABLE, "the node is not live"),
-            Self::NotReady => ("not-ready", StatusCode::SERVICE_UNAVAILABLE, "the node is not ready"),
-            Self::MemberNotFound => ("member-not-found", StatusCode::NOT_FOUND, "there is no such member"),
-            Self::Conflict => ("conflict", StatusCode::CONFLICT, "the change conflicts with the current state"),
-            Self::WouldLoseQuorum => ("would-lose-quorum", StatusCode::CONFLICT, "the cluster would lose its quorum"),
-            Self::OutcomeUnknown => {
-                ("outcome-unknown", StatusCode::GATEWAY_TIMEOUT, "the write may or may not be applied")
-            }
-            Self::Storage => ("storage", StatusCode::INTERNAL_SERVER_ERROR, "the node's storage failed"),
-            Self::Internal => ("internal", StatusCode::INTERNAL_SERVER_ERROR, "the node failed"),
+macro_rules! problem_types {
+    ($($(#[$doc:meta])* $variant:ident: $name:literal, $status:ident, $title:literal;)*) => {
+        /// The `type` of a [`Problem`], which determines its `status` and `title`.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum ProblemType {
+            $(#[doc = concat!("`", $name, "`, [`StatusCode::", stringify!($status), "`].")] $(#[$doc])* $variant,)*
         }
-    }
 
-    fn of(reason: &Reason) -> Self {
-        match reason {
-            Reason::NoLeader => Self::NoLeader,
-            Reason::LeaderChanged => Self::LeaderChanged,
-            Reason::Timeout => Self::Timeout,
-            Reason::Overloaded => Self::Overloaded,
-            Reason::DiskFull(_) => Self::DiskFull,
-            Reason::TooLarge { .. } => Self::TooLarge,
-            Reason::Stopping => Self::Stopping,
-            Reason::Removed(_) => Self::Removed,
-            Reason::NotAdmitted(_) => Self::NotAdmitted,
-            Reason::NotReady(_) | Reason::Unreachable(_) => Self::Unreachable,
-            Reason::Storage(_) => Self::Storage,
-            Reason::Invalid(_) => Self::InvalidRequest,
-            // `Failed`, and reasons that are added later.
-            _ => Self::Internal,
+        impl ProblemType {
+            /// A problem of this type. `detail` is a human-readable sentence.
+            pub fn problem(self, detail: impl Into<String>) -> Problem {
+                let (r#type, status, title) = match self {
+                    $(Self::$variant => (concat!("urn:quorate:problem:", $name), StatusCode::$status, $title),)*
+                };
+                let (status, detail) = (status.as_u16(), detail.into());
+                Problem(Box::new(ProblemBody { r#type, title, status, detail, ..ProblemBody::default() }))
+            }
         }
-    }
+    };
 }
 
-/// The `type` of a problem, with its status and title. Programs match on [`Kind`], so further types are constants here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ProblemType {
-    name: &'static str,
-    status: StatusCode,
-    title: &'static str,
+// server/tests/router/openapi.rs compares these rows with the OpenAPI document.
+problem_types! {
+    /// No such path, user, role or permission.
+    NotFound: "not-found", NOT_FOUND, "no such path";
+    /// The path has other methods, listed in `Allow`.
+    MethodNotAllowed: "method-not-allowed", METHOD_NOT_ALLOWED, "the path does not have this method";
+    /// The key does not exist at the revision that was read.
+    KeyNotFound: "key-not-found", NOT_FOUND, "the key does not exist";
+    /// The key is empty or has a bad percent-escape.
+    InvalidKey: "invalid-key", BAD_REQUEST, "the key is not valid";
+    /// A query parameter is unknown, repeated or malformed.
+    InvalidQuery: "invalid-query", BAD_REQUEST, "the query is not valid";
+    /// Also for JSON that nests too deeply. `line` and `column` locate the error.
+    InvalidJson: "invalid-json", BAD_REQUEST, "the body is not exactly one JSON value";
+    /// The body could not be read, the node rejected the request, or a precondition is unknown.
+    InvalidRequest: "invalid-request", BAD_REQUEST, "the request is not valid";
+    /// The credentials are missing, the password is wrong, or the token has expired or was revoked.
+    Unauthenticated: "unauthenticated", UNAUTHORIZED, "a login is needed";
+    /// Logins from this address are rate limited.
+    TooManyLogins: "too-many-logins", TOO_MANY_REQUESTS, "too many logins have failed";
+    /// A missing permission, a cross-origin request or an unknown host name. `detail` says how to allow it.
+    Forbidden: "forbidden", FORBIDDEN, "the request is not allowed";
+    /// The condition does not hold at `revision`. The response has the key's `ETag` if the key exists.
+    PreconditionFailed: "precondition-failed", PRECONDITION_FAILED, "the key does not meet the request's condition";
+    /// The key or the value exceeds `bytes_max`.
+    TooLarge: "too-large", PAYLOAD_TOO_LARGE, "the key or the value is too large";
+    /// The request target exceeds its limit.
+    UriTooLong: "uri-too-long", URI_TOO_LONG, "the path and the query are too long";
+    /// The request headers exceed their limit.
+    HeadersTooLarge: "headers-too-large", REQUEST_HEADER_FIELDS_TOO_LARGE, "the headers are too large";
+    /// No leader is known.
+    NoLeader: "no-leader", SERVICE_UNAVAILABLE, "no leader is known";
+    /// The leader changed during the request.
+    LeaderChanged: "leader-changed", SERVICE_UNAVAILABLE, "the leader changed";
+    /// The leader or a quorum is unreachable.
+    Unreachable: "unreachable", SERVICE_UNAVAILABLE, "the cluster cannot be reached";
+    /// The deadline passed before anything was done.
+    Timeout: "timeout", SERVICE_UNAVAILABLE, "the deadline passed";
+    /// A queue or the memory budget is full, or the disk or the state machine is too slow.
+    Overloaded: "overloaded", SERVICE_UNAVAILABLE, "the node is overloaded";
+    /// The quota is reached, or the disk of the leader or of too many voters is full. Reads still work.
+    DiskFull: "disk-full", INSUFFICIENT_STORAGE, "the disk is full";
+    /// The node is stopping.
+    Stopping: "stopping", SERVICE_UNAVAILABLE, "the node is stopping";
+    /// The node was removed and will stop. Send the request to another node.
+    Removed: "removed", SERVICE_UNAVAILABLE, "the node was removed from its cluster";
+    /// The cluster rejects the node, which will stop. Send the request to another node.
+    NotAdmitted: "not-admitted", SERVICE_UNAVAILABLE, "the cluster refuses the node";
+    /// The liveness probe `/livez` failed.
+    NotLive: "not-live", SERVICE_UNAVAILABLE, "the node is not live";
+    /// The readiness probe `/readyz` failed, or the node has no data yet.
+    NotReady: "not-ready", SERVICE_UNAVAILABLE, "the node is not ready";
+    /// The revision is compacted. `begins` is the oldest readable revision.
+    Compacted: "compacted", GONE, "the revision is no longer kept";
+    /// The store has not reached the revision.
+    FutureRevision: "future-revision", BAD_REQUEST, "there is no such revision yet";
+    /// The lease expired, was revoked or never existed.
+    LeaseNotFound: "lease-not-found", NOT_FOUND, "there is no such lease";
+    /// The wait for a lock timed out.
+    Locked: "locked", CONFLICT, "another client holds the lock";
+    /// The `Idempotency-Key` belongs to a different request.
+    IdempotencyKeyReused: "idempotency-key-reused", UNPROCESSABLE_ENTITY, "the key is that of another request";
+    /// The write was applied at `revision`, but its response was too large to return or to cache.
+    AnswerNotKept: "answer-not-kept", CONFLICT, "the write was applied, and its answer is not kept";
+    /// No member has this name or id.
+    MemberNotFound: "member-not-found", NOT_FOUND, "there is no such member";
+    /// The change conflicts with the current members or users, or another change is in progress.
+    Conflict: "conflict", CONFLICT, "the change conflicts with the current state";
+    /// After the change, the reachable voters would not form a quorum.
+    WouldLoseQuorum: "would-lose-quorum", CONFLICT, "the cluster would lose its quorum";
+    /// A write failed after it was proposed or forwarded. `detail` gives the cause.
+    OutcomeUnknown: "outcome-unknown", GATEWAY_TIMEOUT, "the write may or may not be applied";
+    /// The node's storage failed and the node stops. Another node may serve the request.
+    Storage: "storage", INTERNAL_SERVER_ERROR, "the node's storage failed";
+    /// The node cannot decode the response of its state machine, or its Raft task has stopped.
+    Internal: "internal", INTERNAL_SERVER_ERROR, "the node failed";
 }
 
-impl ProblemType {
-    pub(crate) const COMPACTED: Self = Self::new("compacted", StatusCode::GONE, "the revision is no longer kept");
-    pub(crate) const FUTURE_REVISION: Self =
-        Self::new("future-revision", StatusCode::BAD_REQUEST, "there is no such revision yet");
-    pub(crate) const LEASE_NOT_FOUND: Self =
-        Self::new("lease-not-found", StatusCode::NOT_FOUND, "there is no such lease");
-    pub(crate) const LOCKED: Self = Self::new("locked", StatusCode::CONFLICT, "another client holds the lock");
-    pub(crate) const KEY_REUSED: Self =
-        Self::new("idempotency-key-reused", StatusCode::UNPROCESSABLE_ENTITY, "the key is that of another request");
-    pub(crate) const ANSWER_NOT_KEPT: Self =
-        Self::new("answer-not-kept", StatusCode::CONFLICT, "the write was applied, and its answer is not kept");
-    pub(crate) const UNAUTHENTICATED: Self =
-        Self::new("unauthenticated", StatusCode::UNAUTHORIZED, "a login is needed");
-    pub(crate) const TOO_MANY_LOGINS: Self =
-        Self::new("too-many-logins", StatusCode::TOO_MANY_REQUESTS, "too many logins have failed");
-    pub(crate) const URI_TOO_LONG: Self =
-        Self::new("uri-too-long", StatusCode::URI_TOO_LONG, "the path and the query are too long");
-    pub(crate) const HEADERS_TOO_LARGE: Self =
-        Self::new("headers-too-large", StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the headers are too large");
-
-    const fn new(name: &'static str, status: StatusCode, title: &'static str) -> Self {
-        Self { name, status, title }
-    }
-
-    const fn of(kind: Kind) -> Self {
-        let (name, status, title) = kind.row();
-        Self { name, status, title }
-    }
-}
-
-/// Whether a failed write was applied. Programs match on this, so `applied` is no variant: it follows from the type of a problem.
+/// Whether a failed write was applied. `applied` is not a variant: it is implied by [`ProblemType::AnswerNotKept`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// It was not applied and never will be.
+    /// The write was not applied and never will be.
     NotApplied,
-    /// It may have been applied, or may still be.
+    /// The write may have been applied, or may still be.
     Unknown,
 }
 
-/// A problem: a response, and the `Err` of a handler.
+/// An error response, and the `Err` of a handler. [`ProblemType::problem`] creates one.
 #[derive(Clone, Debug)]
-pub struct Problem(Box<ProblemFields>);
+pub struct Problem(Box<ProblemBody>);
 
-#[derive(Clone, Debug)]
-struct ProblemFields {
-    r#type: ProblemType,
-    detail: String,
-    outcome: Option<Outcome>,
-    position: Option<(usize, usize)>,
-    bytes_max: Option<u64>,
-    revision: Option<u64>,
-    begins: Option<u64>,
-    succeeded: Option<bool>,
-    /// The revision at which the key was last changed, and the cluster.
-    tag: Option<(u64, ClusterId)>,
-}
-
-/// The fields of the body, in their order.
-#[derive(Serialize)]
-pub(crate) struct ProblemBody<'a> {
-    r#type: String,
-    title: &'a str,
+#[derive(Clone, Debug, Default, Serialize)]
+struct ProblemBody {
+    r#type: &'static str,
+    title: &'static str,
     status: u16,
-    detail: &'a str,
+    detail: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -234,117 +153,110 @@ pub(crate) struct ProblemBody<'a> {
     begins: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     succeeded: Option<bool>,
+    /// Sent as a header.
+    #[serde(skip)]
+    etag: Option<HeaderValue>,
 }
 
 impl Problem {
-    /// A problem; `detail` is a sentence for people.
-    pub fn new(kind: Kind, detail: impl Into<String>) -> Self {
-        Self::typed(ProblemType::of(kind), detail)
+    pub(crate) fn invalid(detail: impl Into<String>) -> Self {
+        ProblemType::InvalidRequest.problem(detail)
     }
 
-    /// The same, with a type that is no [`Kind`].
-    pub(crate) fn typed(r#type: ProblemType, detail: impl Into<String>) -> Self {
-        let (outcome, position, bytes_max, revision, begins, succeeded, tag) = Default::default();
-        let detail = detail.into();
-        Self(Box::new(ProblemFields { r#type, detail, outcome, position, bytes_max, revision, begins, succeeded, tag }))
+    pub(crate) fn invalid_query(detail: impl Into<String>) -> Self {
+        ProblemType::InvalidQuery.problem(detail)
     }
 
-    fn with(mut self, change: impl FnOnce(&mut ProblemFields)) -> Self {
-        change(&mut self.0);
-        self
-    }
-
-    /// [`ProblemType::COMPACTED`]: the history `begins` later.
     pub(crate) fn compacted(begins: u64) -> Self {
         let detail =
-            format!("the history begins at revision {begins}; read at that one or later, or start again from now");
-        Self::typed(ProblemType::COMPACTED, detail).with(|fields| fields.begins = Some(begins))
+            format!("the history begins at revision {begins}; read at that revision or later, or start from now");
+        ProblemType::Compacted.problem(detail).with(|body| body.begins = Some(begins))
     }
 
-    /// [`ProblemType::ANSWER_NOT_KEPT`], with what is left of the answer.
+    /// [`ProblemType::AnswerNotKept`], with the part of the response that is still known.
     pub(crate) fn response_dropped(detail: String, revision: u64, succeeded: Option<bool>) -> Self {
-        Self::typed(ProblemType::ANSWER_NOT_KEPT, detail)
-            .with(|fields| (fields.revision, fields.succeeded) = (Some(revision), succeeded))
+        let problem = ProblemType::AnswerNotKept.problem(detail);
+        problem
+            .with(|body| (body.outcome, body.revision, body.succeeded) = (Some("applied"), Some(revision), succeeded))
     }
 
-    /// [`Kind::TooLarge`]: `what` is over `bytes_max`.
     pub(crate) fn too_large(what: &str, bytes_max: usize) -> Self {
         let detail = format!("{what} is larger than {bytes_max} bytes");
-        Self::new(Kind::TooLarge, detail).with(|fields| fields.bytes_max = u64::try_from(bytes_max).ok())
+        ProblemType::TooLarge.problem(detail).with(|body| body.bytes_max = u64::try_from(bytes_max).ok())
     }
 
-    /// [`Kind::PreconditionFailed`]: the store was at `revision`, and the key last changed at `mod_revision`, if it
-    /// exists.
+    /// The store was at `revision`. `mod_revision` is `None` if the key does not exist.
     pub(crate) fn precondition_failed(revision: u64, mod_revision: Option<u64>, cluster: ClusterId) -> Self {
         let key = mod_revision.map_or("does not exist".to_owned(), |at| format!("was last changed at revision {at}"));
         let detail = format!("the request's condition does not hold: at revision {revision} the key {key}");
-        let tag = mod_revision.map(|at| (at, cluster));
-        Self::new(Kind::PreconditionFailed, detail).with(|fields| (fields.revision, fields.tag) = (Some(revision), tag))
+        let etag = mod_revision.map(|at| etag::of(at, cluster));
+        ProblemType::PreconditionFailed.problem(detail).with(|body| (body.revision, body.etag) = (Some(revision), etag))
     }
 
-    /// [`Kind::InvalidJson`], with the line and column of the error.
     pub(crate) fn not_json(error: &quorate_kv::NotJson, hint: Option<&str>) -> Self {
-        Self::new(Kind::InvalidJson, hint.map_or_else(|| error.to_string(), |hint| format!("{error}; {hint}")))
-            .with(|fields| fields.position = Some((error.line, error.column)))
+        let detail = hint.map_or_else(|| error.to_string(), |hint| format!("{error}; {hint}"));
+        let position = (Some(error.line), Some(error.column));
+        ProblemType::InvalidJson.problem(detail).with(|body| (body.line, body.column) = position)
     }
 
-    /// The same problem, when a request makes `all` writes one after another, and the first `done` of them have succeeded.
+    fn outcome_unknown(detail: String) -> Self {
+        ProblemType::OutcomeUnknown.problem(detail).with_outcome(Outcome::Unknown)
+    }
+
+    /// For a request that makes `all` writes in sequence, of which the first `done` have succeeded.
     pub(crate) fn after_partial_batch(self, done: usize, all: usize) -> Self {
         if done == 0 {
             return self;
         }
         let first = format!("the first {done} of {all} writes are done, in the order of the keys");
-        Self::new(Kind::OutcomeUnknown, format!("{first}; the next one failed: {}", self.0.detail))
-            .with_outcome(Outcome::Unknown)
+        Self::outcome_unknown(format!("{first}; the next one failed: {}", self.0.detail))
     }
 
-    /// The same problem, for a write with this outcome.
+    /// For a write that succeeded, when the read for its response failed.
+    pub(crate) fn after_write(self) -> Self {
+        Self::outcome_unknown(format!("the change is made, but could not be read back: {}", self.0.detail))
+    }
+
     #[must_use]
     pub(crate) fn with_outcome(self, outcome: Outcome) -> Self {
-        self.with(|fields| fields.outcome = Some(outcome))
+        let text = match outcome {
+            Outcome::NotApplied => "not-applied",
+            Outcome::Unknown => "unknown",
+        };
+        self.with(|body| body.outcome = Some(text))
     }
 
-    /// The same problem, for a write: it was not applied, unless the problem says something else.
+    /// Marks a failed write as not applied, unless the problem already has an outcome.
     #[must_use]
     pub(crate) fn for_write(self) -> Self {
         if self.0.outcome.is_some() { self } else { self.with_outcome(Outcome::NotApplied) }
     }
 
-    /// The same problem, when a write has succeeded, and the read for its answer has not.
-    pub(crate) fn after_write(self) -> Self {
-        let detail = format!("the change is made, but could not be read back: {}", self.0.detail);
-        Self::new(Kind::OutcomeUnknown, detail).with_outcome(Outcome::Unknown)
-    }
-
-    /// The same problem, in this part of the request.
+    /// Prefixes the detail with the part of the request that caused the problem.
     pub(crate) fn at(self, part: &str) -> Self {
-        self.with(|fields| fields.detail = format!("{part}: {}", fields.detail))
+        self.with(|body| body.detail = format!("{part}: {}", body.detail))
     }
 
-    /// The same detail under another type.
-    pub(crate) fn with_kind(self, kind: Kind) -> Self {
-        self.with(|fields| fields.r#type = ProblemType::of(kind))
-    }
-
-    /// The same problem, whose detail names one more valid value.
+    /// Appends another valid value to the detail.
     pub(crate) fn or_value(self, word: &str) -> Self {
-        self.with(|fields| fields.detail = format!("{}, or {word}", fields.detail))
+        self.with(|body| body.detail = format!("{}, or {word}", body.detail))
     }
 
-    fn of(reason: &Reason) -> Self {
-        let bytes_max = match reason {
-            Reason::TooLarge { bytes_max, .. } => Some(*bytes_max),
-            _ => None,
-        };
-        Self::new(Kind::of(reason), reason.to_string()).with(|fields| fields.bytes_max = bytes_max)
+    /// The body of the response.
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(&self.0).expect("strings and integers are always JSON")
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut ProblemBody)) -> Self {
+        change(&mut self.0);
+        self
     }
 }
 
-/// Why the server does not read a body to its end.
+/// Why the server stopped reading a request body.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum BodyReadError {
-    /// The bodies and answers that are under way use all the memory that they may.
-    #[error("the node is busy: the requests and answers under way use all the memory that it allows them")]
+    #[error("the node is busy: the requests and responses in flight use its whole memory budget")]
     Overloaded,
     #[error("the node is stopping, and cannot wait for the rest of the request; send it to another node")]
     Stopping,
@@ -352,95 +264,73 @@ pub(crate) enum BodyReadError {
 
 impl From<BodyReadError> for Problem {
     fn from(error: BodyReadError) -> Self {
-        let kind = match error {
-            BodyReadError::Overloaded => Kind::Overloaded,
-            BodyReadError::Stopping => Kind::Stopping,
-        };
-        Self::new(kind, error.to_string())
+        match error {
+            BodyReadError::Overloaded => ProblemType::Overloaded.problem(error.to_string()),
+            BodyReadError::Stopping => ProblemType::Stopping.problem(error.to_string()),
+        }
     }
 }
 
 impl From<ReadError> for Problem {
-    fn from(error: ReadError) -> Self {
-        Self::of(&error.0)
+    fn from(ReadError(reason): ReadError) -> Self {
+        let r#type = match reason {
+            Reason::NoLeader => ProblemType::NoLeader,
+            Reason::LeaderChanged => ProblemType::LeaderChanged,
+            Reason::Timeout => ProblemType::Timeout,
+            Reason::Overloaded => ProblemType::Overloaded,
+            Reason::DiskFull(_) => ProblemType::DiskFull,
+            Reason::TooLarge { bytes_max, .. } => {
+                return ProblemType::TooLarge.problem(reason.to_string()).with(|body| body.bytes_max = Some(bytes_max));
+            }
+            Reason::Stopping => ProblemType::Stopping,
+            Reason::Removed(_) => ProblemType::Removed,
+            Reason::NotAdmitted(_) => ProblemType::NotAdmitted,
+            Reason::NotReady(_) | Reason::Unreachable(_) => ProblemType::Unreachable,
+            Reason::Storage(_) => ProblemType::Storage,
+            Reason::Invalid(_) => ProblemType::InvalidRequest,
+            // `Failed`, and future reasons.
+            _ => ProblemType::Internal,
+        };
+        r#type.problem(reason.to_string())
     }
 }
 
 impl From<WriteError> for Problem {
     fn from(error: WriteError) -> Self {
         match error {
-            WriteError::NotApplied(reason) => Self::of(&reason).with_outcome(Outcome::NotApplied),
-            WriteError::Unknown(reason) => {
-                Self::new(Kind::OutcomeUnknown, reason.to_string()).with_outcome(Outcome::Unknown)
-            }
+            WriteError::NotApplied(reason) => Self::from(ReadError(reason)).for_write(),
+            WriteError::Unknown(reason) => Self::outcome_unknown(reason.to_string()),
         }
     }
 }
 
 impl From<MemberError> for Problem {
     fn from(error: MemberError) -> Self {
-        let (kind, detail) = match error {
-            MemberError::NotFound(detail) => (Kind::MemberNotFound, detail),
-            MemberError::Conflict(detail) => (Kind::Conflict, detail),
-            MemberError::WouldLoseQuorum(detail) => (Kind::WouldLoseQuorum, detail),
-            MemberError::Unreachable(detail) => (Kind::Unreachable, detail),
-            MemberError::NotApplied(reason) => return WriteError::NotApplied(reason).into(),
-            MemberError::Unknown(reason) => return WriteError::Unknown(reason).into(),
-            other => (Kind::Internal, other.to_string()),
+        let problem = match error {
+            MemberError::NotFound(detail) => ProblemType::MemberNotFound.problem(detail),
+            MemberError::Conflict(detail) => ProblemType::Conflict.problem(detail),
+            MemberError::WouldLoseQuorum(detail) => ProblemType::WouldLoseQuorum.problem(detail),
+            MemberError::Unreachable(detail) => ProblemType::Unreachable.problem(detail),
+            MemberError::NotApplied(reason) => WriteError::NotApplied(reason).into(),
+            MemberError::Unknown(reason) => WriteError::Unknown(reason).into(),
+            other => ProblemType::Internal.problem(other.to_string()),
         };
-        Self::new(kind, detail).with_outcome(Outcome::NotApplied)
-    }
-}
-
-impl Problem {
-    /// What its response has as a body.
-    pub(crate) fn body(&self) -> ProblemBody<'_> {
-        let fields = &*self.0;
-        let ProblemType { name, status, title } = fields.r#type;
-        let outcome = match fields.outcome {
-            _ if fields.r#type == ProblemType::ANSWER_NOT_KEPT => Some("applied"),
-            Some(Outcome::NotApplied) => Some("not-applied"),
-            Some(Outcome::Unknown) => Some("unknown"),
-            None => None,
-        };
-        ProblemBody {
-            r#type: format!("urn:quorate:problem:{name}"),
-            title,
-            status: status.as_u16(),
-            detail: &fields.detail,
-            outcome,
-            line: fields.position.map(|(line, _)| line),
-            column: fields.position.map(|(_, column)| column),
-            bytes_max: fields.bytes_max,
-            revision: fields.revision,
-            begins: fields.begins,
-            succeeded: fields.succeeded,
-        }
+        problem.for_write()
     }
 }
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let (fields, status) = (&self.0, self.0.r#type.status);
-        let body = serde_json::to_vec(&self.body()).expect("strings and integers are always JSON");
-        // Set here too, for responses that pass through no router.
+        let status = StatusCode::from_u16(self.0.status).expect("the number comes from a StatusCode");
+        // Cache-Control is set here too, for responses that bypass the router.
         let headers = [(header::CONTENT_TYPE, "application/problem+json"), (header::CACHE_CONTROL, "no-store")];
-        let mut response = (status, headers, body).into_response();
-        if matches!(
-            status,
-            StatusCode::SERVICE_UNAVAILABLE | StatusCode::INSUFFICIENT_STORAGE | StatusCode::TOO_MANY_REQUESTS
-        ) {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-        }
-        if status == StatusCode::UNAUTHORIZED {
-            // Not Basic: a browser would ask for a password, and then send it by itself.
-            response
-                .headers_mut()
-                .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"quorate\""));
-        }
-        if let Some((mod_revision, cluster)) = fields.tag {
-            response.headers_mut().insert(header::ETAG, etag::of(mod_revision, cluster));
-        }
+        let mut response = (status, headers, self.to_json()).into_response();
+        response.headers_mut().extend(match self.0.status {
+            429 | 503 | 507 => Some((header::RETRY_AFTER, HeaderValue::from_static("1"))),
+            // Not Basic: a browser would prompt for a password and then send it automatically.
+            401 => Some((header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"quorate\""))),
+            _ => self.0.etag.map(|etag| (header::ETAG, etag)),
+        });
         response
     }
 }
@@ -453,7 +343,7 @@ mod tests {
 
     use super::*;
 
-    /// Bodies here are whole in memory, so one poll is enough and no executor is needed.
+    /// The body is in memory, so one poll suffices and no executor is needed.
     fn parts(problem: Problem) -> (u16, Option<String>, Value) {
         let response = problem.into_response();
         assert_eq!(response.headers()[header::CONTENT_TYPE], "application/problem+json");

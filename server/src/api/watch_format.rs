@@ -30,7 +30,7 @@ impl WatchFormat {
 
     /// The message that ends a watch. It has no id, so a browser resumes from the one before.
     pub(crate) fn failure(self, problem: &Problem) -> Vec<u8> {
-        let problem = serde_json::to_string(&problem.body()).expect("a problem has only strings and numbers");
+        let problem = problem.to_json();
         let mut out = Vec::new();
         self.frame(&mut out, format!(r#"{{"type":"error","problem":{problem}}}"#).as_bytes(), None);
         out

@@ -6,7 +6,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use tower::ServiceExt;
 
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::ProblemType;
 use crate::api::rest::response::uncached;
 use crate::config::{Dialect, FlagNames, ServerConfig};
 use crate::service::origin::MetricsListener;
@@ -68,7 +68,7 @@ impl ListenerKind {
             }
             match self.reject_reason(&request, has_gateway) {
                 None => api.oneshot(request).await.into_response(),
-                Some(why) => uncached(Problem::new(Kind::NotFound, why).into_response()),
+                Some(why) => uncached(ProblemType::NotFound.problem(why).into_response()),
             }
         })
     }

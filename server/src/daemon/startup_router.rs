@@ -11,7 +11,7 @@ use tokio::sync::SetOnce;
 use tower::ServiceExt;
 use tower::util::MapResponseLayer;
 
-use crate::api::problem::{Kind, Outcome, Problem};
+use crate::api::problem::{Outcome, ProblemType};
 use crate::api::rest::response::uncached;
 use crate::http::CallInfo;
 
@@ -36,8 +36,8 @@ async fn respond_while_starting(cell: RouterCell, is_api: bool, request: Request
     };
     let problem = match tokio::time::timeout(timeout, cell.wait()).await {
         Ok(Some(app)) => return app.clone().oneshot(request).await.into_response(),
-        Ok(None) => Problem::new(Kind::Stopping, "the node stops before it has started"),
-        Err(_) => Problem::new(Kind::NotReady, "the node is starting"),
+        Ok(None) => ProblemType::Stopping.problem("the node stops before it has started"),
+        Err(_) => ProblemType::NotReady.problem("the node is starting"),
     };
     if let Some(response) = CallInfo::of(&request).unavailable("etcdserver: the node has not started; try another one")
     {

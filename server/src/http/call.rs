@@ -13,7 +13,7 @@ use tonic::Status;
 use tower::Service;
 
 use crate::api::etcd::{gateway, panicked};
-use crate::api::problem::{BodyReadError, Kind, Outcome, Problem};
+use crate::api::problem::{BodyReadError, Outcome, Problem, ProblemType};
 use crate::api::watch_format::WatchFormat;
 
 const RESPONSE_DROPPED: &str = "etcdserver: the node is busy: the request was carried out, but there is no memory for its answer; \
@@ -96,7 +96,7 @@ impl CallInfo {
             (Err(_), ApiKind::Grpc) => panicked().into_http(),
             (Err(_), ApiKind::Gateway) => gateway::error_response(&panicked()),
             (Err(_), ApiKind::Rest) => {
-                let problem = Problem::new(Kind::Internal, panicked().message().trim_start_matches("etcdserver: "));
+                let problem = ProblemType::Internal.problem(panicked().message().trim_start_matches("etcdserver: "));
                 if self.is_read { problem } else { problem.with_outcome(Outcome::Unknown) }.into_response()
             }
         })
@@ -115,7 +115,8 @@ impl CallInfo {
     pub(super) fn response_dropped(self) -> Response {
         self.unavailable(RESPONSE_DROPPED).unwrap_or_else(|| match self.is_read {
             true => self.problem(BodyReadError::Overloaded.into()),
-            false => Problem::new(Kind::OutcomeUnknown, RESPONSE_DROPPED.trim_start_matches("etcdserver: "))
+            false => ProblemType::OutcomeUnknown
+                .problem(RESPONSE_DROPPED.trim_start_matches("etcdserver: "))
                 .with_outcome(Outcome::Unknown)
                 .into_response(),
         })

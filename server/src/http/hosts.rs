@@ -16,7 +16,7 @@ use axum::http::{HeaderMap, HeaderName, Method, Request, Version, header};
 use quorate::inside::tls::ServerTls;
 
 use super::malformed::check_host;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::{Problem, ProblemType};
 use crate::service::origin::ClientOrigin;
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -84,7 +84,7 @@ impl HostPolicy {
                 "this node does not know the host name {host:?}, and accepts only known names {why}; if the name is yours, \
                  start the node with --allowed-hosts {host}, or use the node's IP address"
             );
-            return Err(Problem::new(Kind::Forbidden, detail));
+            return Err(ProblemType::Forbidden.problem(detail));
         }
         if !is_browser || is_safe(request) {
             return Ok(());
@@ -105,7 +105,7 @@ impl HostPolicy {
             "a browser sent this request for a page of {origin}, which may not change data here; if the page is yours, start \
              the node with --allowed-hosts and the page's host"
         );
-        Err(Problem::new(Kind::Forbidden, detail))
+        Err(ProblemType::Forbidden.problem(detail))
     }
 
     /// Whether no attacker can let this name point to the node: it is an IP address, a name that public name servers do not

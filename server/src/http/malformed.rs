@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use tokio::io::AsyncWriteExt;
 
 use super::connection::TrackedSocket;
-use crate::api::problem::{Kind, Outcome, Problem, ProblemType};
+use crate::api::problem::{Outcome, Problem, ProblemType};
 
 /// Longest head of a request, and most bytes of a body that are read at once.
 pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;
@@ -48,7 +48,7 @@ pub(super) fn check_host<B>(request: &Request<B>) -> Result<(), Problem> {
         (Some(host), None) if !host.as_bytes().iter().any(|byte| b", \t".contains(byte)) => return Ok(()),
         (Some(_), _) => "the request names more than one Host; send this header once, with one host in it",
     };
-    Err(Problem::new(Kind::InvalidRequest, detail))
+    Err(Problem::invalid(detail))
 }
 
 /// Probes of load balancers are often written by hand, and a node must not count as dead for that.
@@ -80,15 +80,15 @@ fn problem(error: &hyper::Error, unread: &[u8]) -> Problem {
     let (text, kib) = (error.to_string(), BUFFER_BYTES_MAX >> 10);
     if !error.is_parse_too_large() {
         let cause = CAUSES.iter().find(|(word, _)| text.contains(word));
-        return Problem::new(Kind::InvalidRequest, cause.map_or(text.as_str(), |(_, detail)| detail));
+        return Problem::invalid(cause.map_or(text.as_str(), |(_, detail)| detail));
     }
     if text.contains("URI") || (unread.len() >= BUFFER_BYTES_MAX && !unread[..BUFFER_BYTES_MAX].contains(&b'\n')) {
         let detail =
             format!("the path and the query are longer than {kib} KiB; use a shorter key, and send data in the body");
-        return Problem::typed(ProblemType::URI_TOO_LONG, detail);
+        return ProblemType::UriTooLong.problem(detail);
     }
     let detail = format!(
         "the request has more than 100 headers, or more than {kib} KiB before its body; send fewer or shorter ones"
     );
-    Problem::typed(ProblemType::HEADERS_TOO_LARGE, detail)
+    ProblemType::HeadersTooLarge.problem(detail)
 }

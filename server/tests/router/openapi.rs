@@ -1,7 +1,6 @@
 //! `/openapi.json` describes what the router serves, no more and no less. Its parts are in `server/src/api/rest/openapi`.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use super::*;
 
@@ -86,27 +85,20 @@ async fn query_parameters_are_those_that_each_route_knows() {
     assert_same("query parameters", &served, &described);
 }
 
-/// Each `"name", StatusCode::STATUS, "title"` in the Rust files below a folder.
-fn problems_in(folder: &Path, found: &mut BTreeSet<String>) {
-    for path in folder.read_dir().expect("a folder").map(|entry| entry.expect("it can be read").path()) {
-        if path.is_dir() {
-            problems_in(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let source = std::fs::read_to_string(path).expect("text");
-            for pieces in Vec::from_iter(source.split('"')).windows(3) {
-                let status = pieces[1].trim_matches([',', ' ', '\n']).strip_prefix("StatusCode::");
-                let status = status.filter(|name| name.chars().all(|c| c.is_ascii_uppercase() || c == '_'));
-                found.extend(status.map(|status| format!("{}: {status}, {}", pieces[0], pieces[2])));
-            }
-        }
-    }
+/// Each row `Variant: "name", STATUS, "title";` of the table of problem types.
+fn problem_types() -> BTreeSet<String> {
+    let (_, table) = include_str!("../../src/api/problem.rs").split_once("\nproblem_types! {").expect("the table");
+    let rows = table.lines().take_while(|line| *line != "}").filter(|line| line.ends_with("\";"));
+    let row = |line: &str| {
+        let pieces = Vec::from_iter(line.split('"'));
+        format!("{}: {}, {}", pieces[1], pieces[2].trim_matches([',', ' ']), pieces[3])
+    };
+    rows.map(row).collect()
 }
 
 #[tokio::test]
 async fn types_of_problems_are_those_in_the_code() {
     let document = document(&Server::start().await).await;
-    let mut served = BTreeSet::new();
-    problems_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api"), &mut served);
     let paths = document["paths"].to_string();
     let row = |(name, example): (&String, &Value)| {
         // An operation cannot have the problem that it does not exist.
@@ -122,7 +114,7 @@ async fn types_of_problems_are_those_in_the_code() {
             example["value"]["title"].as_str().expect("text")
         )
     };
-    assert_same("problems", &served, &members(&document["components"]["examples"]).map(row).collect());
+    assert_same("problems", &problem_types(), &members(&document["components"]["examples"]).map(row).collect());
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use http_body_util::BodyExt;
 use quorate_kv::Document;
 use serde::Deserialize;
 
-use crate::api::problem::{BodyReadError, Kind, Outcome, Problem};
+use crate::api::problem::{BodyReadError, Outcome, Problem};
 
 /// Reads the whole body of a request that changes something. A body whose `Content-Length` is too large is refused before any
 /// of it is read (and before `100 Continue` is sent).
@@ -36,13 +36,12 @@ pub(crate) fn check_whole(headers: &HeaderMap) -> Result<(), Problem> {
         () if is_compressed => "a body cannot be compressed; send it as it is, without Content-Encoding",
         () => return Ok(()),
     };
-    Err(Problem::new(Kind::InvalidRequest, detail))
+    Err(Problem::invalid(detail))
 }
 
 /// A body as a JSON object. An error shows the `example`.
 pub(crate) fn parse_json<'a, T: Deserialize<'a>>(body: &'a Bytes, example: &str) -> Result<T, Problem> {
-    let invalid =
-        |why: &str| Problem::new(Kind::InvalidRequest, format!("{why}; the body must be {example}")).for_write();
+    let invalid = |why: &str| Problem::invalid(format!("{why}; the body must be {example}")).for_write();
     // serde would take its items for the fields, in their order.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(invalid("this is an array, not an object"));
@@ -65,7 +64,7 @@ async fn collect(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
         let frame =
             frame.map_err(|error| match error.source().and_then(|source| source.downcast_ref::<BodyReadError>()) {
                 Some(cause) => Problem::from(*cause),
-                None => Problem::new(Kind::InvalidRequest, format!("the body could not be read: {error}")),
+                None => Problem::invalid(format!("the body could not be read: {error}")),
             })?;
         let Ok(piece) = frame.into_data() else { continue };
         if piece.len() > bytes_max - collected.len() {

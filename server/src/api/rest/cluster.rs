@@ -16,51 +16,56 @@ use super::api::RestApi;
 use super::body::{parse_json, read_body};
 use super::query::QueryParams;
 use super::response::json;
-use crate::api::problem::{Kind, Outcome, Problem};
+use crate::api::problem::{Outcome, Problem};
 use crate::config::{NAME_RULE, is_name};
 use crate::util::address::Address;
 
-/// Ids are 16 hexadecimal digits.
-#[derive(Serialize)]
-struct NodesResponse {
-    cluster_id: String,
-    /// The node that answers.
-    node_id: String,
-    term: u64,
-    leader: Option<String>,
-    nodes: Vec<NodeJson>,
-    /// Nodes that this node is configured with, and that are not members.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing: Vec<MissingNodeJson>,
+/// The response of `GET /cluster/nodes`. Ids are 16 hexadecimal digits.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct NodesResponse {
+    #[serde(default)]
+    pub(crate) cluster_id: String,
+    /// The responding node.
+    #[serde(default)]
+    pub(crate) node_id: String,
+    #[serde(default)]
+    pub(crate) term: u64,
+    pub(crate) leader: Option<String>,
+    pub(crate) nodes: Vec<NodeJson>,
+    /// Configured peers that are not members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) missing: Vec<MissingNodeJson>,
 }
 
-#[derive(Serialize)]
-struct MissingNodeJson {
-    name: String,
-    peer_addrs: Vec<String>,
-    why: String,
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct MissingNodeJson {
+    pub(crate) name: String,
+    pub(crate) peer_addrs: Vec<String>,
+    pub(crate) why: String,
 }
 
-#[derive(Serialize)]
-struct NodeJson {
-    id: String,
-    name: String,
-    status: &'static str,
-    voter: bool,
-    peer_addrs: Vec<String>,
-    api_addrs: Vec<String>,
-    /// Only for a member whose disk is known to be full: it accepts no writes.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct NodeJson {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) status: String,
+    pub(crate) voter: bool,
+    pub(crate) peer_addrs: Vec<String>,
+    pub(crate) api_addrs: Vec<String>,
+    /// The member's disk is known to be full, so it accepts no writes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    disk_full: bool,
-    /// Only for a member that cannot keep up with what is written: it gets snapshots, and is behind.
+    pub(crate) disk_full: bool,
+    /// The member cannot keep up with the write rate: it lags and receives snapshots.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    too_slow: bool,
-    /// Only for a member whose state differs from this node's: one of the two has not applied the log as the others did.
+    pub(crate) too_slow: bool,
+    /// The member's state has diverged from this node's: one of the two applied the log differently.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    state_differs: bool,
-    /// Only for a member that is unreachable.
+    pub(crate) state_differs: bool,
+    /// Why the member is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
-    why: Option<String>,
+    pub(crate) why: Option<String>,
 }
 
 pub(crate) async fn nodes<P: Platform>(State(api): State<RestApi<P>>) -> Response {
@@ -72,7 +77,7 @@ pub(crate) async fn nodes<P: Platform>(State(api): State<RestApi<P>>) -> Respons
         too_slow: cluster.too_slow.contains(&node.id),
         state_differs: cluster.differ.contains(&node.id),
         name: node.member.name,
-        status: node.status.as_str(),
+        status: node.status.as_str().to_owned(),
         voter: node.voter,
         peer_addrs: node.member.peer_addrs,
         api_addrs: node.member.api_addrs,
@@ -107,13 +112,13 @@ struct TransferBody {
     to: Option<String>,
 }
 
-/// The member that was changed.
-#[derive(Serialize)]
-struct ChangedMember {
-    id: String,
+/// The response to a membership change or a leadership transfer.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct ChangedMember {
+    pub(crate) id: String,
     /// The name of the new leader.
     #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<String>,
+    pub(crate) name: Option<String>,
 }
 
 fn changed(done: Result<NodeId, MemberError>) -> Result<Response, Problem> {
@@ -174,7 +179,7 @@ pub(crate) async fn transfer<P: Platform>(State(api): State<RestApi<P>>, body: B
 }
 
 fn invalid(detail: String) -> Problem {
-    Problem::new(Kind::InvalidRequest, detail).with_outcome(Outcome::NotApplied)
+    Problem::invalid(detail).with_outcome(Outcome::NotApplied)
 }
 
 fn name(who: Result<Path<String>, PathRejection>) -> Result<String, Problem> {

@@ -9,7 +9,7 @@ use quorate::Consistency;
 use quorate::inside::Platform;
 
 use super::api::RestApi;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::{Problem, ProblemType};
 use crate::service::{Error, MemberTable, ServiceError};
 
 /// The first is also that of `/livez`.
@@ -17,14 +17,14 @@ const CHECKS: [&str; 4] = ["serializable_read", "data_corruption", "linearizable
 
 /// `GET /healthz`: restarting the process would not help a live node.
 pub(crate) async fn alive<P: Platform>(State(api): State<RestApi<P>>) -> Result<&'static str, Problem> {
-    api.node.health().live.map(|()| "ok").map_err(|why| Problem::new(Kind::NotLive, why))
+    api.node.health().live.map(|()| "ok").map_err(|why| ProblemType::NotLive.problem(why))
 }
 
 /// `GET /livez`. A node that stops or waits to be admitted refuses reads, and is live: so its check runs only if it is asked for.
 pub(crate) async fn live<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> Result<String, Problem> {
     alive(api.clone()).await?;
     let is_requested = check_name(&uri).is_some() || is_verbose(&uri);
-    report(&api, &uri, &CHECKS[..usize::from(is_requested)], Kind::NotLive).await
+    report(&api, &uri, &CHECKS[..usize::from(is_requested)], ProblemType::NotLive).await
 }
 
 /// `GET /readyz`: clients can send requests to a ready node. A node that starts is ready only when it has caught up: until
@@ -33,10 +33,10 @@ pub(crate) async fn live<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> Resul
 /// or of too many voters, is full. `/cluster/nodes` shows which nodes these are.
 pub(crate) async fn ready<P: Platform>(api: State<RestApi<P>>, uri: Uri) -> Result<String, Problem> {
     if check_name(&uri).is_none() {
-        api.node.health().ready.map_err(|why| Problem::new(Kind::NotReady, why))?;
+        api.node.health().ready.map_err(|why| ProblemType::NotReady.problem(why))?;
         api.store.check_has_root()?;
     }
-    report(&api, &uri, &CHECKS, Kind::NotReady).await
+    report(&api, &uri, &CHECKS, ProblemType::NotReady).await
 }
 
 fn check_name(uri: &Uri) -> Option<&str> {
@@ -51,14 +51,19 @@ fn is_verbose(uri: &Uri) -> bool {
     pairs(uri).any(|(name, _)| name == "verbose")
 }
 
-async fn report<P: Platform>(api: &RestApi<P>, uri: &Uri, checks: &[&str], failed: Kind) -> Result<String, Problem> {
+async fn report<P: Platform>(
+    api: &RestApi<P>,
+    uri: &Uri,
+    checks: &[&str],
+    failed: ProblemType,
+) -> Result<String, Problem> {
     if check_name(uri).is_some_and(|name| !checks.contains(&name)) {
-        return Err(Problem::new(Kind::NotFound, format!("there are only the checks {}", checks.join(", "))));
+        return Err(ProblemType::NotFound.problem(format!("there are only the checks {}", checks.join(", "))));
     }
     let mut lines = String::new();
     for name in checks {
         if check_name(uri).is_none_or(|one| one == *name) && !pairs(uri).any(|pair| pair == ("exclude", name)) {
-            check(api, name).await.map_err(|error| Problem::new(failed, format!("[-]{name} failed: {error}")))?;
+            check(api, name).await.map_err(|error| failed.problem(format!("[-]{name} failed: {error}")))?;
             lines.extend(is_verbose(uri).then(|| format!("[+]{name} ok\n")));
         }
     }

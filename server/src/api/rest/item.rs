@@ -12,8 +12,11 @@ use quorate_kv::{Document, KEY_BYTES_MAX};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::{Problem, ProblemType};
 use crate::util::percent;
+
+pub(super) const LEASE_ID_RULE: &str =
+    "the id of a lease has 1 to 16 hexadecimal digits, such as 694d77aa9e38260f, and is not 0";
 
 /// A key as answers show it. Write it as bytes: on the way through a `serde_json::Value` its document would change.
 #[derive(Serialize)]
@@ -53,12 +56,12 @@ pub(crate) fn one_line(json: &mut [u8]) {
 pub(crate) fn key(encoded: &str) -> Result<Bytes, Problem> {
     Some(prefix(encoded)?)
         .filter(|key| !key.is_empty())
-        .ok_or_else(|| Problem::new(Kind::InvalidKey, "the key is empty"))
+        .ok_or_else(|| ProblemType::InvalidKey.problem("the key is empty"))
 }
 
 /// The same, but it may be empty.
 pub(crate) fn prefix(encoded: &str) -> Result<Bytes, Problem> {
-    let prefix = percent::decode(encoded).map_err(|error| Problem::new(Kind::InvalidKey, error.to_string()))?;
+    let prefix = percent::decode(encoded).map_err(|error| ProblemType::InvalidKey.problem(error.to_string()))?;
     if prefix.len() > KEY_BYTES_MAX { Err(Problem::too_large("the key", KEY_BYTES_MAX)) } else { Ok(prefix.into()) }
 }
 
@@ -77,7 +80,7 @@ pub(crate) fn prefix_range(prefix: &Bytes) -> KeyRange {
 
 /// The bytes of the fields `value` and `value_base64`; `None` if there is neither.
 pub(crate) fn value(json: Option<&RawValue>, base64: Option<&str>) -> Result<Option<Bytes>, Problem> {
-    let invalid = |detail: String| Problem::new(Kind::InvalidRequest, detail);
+    let invalid = |detail: String| Problem::invalid(detail);
     match (json, base64) {
         (None, None) => Ok(None),
         (Some(_), Some(_)) => Err(invalid("there is both a value and a value_base64; send one of them".to_owned())),
@@ -106,8 +109,7 @@ pub(crate) fn lease_text(id: i64) -> String {
 pub(crate) fn lease_id(text: &str) -> Result<i64, Problem> {
     let digits = Some(text).filter(|text| text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit()));
     let id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()).filter(|id| *id != 0);
-    let detail = "the id of a lease has 1 to 16 hexadecimal digits, such as 694d77aa9e38260f, and is not 0";
-    id.map(u64::cast_signed).ok_or_else(|| Problem::new(Kind::InvalidRequest, detail))
+    id.map(u64::cast_signed).ok_or_else(|| Problem::invalid(LEASE_ID_RULE))
 }
 
 #[cfg(test)]

@@ -19,8 +19,7 @@ use quorate::inside::Platform;
 use quorate_core::ClusterId;
 use quorate_kv::api::{DeleteRangeRequest, KeyValue, PutRequest};
 use quorate_kv::{self as kv, Condition, Document, KeyRange, KvCommand, KvError, KvOutcome, PutCommand, StoredValue};
-use serde::Serialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use super::api::RestApi;
 use super::body::{check_whole, is_raw, read_body};
@@ -30,28 +29,34 @@ use super::response::{document, json};
 use super::write::RestWrite;
 use super::{item, precondition, store};
 use crate::api::etag;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::{Problem, ProblemType};
 use crate::service::{Error, Executed, Idempotency};
 use crate::util::percent;
 
-/// Answer to a `PUT`.
-#[derive(Serialize)]
-struct PutJson {
-    /// The store's revision after the write, which is the key's modify revision.
-    revision: u64,
-    create_revision: u64,
+/// The response of `PUT /kv/{key}`.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct PutJson {
+    /// The store's revision after the write, which is also the key's `mod_revision`.
+    pub(crate) revision: u64,
+    #[serde(default)]
+    pub(crate) create_revision: u64,
     /// 1 if the write created the key.
-    version: u64,
+    #[serde(default)]
+    pub(crate) version: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    lease: Option<String>,
+    pub(crate) lease: Option<String>,
 }
 
-/// Answer to a `DELETE`.
-#[derive(Serialize)]
-struct DeleteJson {
-    revision: u64,
-    /// Whether the key existed.
-    deleted: bool,
+/// The response of `DELETE /kv/{key}` and `DELETE /kv?prefix=`.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct DeleteJson {
+    /// For a prefix: how many keys were deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<u64>,
+    pub(crate) revision: u64,
+    /// For one key: whether it existed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deleted: Option<bool>,
 }
 
 // The handlers of one key take the whole request: an extractor for the headers would copy them all.
@@ -86,7 +91,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, request: Req
         found
     else {
         let detail = format!("there is no key {} at revision {revision}", percent::encode(&key));
-        return Ok(with_read_headers(Problem::new(Kind::KeyNotFound, detail).into_response(), consistency, revision));
+        return Ok(with_read_headers(ProblemType::KeyNotFound.problem(detail).into_response(), consistency, revision));
     };
     let mod_revision = mod_revision.unsigned_abs();
     let fails = |condition: Option<Condition>| condition.is_some_and(|c| !c.holds(Some(mod_revision)));
@@ -127,7 +132,7 @@ async fn parse_put<P: Platform>(head: &Parts, api: &RestApi<P>) -> Result<PutCom
     let query = QueryParams::parse(&head.uri, &["ttl", "lease"])?;
     let (ttl_s, lease) = (query.ttl_s()?.unwrap_or(0), query.lease()?.unwrap_or(0));
     if ttl_s != 0 && lease != 0 {
-        return Err(Problem::new(Kind::InvalidQuery, "ttl makes a new lease, and lease names one; send one of them"));
+        return Err(Problem::invalid_query("ttl makes a new lease, and lease names one; send one of them"));
     }
     let key = path_key(&head.uri)?;
     check_whole(&head.headers)?;
@@ -172,7 +177,7 @@ pub(crate) async fn delete<P: Platform>(State(api): State<RestApi<P>>, request: 
     let write = RestWrite::new(head, Bytes::new())?;
     let done = api.store.execute(&command, &write.idempotency).await.map_err(Problem::from);
     write.respond(done.and_then(|Executed { revision, outcome, .. }| match outcome {
-        KvOutcome::Delete { deleted } => Ok(json(&DeleteJson { revision, deleted })),
+        KvOutcome::Delete { deleted } => Ok(json(&DeleteJson { count: None, revision, deleted: Some(deleted) })),
         other => Err(outcome_problem(revision, other, api.node.cluster_id())),
     }))
 }
@@ -198,12 +203,13 @@ async fn delete_prefix<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Resu
     let prefix = query.bytes("prefix");
     if prefix.is_empty() != query.flag("all")? {
         let detail = "send either a prefix that is not empty, or all=true to delete every key of the store";
-        return Err(Problem::new(Kind::InvalidQuery, detail));
+        return Err(Problem::invalid_query(detail));
     }
     let (key, range_end) = item::prefix_bounds(&prefix);
     let done =
         api.store.delete_range(DeleteRangeRequest { key, range_end, prev_kv: false }, &write.idempotency).await?;
-    Ok(json(&json!({ "revision": done.header.unwrap_or_default().revision, "count": done.deleted })))
+    let revision = done.header.unwrap_or_default().revision.unsigned_abs();
+    Ok(json(&DeleteJson { count: Some(done.deleted.unsigned_abs()), revision, deleted: None }))
 }
 
 fn outcome_problem(revision: u64, outcome: KvOutcome, cluster: ClusterId) -> Problem {

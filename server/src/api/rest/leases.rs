@@ -14,7 +14,7 @@ use super::item::{lease_id, lease_text};
 use super::query::QueryParams;
 use super::response::{json, rendered, write_json};
 use super::write::RestWrite;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::service::{Error, LeaseDetails, LeaseSummary};
 use crate::util::percent;
 
@@ -55,7 +55,7 @@ pub(crate) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: R
 pub(crate) async fn list<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
     let query = QueryParams::parse(&uri, &["limit", "after"])?;
     let limit = query.number("limit", 1..=api.limits.page_items_max)?.unwrap_or(api.limits.page_items_default);
-    let invalid = |_| Problem::new(Kind::InvalidQuery, "after must be the next of a page: the id of a lease");
+    let invalid = |_| Problem::invalid_query("after must be the next of a page: the id of a lease");
     let after = query.get("after").map(|after| lease_id(&String::from_utf8_lossy(after)).map_err(invalid));
     let (leases, more) = api.store.leases_after(after.transpose()?.unwrap_or(0), limit).await?;
     let next = leases.last().filter(|_| more).map(|last| lease_text(last.id));
@@ -83,7 +83,7 @@ pub(crate) async fn renew<P: Platform>(State(api): State<RestApi<P>>, request: R
         let id = path_id(&write.uri)?;
         if !matches!(write.body.trim_ascii(), b"" | b"{}") {
             let detail = "a renewal has no body: a lease keeps the ttl that it was made with";
-            return Err(Problem::new(Kind::InvalidRequest, detail));
+            return Err(Problem::invalid(detail));
         }
         match api.store.renew(vec![id], &write.idempotency).await?.1[..] {
             [ttl] if ttl > 0 => Ok(json(&json!({ "id": lease_text(id), "ttl": ttl }))),
@@ -113,7 +113,7 @@ pub(super) fn checked_ttl(ttl: i64) -> Result<i64, Problem> {
     if (TTL_S_MIN..=TTL_S_MAX).contains(&ttl) {
         return Ok(ttl);
     }
-    Err(Problem::new(Kind::InvalidRequest, format!("ttl must be a number of seconds from {TTL_S_MIN} to {TTL_S_MAX}")))
+    Err(Problem::invalid(format!("ttl must be a number of seconds from {TTL_S_MIN} to {TTL_S_MAX}")))
 }
 
 /// The problem of a request about this lease.

@@ -19,7 +19,7 @@ use super::item::{self, KvJson};
 use super::query::QueryParams;
 use super::response::document;
 use super::store;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::service::{Error, Store};
 use crate::util::percent;
 
@@ -47,7 +47,7 @@ pub(crate) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
 
 /// All but the limits, and whether the listing is pinned.
 fn parse_listing(query: &QueryParams) -> Result<(Listing, bool), Problem> {
-    let invalid = |detail: &str| Problem::new(Kind::InvalidQuery, detail);
+    let invalid = |detail: &str| Problem::invalid_query(detail);
     let after = query.get("after").map(|after| {
         percent::from_cursor(after)
             .ok_or_else(|| invalid("an after that begins with ~ must be the next of a page, as it is"))

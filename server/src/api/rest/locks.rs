@@ -18,7 +18,7 @@ use super::leases::{self, BODY_BYTES_MAX};
 use super::query::QueryParams;
 use super::response::json;
 use super::write::{RestWrite, replayed};
-use crate::api::problem::{Kind, Problem, ProblemType};
+use crate::api::problem::{Problem, ProblemType};
 use crate::service::{LOCK_TTL_S, LockLease, LockOutcome, LockRequest};
 use crate::util::percent;
 
@@ -63,14 +63,14 @@ async fn wait<P: Platform>(api: &RestApi<P>, write: &RestWrite) -> Result<Respon
             let token = holder.create_revision;
             let detail =
                 format!("{who} holds the lock {name}, with the token {token}; wait longer, or try again later");
-            Err(Problem::typed(ProblemType::LOCKED, detail))
+            Err(ProblemType::Locked.problem(detail))
         }
         LockOutcome::Lost => {
             let detail = format!(
                 "the request has lost its place in the queue of the lock {name}: its lease has ended, or its key was deleted; \
                  ask again with a lease that lives"
             );
-            Err(Problem::typed(ProblemType::LEASE_NOT_FOUND, detail))
+            Err(ProblemType::LeaseNotFound.problem(detail))
         }
     }
 }
@@ -101,7 +101,7 @@ fn parse_request(write: &RestWrite) -> Result<LockRequest, Problem> {
     let name = path_name(&write.uri)?;
     let example = r#"{"ttl": 60, "wait": 10, "holder": "any text"}, or with "lease" in the place of "ttl""#;
     let body: LockBody = if write.body.is_empty() { LockBody::default() } else { write.json(example)? };
-    let invalid = |detail: String| Err(Problem::new(Kind::InvalidRequest, detail));
+    let invalid = |detail: String| Err(Problem::invalid(detail));
     let lock_lease = match (body.lease, body.ttl) {
         (Some(_), Some(_)) => return invalid("give lease or ttl, not both: a lease has its own ttl".to_owned()),
         (Some(lease), None) => LockLease::Existing(lease_id(&lease)?),
@@ -127,13 +127,13 @@ fn parse_request(write: &RestWrite) -> Result<LockRequest, Problem> {
 fn token(uri: &Uri) -> Result<i64, Problem> {
     let token = QueryParams::parse(uri, &["token"])?.revision("token")?;
     let detail = "token is missing: only the holder may release a lock. GET on this path shows its token";
-    token.map(u64::cast_signed).ok_or_else(|| Problem::new(Kind::InvalidQuery, detail))
+    token.map(u64::cast_signed).ok_or_else(|| Problem::invalid_query(detail))
 }
 
 fn path_name(uri: &Uri) -> Result<Bytes, Problem> {
     let encoded = uri.path().strip_prefix("/locks/").unwrap_or_default();
-    match percent::decode(encoded).map_err(|error| Problem::new(Kind::InvalidKey, error.to_string()))? {
-        name if name.is_empty() => Err(Problem::new(Kind::InvalidKey, "the name of the lock is empty")),
+    match percent::decode(encoded).map_err(|error| ProblemType::InvalidKey.problem(error.to_string()))? {
+        name if name.is_empty() => Err(ProblemType::InvalidKey.problem("the name of the lock is empty")),
         name if name.len() > NAME_BYTES_MAX => Err(Problem::too_large("the name of the lock", NAME_BYTES_MAX)),
         name => Ok(name.into()),
     }

@@ -37,11 +37,11 @@
 //! `tower::Service`.
 
 mod api;
-mod auth;
+pub(crate) mod auth;
 mod authorize;
 pub(crate) mod body;
-mod cluster;
-mod diagnostics;
+pub(crate) mod cluster;
+pub(crate) mod diagnostics;
 pub mod dialect;
 mod error;
 mod headers;
@@ -49,7 +49,7 @@ mod health;
 mod history;
 pub(crate) mod item;
 mod key_history;
-mod kv;
+pub(crate) mod kv;
 mod leases;
 mod limits;
 mod listing;
@@ -79,7 +79,7 @@ use tower::util::MapResponseLayer;
 
 use self::api::RestApi;
 use self::response::uncached;
-use super::problem::{Kind, Problem};
+use super::problem::{Problem, ProblemType};
 use super::ui;
 use crate::observability::metrics::{MetricsExporter, RouteSet};
 use crate::service::{Authz, RootCheck, Store};
@@ -180,9 +180,9 @@ async fn index(request: Request) -> Response {
 }
 
 async fn not_found(uri: Uri) -> Problem {
-    Problem::new(Kind::NotFound, format!("there is nothing at {}", uri.path()))
+    ProblemType::NotFound.problem(format!("there is nothing at {}", uri.path()))
 }
 
 pub(super) async fn method_not_allowed(method: Method, uri: Uri) -> Problem {
-    Problem::new(Kind::MethodNotAllowed, format!("{} does not have {method}", uri.path()))
+    ProblemType::MethodNotAllowed.problem(format!("{} does not have {method}", uri.path()))
 }

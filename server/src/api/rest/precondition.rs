@@ -18,7 +18,7 @@ use quorate_kv::Condition;
 
 use super::body::check_whole;
 use crate::api::etag::{Etag, EtagList};
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 
 /// The condition of a write, if it has one.
 pub(crate) fn of_write(headers: &HeaderMap, cluster: ClusterId) -> Result<Option<Condition>, Problem> {
@@ -78,7 +78,7 @@ fn is_precondition(name: &HeaderName) -> bool {
 }
 
 fn invalid(detail: impl Into<String>) -> Problem {
-    Problem::new(Kind::InvalidRequest, detail)
+    Problem::invalid(detail)
 }
 
 /// The revisions in the tags that can be from this cluster.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quorate::Consistency;
 use quorate_kv::{TTL_S_MAX, TTL_S_MIN};
 
-use super::item::lease_id;
-use crate::api::problem::{Kind, Problem};
+use super::item::{LEASE_ID_RULE, lease_id};
+use crate::api::problem::Problem;
 use crate::util::percent;
 
 /// The parameters of a request: percent-decoded bytes. A plus is a space, as forms and most libraries write it.
@@ -19,7 +19,7 @@ pub(crate) struct QueryParams(Vec<(&'static str, Vec<u8>)>);
 impl QueryParams {
     /// The query of `uri`, which may have the parameters in `known`, each at most once.
     pub(crate) fn parse(uri: &Uri, known: &[&'static str]) -> Result<Self, Problem> {
-        let invalid = |detail: String| Problem::new(Kind::InvalidQuery, detail);
+        let invalid = |detail: String| Problem::invalid_query(detail);
         let mut parameters = Vec::new();
         for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -59,7 +59,7 @@ impl QueryParams {
             Some(number) => Ok(Some(number)),
             None => {
                 let detail = format!("{name} must be a number from {} to {}", range.start(), range.end());
-                Err(Problem::new(Kind::InvalidQuery, detail))
+                Err(Problem::invalid_query(detail))
             }
         }
     }
@@ -69,7 +69,7 @@ impl QueryParams {
         match self.get(name) {
             None | Some(b"false") => Ok(false),
             Some(b"true") => Ok(true),
-            Some(_) => Err(Problem::new(Kind::InvalidQuery, format!("{name} must be true or false (the default)"))),
+            Some(_) => Err(Problem::invalid_query(format!("{name} must be true or false (the default)"))),
         }
     }
 
@@ -86,7 +86,7 @@ impl QueryParams {
     /// The value of `lease`, if it is present.
     pub(crate) fn lease(&self) -> Result<Option<i64>, Problem> {
         let id = self.get("lease").map(|text| lease_id(&String::from_utf8_lossy(text)));
-        id.transpose().map_err(|problem| problem.with_kind(Kind::InvalidQuery))
+        id.transpose().map_err(|_| Problem::invalid_query(LEASE_ID_RULE))
     }
 
     /// The value of `consistency`, for a read.
@@ -94,7 +94,7 @@ impl QueryParams {
         match self.get("consistency") {
             None | Some(b"linearizable") => Ok(Consistency::Linearizable),
             Some(b"stale") => Ok(Consistency::Stale),
-            Some(_) => Err(Problem::new(Kind::InvalidQuery, "consistency must be linearizable (the default) or stale")),
+            Some(_) => Err(Problem::invalid_query("consistency must be linearizable (the default) or stale")),
         }
     }
 }

@@ -22,6 +22,11 @@ pub(crate) fn json(body: &impl Serialize) -> Response {
     document(out)
 }
 
+/// Like [`json`], with the fields of every object in alphabetical order.
+pub(crate) fn sorted_json(body: &impl Serialize) -> Response {
+    json(&serde_json::json!(body))
+}
+
 /// A success with a JSON body that may be large: `write` renders a value of about `len` bytes.
 pub(crate) async fn rendered<P: Platform, T: Send + 'static>(
     value: Reserved<T>,

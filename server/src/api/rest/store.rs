@@ -5,12 +5,12 @@ use quorate::{Consistency, Node, StateRef, View};
 use quorate_core::ClusterId;
 use quorate_kv::KEY_BYTES_MAX;
 
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::{Problem, ProblemType};
 
 /// Checks that a key is not empty and not too long.
 pub(crate) fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
     if key.is_empty() {
-        return Err(Problem::new(Kind::InvalidKey, "the key is empty"));
+        return Err(ProblemType::InvalidKey.problem("the key is empty"));
     }
     if key.len() > KEY_BYTES_MAX {
         return Err(Problem::too_large("the key", KEY_BYTES_MAX));
@@ -32,7 +32,7 @@ pub(crate) fn query<T>(view: &View, query: impl FnOnce(&dyn StateRef) -> T) -> R
     if view.applied().is_none() {
         let detail =
             "this node is in no cluster yet, or has received no data from it; try another node, or try again later";
-        return Err(Problem::new(Kind::NotReady, detail));
+        return Err(ProblemType::NotReady.problem(detail));
     }
     Ok(view.query(query)?)
 }

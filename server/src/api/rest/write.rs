@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::body::{check_whole, is_raw, parse_json, read_body};
 use super::precondition;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::service::Idempotency;
 
 const KEY_BYTES_MAX: usize = 255;
@@ -75,7 +75,7 @@ fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
     let key = line.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(line);
     if lines.next().is_some() || !(1..=KEY_BYTES_MAX).contains(&key.len()) {
         let detail = format!("send one Idempotency-Key, of 1 to {KEY_BYTES_MAX} bytes: a random UUID, for example");
-        return Err(Problem::new(Kind::InvalidRequest, detail));
+        return Err(Problem::invalid(detail));
     }
     Ok(Some(key))
 }

@@ -6,7 +6,7 @@ use axum::extract::{NestedPath, Request};
 use axum::http::{HeaderMap, HeaderName, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 
-use super::problem::{Kind, Problem};
+use super::problem::{Problem, ProblemType};
 
 /// Only the page's own files and the API may be used, no text may become HTML or a script, and no other page may frame this one.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -35,7 +35,7 @@ pub(crate) async fn file(uri: Uri) -> Result<Response, Problem> {
         return Ok(see_other("../ui"));
     }
     let Some((name, content)) = FILES.iter().find(|(name, _)| *name == wanted) else {
-        return Err(Problem::new(Kind::NotFound, format!("the page at /ui has no file {wanted}")));
+        return Err(ProblemType::NotFound.problem(format!("the page at /ui has no file {wanted}")));
     };
     let content_type = match name.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",

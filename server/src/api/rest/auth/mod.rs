@@ -1,7 +1,7 @@
 //! The login, and the routes of [users] and [roles].
 
-mod roles;
-mod users;
+pub(crate) mod roles;
+pub(crate) mod users;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -10,15 +10,15 @@ use axum::response::Response;
 use axum::routing::{delete, get, post, put};
 use quorate::inside::Platform;
 use quorate_kv::auth::{AuthCommand, AuthStatus};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::api::RestApi;
 use super::body::read_body;
 use super::query::QueryParams;
 use super::response::json;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::service::{Authz, RootCheck};
 use crate::util::percent;
 
@@ -56,6 +56,13 @@ struct LoginBody {
     password: String,
 }
 
+#[derive(Deserialize, Serialize)]
+pub(crate) struct LoginResponse {
+    /// The token expires after this many seconds without use.
+    pub(crate) idle_s: u64,
+    pub(crate) token: String,
+}
+
 async fn status<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
     Ok(status_response(api.store.auth_status().await?.1))
 }
@@ -67,9 +74,8 @@ async fn set_enabled<P: Platform>(State(api): State<RestApi<P>>, request: Reques
 
 async fn login<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<Response, Problem> {
     let LoginBody { name, password } = parse(request, r#"{"name": "ann", "password": "…"}"#).await?;
-    Ok(json(
-        &json!({ "token": api.store.login(&name, &password).await?, "idle_s": api.store.options().token_ttl.as_secs() }),
-    ))
+    let token = api.store.login(&name, &password).await?;
+    Ok(json(&LoginResponse { idle_s: api.store.options().token_ttl.as_secs(), token }))
 }
 
 async fn edit<P: Platform>(api: &RestApi<P>, edit: Result<AuthCommand, Problem>) -> Result<StatusCode, Problem> {
@@ -90,16 +96,14 @@ async fn parse<T: DeserializeOwned>(request: Request, example: &str) -> Result<T
 async fn parse_body<T: DeserializeOwned>(request: Request, example: &str) -> Result<T, Problem> {
     let body = read_body(request.into_body(), BODY_BYTES_MAX).await?;
     let parsed = serde_json::from_slice(&body).ok().filter(|_| body.trim_ascii_start().starts_with(b"{"));
-    parsed.ok_or_else(|| {
-        write_problem(Problem::new(Kind::InvalidRequest, format!("the body must be JSON such as {example}")))
-    })
+    parsed.ok_or_else(|| write_problem(Problem::invalid(format!("the body must be JSON such as {example}"))))
 }
 
 /// The name at this place of a path: 3 is that of the user or the role.
 fn name_at(index: usize, path: &str) -> Result<String, Problem> {
     let decoded = percent::decode(path.split('/').nth(index).unwrap_or_default()).ok();
     let detail = "a name in a path must be text in UTF-8, percent-encoded";
-    decoded.and_then(|name| String::from_utf8(name).ok()).ok_or_else(|| Problem::new(Kind::InvalidRequest, detail))
+    decoded.and_then(|name| String::from_utf8(name).ok()).ok_or_else(|| Problem::invalid(detail))
 }
 
 fn write_problem(error: impl Into<Problem>) -> Problem {

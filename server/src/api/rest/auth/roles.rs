@@ -7,11 +7,10 @@ use bytes::Bytes;
 use quorate::inside::Platform;
 use quorate_kv::KeyRange;
 use quorate_kv::auth::{Access, AuthAdminError, AuthCommand, Permission, ROOT, Role, RolePermission};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::{edit, name_at, parse, parse_body, write_problem};
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::api::rest::api::RestApi;
 use crate::api::rest::item::prefix_bounds;
 use crate::api::rest::query::QueryParams;
@@ -35,12 +34,47 @@ struct RoleGrantBody {
     access: String,
 }
 
+#[derive(Deserialize, Serialize)]
+pub(crate) struct RolesResponse {
+    pub(crate) roles: Vec<RoleInfo>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct RoleInfo {
+    pub(crate) name: String,
+    pub(crate) permissions: Vec<PermissionInfo>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct PermissionInfo {
+    pub(crate) access: String,
+    #[serde(flatten)]
+    pub(crate) keys: PermissionKeys,
+}
+
+/// The key range of a permission, percent-encoded.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(untagged)]
+pub(crate) enum PermissionKeys {
+    One {
+        key: String,
+    },
+    Prefix {
+        prefix: String,
+    },
+    Range {
+        from: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        to: Option<String>,
+    },
+}
+
 pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
     let mut roles = api.store.roles().await?.1;
     if let Err(at) = roles.binary_search_by(|(name, _)| name.as_str().cmp(ROOT)) {
         roles.insert(at, (ROOT.to_owned(), Role::default()));
     }
-    Ok(json(&json!({ "roles": Vec::from_iter(roles.iter().map(|(name, role)| role_json(name, role))) })))
+    Ok(json(&RolesResponse { roles: roles.iter().map(|(name, role)| role_info(name, role)).collect() }))
 }
 
 pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
@@ -49,7 +83,7 @@ pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) ->
         Err(Error::AuthAdmin(AuthAdminError::RoleNotFound)) if name == ROOT => Role::default(),
         found => found?.1,
     };
-    Ok(json(&role_json(&name, &role)))
+    Ok(json(&role_info(&name, &role)))
 }
 
 pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<StatusCode, Problem> {
@@ -65,7 +99,7 @@ pub(super) async fn grant<P: Platform>(State(api): State<RestApi<P>>, request: R
     let RolePermission { role, permission } = target(request.uri()).map_err(write_problem)?;
     let RoleGrantBody { access } = parse_body(request, GRANT_EXAMPLE).await?;
     let Some((_, access)) = ACCESSES.into_iter().find(|(name, _)| *name == access) else {
-        return Err(write_problem(Problem::new(Kind::InvalidRequest, format!("the body must be {GRANT_EXAMPLE}"))));
+        return Err(write_problem(Problem::invalid(format!("the body must be {GRANT_EXAMPLE}"))));
     };
     let permission = permission.map(|range| Permission { access: access.into(), ..range });
     edit(&api, Ok(AuthCommand::GrantPermission(RolePermission { role, permission }))).await
@@ -86,29 +120,28 @@ fn target(uri: &Uri) -> Result<RolePermission, Problem> {
         [None, None, Some([_, ..]), Some(to @ [_, ..])] if to != [0] => (query.bytes("from"), query.bytes("to")),
         _ => {
             let detail = "name the keys by one of key=KEY, prefix=PREFIX, from=FIRST, or from=FIRST&to=END; an empty prefix is all keys";
-            return Err(Problem::new(Kind::InvalidQuery, detail));
+            return Err(Problem::invalid_query(detail));
         }
     };
     Ok(RolePermission { role: name_at(3, uri.path())?, permission: Some(Permission { access: 0, key, range_end }) })
 }
 
-fn role_json(name: &str, role: &Role) -> Value {
-    let all = || vec![json!({ "access": "readwrite", "prefix": "" })];
-    let permissions = if name == ROOT { all() } else { role.permissions.iter().map(permission_json).collect() };
-    json!({ "name": name, "permissions": permissions })
+fn role_info(name: &str, role: &Role) -> RoleInfo {
+    let all = PermissionInfo { access: "readwrite".to_owned(), keys: PermissionKeys::Prefix { prefix: String::new() } };
+    let permissions = if name == ROOT { vec![all] } else { role.permissions.iter().map(permission_info).collect() };
+    RoleInfo { name: name.to_owned(), permissions }
 }
 
-fn permission_json(permission: &Permission) -> Value {
+fn permission_info(permission: &Permission) -> PermissionInfo {
     let is_prefix = |prefix: &Bytes| prefix_bounds(prefix) == (permission.key.clone(), permission.range_end.clone());
     let key = percent::encode(&permission.key);
-    let mut value = match permission.key_range() {
-        KeyRange::Key(_) => json!({ "key": key }),
-        _ if is_prefix(&Bytes::new()) => json!({ "prefix": "" }),
-        _ if is_prefix(&permission.key) => json!({ "prefix": key }),
-        KeyRange::From(_) => json!({ "from": key }),
-        KeyRange::Between(_, end) => json!({ "from": key, "to": percent::encode(&end) }),
+    let keys = match permission.key_range() {
+        KeyRange::Key(_) => PermissionKeys::One { key },
+        _ if is_prefix(&Bytes::new()) => PermissionKeys::Prefix { prefix: String::new() },
+        _ if is_prefix(&permission.key) => PermissionKeys::Prefix { prefix: key },
+        KeyRange::From(_) => PermissionKeys::Range { from: key, to: None },
+        KeyRange::Between(_, end) => PermissionKeys::Range { from: key, to: Some(percent::encode(&end)) },
     };
-    value["access"] =
-        json!(ACCESSES.into_iter().find(|(_, access)| *access == permission.access()).map(|(name, _)| name));
-    value
+    let access = ACCESSES.into_iter().find(|(_, access)| *access == permission.access());
+    PermissionInfo { access: access.expect("ACCESSES has every variant").0.to_owned(), keys }
 }

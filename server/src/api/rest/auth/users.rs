@@ -5,13 +5,13 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate::inside::Platform;
 use quorate_kv::auth::{AuthCommand, User, UserRole};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{edit, name_at, parse, write_problem};
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::api::rest::api::RestApi;
-use crate::api::rest::response::json;
+use crate::api::rest::response::sorted_json;
 use crate::service::NewPassword;
 
 #[derive(Deserialize)]
@@ -29,19 +29,32 @@ struct PasswordBody {
     password_hash: Option<String>,
 }
 
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct UserInfo {
+    pub(crate) name: String,
+    pub(crate) roles: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) has_password: Option<bool>,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct UsersResponse {
+    pub(crate) users: Vec<UserInfo>,
+}
+
 pub(super) async fn me<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
-    let nobody = json!({ "name": null, "roles": [] });
-    Ok(json(&api.store.current_user().await?.map_or(nobody, |(name, user)| user_json(name, &user))))
+    let user = api.store.current_user().await?.map(|(name, user)| json!(user_info(name, &user)));
+    Ok(sorted_json(&user.unwrap_or_else(|| json!({ "name": null, "roles": [] }))))
 }
 
 pub(super) async fn list<P: Platform>(State(api): State<RestApi<P>>) -> Result<Response, Problem> {
     let users = api.store.users().await?.1;
-    Ok(json(&json!({ "users": Vec::from_iter(users.iter().map(|(name, user)| user_json(name, user))) })))
+    Ok(sorted_json(&UsersResponse { users: users.iter().map(|(name, user)| user_info(name, user)).collect() }))
 }
 
 pub(super) async fn get<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<Response, Problem> {
     let name = name_at(3, uri.path())?;
-    Ok(json(&user_json(&name, &api.store.user(&name).await?.1)))
+    Ok(sorted_json(&user_info(&name, &api.store.user(&name).await?.1)))
 }
 
 pub(super) async fn add<P: Platform>(State(api): State<RestApi<P>>, request: Request) -> Result<StatusCode, Problem> {
@@ -93,10 +106,10 @@ fn user_and_role(uri: &Uri) -> Result<UserRole, Problem> {
     Ok(UserRole { user: name_at(3, uri.path())?, role: name_at(5, uri.path())? })
 }
 
-fn user_json(name: &str, user: &User) -> Value {
-    json!({ "name": name, "roles": user.roles, "has_password": !user.password_hash.is_empty() })
+fn user_info(name: &str, user: &User) -> UserInfo {
+    UserInfo { name: name.to_owned(), roles: user.roles.clone(), has_password: Some(!user.password_hash.is_empty()) }
 }
 
 fn invalid(detail: &str) -> Problem {
-    write_problem(Problem::new(Kind::InvalidRequest, detail))
+    write_problem(Problem::invalid(detail))
 }

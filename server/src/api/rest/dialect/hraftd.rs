@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::add_voter;
 use super::keys::{self, ValueType};
-use crate::api::problem::{Kind, Outcome, Problem};
+use crate::api::problem::{Outcome, Problem};
 use crate::api::rest::api::RestApi;
 use crate::api::rest::body::read_body;
 use crate::api::rest::response::json;
@@ -33,7 +33,7 @@ pub(super) fn router<P: Platform>(api: &RestApi<P>) -> Router {
 }
 
 async fn join<P: Platform>(State(api): State<RestApi<P>>, body: Body) -> Result<(), Problem> {
-    let invalid = |detail: String| Problem::new(Kind::InvalidRequest, detail).with_outcome(Outcome::NotApplied);
+    let invalid = |detail: String| Problem::invalid(detail).with_outcome(Outcome::NotApplied);
     let body = read_body(body, api.limits.value_bytes_max).await?;
     let mut fields: BTreeMap<String, String> = serde_json::from_slice(&body).unwrap_or_default();
     let (Some(address), Some(id), true) = (fields.remove("addr"), fields.remove("id"), fields.is_empty()) else {

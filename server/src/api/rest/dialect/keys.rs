@@ -19,7 +19,7 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::{read, sniffed_response, write};
-use crate::api::problem::{Kind, Outcome, Problem};
+use crate::api::problem::{Outcome, Problem, ProblemType};
 use crate::api::rest::api::RestApi;
 use crate::api::rest::body::read_body;
 use crate::api::rest::store::checked_key;
@@ -52,7 +52,7 @@ pub(super) fn routes<P: Platform>(api: &RestApi<P>, values: ValueType) -> Router
 }
 
 async fn no_key() -> Problem {
-    Problem::new(Kind::InvalidKey, "the key is missing; write /key/{key}")
+    ProblemType::InvalidKey.problem("the key is missing; write /key/{key}")
 }
 
 async fn delete_without_key() -> Problem {
@@ -88,7 +88,7 @@ async fn remove<P: Platform>(State(api): State<RestApi<P>>, uri: Uri) -> Result<
 
 fn path_key(uri: &Uri) -> Result<String, Problem> {
     let encoded = uri.path().strip_prefix("/key/").unwrap_or_default();
-    let invalid = |detail: String| Problem::new(Kind::InvalidKey, detail);
+    let invalid = |detail: String| ProblemType::InvalidKey.problem(detail);
     let key = checked_key(percent::decode(encoded).map_err(|error| invalid(error.to_string()))?)?;
     String::from_utf8(key).map_err(|_| invalid("the key is not text in UTF-8".to_owned()))
 }
@@ -101,13 +101,12 @@ async fn commands<P: Platform>(body: Body, api: &RestApi<P>, values: ValueType) 
 }
 
 fn parse(body: &[u8], values: ValueType, value_bytes_max: usize) -> Result<Vec<KvCommand>, Problem> {
-    let PostedPairs(entries) = serde_json::from_slice(body).map_err(|error| {
-        Problem::new(Kind::InvalidRequest, format!("the body is not a JSON object of keys and values: {error}"))
-    })?;
+    let PostedPairs(entries) = serde_json::from_slice(body)
+        .map_err(|error| Problem::invalid(format!("the body is not a JSON object of keys and values: {error}")))?;
     let command = |(key, value): (String, Box<RawValue>)| {
         if values == ValueType::Strings && !value.get().starts_with('"') {
             let detail = format!("the value of {key:?} is not a string; all values must be strings");
-            return Err(Problem::new(Kind::InvalidRequest, detail));
+            return Err(Problem::invalid(detail));
         }
         if value.get().len() > value_bytes_max {
             return Err(Problem::too_large("a value", value_bytes_max));

@@ -9,7 +9,7 @@ use quorate_kv::api::{
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::api::rest::item;
 
 pub(super) const EXAMPLE: &str = r#"{"if": [{"key": "a", "mod_revision": 7}], "then": [{"put": {"key": "a", "value": 1}}], "else": [{"get": {"key": "a"}}]}"#;
@@ -170,5 +170,5 @@ fn lease_or_none(text: &str) -> Result<i64, Problem> {
 }
 
 fn invalid(detail: impl Into<String>) -> Problem {
-    Problem::new(Kind::InvalidRequest, detail)
+    Problem::invalid(detail)
 }

@@ -19,7 +19,7 @@ use super::api::RestApi;
 use super::item;
 use super::query::QueryParams;
 use super::store::checked_key;
-use crate::api::problem::{Kind, Problem};
+use crate::api::problem::Problem;
 use crate::service::{EventFeed, FeedCursor};
 
 /// A piece of the answer ends with the event that makes it longer than this. The server counts the memory of pieces, so one is large enough for all
@@ -69,7 +69,7 @@ fn next_chunk<P: Platform>(feed: &mut EventFeed<P>, format: WatchFormat) -> Vec<
 
 fn key_range(query: &QueryParams) -> Result<KeyRange, Problem> {
     match (query.get("key"), query.get("prefix")) {
-        (Some(_), Some(_)) => Err(Problem::new(Kind::InvalidQuery, "give key or prefix, not both")),
+        (Some(_), Some(_)) => Err(Problem::invalid_query("give key or prefix, not both")),
         (Some(key), None) => Ok(KeyRange::Key(checked_key(key.to_vec())?.into())),
         (None, _) => Ok(item::prefix_range(&query.bytes("prefix"))),
     }
@@ -82,5 +82,5 @@ fn resume_cursor(query: &QueryParams, headers: &HeaderMap) -> Result<Option<Feed
         return Ok(from.map(|from| FeedCursor { revision: from.saturating_sub(1), events: 0 }));
     };
     let detail = "Last-Event-ID must be the id of an event of this watch, such as 42 or 42.3";
-    id.to_str().ok().and_then(message::position).map(Some).ok_or_else(|| Problem::new(Kind::InvalidRequest, detail))
+    id.to_str().ok().and_then(message::position).map(Some).ok_or_else(|| Problem::invalid(detail))
 }
