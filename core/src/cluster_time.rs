@@ -19,7 +19,7 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 
 /// What a leader has led is forgotten with it, as far as no command says so. While a state waits for a deadline, not more than this is lost.
 const TICK_INTERVAL_NS: u64 = 10_000_000_000;
@@ -70,11 +70,7 @@ impl ClusterTime {
     /// term u64 | time before that term u64 | time u64        little endian, nanoseconds
     /// ```
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(24);
-        out.put_u64_le(self.term);
-        out.put_u64_le(self.before_ns);
-        out.put_u64_le(self.now_ns);
-        out.freeze()
+        [self.term, self.before_ns, self.now_ns].into_iter().flat_map(u64::to_le_bytes).collect()
     }
 
     /// What [`ClusterTime::encode`] wrote; `None` if the bytes are something else.

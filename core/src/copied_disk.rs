@@ -47,18 +47,15 @@ impl KnownProcess {
             return Ok(());
         }
         if boot_epoch <= known.boot_epoch {
+            let seen = known.boot_epoch;
             let text = format!(
-                "this process is its start {boot_epoch}, but its start {} was seen before, in another process",
-                known.boot_epoch
+                "this process is its start {boot_epoch}, but its start {seen} was seen before, in another process"
             );
             return Err(HandshakeError::new(RejectCode::StaleEpoch, text));
         }
         // What it had when it started it must still have.
         let promises = self.promises.with(Promises { term: known.term, ..Promises::default() });
-        match promises.broken_by(other) {
-            Some(text) => Err(HandshakeError::new(RejectCode::RolledBack, text)),
-            None => Ok(()),
-        }
+        promises.broken_by(other).map_or(Ok(()), |text| Err(HandshakeError::new(RejectCode::RolledBack, text)))
     }
 }
 

@@ -19,7 +19,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 
 use crate::types::{NodeId, Stamp};
 
@@ -102,13 +102,8 @@ impl AppliedWrites {
 /// ```
 impl NodeWrites {
     fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(8 + 16 * self.done.len());
-        out.put_u64_le(self.boot_epoch);
-        for range in &self.done {
-            out.put_u64_le(range.start);
-            out.put_u64_le(range.end);
-        }
-        out.freeze()
+        let bounds = self.done.iter().flat_map(|range| [range.start, range.end]);
+        std::iter::once(self.boot_epoch).chain(bounds).flat_map(u64::to_le_bytes).collect()
     }
 
     fn decode(mut row: &[u8]) -> Option<Self> {

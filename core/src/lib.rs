@@ -79,6 +79,7 @@ pub mod typed;
 pub mod wire;
 
 mod classify;
+mod compat;
 mod crc;
 mod digest;
 mod format_version;

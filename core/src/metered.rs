@@ -120,15 +120,13 @@ impl<S: StateRef + ?Sized> StateRef for MeteredState<'_, S> {
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         if !self.is_exhausted() {
-            let row = |key: &Bytes, value: &Bytes| Work::row(key.len() + value.len());
-            self.state.range(from, to, &mut |key, value| self.charge(row(key, value)) && each(key, value));
+            self.state.range(from, to, &mut |k, v| self.charge(Work::row(k.len() + v.len())) && each(k, v));
         }
     }
 
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         if !self.is_exhausted() {
-            let row = |key: &Bytes, value: &Bytes| Work::row(key.len() + value.len());
-            self.state.range_back(from, to, &mut |key, value| self.charge(row(key, value)) && each(key, value));
+            self.state.range_back(from, to, &mut |k, v| self.charge(Work::row(k.len() + v.len())) && each(k, v));
         }
     }
 
@@ -142,8 +140,7 @@ impl<S: StateRef + ?Sized> StateRef for MeteredState<'_, S> {
 
     fn range_values(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, Value) -> bool) {
         if !self.is_exhausted() {
-            let row = |key: &Bytes, value: &Value| Work::row(key.len() + value.len());
-            self.state.range_values(from, to, &mut |key, value| self.charge(row(key, &value)) && each(key, value));
+            self.state.range_values(from, to, &mut |k, v| self.charge(Work::row(k.len() + v.len())) && each(k, v));
         }
     }
 

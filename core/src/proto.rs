@@ -112,21 +112,11 @@ impl MemberProto {
     }
 
     pub(crate) fn into_parts(self) -> (NodeId, Member) {
-        let Self {
-            id,
-            name,
-            peer_addrs,
-            api_addrs,
-            stays_learner,
-            in_memory,
-            replaces,
-            machine_version,
-            feature_level,
-        } = self;
-        let replaces = replaces.map(NodeId);
+        let (id, replaces) = (NodeId(self.id), self.replaces.map(NodeId));
+        let Self { name, peer_addrs, api_addrs, stays_learner, in_memory, machine_version, feature_level, .. } = self;
         let member =
             Member { name, peer_addrs, api_addrs, stays_learner, in_memory, replaces, machine_version, feature_level };
-        (NodeId(id), member)
+        (id, member)
     }
 }
 

@@ -11,6 +11,11 @@ use bytes::Bytes;
 
 use crate::types::NodeId;
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::state_keys::*;
+
 const RESERVED: u8 = 0xff;
 const QUORATE: u8 = 0x00;
 const MACHINE: u8 = 0x01;

@@ -149,18 +149,14 @@ impl Bootstrap {
             return Ok(());
         }
         if announcement.list != self.own.list {
-            return Err(BootstrapError::OtherList {
-                peer: listed.to_owned(),
-                difference: self.difference(&announcement),
-            });
+            let difference = self.difference(&announcement);
+            return Err(BootstrapError::OtherList { peer: listed.to_owned(), difference });
         }
         if announcement.name != listed {
             return Err(BootstrapError::OtherName { listed: listed.to_owned(), answered: announcement.name });
         }
         let mut accepted = self.saved.record.iter().flat_map(|record| &record.initial_members);
-        if accepted
-            .any(|initial_member| initial_member.name == listed && initial_member.node_id != announcement.node_id)
-        {
+        if accepted.any(|member| member.name == listed && member.node_id != announcement.node_id) {
             return Err(BootstrapError::Changed(listed.to_owned()));
         }
         if self.announcements.get(listed).is_none_or(|seen| seen.node_id != announcement.node_id) {
@@ -232,21 +228,16 @@ impl Bootstrap {
     /// A record that names this node and that enough of its initial members have accepted under one ballot.
     fn chosen(&self) -> Option<&BootstrapRecord> {
         let listed = self.list.members.len();
-        let accepted = self
-            .announcements
-            .values()
-            .filter_map(|announcement| Some((announcement.accepted?, announcement.record.as_ref()?)));
+        let accepted = self.announcements.values().filter_map(Announcement::acceptance);
         let enough = |(ballot, record): &(Ballot, &BootstrapRecord)| {
             let initial_members = &record.initial_members;
-            let votes = initial_members.iter().filter(|initial_member| {
-                let announcement = self.announcements.get(&initial_member.name);
-                announcement.is_some_and(|announcement| {
-                    announcement.node_id == initial_member.node_id && announcement.accepted == Some(*ballot)
-                })
+            let votes = initial_members.iter().filter(|member| {
+                let node = self.announcements.get(&member.name);
+                node.is_some_and(|node| node.node_id == member.node_id && node.accepted == Some(*ballot))
             });
             // What is accepted in memory can be forgotten, so then all listed nodes have to accept.
-            let forgets = initial_members.iter().any(|initial_member| initial_member.in_memory);
-            votes.count() >= if forgets { listed } else { acceptances_needed(listed, initial_members.len()) }
+            let in_memory = initial_members.iter().any(|member| member.in_memory);
+            votes.count() >= if in_memory { listed } else { acceptances_needed(listed, initial_members.len()) }
         };
         let mut chosen = accepted.filter(enough).map(|(_, record)| record);
         chosen.find(|record| record.contains(self.own.node_id))
@@ -256,17 +247,15 @@ impl Bootstrap {
     fn next_promise(&self) -> Option<Promise> {
         let saved = &self.saved;
         let announcements = || self.announcements.values();
-        let proposed =
-            announcements().filter_map(|announcement| Some((announcement.accepted?, announcement.record.as_ref()?)));
+        let proposed = announcements().filter_map(Announcement::acceptance);
         if let Some((ballot, record)) = proposed.max_by_key(|(ballot, _)| *ballot)
             && Some(ballot) >= saved.promised
             && Some(ballot) > saved.accepted
         {
             return Some(self.accept(ballot, record.clone()));
         }
-        let requested = announcements()
-            .filter_map(|announcement| announcement.promised.filter(|ballot| ballot.node_id == announcement.node_id))
-            .max();
+        let own_ballot = |node: &Announcement| node.promised.filter(|ballot| ballot.node_id == node.node_id);
+        let requested = announcements().filter_map(own_ballot).max();
         if requested > saved.promised {
             return Some(Promise { promised: requested, ..saved.clone() });
         }
@@ -316,8 +305,7 @@ impl Bootstrap {
         if promised.len() < self.quorum() {
             return None;
         }
-        let accepted =
-            promised.iter().filter_map(|announcement| Some((announcement.accepted?, announcement.record.as_ref()?)));
+        let accepted = promised.iter().copied().filter_map(Announcement::acceptance);
         if let Some((_, record)) = accepted.max_by_key(|(ballot, _)| *ballot) {
             return Some(record.clone());
         }
@@ -326,6 +314,12 @@ impl Bootstrap {
         // A node that is present but does not promise may be unable to reach this node, and so not hear of the ballot.
         let is_late = self.now >= self.grace_end.saturating_add(self.grace);
         (is_all || is_late).then(|| BootstrapRecord::new(&self.list, promised.into_iter()))
+    }
+}
+
+impl Announcement {
+    fn acceptance(&self) -> Option<(Ballot, &BootstrapRecord)> {
+        self.accepted.zip(self.record.as_ref())
     }
 }
 

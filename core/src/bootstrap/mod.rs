@@ -79,6 +79,11 @@ pub use force::{Forcing, forcing};
 pub use record::{Ballot, BootstrapRecord, PROMISE_FILE_NAME, Promise, RecordFileError};
 pub(crate) use record::{check_version, decode_file, encode_file};
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::bootstrap::*;
+
 /// The file's name in the data directory.
 pub const FILE_NAME: &str = "bootstrap";
 /// The name that the first release (f27805c) gave the same file.

@@ -112,13 +112,10 @@ impl RecordFileError {
 
 impl BootstrapRecord {
     /// A new record of the nodes that promised, as they announce themselves now.
-    pub(super) fn new<'a>(
-        list: &InitialCluster,
-        announcements: impl Iterator<Item = &'a Announcement> + Clone,
-    ) -> Self {
+    pub(super) fn new<'a>(list: &InitialCluster, nodes: impl Iterator<Item = &'a Announcement> + Clone) -> Self {
         // A program that does not know the field computes the cluster's id without it. So it is there only if all know it.
-        let feature_level = announcements.clone().map(|announcement| announcement.feature_level).min().unwrap_or(0);
-        let initial_members = announcements.map(|announcement| InitialMemberProto {
+        let feature_level = nodes.clone().map(|announcement| announcement.feature_level).min().unwrap_or(0);
+        let initial_members = nodes.map(|announcement| InitialMemberProto {
             node_id: announcement.node_id,
             name: announcement.name.clone(),
             peer_addrs: list.members.get(&announcement.name).cloned().unwrap_or_default(),
@@ -126,26 +123,15 @@ impl BootstrapRecord {
             machine_version: announcement.machine_version,
             feature_level,
         });
-        Self {
-            version: VERSION,
-            token: list.token.clone(),
-            initial_members: initial_members.collect(),
-            ..Self::default()
-        }
+        let initial_members = initial_members.collect();
+        Self { version: VERSION, token: list.token.clone(), initial_members, ..Self::default() }
     }
 
     /// The record of a cluster of one node, for a state that is restored from a backup.
     pub fn single_node(token: &str, name: &str, node_id: NodeId, peer_addrs: &[String]) -> Self {
         let (name, peer_addrs) = (name.to_owned(), peer_addrs.to_vec());
-        let initial_member =
-            InitialMemberProto { node_id: node_id.0, name, peer_addrs, ..InitialMemberProto::default() };
-        Self {
-            version: VERSION,
-            token: token.to_owned(),
-            initial_members: vec![initial_member],
-            bootstrapped: true,
-            ..Self::default()
-        }
+        let initial_members = vec![InitialMemberProto { node_id: node_id.0, name, peer_addrs, ..Default::default() }];
+        Self { version: VERSION, token: token.to_owned(), initial_members, bootstrapped: true, ..Self::default() }
     }
 
     /// The same record, with this [state machine version](crate::StateMachine::version) and this [feature level](crate::FEATURE_LEVEL) for

@@ -22,7 +22,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 /// How many reads in a row may read nothing before the end of the file, until [`File::read_at`] fails.
@@ -312,9 +312,7 @@ pub fn read_file<D: Disk>(disk: &D, path: &Path) -> io::Result<Vec<u8>> {
 /// # Errors
 /// The first one that occurs. `path` is then still the whole old file, or already the whole new one.
 pub fn replace_file<D: Disk>(disk: &D, path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let temporary = PathBuf::from(temporary);
+    let temporary = path.with_added_extension("new");
     let file = disk.open(&temporary, OpenMode::Create)?;
     file.set_len(0)?;
     file.write_at(0, content)?;

@@ -1,5 +1,7 @@
 //! Segment and batch headers: encode, decode, check. See the [module](super) for the byte boxes.
 
+use bytes::Buf;
+
 use crate::format_version::newer_format;
 use crate::types::NodeId;
 
@@ -64,24 +66,6 @@ pub enum HeaderError {
     UnknownVersion(u32),
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    let mut word = [0; 4];
-    word.copy_from_slice(&bytes[at..at + 4]);
-    u32::from_le_bytes(word)
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    let mut word = [0; 8];
-    word.copy_from_slice(&bytes[at..at + 8]);
-    u64::from_le_bytes(word)
-}
-
-fn u128_at(bytes: &[u8], at: usize) -> u128 {
-    let mut word = [0; 16];
-    word.copy_from_slice(&bytes[at..at + 16]);
-    u128::from_le_bytes(word)
-}
-
 /// The first block of a segment.
 pub fn encode_segment_header(log: LogIdentity, segment: u64) -> Vec<u8> {
     let mut block = Vec::with_capacity(BLOCK_BYTES as usize);
@@ -104,25 +88,28 @@ pub fn decode_segment_header(block: &[u8]) -> Result<(LogIdentity, u64), HeaderE
     if block.len() < SEGMENT_HEADER_BYTES || &block[..8] != SEGMENT_MAGIC {
         return Err(HeaderError::Invalid);
     }
-    if u32_at(block, 48) != crc32c::crc32c(&block[..48]) {
+    let mut fields = &block[8..];
+    let (version, block_bytes) = (fields.get_u32_le(), fields.get_u32_le());
+    let log = LogIdentity { uuid: fields.get_u128_le(), node_id: NodeId(fields.get_u64_le()) };
+    let (segment, crc) = (fields.get_u64_le(), fields.get_u32_le());
+    if crc != crc32c::crc32c(&block[..48]) {
         return Err(HeaderError::Invalid);
     }
-    if u32_at(block, 8) != FORMAT_VERSION || u64::from(u32_at(block, 12)) != BLOCK_BYTES {
-        return Err(HeaderError::UnknownVersion(u32_at(block, 8)));
+    if version != FORMAT_VERSION || u64::from(block_bytes) != BLOCK_BYTES {
+        return Err(HeaderError::UnknownVersion(version));
     }
-    let log = LogIdentity { uuid: u128_at(block, 16), node_id: NodeId(u64_at(block, 32)) };
-    Ok((log, u64_at(block, 40)))
+    Ok((log, segment))
 }
 
 /// What a batch is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchKind {
     /// First of a segment: what older segments would be needed for.
-    Base,
+    Base = 0,
     /// Records.
-    Data,
+    Data = 1,
     /// Empty; gives the batch before it a valid successor.
-    Seal,
+    Seal = 2,
 }
 
 /// A batch's place in the log.
@@ -175,15 +162,10 @@ pub fn encode_batch(
 ) -> (Vec<u8>, u32) {
     let body_len = u32::try_from(buf.len() - BATCH_HEADER_BYTES).expect("a flush batch is capped far below 4 GiB");
     let body_crc = crc32c::crc32c(&buf[BATCH_HEADER_BYTES..]);
-    let kind = match kind {
-        BatchKind::Base => 0,
-        BatchKind::Data => 1,
-        BatchKind::Seal => 2,
-    };
     let mut header = Vec::with_capacity(BATCH_HEADER_BYTES);
     header.extend_from_slice(BATCH_MAGIC);
     header.extend_from_slice(&(FORMAT_VERSION as u16).to_le_bytes());
-    header.extend_from_slice(&[kind, 0]);
+    header.extend_from_slice(&[kind as u8, 0]);
     header.extend_from_slice(&log_uuid.to_le_bytes());
     header.extend_from_slice(&segment.to_le_bytes());
     header.extend_from_slice(&offset.to_le_bytes());
@@ -202,42 +184,28 @@ pub fn encode_batch(
 ///
 /// # Errors
 /// See [`HeaderError`].
-pub fn decode_batch_header(
-    log_uuid: u128,
-    segment: u64,
-    offset: u64,
-    block: &[u8],
-) -> Result<BatchHeader, HeaderError> {
+pub fn decode_batch_header(uuid: u128, segment: u64, offset: u64, block: &[u8]) -> Result<BatchHeader, HeaderError> {
     if block.len() < BATCH_HEADER_BYTES || &block[..4] != BATCH_MAGIC {
         return Err(HeaderError::Invalid);
     }
-    let crc = u32_at(block, 60);
-    if crc != crc32c::crc32c(&block[..60]) || u128_at(block, 8) != log_uuid {
+    let (version, kind) = (u32::from(u16::from_le_bytes([block[4], block[5]])), block[6]);
+    let mut fields = &block[8..];
+    let location = (fields.get_u128_le(), fields.get_u64_le(), fields.get_u64_le());
+    let sequence = fields.get_u64_le();
+    let [prev_crc, body_len, body_crc, crc] = std::array::from_fn(|_| fields.get_u32_le());
+    if crc != crc32c::crc32c(&block[..60]) || location != (uuid, segment, offset) {
         return Err(HeaderError::Invalid);
     }
-    if u64_at(block, 24) != segment || u64_at(block, 32) != offset {
-        return Err(HeaderError::Invalid);
-    }
-    let version = u32::from(block[4]) | u32::from(block[5]) << 8;
     if version != FORMAT_VERSION {
         return Err(HeaderError::UnknownVersion(version));
     }
-    let kind = match block[6] {
+    let kind = match kind {
         0 => BatchKind::Base,
         1 => BatchKind::Data,
         2 => BatchKind::Seal,
         _ => return Err(HeaderError::Invalid),
     };
-    Ok(BatchHeader {
-        kind,
-        segment,
-        offset,
-        sequence: u64_at(block, 40),
-        prev_crc: u32_at(block, 48),
-        body_len: u32_at(block, 52),
-        body_crc: u32_at(block, 56),
-        crc,
-    })
+    Ok(BatchHeader { kind, segment, offset, sequence, prev_crc, body_len, body_crc, crc })
 }
 
 /// The body of the batch whose header was found in `segment_bytes`, if it is whole.

@@ -59,3 +59,8 @@ pub mod writer;
 
 pub use recovery::{LogCorruption, Recovered, recover};
 pub use writer::{Flush, LogWriter, WriteStep};
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::log::*;

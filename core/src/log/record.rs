@@ -16,7 +16,7 @@
 //!
 //! Numbers are little endian. A membership is protobuf, as on the wire.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use crate::proto::{self, ENTRY_HEAD_BYTES, command_len};
 use crate::types::{Entry, LogId, NodeId, Payload, Vote};
@@ -71,22 +71,15 @@ pub struct Base {
 #[error("{0}")]
 pub struct RecordError(pub String);
 
+fn too_short() -> RecordError {
+    RecordError("record ends too early".to_owned())
+}
+
 struct RecordCursor<'a>(&'a [u8]);
 
 impl RecordCursor<'_> {
-    fn take<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
-        let (head, tail) =
-            self.0.split_first_chunk::<N>().ok_or_else(|| RecordError("record ends too early".to_owned()))?;
-        self.0 = tail;
-        Ok(*head)
-    }
-
-    fn u8(&mut self) -> Result<u8, RecordError> {
-        Ok(self.take::<1>()?[0])
-    }
-
     fn u64(&mut self) -> Result<u64, RecordError> {
-        Ok(u64::from_le_bytes(self.take()?))
+        self.0.try_get_u64_le().map_err(|_| too_short())
     }
 
     fn log_id(&mut self) -> Result<LogId, RecordError> {
@@ -98,7 +91,7 @@ impl RecordCursor<'_> {
     }
 
     fn flag(&mut self) -> Result<bool, RecordError> {
-        match self.u8()? {
+        match self.0.try_get_u8().map_err(|_| too_short())? {
             0 => Ok(false),
             1 => Ok(true),
             other => Err(RecordError(format!("flag byte {other} is neither 0 nor 1"))),
@@ -112,10 +105,9 @@ impl RecordCursor<'_> {
     }
 
     fn end(&self) -> Result<(), RecordError> {
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(RecordError(format!("{} bytes too many in a record", self.0.len())))
+        match self.0.len() {
+            0 => Ok(()),
+            extra => Err(RecordError(format!("{extra} bytes too many in a record"))),
         }
     }
 }
@@ -201,9 +193,7 @@ pub fn decode_at(body: &Bytes, at: usize) -> Result<Option<(Record, usize)>, Rec
     if at == body.len() {
         return Ok(None);
     }
-    let Some(header) = body.get(at..at + RECORD_HEADER_BYTES) else {
-        return Err(RecordError("record ends too early".to_owned()));
-    };
+    let header = body.get(at..at + RECORD_HEADER_BYTES).ok_or_else(too_short)?;
     let len = u32::from_le_bytes([header[1], header[2], header[3], header[4]]) as usize;
     let start = at + RECORD_HEADER_BYTES;
     if body.len() - start < len {

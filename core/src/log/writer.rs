@@ -329,18 +329,15 @@ impl LogWriter {
         if previous_segment > 0 {
             steps.push(WriteStep::Trim { segment: previous_segment, len: self.base.previous_end });
         }
-        steps.push(WriteStep::Create {
-            segment: self.segment,
-            len: self.segment_len,
-            header: encode_segment_header(self.log, self.segment),
-        });
+        let header = encode_segment_header(self.log, self.segment);
+        steps.push(WriteStep::Create { segment: self.segment, len: self.segment_len, header });
         let mut buf = vec![0; BATCH_HEADER_BYTES];
         record::encode_base(&self.base, &mut buf);
         self.write_batch(BatchKind::Base, buf, steps);
         self.seal(steps);
-        let kept = self.segments.split_off(&self.base.first_segment);
+        let needed = self.segments.split_off(&self.base.first_segment);
         steps.extend(self.segments.keys().map(|&segment| WriteStep::Delete { segment }));
-        self.segments = kept;
+        self.segments = needed;
     }
 
     fn seal(&mut self, steps: &mut Vec<WriteStep>) {

@@ -29,6 +29,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::types::{Member, Membership, NodeId};
 use crate::wire::{MemberErrorKind, MembershipError};
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::membership::*;
+
 /// A learner has caught up when it lacks at most this many entries.
 pub const CAUGHT_UP_ENTRIES: u64 = 256;
 
@@ -169,10 +174,6 @@ pub struct LeaderView<'a> {
     pub seen: &'a BTreeMap<NodeId, MemberProgress>,
 }
 
-/// The former name of [`LeaderView`].
-#[deprecated = "use `LeaderView`"]
-pub type View<'a> = LeaderView<'a>;
-
 impl LeaderView<'_> {
     /// What to do about a request: see the [module](self).
     pub fn decide(self, change: Change) -> Verdict {
@@ -215,12 +216,6 @@ impl LeaderView<'_> {
             Verdict::Propose(proposal) => Some(proposal),
             _ => None,
         })
-    }
-
-    /// The former name of [`next_step`](Self::next_step).
-    #[deprecated = "use `next_step`"]
-    pub fn tend(self) -> Option<Proposal> {
-        self.next_step()
     }
 
     fn progress(self, id: NodeId) -> MemberProgress {

@@ -27,6 +27,11 @@ use crate::bootstrap::{Claim, DEFAULT_TOKEN};
 use crate::types::ClusterId;
 use crate::wire::{Contact, DialTarget};
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::predecessor::*;
+
 /// By now a member knows whether the node that it wants is lost: it misses three of its pings, which come every second or two.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(8);
 

@@ -85,10 +85,9 @@ impl PartReader {
     /// # Errors
     /// The backup is not complete.
     pub fn finish(&self) -> Result<(), SnapshotError> {
+        let footer_bytes = self.footer_zeros() + FOOTER_HASH_BYTES;
         match self.expected {
-            NextPart::FooterOrEnd if [0, self.footer_zeros() + FOOTER_HASH_BYTES].contains(&self.unread.len()) => {
-                Ok(())
-            }
+            NextPart::FooterOrEnd if [0, footer_bytes].contains(&self.unread.len()) => Ok(()),
             NextPart::FooterOrEnd => Err(corrupt("backup", "bytes after the trailer")),
             NextPart::Manifest => Err(corrupt("backup", "it is no backup, or its beginning is missing")),
             NextPart::ChunkOrTrailer => Err(corrupt("backup", "it ends too early")),

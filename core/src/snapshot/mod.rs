@@ -137,12 +137,8 @@ impl Trailer {
         if crc32c::crc32c(&bytes[..36]) != u32_at(bytes, 36) {
             return Err(corrupt(WHAT, "checksum"));
         }
-        Ok(Self {
-            chunks: u64_at(bytes, 8),
-            pairs: u64_at(bytes, 16),
-            bytes: u64_at(bytes, 24),
-            crc: u32_at(bytes, 32),
-        })
+        let [chunks, pairs, len] = [8, 16, 24].map(|at| u64_at(bytes, at));
+        Ok(Self { chunks, pairs, bytes: len, crc: u32_at(bytes, 32) })
     }
 
     /// Adds a chunk to the totals.
@@ -169,10 +165,9 @@ fn check_magic(what: &'static str, bytes: &[u8], magic: [u8; 4]) -> Result<(), S
         return Err(corrupt(what, "too short"));
     }
     if bytes[..4] != magic {
-        return Err(corrupt(
-            what,
-            "it does not begin as one: it may be another file, a compressed one, or an error message that was saved",
-        ));
+        let why =
+            "it does not begin as one: it may be another file, a compressed one, or an error message that was saved";
+        return Err(corrupt(what, why));
     }
     match u16::from_le_bytes([bytes[4], bytes[5]]) {
         FORMAT_VERSION => Ok(()),
@@ -400,11 +395,10 @@ impl ChunkVerifier {
         if self.partial.is_some() {
             return Err(SnapshotError::Inconsistent("the last value is cut and does not continue"));
         }
-        if self.tally == *trailer {
-            Ok(())
-        } else {
-            Err(SnapshotError::Inconsistent("the trailer does not match the chunks"))
+        if self.tally != *trailer {
+            return Err(SnapshotError::Inconsistent("the trailer does not match the chunks"));
         }
+        Ok(())
     }
 }
 

@@ -123,19 +123,14 @@ texts! {
 fn take_text(bytes: &mut &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     loop {
-        match (u8::decode(bytes)?, bytes.first()) {
-            (0, Some(0xFF)) => text.push(0),
-            (0, Some(1)) => {
-                *bytes = &bytes[1..];
-                return Some(text);
-            }
-            (0, _) => return None,
-            (byte, _) => {
-                text.push(byte);
-                continue;
-            }
+        match u8::decode(bytes)? {
+            0 => match u8::decode(bytes)? {
+                0xFF => text.push(0),
+                1 => return Some(text),
+                _ => return None,
+            },
+            byte => text.push(byte),
         }
-        *bytes = &bytes[1..];
     }
 }
 

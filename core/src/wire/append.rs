@@ -132,10 +132,7 @@ impl AppendRequest {
         }
         let mut last = self.prev;
         for id in self.entries.iter().map(|e| e.log_id) {
-            let index = match last {
-                Some(last) => last.index.checked_add(1).ok_or(invalid("an index overflows"))?,
-                None => 0,
-            };
+            let index = last.map_or(Some(0), |last| last.index.checked_add(1)).ok_or(invalid("an index overflows"))?;
             if id.index != index {
                 return Err(invalid("entries are not consecutive"));
             }

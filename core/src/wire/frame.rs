@@ -42,20 +42,10 @@ pub enum FrameKind {
 
 impl FrameKind {
     fn from_byte(byte: u8) -> Option<Self> {
-        const KINDS: [FrameKind; 11] = [
-            FrameKind::Hello,
-            FrameKind::Welcome,
-            FrameKind::Refused,
-            FrameKind::Request,
-            FrameKind::Response,
-            FrameKind::StreamItem,
-            FrameKind::StreamReply,
-            FrameKind::StreamEnd,
-            FrameKind::Ping,
-            FrameKind::Pong,
-            FrameKind::ResponsePart,
-        ];
-        KINDS.into_iter().find(|kind| *kind as u8 == byte)
+        use FrameKind::*;
+        let kinds =
+            [Hello, Welcome, Refused, Request, Response, StreamItem, StreamReply, StreamEnd, Ping, Pong, ResponsePart];
+        kinds.into_iter().find(|kind| *kind as u8 == byte)
     }
 }
 
@@ -115,10 +105,7 @@ pub fn encode_frame(kind: FrameKind, what: u8, id: u64, payload: Vec<Bytes>) -> 
     let crc = crc32c::crc32c(&header[UNCHECKED_BYTES..]);
     let crc = payload.iter().fold(crc, |crc, part| crc32c::crc32c_append(crc, part));
     header[4..UNCHECKED_BYTES].copy_from_slice(&crc.to_le_bytes());
-    let mut parts = Vec::with_capacity(payload.len() + 1);
-    parts.push(header.into());
-    parts.extend(payload);
-    Ok(parts)
+    Ok(std::iter::once(Bytes::from(header)).chain(payload).collect())
 }
 
 /// Takes the next whole frame from the front of `buf`; `None` if more bytes are needed. The payload is a slice of
@@ -164,7 +151,7 @@ mod tests {
     use crate::proto::tests::bytes;
 
     fn frames() -> impl Strategy<Value = Vec<Frame>> {
-        let frame = (1..=10u8, any::<u8>(), any::<u64>(), bytes()).prop_map(|(kind, what, id, payload)| Frame {
+        let frame = (1..=11u8, any::<u8>(), any::<u64>(), bytes()).prop_map(|(kind, what, id, payload)| Frame {
             kind: FrameKind::from_byte(kind).unwrap(),
             what,
             id,

@@ -102,20 +102,11 @@ pub enum RejectCode {
 
 impl RejectCode {
     fn from_number(number: u32) -> Self {
-        const CODES: [RejectCode; 11] = [
-            RejectCode::Version,
-            RejectCode::OtherCluster,
-            RejectCode::NotThisNode,
-            RejectCode::Removed,
-            RejectCode::StaleEpoch,
-            RejectCode::NoCluster,
-            RejectCode::Busy,
-            RejectCode::Stopping,
-            RejectCode::Copied,
-            RejectCode::RolledBack,
-            RejectCode::Itself,
-        ];
-        CODES.into_iter().find(|code| *code as u32 == number).unwrap_or(Self::Other)
+        use RejectCode::*;
+        [Version, OtherCluster, NotThisNode, Removed, StaleEpoch, NoCluster, Busy, Stopping, Copied, RolledBack, Itself]
+            .into_iter()
+            .find(|code| *code as u32 == number)
+            .unwrap_or(Other)
     }
 }
 
@@ -282,13 +273,12 @@ impl Hello {
     /// # Errors
     /// The two have no version in common.
     pub fn version(&self) -> Result<u32, HandshakeError> {
-        if (self.version_min..=self.version_max).contains(&PROTOCOL_VERSION) {
+        let (min, max) = (self.version_min, self.version_max);
+        if (min..=max).contains(&PROTOCOL_VERSION) {
             return Ok(PROTOCOL_VERSION);
         }
-        let text = format!(
-            "the dialling node speaks protocol versions {} to {}, the other one {PROTOCOL_VERSION}",
-            self.version_min, self.version_max
-        );
+        let text =
+            format!("the dialling node speaks protocol versions {min} to {max}, the other one {PROTOCOL_VERSION}");
         Err(HandshakeError::new(RejectCode::Version, text))
     }
 }
@@ -343,9 +333,10 @@ impl HandshakeError {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::proto::tests::{bytes, log_id};
-    use proptest::prelude::*;
 
     fn process(boot_epoch: u64, last: Option<LogId>) -> Process {
         Process { boot_epoch, run: !boot_epoch, term: boot_epoch / 2, last }

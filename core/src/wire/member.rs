@@ -120,14 +120,9 @@ pub struct MembershipError {
 impl MemberErrorKind {
     /// A number that this version does not know is read as a conflict.
     fn from_number(number: u32) -> Self {
-        match number {
-            1 => Self::NotFound,
-            2 => Self::WouldLoseQuorum,
-            3 => Self::Unreachable,
-            4 => Self::Taken,
-            5 => Self::OtherToken,
-            _ => Self::Conflict,
-        }
+        use MemberErrorKind::*;
+        let kinds = [NotFound, WouldLoseQuorum, Unreachable, Taken, OtherToken];
+        kinds.into_iter().find(|kind| *kind as u32 == number).unwrap_or(Conflict)
     }
 }
 

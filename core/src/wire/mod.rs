@@ -42,3 +42,8 @@ pub use message::{
     TransferLeader, VoteRequest, VoteResponse,
 };
 pub use pull::{PullProgress, PullRequest, PulledPart};
+
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::wire::*;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::failure::WriteError;
-use super::message::decode_resume_point;
+use super::message::{decode_resume_point, unknown_kind};
 use crate::proto::DecodeError;
 use crate::snapshot::ResumePoint;
 use crate::types::LogId;
@@ -85,8 +85,8 @@ impl PullRequest {
     /// The `what` and the payload of its frame.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
-            Self::Begin { at_least, begun: started } => {
-                let (manifest, point) = match started {
+            Self::Begin { at_least, begun } => {
+                let (manifest, point) = match begun {
                     None => (Bytes::new(), Bytes::new()),
                     Some(PullProgress { manifest, point }) => (manifest.clone(), point.encode().concat().into()),
                 };
@@ -105,14 +105,14 @@ impl PullRequest {
         match what {
             BEGIN => {
                 let BeginProto { term, index, manifest, point } = BeginProto::decode(payload)?;
-                let started = match manifest.is_empty() {
+                let begun = match manifest.is_empty() {
                     true => None,
                     false => Some(PullProgress { manifest, point: decode_resume_point(point)? }),
                 };
-                Ok(Self::Begin { at_least: LogId::new(term, index), begun: started })
+                Ok(Self::Begin { at_least: LogId::new(term, index), begun })
             }
             NEXT => Ok(Self::Next),
-            _ => Err(unknown()),
+            _ => Err(unknown_kind("part of a pulled snapshot")),
         }
     }
 }
@@ -138,13 +138,9 @@ impl PulledPart {
             CHUNK => Ok(Self::Chunk(payload)),
             END => Ok(Self::End(payload)),
             FAILED => Ok(Self::Failed(WriteError::decode(payload)?)),
-            _ => Err(unknown()),
+            _ => Err(unknown_kind("part of a pulled snapshot")),
         }
     }
-}
-
-fn unknown() -> DecodeError {
-    DecodeError::Invalid { what: "part of a pulled snapshot", why: "this version does not know its kind" }
 }
 
 #[cfg(test)]

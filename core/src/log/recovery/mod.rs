@@ -44,6 +44,11 @@ use super::format::{BLOCK_BYTES, HeaderError, LogIdentity};
 use super::writer::{RecordLocation, Resume};
 use crate::types::LogId;
 
+#[doc(hidden)]
+#[deprecated]
+#[allow(deprecated)]
+pub use crate::compat::recovery::*;
+
 /// Boot epochs, segment numbers and sequences stay below this, so that none wraps around and repeats itself.
 pub const COUNTER_MAX: u64 = u64::MAX / 2;
 
@@ -101,15 +106,12 @@ pub fn recover(
     applied: Option<LogId>,
 ) -> Result<Recovered, LogCorruption> {
     for facts in segments.values() {
-        match &facts.header {
-            Err(HeaderError::UnknownVersion(version)) => {
-                return Err(corruption(facts.segment, 0, CorruptionKind::UnknownVersion(*version)));
-            }
-            Ok(own) if log.is_some_and(|log| log != *own) => {
-                return Err(corruption(facts.segment, 0, CorruptionKind::OtherLog));
-            }
-            _ => {}
-        }
+        let kind = match &facts.header {
+            Err(HeaderError::UnknownVersion(version)) => CorruptionKind::UnknownVersion(*version),
+            Ok(own) if log.is_some_and(|log| log != *own) => CorruptionKind::OtherLog,
+            _ => continue,
+        };
+        return Err(corruption(facts.segment, 0, kind));
     }
     let newest = segments.values().rev().find_map(|f| f.base.as_ref().map(|base| (f.segment, base)));
     let Some((newest, newest_base)) = newest else { return without_base(segments, log, applied) };

@@ -313,8 +313,8 @@ fn vote_or_missing(vote: Option<VoteProto>) -> Result<Vote, DecodeError> {
     vote.map(Vote::from).ok_or(DecodeError::Missing("the vote"))
 }
 
-fn unknown_message() -> DecodeError {
-    DecodeError::Invalid { what: "message", why: "this version does not know its kind" }
+pub(super) fn unknown_kind(what: &'static str) -> DecodeError {
+    DecodeError::Invalid { what, why: "this version does not know its kind" }
 }
 
 pub(super) fn decode_resume_point(payload: Bytes) -> Result<ResumePoint, DecodeError> {
@@ -322,17 +322,14 @@ pub(super) fn decode_resume_point(payload: Bytes) -> Result<ResumePoint, DecodeE
         .map_err(|_| DecodeError::Invalid { what: "point to go on from", why: "this version cannot read it" })
 }
 
-fn one(message: &impl Message) -> Vec<Bytes> {
+fn single_part(message: &impl Message) -> Vec<Bytes> {
     vec![message.encode_to_vec().into()]
 }
 
 impl VoteRequest {
     fn encode(&self) -> Vec<Bytes> {
-        one(&VoteRequestProto {
-            vote: Some((&self.vote).into()),
-            last_log_id: self.last_log_id.map(Into::into),
-            leadership_transfer: self.leadership_transfer,
-        })
+        let (vote, last_log_id) = (Some((&self.vote).into()), self.last_log_id.map(Into::into));
+        single_part(&VoteRequestProto { vote, last_log_id, leadership_transfer: self.leadership_transfer })
     }
 
     fn decode(payload: Bytes) -> Result<Self, DecodeError> {
@@ -341,21 +338,15 @@ impl VoteRequest {
         if vote.committed {
             return Err(DecodeError::Invalid { what: "vote request", why: "the candidate says that it leads already" });
         }
-        Ok(Self {
-            vote,
-            last_log_id: proto.last_log_id.map(Into::into),
-            leadership_transfer: proto.leadership_transfer,
-        })
+        let last_log_id = proto.last_log_id.map(Into::into);
+        Ok(Self { vote, last_log_id, leadership_transfer: proto.leadership_transfer })
     }
 }
 
 impl VoteResponse {
     fn encode(&self) -> Vec<Bytes> {
-        one(&VoteResponseProto {
-            vote: Some((&self.vote).into()),
-            granted: self.granted,
-            last_log_id: self.last_log_id.map(Into::into),
-        })
+        let last_log_id = self.last_log_id.map(Into::into);
+        single_part(&VoteResponseProto { vote: Some((&self.vote).into()), granted: self.granted, last_log_id })
     }
 
     fn decode(payload: Bytes) -> Result<Self, DecodeError> {
@@ -367,11 +358,8 @@ impl VoteResponse {
 
 impl TransferLeader {
     fn encode(&self) -> Vec<Bytes> {
-        one(&TransferProto {
-            from: Some((&self.from).into()),
-            to: self.to.0,
-            last_log_id: self.last_log_id.map(Into::into),
-        })
+        let last_log_id = self.last_log_id.map(Into::into);
+        single_part(&TransferProto { from: Some((&self.from).into()), to: self.to.0, last_log_id })
     }
 
     fn decode(payload: Bytes) -> Result<Self, DecodeError> {
@@ -396,7 +384,7 @@ fn encode_transfer(result: &Result<(), TransferError>) -> Vec<Bytes> {
             proto.log_actual = actual.map(Into::into);
         }
     }
-    one(&proto)
+    single_part(&proto)
 }
 
 fn decode_transfer(payload: Bytes) -> Result<Result<(), TransferError>, DecodeError> {
@@ -417,11 +405,8 @@ fn decode_transfer(payload: Bytes) -> Result<Result<(), TransferError>, DecodeEr
 
 impl ForwardWrite {
     fn encode(&self) -> Vec<Bytes> {
-        let stamp = self.command.stamp.map(|Stamp { boot_epoch, number, oldest, .. }| StampProto {
-            boot_epoch,
-            number,
-            oldest,
-        });
+        let to_proto = |Stamp { boot_epoch, number, oldest, .. }| StampProto { boot_epoch, number, oldest };
+        let stamp = self.command.stamp.map(to_proto);
         let (origin, hops, deadline_ms) = (self.origin.0, self.hops, self.deadline_ms);
         let mut rope = Rope::default();
         rope.message(&WriteProto { origin, hops, deadline_ms, command: Bytes::new(), stamp })
@@ -466,7 +451,7 @@ impl Request {
             what::READ_INDEX => Self::ReadIndex,
             what::BOOTSTRAP => Self::Bootstrap(payload),
             what::MEMBER => Self::Member(MemberRequest::decode(payload)?),
-            _ => return Err(unknown_message()),
+            _ => return Err(unknown_kind("message")),
         })
     }
 }
@@ -486,10 +471,10 @@ impl Response {
                 rope.message(&head).field(2, &response);
                 (what::WRITE, rope.finish())
             }
-            Self::ReadIndex(log_id) => (what::READ_INDEX, one(&LogIdProto::from(*log_id))),
+            Self::ReadIndex(log_id) => (what::READ_INDEX, single_part(&LogIdProto::from(*log_id))),
             Self::NotLeader(hint) => {
                 let leader = hint.as_ref().map(|hint| MemberProto::new(hint.id, &hint.member));
-                (what::NOT_LEADER, one(&NotLeaderProto { leader }))
+                (what::NOT_LEADER, single_part(&NotLeaderProto { leader }))
             }
             Self::Bootstrap(bytes) => (what::BOOTSTRAP, vec![bytes.clone()]),
             Self::Member(reply) => (what::MEMBER, encode_reply(reply)),
@@ -518,7 +503,7 @@ impl Response {
             }
             what::BOOTSTRAP => Self::Bootstrap(payload),
             what::MEMBER => Self::Member(decode_reply(payload)?),
-            _ => return Err(unknown_message()),
+            _ => return Err(unknown_kind("message")),
         })
     }
 }
@@ -534,7 +519,7 @@ impl SnapshotPart {
                     last_membership: encode_stored_membership(&meta.last_membership).into(),
                     digest: meta.digest.to_number(),
                 };
-                (what::SNAPSHOT_BEGIN, one(&proto))
+                (what::SNAPSHOT_BEGIN, single_part(&proto))
             }
             Self::Chunk(bytes) => (what::SNAPSHOT_CHUNK, vec![bytes.clone()]),
             Self::End(bytes) => (what::SNAPSHOT_END, vec![bytes.clone()]),
@@ -567,7 +552,7 @@ impl SnapshotPart {
             }
             what::SNAPSHOT_CHUNK => Ok(Self::Chunk(payload)),
             what::SNAPSHOT_END => Ok(Self::End(payload)),
-            _ => Err(unknown_message()),
+            _ => Err(unknown_kind("message")),
         }
     }
 }
@@ -584,7 +569,7 @@ impl SnapshotReply {
             Self::Taken => (what::SNAPSHOT_ACK, vec![]),
             Self::GoOn(point) => (what::SNAPSHOT_RESUME, point.encode()),
             Self::Working => (what::SNAPSHOT_WORKING, vec![]),
-            Self::Installed(vote) => (what::SNAPSHOT_INSTALLED, one(&VoteProto::from(vote))),
+            Self::Installed(vote) => (what::SNAPSHOT_INSTALLED, single_part(&VoteProto::from(vote))),
             Self::Failed(failure) => (what::SNAPSHOT_FAILED, failure.encode()),
         }
     }
@@ -600,7 +585,7 @@ impl SnapshotReply {
             what::SNAPSHOT_WORKING => Ok(Self::Working),
             what::SNAPSHOT_INSTALLED => Ok(Self::Installed(VoteProto::decode(payload)?.into())),
             what::SNAPSHOT_FAILED => Ok(Self::Failed(WriteError::decode(payload)?)),
-            _ => Err(unknown_message()),
+            _ => Err(unknown_kind("message")),
         }
     }
 }
