@@ -84,7 +84,10 @@ def described(case, response):
     """The content that the document describes for this answer, if any."""
     content_type = response.headers.get("content-type", [""])[0]
     responses = case.operation.definition.raw["responses"] if case.method.upper() == case.operation.method.upper() else {}
-    return content_type, responses.get(str(response.status_code), {}).get("content", {}).get(content_type)
+    found = responses.get(str(response.status_code), {})
+    if "$ref" in found:
+        found = case.operation.schema.raw_schema["components"]["responses"][found["$ref"].rpartition("/")[2]]
+    return content_type, found.get("content", {}).get(content_type)
 
 
 @schemathesis.check

@@ -99,11 +99,11 @@ fn problem_types() -> BTreeSet<String> {
 #[tokio::test]
 async fn types_of_problems_are_those_in_the_code() {
     let document = document(&Server::start().await).await;
-    let paths = document["paths"].to_string();
+    let responses = document["components"]["responses"].to_string();
     let row = |(name, example): (&String, &Value)| {
         // An operation cannot have the problem that it does not exist.
         assert!(
-            paths.contains(&format!("/examples/{name}\"")) || name == "method-not-allowed",
+            responses.contains(&format!("/examples/{name}\"")) || name == "method-not-allowed",
             "no operation has {name}"
         );
         let status = serde_json::from_value(example["value"]["status"].clone()).expect("a number");
@@ -131,7 +131,7 @@ async fn references_resolve_and_operation_ids_are_unique() {
         }
         open.extend(value.as_array().into_iter().flatten());
     }
-    for kind in ["schemas", "parameters", "headers"] {
+    for kind in ["schemas", "parameters", "headers", "responses"] {
         for (name, _) in members(&document["components"][kind]) {
             assert!(used.contains(format!("#/components/{kind}/{name}").as_str()), "nothing refers to {kind}/{name}");
         }

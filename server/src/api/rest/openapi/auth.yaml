@@ -1,21 +1,30 @@
-security: [{}, {token: []}, {password: []}, {certificate: []}]
-
 paths:
   /auth:
     get:
       operationId: getAuth
       tags: [users]
       summary: Ask whether a login is required
-      problems: [read]
-      responses: &state
-        200:
+      responses:
+        "200": &state
           description: The state.
           content:
             application/json:
               schema:
+                type: object
+                required: [enabled, revision]
                 properties:
                   enabled: {type: boolean}
-                  revision: {$ref: schemas/Count, description: It grows with each change of the users and roles.}
+                  revision:
+                    $ref: "common.yaml#/components/schemas/Count"
+                    description: It grows with each change of the users and roles.
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     put:
       operationId: setAuth
       tags: [users]
@@ -25,9 +34,25 @@ paths:
         required: true
         content:
           application/json:
-            schema: {additionalProperties: false, properties: {enabled: {type: boolean}}}
-      problems: [write, invalid-query, conflict]
-      responses: *state
+            schema:
+              additionalProperties: false
+              type: object
+              required: [enabled]
+              properties: {enabled: {type: boolean}}
+      responses:
+        "200": *state
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/Conflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /auth/login:
     post:
@@ -38,45 +63,85 @@ paths:
         required: true
         content:
           application/json:
-            schema: {additionalProperties: false, properties: {name: {type: string}, password: {type: string, format: password}}}
-      problems: [read, invalid-query, too-large, conflict]
+            schema:
+              additionalProperties: false
+              type: object
+              required: [name, password]
+              properties:
+                name: {type: string}
+                password: {type: string, format: password}
       responses:
-        200:
+        "200":
           description: Send it as `Bearer` to any node.
           content:
             application/json:
               schema:
+                type: object
+                required: [token, idle_s]
                 properties:
                   token: {type: string}
-                  idle_s: {$ref: schemas/Count, description: It ends at a node that has not seen it for so long.}
+                  idle_s:
+                    $ref: "common.yaml#/components/schemas/Count"
+                    description: It ends at a node that has not seen it for so long.
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/Conflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
 
   /auth/me:
     get:
       operationId: getOwnUser
       tags: [users]
       summary: Ask who is logged in
-      problems: [read]
       responses:
-        200:
+        "200":
           description: The user. The name is null if no login is required.
           content:
             application/json:
               schema:
+                type: object
+                required: [name, roles]
                 properties:
                   name: {type: [string, "null"]}
-                  roles: {type: array, items: {$ref: schemas/AuthName}}
-                  has_password?: {type: boolean}
+                  roles: {type: array, items: {$ref: "#/components/schemas/AuthName"}}
+                  has_password: {type: boolean}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
 
   /auth/users:
     get:
       operationId: listUsers
       tags: [users]
       summary: List the users
-      problems: [read]
       responses:
-        200:
+        "200":
           description: In the order of their names.
-          content: {application/json: {schema: {properties: {users: {type: array, items: {$ref: schemas/User}}}}}}
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [users]
+                properties: {users: {type: array, items: {$ref: "#/components/schemas/User"}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     post:
       operationId: addUser
       tags: [users]
@@ -88,45 +153,82 @@ paths:
           application/json:
             schema:
               additionalProperties: false
+              type: object
+              required: [name]
               properties:
-                name: {$ref: schemas/AuthName}
-                password?: &password {type: [string, "null"], format: password, minLength: 1}
-                password_hash?: &hash {type: [string, "null"], description: A PHC string of argon2id.}
+                name: {$ref: "#/components/schemas/AuthName"}
+                password: &password {type: [string, "null"], format: password, minLength: 1}
+                password_hash: &hash {type: [string, "null"], description: A PHC string of argon2id.}
             example: {name: ann, password: correct horse}
-      problems: &add [write, invalid-query, conflict]
-      responses: &added {201: {description: It is added.}}
+      responses: &addedResponses
+        "201": {description: It is added.}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/Conflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /auth/users/{name}:
     get:
       operationId: getUser
       tags: [users]
       summary: Show a user
-      parameters: &name [{$ref: parameters/AuthName}]
-      problems: [read, not-found]
-      responses: {200: {description: The user., content: {application/json: {schema: {$ref: schemas/User}}}}}
+      parameters: &name [{$ref: "#/components/parameters/AuthName"}]
+      responses:
+        "200": {description: The user., content: {application/json: {schema: {$ref: "#/components/schemas/User"}}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/NotFound"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     delete:
       operationId: deleteUser
       tags: [users]
       summary: Delete a user
       parameters: *name
-      problems: &edit [write, invalid-query, not-found, conflict]
-      responses: &done {204: {description: It is done.}}
+      responses: &doneResponses
+        "204": {description: It is done.}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/NotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/Conflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /auth/users/{name}/password:
     put:
       operationId: setPassword
       tags: [users]
       summary: Give a user another password
-      description: It ends the user's tokens. Without the role root, a user can set only the own one, and must send the old one by Basic.
+      description: >-
+        It ends the user's tokens. Without the role root, a user can set only the own one, and must send the old one by
+        Basic.
       parameters: *name
       requestBody:
         required: true
         content:
           application/json:
-            schema: {additionalProperties: false, properties: {"password?": *password, "password_hash?": *hash}}
+            schema: {additionalProperties: false, type: object, properties: {password: *password, password_hash: *hash}}
             example: {password: correct horse}
-      problems: *edit
-      responses: *done
+      responses: *doneResponses
 
   /auth/users/{name}/tokens:
     delete:
@@ -134,8 +236,7 @@ paths:
       tags: [users]
       summary: End all tokens of a user
       parameters: *name
-      problems: *edit
-      responses: *done
+      responses: *doneResponses
 
   /auth/users/{name}/roles/{role}:
     put:
@@ -143,28 +244,38 @@ paths:
       tags: [users]
       summary: Give a user a role
       parameters: &pair
-        - {$ref: parameters/AuthName}
-        - {name: role, in: path, required: true, schema: {$ref: schemas/AuthName}}
-      problems: *edit
-      responses: *done
+        - {$ref: "#/components/parameters/AuthName"}
+        - {name: role, in: path, required: true, schema: {$ref: "#/components/schemas/AuthName"}}
+      responses: *doneResponses
     delete:
       operationId: revokeRole
       tags: [users]
       summary: Take a role from a user
       parameters: *pair
-      problems: *edit
-      responses: *done
+      responses: *doneResponses
 
   /auth/roles:
     get:
       operationId: listRoles
       tags: [users]
       summary: List the roles
-      problems: [read]
       responses:
-        200:
+        "200":
           description: In the order of their names.
-          content: {application/json: {schema: {properties: {roles: {type: array, items: {$ref: schemas/AuthRole}}}}}}
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [roles]
+                properties: {roles: {type: array, items: {$ref: "#/components/schemas/AuthRole"}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     post:
       operationId: addRole
       tags: [users]
@@ -173,9 +284,12 @@ paths:
         required: true
         content:
           application/json:
-            schema: {additionalProperties: false, properties: {name: {$ref: schemas/AuthName}}}
-      problems: *add
-      responses: *added
+            schema:
+              additionalProperties: false
+              type: object
+              required: [name]
+              properties: {name: {$ref: "#/components/schemas/AuthName"}}
+      responses: *addedResponses
 
   /auth/roles/{name}:
     get:
@@ -183,68 +297,86 @@ paths:
       tags: [users]
       summary: Show a role
       parameters: *name
-      problems: [read, not-found]
-      responses: {200: {description: The role., content: {application/json: {schema: {$ref: schemas/AuthRole}}}}}
+      responses:
+        "200": {description: The role., content: {application/json: {schema: {$ref: "#/components/schemas/AuthRole"}}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/NotFound"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     delete:
       operationId: deleteRole
       tags: [users]
       summary: Delete a role and take it from all users
       parameters: *name
-      problems: *edit
-      responses: *done
+      responses: *doneResponses
 
   /auth/roles/{name}/permissions:
     put:
       operationId: grantPermission
       tags: [users]
       summary: Give a role a permission
-      description: Name the keys by `key`, by `prefix`, or by `from` and perhaps `to`. It replaces a permission for the same keys.
+      description: >-
+        Name the keys by `key`, by `prefix`, or by `from` and perhaps `to`. It replaces a permission for the same keys.
       parameters: &range
-        - {$ref: parameters/AuthName}
+        - {$ref: "#/components/parameters/AuthName"}
         - {name: key, in: query, description: One key., schema: {type: string, minLength: 1}}
-        - {name: prefix, in: query, description: All keys that begin with this. It may be empty., schema: {type: string}, example: app/}
+        - name: prefix
+          in: query
+          description: All keys that begin with this. It may be empty.
+          schema: {type: string}
+          example: app/
         - {name: from, in: query, description: This key and those after it., schema: {type: string, minLength: 1}}
         - {name: to, in: query, description: Only the keys before this one., schema: {type: string, minLength: 1}}
       requestBody:
         required: true
         content:
           application/json:
-            schema: {additionalProperties: false, properties: {access: {$ref: schemas/Access}}}
-      problems: *edit
-      responses: *done
+            schema:
+              additionalProperties: false
+              type: object
+              required: [access]
+              properties: {access: {$ref: "#/components/schemas/Access"}}
+      responses: *doneResponses
     delete:
       operationId: revokePermission
       tags: [users]
       summary: Take the permission for exactly these keys from a role
       parameters: *range
-      problems: *edit
-      responses: *done
+      responses: *doneResponses
 
 components:
-  securitySchemes:
-    token: {type: http, scheme: bearer, description: Of `POST /auth/login`.}
-    password: {type: http, scheme: basic}
-    certificate: {type: mutualTLS, description: Its common name is the user.}
   parameters:
-    AuthName: {name: name, in: path, required: true, schema: {$ref: schemas/AuthName}}
+    AuthName: {name: name, in: path, required: true, schema: {$ref: "#/components/schemas/AuthName"}}
+
   schemas:
     AuthName: {type: string, minLength: 1, maxLength: 255, description: The name of a user or a role., examples: [app]}
     Access: {type: string, enum: [read, write, readwrite]}
     User:
+      type: object
+      required: [name, roles, has_password]
       properties:
-        name: {$ref: schemas/AuthName}
-        roles: {type: array, items: {$ref: schemas/AuthName}}
+        name: {$ref: "#/components/schemas/AuthName"}
+        roles: {type: array, items: {$ref: "#/components/schemas/AuthName"}}
         has_password: {type: boolean}
     AuthRole:
+      type: object
+      required: [name, permissions]
       properties:
-        name: {$ref: schemas/AuthName}
+        name: {$ref: "#/components/schemas/AuthName"}
         permissions:
           type: array
           items:
             description: It has `key`, or `prefix`, or `from` and perhaps `to`.
+            type: object
+            required: [access]
             properties:
-              access: {$ref: schemas/Access}
-              key?: {$ref: schemas/Key}
-              prefix?: {$ref: schemas/KeyPrefix}
-              from?: {$ref: schemas/Key}
-              to?: {$ref: schemas/Key}
+              access: {$ref: "#/components/schemas/Access"}
+              key: {$ref: "common.yaml#/components/schemas/Key"}
+              prefix: {$ref: "common.yaml#/components/schemas/KeyPrefix"}
+              from: {$ref: "common.yaml#/components/schemas/Key"}
+              to: {$ref: "common.yaml#/components/schemas/Key"}

@@ -4,11 +4,17 @@ paths:
       operationId: getHealth
       tags: [cluster]
       summary: Judge the cluster, and say what to do
-      problems: [invalid-query]
       responses:
-        200:
+        "200":
           description: The verdict, whatever it is. It needs no quorum.
-          content: {application/json: {schema: {$ref: schemas/Health}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
   /cluster/nodes:
     get:
@@ -16,29 +22,57 @@ paths:
       tags: [cluster]
       summary: List the members, as this node sees them
       responses:
-        200:
+        "200":
           description: The members.
           content:
             application/json:
-              schema: {$ref: schemas/Members}
+              schema: {$ref: "#/components/schemas/Members"}
               example:
                 cluster_id: f81d5c9a36976493
                 node_id: 5b0c1a7f9d2c4a68
                 term: 3
                 leader: 5b0c1a7f9d2c4a68
-                nodes: [{id: 5b0c1a7f9d2c4a68, name: n1, status: leader, voter: true, peer_addrs: ["n1:2380"], api_addrs: ["n1:8080"]}]
+                nodes:
+                  - id: 5b0c1a7f9d2c4a68
+                    name: n1
+                    status: leader
+                    voter: true
+                    peer_addrs: ["n1:2380"]
+                    api_addrs: ["n1:8080"]
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
     post:
       operationId: addMember
       tags: [cluster]
       summary: Add a node that runs and waits
       requestBody:
         required: true
-        content: {application/json: {schema: {$ref: schemas/NewMember}, example: {name: n2, peer_addrs: ["n2:2380"]}}}
-      problems: [write, conflict, would-lose-quorum]
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/NewMember"}
+            example: {name: n2, peer_addrs: ["n2:2380"]}
       responses:
-        200: &changed
+        "200": &changed
           description: The member that was changed.
-          content: {application/json: {schema: {$ref: schemas/MemberChanged}, example: {id: 9f3a60c2d41b7a05}}}
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/MemberChanged"}, example: {id: 9f3a60c2d41b7a05}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/MemberConflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /cluster/nodes/{name}:
     delete:
@@ -46,22 +80,48 @@ paths:
       tags: [cluster]
       summary: Remove a member
       parameters:
-        - {$ref: parameters/Member}
+        - {$ref: "#/components/parameters/Member"}
         - name: force
           in: query
           description: Also if too few of the other voters answer to be a quorum.
           schema: {type: boolean, default: false}
-      problems: [write, invalid-query, member-not-found, conflict, would-lose-quorum]
-      responses: {200: *changed}
+      responses:
+        "200": *changed
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/MemberNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/MemberConflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /cluster/nodes/{name}/promote:
     post:
       operationId: promoteMember
       tags: [cluster]
       summary: Make a learner a voter
-      parameters: [{$ref: parameters/Member}]
-      problems: [write, member-not-found, conflict, would-lose-quorum]
-      responses: {200: *changed}
+      parameters: [{$ref: "#/components/parameters/Member"}]
+      responses:
+        "200": *changed
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/MemberNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/MemberConflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /cluster/leader:
     post:
@@ -70,201 +130,343 @@ paths:
       summary: Hand over the leadership
       requestBody:
         required: true
-        content: {application/json: {schema: {$ref: schemas/Transfer}, example: {to: n2}}}
-      problems: [write, member-not-found, conflict]
+        content: {application/json: {schema: {$ref: "#/components/schemas/Transfer"}, example: {to: n2}}}
       responses:
-        200:
+        "200":
           description: The new leader.
-          content: {application/json: {schema: {$ref: schemas/MemberChanged}, example: {id: 9f3a60c2d41b7a05, name: n2}}}
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/MemberChanged"}
+              example: {id: 9f3a60c2d41b7a05, name: n2}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/MemberNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/Conflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /cluster/history:
     get:
       operationId: getRetention
       tags: [cluster]
       summary: Show how far the history goes back
-      problems: [read]
       responses:
-        200: &retention
+        "200": &retention
           description: The history and its limits.
           content:
             application/json:
-              schema: {$ref: schemas/Retention}
+              schema: {$ref: "#/components/schemas/Retention"}
               example: {revision: 812, begins: 40, keep_seconds: 3600, keep_bytes: 1073741824}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     put:
       operationId: setRetention
       tags: [cluster]
       summary: Change how much history is kept
       requestBody:
         required: true
-        content: {application/json: {schema: {$ref: schemas/NewRetention}, example: {keep_seconds: 86400}}}
-      problems: [write]
-      responses: {200: *retention}
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/NewRetention"}, example: {keep_seconds: 86400}}
+      responses:
+        "200": *retention
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /cluster/limits:
     get:
       operationId: getLimits
       tags: [cluster]
       summary: Show the quota and the limits of a transaction
-      problems: [read]
       responses:
-        200: &limits
+        "200": &limits
           description: The limits.
           content:
             application/json:
-              schema: {$ref: schemas/Limits}
-              example: {quota_bytes: 0, txn_ops_max: 128, txn_rows_max: 100000, txn_bytes_max: 134217728, used_bytes: null}
+              schema: {$ref: "#/components/schemas/Limits"}
+              example:
+                quota_bytes: 0
+                txn_ops_max: 128
+                txn_rows_max: 100000
+                txn_bytes_max: 134217728
+                used_bytes: null
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     put:
       operationId: setLimits
       tags: [cluster]
       summary: Change the quota or the limits of a transaction
       requestBody:
         required: true
-        content: {application/json: {schema: {$ref: schemas/NewLimits}, example: {quota_bytes: 8589934592}}}
-      problems: [write]
-      responses: {200: *limits}
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/NewLimits"}, example: {quota_bytes: 8589934592}}
+      responses:
+        "200": *limits
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /cluster/snapshot:
     get:
       operationId: getBackup
       tags: [cluster]
       summary: Download a backup
-      parameters: [{$ref: parameters/Consistency}]
-      problems: [read, invalid-query]
+      parameters: [{$ref: "common.yaml#/components/parameters/Consistency"}]
       responses:
-        200:
+        "200":
           description: A file for `quorate restore`. If the connection breaks, it is incomplete.
           headers: {Content-Disposition: {required: true, schema: {type: string}}}
           content: {application/octet-stream: {schema: {type: string, format: binary}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
 
 components:
   parameters:
-    Member: {name: name, in: path, required: true, description: The name or the id of a member., schema: {type: string, minLength: 1}, example: n2}
+    Member:
+      name: name
+      in: path
+      required: true
+      description: The name or the id of a member.
+      schema: {type: string, minLength: 1}
+      example: n2
 
   schemas:
     Id: {type: string, pattern: "^[0-9a-f]{16}$", description: The id of a node or of a cluster.}
     Addresses: {type: array, items: {type: string, description: "host:port"}}
     Role: {type: string, enum: [leader, follower, learner, candidate, unreachable]}
     Members:
+      type: object
+      required: [cluster_id, node_id, term, leader, nodes]
       properties:
-        cluster_id: {$ref: schemas/Id}
-        node_id: {$ref: schemas/Id, description: The node that answers.}
-        term: {$ref: schemas/Count}
+        cluster_id: {$ref: "#/components/schemas/Id"}
+        node_id: {$ref: "#/components/schemas/Id", description: The node that answers.}
+        term: {$ref: "common.yaml#/components/schemas/Count"}
         leader: {type: [string, "null"], description: The id of the leader.}
-        nodes: {type: array, items: {$ref: schemas/Member}}
-        missing?: {type: array, items: {$ref: schemas/MissingNode}}
+        nodes: {type: array, items: {$ref: "#/components/schemas/Member"}}
+        missing: {type: array, items: {$ref: "#/components/schemas/MissingNode"}}
     Member:
+      type: object
+      required: [id, name, status, voter, peer_addrs, api_addrs]
       properties:
-        id: {$ref: schemas/Id}
+        id: {$ref: "#/components/schemas/Id"}
         name: {type: string}
-        status: {$ref: schemas/Role}
+        status: {$ref: "#/components/schemas/Role"}
         voter: {type: boolean}
-        peer_addrs: {$ref: schemas/Addresses}
-        api_addrs: {$ref: schemas/Addresses}
-        disk_full?: {type: boolean}
-        too_slow?: {type: boolean, description: It cannot keep up with the writes.}
-        state_differs?: {type: boolean, description: Its state is not that of this node.}
-        why?: {type: string, description: Why it is unreachable.}
+        peer_addrs: {$ref: "#/components/schemas/Addresses"}
+        api_addrs: {$ref: "#/components/schemas/Addresses"}
+        disk_full: {type: boolean}
+        too_slow: {type: boolean, description: It cannot keep up with the writes.}
+        state_differs: {type: boolean, description: Its state is not that of this node.}
+        why: {type: string, description: Why it is unreachable.}
     MissingNode:
       description: A node that is in the flags of this node, and is not a member.
+      type: object
+      required: [name, peer_addrs, why]
       properties:
         name: {type: string}
-        peer_addrs: {$ref: schemas/Addresses}
+        peer_addrs: {$ref: "#/components/schemas/Addresses"}
         why: {type: string}
     NewMember:
       additionalProperties: false
+      type: object
+      required: [name, peer_addrs]
       properties:
         name: {type: string, minLength: 1}
-        peer_addrs: {$ref: schemas/Addresses, minItems: 1}
-        learner?: {type: boolean, description: It shall never vote.}
+        peer_addrs: {$ref: "#/components/schemas/Addresses", minItems: 1}
+        learner: {type: boolean, description: It shall never vote.}
     Transfer:
       additionalProperties: false
+      type: object
       properties:
-        to?: {type: [string, "null"], description: The name or the id of a voter. The default is the one that has most of the log.}
+        to:
+          type: [string, "null"]
+          description: The name or the id of a voter. The default is the one that has most of the log.
     MemberChanged:
+      type: object
+      required: [id]
       properties:
-        id: {$ref: schemas/Id}
-        name?: {type: string}
-
+        id: {$ref: "#/components/schemas/Id"}
+        name: {type: string}
     Retention:
+      type: object
+      required: [revision, begins, keep_seconds, keep_bytes]
       properties:
-        revision: {$ref: schemas/Revision}
-        begins: {type: [integer, "null"], format: int64, description: The oldest revision that can be read. It is null if no history is kept.}
-        keep_seconds: &limit {$ref: schemas/Count, description: 0 means no limit.}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        begins:
+          type: [integer, "null"]
+          format: int64
+          description: The oldest revision that can be read. It is null if no history is kept.
+        keep_seconds: &limit {$ref: "common.yaml#/components/schemas/Count", description: 0 means no limit.}
         keep_bytes: *limit
     NewRetention:
       description: What is missing stays as it is.
       additionalProperties: false
+      type: object
       properties:
-        keep_seconds?: *limit
-        keep_bytes?: *limit
+        keep_seconds: *limit
+        keep_bytes: *limit
     Limits:
+      type: object
+      required: [quota_bytes, used_bytes, txn_ops_max, txn_rows_max, txn_bytes_max]
       properties:
         quota_bytes: *limit
-        used_bytes: &used {type: [integer, "null"], format: int64, description: It is null until the limits are set for the first time and the store is counted.}
-        txn_ops_max: {$ref: schemas/Count}
-        txn_rows_max: &txnRows {type: integer, format: int64, minimum: 1, description: The rows that a writing transaction may visit.}
-        txn_bytes_max: &txnBytes {type: integer, format: int64, minimum: 1, description: The bytes that a writing transaction may read.}
+        used_bytes: &used
+          type: [integer, "null"]
+          format: int64
+          description: It is null until the limits are set for the first time and the store is counted.
+        txn_ops_max: {$ref: "common.yaml#/components/schemas/Count"}
+        txn_rows_max: &txnRows
+          type: integer
+          format: int64
+          minimum: 1
+          description: The rows that a writing transaction may visit.
+        txn_bytes_max: &txnBytes
+          type: integer
+          format: int64
+          minimum: 1
+          description: The bytes that a writing transaction may read.
     NewLimits:
       description: What is missing stays as it is.
       additionalProperties: false
+      type: object
       properties:
-        quota_bytes?: *limit
-        txn_ops_max?: {type: integer, format: int64, minimum: 1, maximum: 4294967295}
-        txn_rows_max?: *txnRows
-        txn_bytes_max?: *txnBytes
-
+        quota_bytes: *limit
+        txn_ops_max: {type: integer, format: int64, minimum: 1, maximum: 4294967295}
+        txn_rows_max: *txnRows
+        txn_bytes_max: *txnBytes
     Verdict: {type: string, enum: [healthy, degraded, at-risk, down]}
-    Safety: {description: The answer to a question of an operator., properties: {safe: {type: boolean}, text: {type: string}}}
-    Health:
+    Safety:
+      description: The answer to a question of an operator.
+      type: object
+      required: [safe, text]
       properties:
-        verdict: {$ref: schemas/Verdict}
+        safe: {type: boolean}
+        text: {type: string}
+    Health:
+      type: object
+      required:
+        - verdict
+        - reason
+        - next_step
+        - findings
+        - node
+        - leader
+        - term
+        - revision
+        - tolerates
+        - members
+        - quota
+        - certificates
+        - last_backup
+        - upgrade
+      properties:
+        verdict: {$ref: "#/components/schemas/Verdict"}
         reason: {type: string}
         next_step: {type: [string, "null"]}
-        findings: {type: array, items: {$ref: schemas/Finding}}
+        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}}
         node: {type: string, description: The node that answers.}
         leader: {type: [string, "null"], description: The name of the leader.}
-        term: {$ref: schemas/Count}
-        revision: {$ref: schemas/Revision}
-        tolerates: {$ref: schemas/Count, description: How many more voters may fail.}
-        members: {type: array, items: {$ref: schemas/MemberHealth}}
-        quota: {properties: {used_bytes: *used, quota_bytes: *limit}}
-        certificates: {type: array, items: {$ref: schemas/Certificate}, description: The first to expire comes first. It is empty without TLS.}
-        last_backup: {oneOf: [{$ref: schemas/LastBackup}, {type: "null"}]}
-        upgrade: {$ref: schemas/Safety, description: Whether the nodes can be upgraded now.}
+        term: {$ref: "common.yaml#/components/schemas/Count"}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        tolerates: {$ref: "common.yaml#/components/schemas/Count", description: How many more voters may fail.}
+        members: {type: array, items: {$ref: "#/components/schemas/MemberHealth"}}
+        quota: {type: object, required: [used_bytes, quota_bytes], properties: {used_bytes: *used, quota_bytes: *limit}}
+        certificates:
+          type: array
+          items: {$ref: "#/components/schemas/Certificate"}
+          description: The first to expire comes first. It is empty without TLS.
+        last_backup: {oneOf: [{$ref: "#/components/schemas/LastBackup"}, {type: "null"}]}
+        upgrade: {$ref: "#/components/schemas/Safety", description: Whether the nodes can be upgraded now.}
     Certificate:
+      type: object
+      required: [node, kind, subject, expires, seconds_left]
       properties:
         node: {type: string}
-        kind: {type: string, enum: [client, peer, client-ca, peer-ca], description: What the node shows to clients or peers; or a CA that it trusts.}
+        kind:
+          type: string
+          enum: [client, peer, client-ca, peer-ca]
+          description: What the node shows to clients or peers; or a CA that it trusts.
         subject: {type: string}
-        expires: {$ref: schemas/Time}
-        seconds_left: {$ref: schemas/Count, description: It is 0 after that.}
+        expires: {$ref: "common.yaml#/components/schemas/Time"}
+        seconds_left: {$ref: "common.yaml#/components/schemas/Count", description: It is 0 after that.}
     Finding:
+      type: object
+      required: [verdict, reason, next_step]
       properties:
-        verdict: {$ref: schemas/Verdict}
+        verdict: {$ref: "#/components/schemas/Verdict"}
         reason: {type: string}
         next_step: {type: string}
     MemberHealth:
+      type: object
+      required: [name, id, role, voter, api_url, version, lag_entries, in_memory, disk, if_stopped, if_lost]
       properties:
         name: {type: string}
-        id: {$ref: schemas/Id}
-        role: {$ref: schemas/Role}
+        id: {$ref: "#/components/schemas/Id"}
+        role: {$ref: "#/components/schemas/Role"}
         voter: {type: boolean}
         api_url: {type: [string, "null"]}
         version: {type: [string, "null"]}
         lag_entries: {type: [integer, "null"], format: int64}
         in_memory: {type: boolean, description: It keeps no data on a disk.}
-        disk: {oneOf: [{$ref: schemas/Disk}, {type: "null"}]}
-        if_stopped: {$ref: schemas/Safety, description: Whether the cluster goes on if this node stops.}
-        if_lost: {$ref: schemas/Safety, description: Whether the data is safe if this node is lost permanently.}
+        disk: {oneOf: [{$ref: "#/components/schemas/Disk"}, {type: "null"}]}
+        if_stopped: {$ref: "#/components/schemas/Safety", description: Whether the cluster goes on if this node stops.}
+        if_lost:
+          $ref: "#/components/schemas/Safety"
+          description: Whether the data is safe if this node is lost permanently.
     Disk:
+      type: object
+      required: [free_bytes, total_bytes, data_bytes, full]
       properties:
-        free_bytes: {$ref: schemas/Count}
-        total_bytes: {$ref: schemas/Count}
-        data_bytes: {$ref: schemas/Count}
+        free_bytes: {$ref: "common.yaml#/components/schemas/Count"}
+        total_bytes: {$ref: "common.yaml#/components/schemas/Count"}
+        data_bytes: {$ref: "common.yaml#/components/schemas/Count"}
         full: {type: boolean}
     LastBackup:
+      type: object
+      required: [time, age_seconds, revision, node]
       properties:
-        time: {$ref: schemas/Time}
+        time: {$ref: "common.yaml#/components/schemas/Time"}
         age_seconds: {type: [integer, "null"], format: int64}
-        revision: {$ref: schemas/Revision}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
         node: {type: string}

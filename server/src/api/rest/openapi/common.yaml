@@ -1,28 +1,4 @@
-# What the other files have in common. mod.rs explains the short forms.
-openapi: 3.1.0
-info:
-  title: Quorate
-  summary: A durable, linearizable key-value store.
-  license: {name: MIT or Apache-2.0, identifier: MIT OR Apache-2.0}
-  description: |
-    Any node takes any request. Every path with GET also has HEAD. No answer may be cached.
-
-    A key is any 1 to 4096 bytes. In JSON it is percent-encoded, ready for a path: decode it before you give it to a client that encodes
-    parameters by itself. The revision counts the writes of the whole store.
-
-    An error is `application/problem+json` (RFC 9457). If a write fails, its `outcome` says whether it was applied, was not, or may have
-    been. With an `Idempotency-Key`, it is always safe to send a write again.
-
-    Later versions add fields to answers, and types of problems: a client should accept those that it does not know.
-    etcd's API is served at the same address, and is not described here.
-tags:
-  - {name: keys, description: "Keys, their values and their history."}
-  - {name: coordination, description: "Transactions, watches, leases and locks."}
-  - {name: cluster, description: "Health, members, settings and backups."}
-  - {name: insight, description: How the store is used.}
-  - {name: users, description: "The login, users, roles and permissions."}
-  - {name: node, description: "Probes, metrics and pages of the node that is asked."}
-
+# Components that several files use.
 components:
   parameters:
     Consistency:
@@ -44,7 +20,8 @@ components:
     IdempotencyKey:
       name: Idempotency-Key
       in: header
-      description: Any unique text. A repeat of the request with the same text gets the first answer, and changes nothing.
+      description: >-
+        Any unique text. A repeat of the request with the same text gets the first answer, and changes nothing.
       schema: {type: string, pattern: "^[!-~]{1,255}$"}
 
   headers:
@@ -61,38 +38,57 @@ components:
     Time: {type: string, format: date-time}
     Key: {type: string, minLength: 1, description: A key. It is percent-encoded., examples: [config/db]}
     KeyPrefix: {type: string, description: The beginning of keys. It is percent-encoded., examples: [config/]}
-    LeaseId: {type: string, pattern: "^[0-9a-fA-F]{1,16}$", description: The id of a lease., examples: [694d7f3b2a10c805]}
-    Ttl: {type: integer, format: int64, minimum: 1, maximum: 9000000000, description: Seconds that a lease lives after each renewal.}
+    LeaseId:
+      type: string
+      pattern: "^[0-9a-fA-F]{1,16}$"
+      description: The id of a lease.
+      examples: [694d7f3b2a10c805]
+    Ttl:
+      type: integer
+      format: int64
+      minimum: 1
+      maximum: 9000000000
+      description: Seconds that a lease lives after each renewal.
     Document: {description: Any JSON value.}
     Base64: {type: string, contentEncoding: base64, description: A value of any bytes.}
     Item:
-      description: A key and its value. A value that is no JSON, or JSON that common parsers refuse, is in `value_base64`. JSON with white space around it is in both.
+      description: >-
+        A key and its value. A value that is no JSON, or JSON that common parsers refuse, is in `value_base64`. JSON
+        with white space around it is in both.
+      type: object
+      required: [key, create_revision, mod_revision, version]
       properties:
-        key: {$ref: schemas/Key}
-        value?: {$ref: schemas/Document}
-        value_base64?: {$ref: schemas/Base64}
-        create_revision: {$ref: schemas/Revision, description: The write that created the key.}
-        mod_revision: {$ref: schemas/Revision, description: The write that changed it last.}
-        version: {$ref: schemas/Count, description: How many writes it had since it was created.}
-        lease?: {$ref: schemas/LeaseId}
+        key: {$ref: "#/components/schemas/Key"}
+        value: {$ref: "#/components/schemas/Document"}
+        value_base64: {$ref: "#/components/schemas/Base64"}
+        create_revision: {$ref: "#/components/schemas/Revision", description: The write that created the key.}
+        mod_revision: {$ref: "#/components/schemas/Revision", description: The write that changed it last.}
+        version: {$ref: "#/components/schemas/Count", description: How many writes it had since it was created.}
+        lease: {$ref: "#/components/schemas/LeaseId"}
     PutEvent:
       description: A key was written. The fields are those of an `Item`.
+      type: object
+      required: [type, key, create_revision, mod_revision, version]
       properties:
         type: {type: string, const: put}
-        key: {$ref: schemas/Key}
-        value?: {$ref: schemas/Document}
-        value_base64?: {$ref: schemas/Base64}
-        create_revision: {$ref: schemas/Revision}
-        mod_revision: {$ref: schemas/Revision}
-        version: {$ref: schemas/Count}
-        lease?: {$ref: schemas/LeaseId}
-        prev?: &prev {$ref: schemas/Item, description: "In a watch with `prev=true`: the key before the change."}
-        last?: &last {type: boolean, description: "In a watch: this is the last event of its revision."}
+        key: {$ref: "#/components/schemas/Key"}
+        value: {$ref: "#/components/schemas/Document"}
+        value_base64: {$ref: "#/components/schemas/Base64"}
+        create_revision: {$ref: "#/components/schemas/Revision"}
+        mod_revision: {$ref: "#/components/schemas/Revision"}
+        version: {$ref: "#/components/schemas/Count"}
+        lease: {$ref: "#/components/schemas/LeaseId"}
+        prev: &prev
+          $ref: "#/components/schemas/Item"
+          description: "In a watch with `prev=true`: the key before the change."
+        last: &last {type: boolean, description: "In a watch: this is the last event of its revision."}
     DeleteEvent:
       description: A key was deleted.
+      type: object
+      required: [type, key, mod_revision]
       properties:
         type: {type: string, const: delete}
-        key: {$ref: schemas/Key}
-        mod_revision: {$ref: schemas/Revision}
-        prev?: *prev
-        last?: *last
+        key: {$ref: "#/components/schemas/Key"}
+        mod_revision: {$ref: "#/components/schemas/Revision"}
+        prev: *prev
+        last: *last

@@ -5,60 +5,96 @@ paths:
       tags: [coordination]
       summary: Check conditions and run operations, in one revision
       description: A transaction that exceeds the work budget of `/cluster/limits` gets `too-large`, and is not applied.
-      parameters: [{$ref: parameters/IdempotencyKey}]
+      parameters: [{$ref: "common.yaml#/components/parameters/IdempotencyKey"}]
       requestBody:
         required: true
         content:
           application/json:
-            schema: {$ref: schemas/Txn}
+            schema: {$ref: "#/components/schemas/Txn"}
             example:
               if: [{key: counter, exists: false}]
               then: [{put: {key: counter, value: 1}}, {delete: {prefix: tmp/}}]
               else: [{get: {key: counter}}]
-      problems: [once, key, lease-not-found]
       responses:
-        200:
+        "200":
           description: One of the branches has run.
-          headers: &replayed {Idempotency-Replayed: {$ref: headers/Replayed}}
+          headers: &replayed {Idempotency-Replayed: {$ref: "common.yaml#/components/headers/Replayed"}}
           content:
             application/json:
-              schema: {$ref: schemas/TxnDone}
+              schema: {$ref: "#/components/schemas/TxnDone"}
               example: {revision: 43, succeeded: true, results: [{put: {}}, {delete: {count: 0}}]}
+        "400": {$ref: "problems.yaml#/components/responses/BadKey"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/LeaseNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /watch:
     get:
       operationId: watch
       tags: [coordination]
       summary: Follow the changes of a key, of a prefix, or of all keys
-      description: |
-        The answer has no end. It is server-sent events if `Accept` has `text/event-stream`, and else one JSON object in each line.
-        A client of lines resumes behind the last revision that is complete: that of `progress`, or of an event with `last`.
+      description: >
+        The answer has no end. It is server-sent events if `Accept` has `text/event-stream`, and else one JSON object in
+        each line.
+
+        A client of lines resumes behind the last revision that is complete: that of `progress`, or of an event with
+        `last`.
       parameters:
-        - {name: key, in: query, description: Only this key. Not together with `prefix`., schema: {type: string, minLength: 1}}
-        - {$ref: parameters/Prefix}
+        - name: key
+          in: query
+          description: Only this key. Not together with `prefix`.
+          schema: {type: string, minLength: 1}
+        - {$ref: "common.yaml#/components/parameters/Prefix"}
         - name: from_revision
           in: query
           description: The first revision to send. Without it the watch begins with the next write.
           schema: {type: integer, format: int64, minimum: 1}
-        - {name: prev, in: query, description: Also send each key as it was before., schema: {type: boolean, default: false}}
+        - name: prev
+          in: query
+          description: Also send each key as it was before.
+          schema: {type: boolean, default: false}
         - name: Last-Event-ID
           in: header
           description: Resume behind the event with this id. It replaces `from_revision`.
           schema: {type: string, pattern: '^[0-9]{1,18}(\.[0-9]{1,9})?$'}
-      problems: [read, key, invalid-query, revision]
       responses:
-        200:
+        "200":
           description: The messages. The schema is that of one of them.
           content:
             application/x-ndjson:
-              schema: {$ref: schemas/WatchMessage}
+              schema: {$ref: "#/components/schemas/WatchMessage"}
               example: {type: watching, revision: 42, current: 42}
             text/event-stream:
               schema:
+                type: object
+                required: [data]
                 properties:
-                  event?: {type: string, const: message}
-                  id?: {type: string}
-                  data: {type: string, contentMediaType: application/json, contentSchema: {$ref: schemas/WatchMessage}}
+                  event: {type: string, const: message}
+                  id: {type: string}
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema: {$ref: "#/components/schemas/WatchMessage"}
+        "400": {$ref: "problems.yaml#/components/responses/BadKeyOrRevision"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "410": {$ref: "problems.yaml#/components/responses/Compacted"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
 
   /leases:
     get:
@@ -67,56 +103,103 @@ paths:
       summary: List the leases
       description: With authentication, only the leases whose keys the user may all read.
       parameters:
-        - {$ref: parameters/Limit}
-        - {name: after, in: query, description: The `next` of the page before., schema: {$ref: schemas/LeaseId}}
-      problems: [read, invalid-query]
+        - {$ref: "common.yaml#/components/parameters/Limit"}
+        - name: after
+          in: query
+          description: The `next` of the page before.
+          schema: {$ref: "common.yaml#/components/schemas/LeaseId"}
       responses:
-        200:
+        "200":
           description: A page.
           content:
             application/json:
-              schema: {$ref: schemas/LeasePage}
+              schema: {$ref: "#/components/schemas/LeasePage"}
               example: {leases: [{id: 694d7f3b2a10c805, ttl: 60, remaining: 41}], next: null}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     post:
       operationId: grantLease
       tags: [coordination]
       summary: Create a lease
-      parameters: [{$ref: parameters/IdempotencyKey}]
+      parameters: [{$ref: "common.yaml#/components/parameters/IdempotencyKey"}]
       requestBody:
         required: true
-        content: {application/json: {schema: {$ref: schemas/NewLease}, example: {ttl: 60}}}
-      problems: [once]
+        content: {application/json: {schema: {$ref: "#/components/schemas/NewLease"}, example: {ttl: 60}}}
       responses:
-        200: &granted
+        "200": &granted
           description: The lease lives for `ttl` seconds from now on.
           headers: *replayed
-          content: {application/json: {schema: {$ref: schemas/Grant}, example: {id: 694d7f3b2a10c805, ttl: 60}}}
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Grant"}, example: {id: 694d7f3b2a10c805, ttl: 60}}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /leases/{id}:
     get:
       operationId: getLease
       tags: [coordination]
       summary: Show a lease and its keys
-      parameters: [{$ref: parameters/LeaseId}]
-      problems: [read, invalid-query, lease-not-found, too-large]
+      parameters: [{$ref: "#/components/parameters/LeaseId"}]
       responses:
-        200:
+        "200":
           description: The lease.
           content:
             application/json:
-              schema: {$ref: schemas/Lease}
+              schema: {$ref: "#/components/schemas/Lease"}
               example: {id: 694d7f3b2a10c805, ttl: 60, remaining: 41, keys: [workers/a]}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/LeaseNotFound"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     delete:
       operationId: revokeLease
       tags: [coordination]
       summary: End a lease, and delete its keys
-      parameters: &ofLease [{$ref: parameters/LeaseId}, {$ref: parameters/IdempotencyKey}]
-      problems: [once, lease-not-found]
+      parameters: &ofLease
+        - {$ref: "#/components/parameters/LeaseId"}
+        - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       responses:
-        200:
+        "200":
           description: The lease has ended.
           headers: *replayed
-          content: {application/json: {schema: {$ref: schemas/Revoked}, example: {revision: 44}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Revoked"}, example: {revision: 44}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/LeaseNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /leases/{id}/renew:
     post:
@@ -125,190 +208,317 @@ paths:
       summary: Let the time of a lease begin again
       description: With authentication, it needs write permission on all keys of the lease.
       parameters: *ofLease
-      problems: [once, lease-not-found]
-      responses: {200: *granted}
+      responses:
+        "200": *granted
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/LeaseNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /locks/{name}:
     get:
       operationId: getLock
       tags: [coordination]
       summary: Show who holds a lock
-      parameters: [{$ref: parameters/LockName}]
-      problems: [read, key, invalid-query]
+      parameters: [{$ref: "#/components/parameters/LockName"}]
       responses:
-        200:
+        "200":
           description: The lock.
-          content: {application/json: {schema: {$ref: schemas/Lock}, example: {name: jobs, holder: null, waiting: 0, revision: 42}}}
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Lock"}
+              example: {name: jobs, holder: null, waiting: 0, revision: 42}
+        "400": {$ref: "problems.yaml#/components/responses/BadKey"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     post:
       operationId: acquireLock
       tags: [coordination]
       summary: Wait for a lock
       description: >
-        The lock is held until it is released, or its lease ends. To fence a write, send it in a transaction with the condition that the
-        `create_revision` of `key` is the `token`.
-      parameters: [{$ref: parameters/LockName}, {$ref: parameters/IdempotencyKey}]
+        The lock is held until it is released, or its lease ends. To fence a write, send it in a transaction with the
+        condition that the `create_revision` of `key` is the `token`.
+      parameters:
+        - {$ref: "#/components/parameters/LockName"}
+        - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       requestBody:
-        content: {application/json: {schema: {$ref: schemas/LockRequest}, example: {ttl: 60, wait: 10, holder: worker-1}}}
-      problems: [once, key, locked, lease-not-found]
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/LockRequest"}
+            example: {ttl: 60, wait: 10, holder: worker-1}
       responses:
-        200:
+        "200":
           description: The client holds the lock.
           headers: *replayed
           content:
             application/json:
-              schema: {$ref: schemas/LockHeld}
+              schema: {$ref: "#/components/schemas/LockHeld"}
               example: {name: jobs, key: jobs/694d7f3b2a10c805, lease: 694d7f3b2a10c805, ttl: 60, token: 43}
+        "400": {$ref: "problems.yaml#/components/responses/BadKey"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/LeaseNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/LockConflict"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
     delete:
       operationId: releaseLock
       tags: [coordination]
       summary: Release a lock
       parameters:
-        - {$ref: parameters/LockName}
-        - {name: token, in: query, required: true, description: That of the holder., schema: {type: integer, format: int64, minimum: 1}, example: 43}
-        - {$ref: parameters/IdempotencyKey}
-      problems: [once, key]
+        - {$ref: "#/components/parameters/LockName"}
+        - name: token
+          in: query
+          required: true
+          description: That of the holder.
+          schema: {type: integer, format: int64, minimum: 1}
+          example: 43
+        - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       responses:
-        200:
+        "200":
           description: This token does not hold the lock any more.
           headers: *replayed
-          content: {application/json: {schema: {$ref: schemas/LockReleased}, example: {revision: 44, released: true}}}
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/LockReleased"}
+              example: {revision: 44, released: true}
+        "400": {$ref: "problems.yaml#/components/responses/BadKey"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
 components:
   parameters:
-    LeaseId: {name: id, in: path, required: true, schema: {$ref: schemas/LeaseId}}
-    LockName: {name: name, in: path, required: true, description: It is written like a key., schema: {type: string, minLength: 1}, example: jobs}
+    LeaseId: {name: id, in: path, required: true, schema: {$ref: "common.yaml#/components/schemas/LeaseId"}}
+    LockName:
+      name: name
+      in: path
+      required: true
+      description: It is written like a key.
+      schema: {type: string, minLength: 1}
+      example: jobs
 
   schemas:
     Txn:
       additionalProperties: false
+      type: object
       properties:
-        if?: {type: array, items: {$ref: schemas/Condition}}
-        then?: {type: array, items: {$ref: schemas/Operation}, description: Runs if all conditions hold.}
-        else?: {type: array, items: {$ref: schemas/Operation}}
+        if: {type: array, items: {$ref: "#/components/schemas/Condition"}}
+        then: {type: array, items: {$ref: "#/components/schemas/Operation"}, description: Runs if all conditions hold.}
+        else: {type: array, items: {$ref: "#/components/schemas/Operation"}}
     Condition:
-      description: It has exactly one of `mod_revision`, `create_revision`, `version`, `value`, `value_base64`, `lease` and `exists`.
+      description: >-
+        It has exactly one of `mod_revision`, `create_revision`, `version`, `value`, `value_base64`, `lease` and
+        `exists`.
       additionalProperties: false
+      type: object
+      required: [key]
       properties:
-        key: {$ref: schemas/KeyPrefix}
-        prefix?: {type: boolean, description: The condition must hold for all keys that begin with `key`.}
-        op?: {type: string, enum: ["==", "!=", "<", ">"], x-enum-varnames: [Equal, NotEqual, Less, Greater], description: The default is `==`.}
-        mod_revision?: {$ref: schemas/Revision}
-        create_revision?: {$ref: schemas/Revision}
-        version?: {$ref: schemas/Count}
-        value?: {$ref: schemas/Document}
-        value_base64?: {$ref: schemas/Base64}
-        lease?: {$ref: schemas/LeaseId, description: '"0" means none.'}
-        exists?: {type: boolean}
+        key: {$ref: "common.yaml#/components/schemas/KeyPrefix"}
+        prefix: {type: boolean, description: The condition must hold for all keys that begin with `key`.}
+        op:
+          type: string
+          enum: ["==", "!=", "<", ">"]
+          x-enum-varnames: [Equal, NotEqual, Less, Greater]
+          description: The default is `==`.
+        mod_revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        create_revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        version: {$ref: "common.yaml#/components/schemas/Count"}
+        value: {$ref: "common.yaml#/components/schemas/Document"}
+        value_base64: {$ref: "common.yaml#/components/schemas/Base64"}
+        lease: {$ref: "common.yaml#/components/schemas/LeaseId", description: '"0" means none.'}
+        exists: {type: boolean}
     Operation:
       additionalProperties: false
       minProperties: 1
       maxProperties: 1
+      type: object
       properties:
-        get?:
+        get:
           description: It has `key` or `prefix`.
           additionalProperties: false
+          type: object
           properties:
-            key?: {$ref: schemas/Key}
-            prefix?: {$ref: schemas/KeyPrefix}
-            limit?: {type: integer, minimum: 1, maximum: 1000}
-        put?:
+            key: {$ref: "common.yaml#/components/schemas/Key"}
+            prefix: {$ref: "common.yaml#/components/schemas/KeyPrefix"}
+            limit: {type: integer, minimum: 1, maximum: 1000}
+        put:
           description: It has `value` or `value_base64`.
           additionalProperties: false
+          type: object
+          required: [key]
           properties:
-            key: {$ref: schemas/Key}
-            value?: {$ref: schemas/Document}
-            value_base64?: {$ref: schemas/Base64}
-            lease?: {$ref: schemas/LeaseId}
-        delete?:
+            key: {$ref: "common.yaml#/components/schemas/Key"}
+            value: {$ref: "common.yaml#/components/schemas/Document"}
+            value_base64: {$ref: "common.yaml#/components/schemas/Base64"}
+            lease: {$ref: "common.yaml#/components/schemas/LeaseId"}
+        delete:
           description: It has `key` or `prefix`.
           additionalProperties: false
+          type: object
           properties:
-            key?: {$ref: schemas/Key}
-            prefix?: {$ref: schemas/KeyPrefix}
-            all?: {type: boolean, description: Must be true if the prefix is empty.}
+            key: {$ref: "common.yaml#/components/schemas/Key"}
+            prefix: {$ref: "common.yaml#/components/schemas/KeyPrefix"}
+            all: {type: boolean, description: Must be true if the prefix is empty.}
     TxnDone:
+      type: object
+      required: [revision, succeeded, results]
       properties:
-        revision: {$ref: schemas/Revision}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
         succeeded: {type: boolean, description: Whether the conditions held.}
-        results: {type: array, items: {$ref: schemas/OperationDone}, description: One for each operation of the branch.}
+        results:
+          type: array
+          items: {$ref: "#/components/schemas/OperationDone"}
+          description: One for each operation of the branch.
     OperationDone:
       minProperties: 1
       maxProperties: 1
+      type: object
       properties:
-        get?:
+        get:
+          type: object
+          required: [items, count, more]
           properties:
-            items: {type: array, items: {$ref: schemas/Item}}
-            count: {$ref: schemas/Count, description: How many keys there are without the limit.}
+            items: {type: array, items: {$ref: "common.yaml#/components/schemas/Item"}}
+            count:
+              $ref: "common.yaml#/components/schemas/Count"
+              description: How many keys there are without the limit.
             more: {type: boolean}
-        put?: {type: object}
-        delete?: {properties: {count: {$ref: schemas/Count}}}
-
+        put: {type: object}
+        delete: {type: object, required: [count], properties: {count: {$ref: "common.yaml#/components/schemas/Count"}}}
     WatchMessage:
       oneOf:
-        - {$ref: schemas/WatchBegun}
-        - {$ref: schemas/PutEvent}
-        - {$ref: schemas/DeleteEvent}
-        - {$ref: schemas/WatchProgress}
-        - {$ref: schemas/WatchFailed}
+        - {$ref: "#/components/schemas/WatchBegun"}
+        - {$ref: "common.yaml#/components/schemas/PutEvent"}
+        - {$ref: "common.yaml#/components/schemas/DeleteEvent"}
+        - {$ref: "#/components/schemas/WatchProgress"}
+        - {$ref: "#/components/schemas/WatchFailed"}
     WatchBegun:
       description: The first message.
+      type: object
+      required: [type, revision, current]
       properties:
         type: {type: string, const: watching}
-        revision: {$ref: schemas/Revision, description: The events are later than this.}
-        current: {$ref: schemas/Revision}
+        revision: {$ref: "common.yaml#/components/schemas/Revision", description: The events are later than this.}
+        current: {$ref: "common.yaml#/components/schemas/Revision"}
     WatchProgress:
       description: Comes every few seconds while nothing else does.
+      type: object
+      required: [type, revision]
       properties:
         type: {type: string, const: progress}
-        revision: {$ref: schemas/Revision, description: Everything up to this was sent.}
+        revision: {$ref: "common.yaml#/components/schemas/Revision", description: Everything up to this was sent.}
     WatchFailed:
       description: The last message.
+      type: object
+      required: [type, problem]
       properties:
         type: {type: string, const: error}
-        problem: {$ref: schemas/Problem}
-
-    NewLease: {additionalProperties: false, properties: {ttl: {$ref: schemas/Ttl}}}
-    Grant: {properties: {id: {$ref: schemas/LeaseId}, ttl: {$ref: schemas/Ttl}}}
-    Revoked: {properties: {revision: {$ref: schemas/Revision}}}
+        problem: {$ref: "problems.yaml#/components/schemas/Problem"}
+    NewLease:
+      additionalProperties: false
+      type: object
+      required: [ttl]
+      properties: {ttl: {$ref: "common.yaml#/components/schemas/Ttl"}}
+    Grant:
+      type: object
+      required: [id, ttl]
+      properties:
+        id: {$ref: "common.yaml#/components/schemas/LeaseId"}
+        ttl: {$ref: "common.yaml#/components/schemas/Ttl"}
+    Revoked:
+      type: object
+      required: [revision]
+      properties: {revision: {$ref: "common.yaml#/components/schemas/Revision"}}
     Lease:
+      type: object
+      required: [id, ttl, remaining]
       properties:
-        id: {$ref: schemas/LeaseId}
-        ttl: {$ref: schemas/Ttl}
-        remaining: {$ref: schemas/Count, description: Seconds until it ends.}
-        keys?: {type: array, items: {$ref: schemas/Key}, description: Not in a list of leases.}
+        id: {$ref: "common.yaml#/components/schemas/LeaseId"}
+        ttl: {$ref: "common.yaml#/components/schemas/Ttl"}
+        remaining: {$ref: "common.yaml#/components/schemas/Count", description: Seconds until it ends.}
+        keys: {type: array, items: {$ref: "common.yaml#/components/schemas/Key"}, description: Not in a list of leases.}
     LeasePage:
+      type: object
+      required: [leases, next]
       properties:
-        leases: {type: array, items: {$ref: schemas/Lease}}
+        leases: {type: array, items: {$ref: "#/components/schemas/Lease"}}
         next: {type: [string, "null"], description: Send it as `after` for the next page. It is null on the last page.}
-
     LockRequest:
       description: It has `lease`, which the client renews, or `ttl` for a new lease. Without both, `ttl` is 60.
       additionalProperties: false
+      type: object
       properties:
-        lease?: {$ref: schemas/LeaseId}
-        ttl?: {$ref: schemas/Ttl}
-        wait?: {type: number, minimum: 0, maximum: 31536000, description: Seconds to wait. 0 only tries. Without it there is no limit.}
-        holder?: {type: string, maxLength: 1024, description: A text that others see.}
+        lease: {$ref: "common.yaml#/components/schemas/LeaseId"}
+        ttl: {$ref: "common.yaml#/components/schemas/Ttl"}
+        wait:
+          type: number
+          minimum: 0
+          maximum: 31536000
+          description: Seconds to wait. 0 only tries. Without it there is no limit.
+        holder: {type: string, maxLength: 1024, description: A text that others see.}
     LockHeld:
+      type: object
+      required: [name, key, lease, ttl, token]
       properties:
-        name: {$ref: schemas/Key}
-        key: {$ref: schemas/Key, description: It exists as long as the lock is held.}
-        lease: {$ref: schemas/LeaseId}
-        ttl: {$ref: schemas/Ttl}
-        token: {$ref: schemas/Revision, description: The fencing token. It grows with each holder.}
+        name: {$ref: "common.yaml#/components/schemas/Key"}
+        key: {$ref: "common.yaml#/components/schemas/Key", description: It exists as long as the lock is held.}
+        lease: {$ref: "common.yaml#/components/schemas/LeaseId"}
+        ttl: {$ref: "common.yaml#/components/schemas/Ttl"}
+        token:
+          $ref: "common.yaml#/components/schemas/Revision"
+          description: The fencing token. It grows with each holder.
     Lock:
+      type: object
+      required: [name, holder, waiting, revision]
       properties:
-        name: {$ref: schemas/Key}
-        holder: {oneOf: [{$ref: schemas/LockHolder}, {type: "null"}]}
-        waiting: {$ref: schemas/Count}
-        revision: {$ref: schemas/Revision}
+        name: {$ref: "common.yaml#/components/schemas/Key"}
+        holder: {oneOf: [{$ref: "#/components/schemas/LockHolder"}, {type: "null"}]}
+        waiting: {$ref: "common.yaml#/components/schemas/Count"}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
     LockHolder:
+      type: object
+      required: [key, lease, token, holder]
       properties:
-        key: {$ref: schemas/Key}
-        lease: {$ref: schemas/LeaseId}
-        token: {$ref: schemas/Revision}
+        key: {$ref: "common.yaml#/components/schemas/Key"}
+        lease: {$ref: "common.yaml#/components/schemas/LeaseId"}
+        token: {$ref: "common.yaml#/components/schemas/Revision"}
         holder: {type: string}
     LockReleased:
+      type: object
+      required: [revision, released]
       properties:
-        revision: {$ref: schemas/Revision}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
         released: {type: boolean, description: Whether this request has released it.}

@@ -5,7 +5,7 @@ paths:
       tags: [keys]
       summary: List keys and values, in the order of the keys
       parameters:
-        - {$ref: parameters/Prefix}
+        - {$ref: "common.yaml#/components/parameters/Prefix"}
         - name: limit
           in: query
           description: At most so many keys and prefixes. `all` streams everything at one revision.
@@ -13,7 +13,8 @@ paths:
         - {name: after, in: query, description: The `next` of the page before., schema: {type: string}}
         - name: revision
           in: query
-          description: Read the store as it was then. With a revision or `now`, all pages of the listing have the same revision.
+          description: >-
+            Read the store as it was then. With a revision or `now`, all pages of the listing have the same revision.
           schema: {anyOf: [{type: integer, format: int64, minimum: 1}, {type: string, const: now}]}
         - {name: keys_only, in: query, description: Leave out the values., schema: {type: boolean, default: false}}
         - name: delimiter
@@ -21,35 +22,60 @@ paths:
           description: Keys that have this behind the prefix are listed as `prefixes`, like folders.
           schema: {type: string, minLength: 1}
           example: /
-        - {$ref: parameters/Consistency}
-      problems: [read, invalid-query, revision]
+        - {$ref: "common.yaml#/components/parameters/Consistency"}
       responses:
-        200:
+        "200":
           description: A page.
           headers: &read
-            quorate-revision: {$ref: headers/Revision}
-            quorate-consistency: {$ref: headers/Consistency}
+            quorate-revision: {$ref: "#/components/headers/Revision"}
+            quorate-consistency: {$ref: "#/components/headers/Consistency"}
           content:
             application/json:
-              schema: {$ref: schemas/Page}
+              schema: {$ref: "#/components/schemas/Page"}
               example:
                 revision: 42
                 items: [{key: config/db, value: {host: db1}, create_revision: 7, mod_revision: 40, version: 3}]
                 next: null
+        "400": {$ref: "problems.yaml#/components/responses/BadRevision"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "410": {$ref: "problems.yaml#/components/responses/Compacted"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     delete:
       operationId: deletePrefix
       tags: [keys]
       summary: Delete all keys with a prefix, in one revision
       parameters:
-        - {name: prefix, in: query, description: The beginning of the keys. Send this or `all`., schema: {type: string}, example: tmp/}
+        - name: prefix
+          in: query
+          description: The beginning of the keys. Send this or `all`.
+          schema: {type: string}
+          example: tmp/
         - {name: all, in: query, description: Delete every key of the store., schema: {type: boolean, default: false}}
-        - {$ref: parameters/IdempotencyKey}
-      problems: [once]
+        - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       responses:
-        200:
+        "200":
           description: The keys are deleted.
-          headers: &replayed {Idempotency-Replayed: {$ref: headers/Replayed}}
-          content: {application/json: {schema: {$ref: schemas/PrefixDeleted}, example: {revision: 43, count: 2}}}
+          headers: &replayed {Idempotency-Replayed: {$ref: "common.yaml#/components/headers/Replayed"}}
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/PrefixDeleted"}, example: {revision: 43, count: 2}}
+        "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /kv/{key}:
     get:
@@ -57,65 +83,135 @@ paths:
       tags: [keys]
       summary: Read a value
       parameters:
-        - {$ref: parameters/Key}
-        - {name: revision, in: query, description: Read the key as it was then., schema: {type: integer, format: int64, minimum: 1}}
-        - {$ref: parameters/Consistency}
-        - {$ref: parameters/IfMatch}
-        - {$ref: parameters/IfNoneMatch}
-      problems: [read, key, invalid-query, key-not-found, precondition-failed, revision]
+        - {$ref: "#/components/parameters/Key"}
+        - name: revision
+          in: query
+          description: Read the key as it was then.
+          schema: {type: integer, format: int64, minimum: 1}
+        - {$ref: "common.yaml#/components/parameters/Consistency"}
+        - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/IfNoneMatch"}
       responses:
-        200:
+        "200":
           description: The value, byte for byte.
           headers: &ofKey
-            ETag: {$ref: headers/ETag}
-            quorate-revision: {$ref: headers/Revision}
-            quorate-consistency: {$ref: headers/Consistency}
-            quorate-create-revision: {description: The write that created the key., required: true, schema: {$ref: schemas/Revision}}
-            quorate-mod-revision: {description: The write that changed it last., required: true, schema: {$ref: schemas/Revision}}
-            quorate-version: {description: How many writes it had since it was created., required: true, schema: {$ref: schemas/Count}}
-            quorate-lease: {description: Its lease., schema: {$ref: schemas/LeaseId}}
+            ETag: {$ref: "common.yaml#/components/headers/ETag"}
+            quorate-revision: {$ref: "#/components/headers/Revision"}
+            quorate-consistency: {$ref: "#/components/headers/Consistency"}
+            quorate-create-revision:
+              description: The write that created the key.
+              required: true
+              schema: {$ref: "common.yaml#/components/schemas/Revision"}
+            quorate-mod-revision:
+              description: The write that changed it last.
+              required: true
+              schema: {$ref: "common.yaml#/components/schemas/Revision"}
+            quorate-version:
+              description: How many writes it had since it was created.
+              required: true
+              schema: {$ref: "common.yaml#/components/schemas/Count"}
+            quorate-lease: {description: Its lease., schema: {$ref: "common.yaml#/components/schemas/LeaseId"}}
           content: &value
-            application/json: {schema: {$ref: schemas/Document}, example: {host: db1}}
+            application/json: {schema: {$ref: "common.yaml#/components/schemas/Document"}, example: {host: db1}}
             application/octet-stream: {schema: {type: string, format: binary}}
-        304: {description: The key has a tag of `If-None-Match`., headers: *ofKey}
-        404: {headers: *read}
+        "304": {description: The key has a tag of `If-None-Match`., headers: *ofKey}
+        "400": {$ref: "problems.yaml#/components/responses/BadKeyOrRevision"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404":
+          description: |
+            - `key-not-found`: the key does not exist
+          headers: *read
+          content:
+            application/problem+json:
+              schema: {$ref: "problems.yaml#/components/schemas/Problem"}
+              examples: {key-not-found: {$ref: "problems.yaml#/components/examples/key-not-found"}}
+        "410": {$ref: "problems.yaml#/components/responses/Compacted"}
+        "412": {$ref: "problems.yaml#/components/responses/PreconditionFailed"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
     put:
       operationId: putKey
       tags: [keys]
       summary: Write a value
       description: A write can have `If-Match` or `If-None-Match`, and `ttl` or `lease`.
       parameters:
-        - {$ref: parameters/Key}
-        - {name: ttl, in: query, description: The key gets a new lease of so many seconds., schema: {$ref: schemas/Ttl}}
-        - {name: lease, in: query, description: The key is deleted when this lease ends., schema: {$ref: schemas/LeaseId}}
-        - {$ref: parameters/IfMatch}
-        - {$ref: parameters/IfNoneMatch}
-        - {$ref: parameters/IdempotencyKey}
+        - {$ref: "#/components/parameters/Key"}
+        - name: ttl
+          in: query
+          description: The key gets a new lease of so many seconds.
+          schema: {$ref: "common.yaml#/components/schemas/Ttl"}
+        - name: lease
+          in: query
+          description: The key is deleted when this lease ends.
+          schema: {$ref: "common.yaml#/components/schemas/LeaseId"}
+        - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/IfNoneMatch"}
+        - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       requestBody:
         description: At most 1 MiB. With every type but `application/octet-stream` it must be one JSON value.
         required: true
         content: *value
-      problems: [once, key, invalid-json, precondition-failed, lease-not-found]
       responses:
-        200:
+        "200":
           description: The value is written.
-          headers: {ETag: {$ref: headers/ETag}, Idempotency-Replayed: {$ref: headers/Replayed}}
-          content: {application/json: {schema: {$ref: schemas/KeyWritten}, example: {revision: 43, create_revision: 7, version: 4}}}
+          headers:
+            ETag: {$ref: "common.yaml#/components/headers/ETag"}
+            Idempotency-Replayed: {$ref: "common.yaml#/components/headers/Replayed"}
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/KeyWritten"}
+              example: {revision: 43, create_revision: 7, version: 4}
+        "400": {$ref: "problems.yaml#/components/responses/BadKeyOrValue"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/LeaseNotFound"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "412": {$ref: "problems.yaml#/components/responses/PreconditionFailed"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
     delete:
       operationId: deleteKey
       tags: [keys]
       summary: Delete a key
       parameters:
-        - {$ref: parameters/Key}
-        - {$ref: parameters/IfMatch}
-        - {$ref: parameters/IfNoneMatch}
-        - {$ref: parameters/IdempotencyKey}
-      problems: [once, key, precondition-failed]
+        - {$ref: "#/components/parameters/Key"}
+        - {$ref: "#/components/parameters/IfMatch"}
+        - {$ref: "#/components/parameters/IfNoneMatch"}
+        - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       responses:
-        200:
+        "200":
           description: The key does not exist any more.
           headers: *replayed
-          content: {application/json: {schema: {$ref: schemas/KeyDeleted}, example: {revision: 44, deleted: true}}}
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/KeyDeleted"}
+              example: {revision: 44, deleted: true}
+        "400": {$ref: "problems.yaml#/components/responses/BadKey"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "409": {$ref: "problems.yaml#/components/responses/AnswerNotKept"}
+        "412": {$ref: "problems.yaml#/components/responses/PreconditionFailed"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "422": {$ref: "problems.yaml#/components/responses/IdempotencyKeyReused"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
+        "504": {$ref: "problems.yaml#/components/responses/OutcomeUnknown"}
+        "507": {$ref: "problems.yaml#/components/responses/DiskFull"}
 
   /history/{key}:
     get:
@@ -123,19 +219,31 @@ paths:
       tags: [keys]
       summary: List the changes of a key, the newest first
       parameters:
-        - {$ref: parameters/Key}
-        - {$ref: parameters/Limit}
-        - {name: before, in: query, description: Only changes before this revision., schema: {type: integer, format: int64, minimum: 1}}
-        - {$ref: parameters/Consistency}
-      problems: [read, key, invalid-query, revision]
+        - {$ref: "#/components/parameters/Key"}
+        - {$ref: "common.yaml#/components/parameters/Limit"}
+        - name: before
+          in: query
+          description: Only changes before this revision.
+          schema: {type: integer, format: int64, minimum: 1}
+        - {$ref: "common.yaml#/components/parameters/Consistency"}
       responses:
-        200:
+        "200":
           description: A page of changes.
           headers: *read
           content:
             application/json:
-              schema: {$ref: schemas/KeyHistory}
+              schema: {$ref: "#/components/schemas/KeyHistory"}
               example: {revision: 44, begins: 1, changes: [{type: delete, key: config/db, mod_revision: 44}], next: 44}
+        "400": {$ref: "problems.yaml#/components/responses/BadKeyOrRevision"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "410": {$ref: "problems.yaml#/components/responses/Compacted"}
+        "413": {$ref: "problems.yaml#/components/responses/TooLarge"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/StorageOrInternal"}
+        "503": {$ref: "problems.yaml#/components/responses/ClusterUnavailable"}
 
 components:
   parameters:
@@ -150,42 +258,66 @@ components:
       name: If-Match
       in: header
       description: Only if the key has one of these ETags. With `*`, only if it exists.
-      schema: {$ref: schemas/Tags}
+      schema: {$ref: "#/components/schemas/Tags"}
     IfNoneMatch:
       name: If-None-Match
       in: header
       description: Only if the key has none of these ETags. With `*`, only if it does not exist.
-      schema: {$ref: schemas/Tags}
+      schema: {$ref: "#/components/schemas/Tags"}
 
   headers:
-    Revision: {description: The revision of the store that was read., required: true, schema: {$ref: schemas/Revision}}
+    Revision:
+      description: The revision of the store that was read.
+      required: true
+      schema: {$ref: "common.yaml#/components/schemas/Revision"}
     Consistency: {description: What the read was., required: true, schema: {type: string, enum: [linearizable, stale]}}
 
   schemas:
     Tags: {type: string, pattern: '^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$'}
     Page:
+      type: object
+      required: [revision, items, next]
       properties:
-        revision: {$ref: schemas/Revision}
-        items: {type: array, items: {$ref: schemas/Item}}
-        prefixes?: {type: array, items: {$ref: schemas/KeyPrefix}, description: Only with `delimiter`.}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        items: {type: array, items: {$ref: "common.yaml#/components/schemas/Item"}}
+        prefixes:
+          type: array
+          items: {$ref: "common.yaml#/components/schemas/KeyPrefix"}
+          description: Only with `delimiter`.
         next: {type: [string, "null"], description: Send it as `after` for the next page. It is null on the last page.}
     KeyWritten:
+      type: object
+      required: [revision, create_revision, version]
       properties:
-        revision: {$ref: schemas/Revision}
-        create_revision: {$ref: schemas/Revision}
-        version: {$ref: schemas/Count, description: 1 if the write has created the key.}
-        lease?: {$ref: schemas/LeaseId}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        create_revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        version: {$ref: "common.yaml#/components/schemas/Count", description: 1 if the write has created the key.}
+        lease: {$ref: "common.yaml#/components/schemas/LeaseId"}
     KeyDeleted:
+      type: object
+      required: [revision, deleted]
       properties:
-        revision: {$ref: schemas/Revision}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
         deleted: {type: boolean, description: Whether the key existed.}
     PrefixDeleted:
+      type: object
+      required: [revision, count]
       properties:
-        revision: {$ref: schemas/Revision}
-        count: {$ref: schemas/Count}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        count: {$ref: "common.yaml#/components/schemas/Count"}
     KeyHistory:
+      type: object
+      required: [revision, begins, changes, next]
       properties:
-        revision: {$ref: schemas/Revision}
-        begins: {$ref: schemas/Revision, description: The oldest revision that can be read.}
-        changes: {type: array, items: {oneOf: [{$ref: schemas/PutEvent}, {$ref: schemas/DeleteEvent}]}}
-        next: {type: [integer, "null"], format: int64, description: Send it as `before` for the next page. It is null on the last page.}
+        revision: {$ref: "common.yaml#/components/schemas/Revision"}
+        begins: {$ref: "common.yaml#/components/schemas/Revision", description: The oldest revision that can be read.}
+        changes:
+          type: array
+          items:
+            oneOf:
+              - {$ref: "common.yaml#/components/schemas/PutEvent"}
+              - {$ref: "common.yaml#/components/schemas/DeleteEvent"}
+        next:
+          type: [integer, "null"]
+          format: int64
+          description: Send it as `before` for the next page. It is null on the last page.

@@ -5,49 +5,94 @@ paths:
       tags: [node]
       summary: Show name, version and links
       responses:
-        200: &index
+        "200": &index
           description: The program.
           content:
             application/json:
-              schema: {$ref: schemas/Index}
+              schema: {$ref: "#/components/schemas/Index"}
               example: {name: quorate, version: 0.1.0, links: {keys: /kv, openapi: /openapi.json}}
-        303: {description: A browser is sent to `/ui`., headers: {Location: {required: true, schema: {type: string}}}}
+        "303": {description: A browser is sent to `/ui`., headers: {Location: {required: true, schema: {type: string}}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
     options:
       operationId: probeIndex
       tags: [node]
       summary: The same, for load balancers
-      responses: {200: *index}
+      responses:
+        "200": *index
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
   /openapi.json:
     get:
       operationId: getOpenApi
       tags: [node]
       summary: Download this document
-      responses: {200: {description: The document., content: {application/json: {schema: {type: object}}}}}
+      responses:
+        "200": {description: The document., content: {application/json: {schema: {type: object}}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
   /ui:
     get:
       operationId: getPage
       tags: [node]
       summary: Open the page for people
-      responses: {200: {description: The page. It loads its files from `/ui/`., content: {text/html: {schema: {type: string}}}}}
+      responses:
+        "200": {description: The page. It loads its files from `/ui/`., content: {text/html: {schema: {type: string}}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
   /metrics:
     get:
       operationId: getMetrics
       tags: [node]
       summary: Read the metrics
-      problems: [internal]
-      responses: {200: {description: The text format of Prometheus., content: {text/plain: {schema: {type: string}}}}}
+      responses:
+        "200": {description: The text format of Prometheus., content: {text/plain: {schema: {type: string}}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "500": {$ref: "problems.yaml#/components/responses/Internal"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
   /healthz:
     get:
       operationId: probeHealth
       tags: [node]
       summary: The same as `/livez` without parameters
-      problems: [not-live]
-      responses: &ok
-        200: {description: "`ok`", content: {text/plain: {schema: {type: string, pattern: ok$}, example: ok}}}
+      responses: &okHealth
+        "200": &ok {description: "`ok`", content: {text/plain: {schema: {type: string, pattern: ok$}, example: ok}}}
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NotLive"}
 
   /livez:
     get:
@@ -55,10 +100,16 @@ paths:
       tags: [node]
       summary: Ask whether the process works
       parameters: &checks
-        - &verbose {name: verbose, in: query, description: List etcd's named checks. `/livez` runs its check only then. The value does not matter., schema: {type: string}}
-        - {name: exclude, in: query, description: Checks to leave out., schema: {type: array, items: {$ref: schemas/Check}}}
-      problems: [not-live]
-      responses: *ok
+        - &verbose
+          name: verbose
+          in: query
+          description: List etcd's named checks. `/livez` runs its check only then. The value does not matter.
+          schema: {type: string}
+        - name: exclude
+          in: query
+          description: Checks to leave out.
+          schema: {type: array, items: {$ref: "#/components/schemas/Check"}}
+      responses: *okHealth
 
   /livez/{check}:
     get:
@@ -66,8 +117,16 @@ paths:
       tags: [node]
       summary: Run one check of `/livez`
       parameters: [{name: check, in: path, required: true, schema: {type: string, enum: [serializable_read]}}, *verbose]
-      problems: [not-live, not-found]
-      responses: *ok
+      responses:
+        "200": *ok
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/NotFound"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NotLive"}
 
   /readyz:
     get:
@@ -76,21 +135,39 @@ paths:
       summary: Ask whether the node can serve
       description: It runs all named checks that are not excluded.
       parameters: *checks
-      responses: *ok
+      responses:
+        "200": *ok
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
   /readyz/{check}:
     get:
       operationId: checkReady
       tags: [node]
       summary: Run one check of `/readyz`
-      parameters: [{name: check, in: path, required: true, schema: {$ref: schemas/Check}}, *verbose]
-      problems: [not-found]
-      responses: *ok
+      parameters: [{name: check, in: path, required: true, schema: {$ref: "#/components/schemas/Check"}}, *verbose]
+      responses:
+        "200": *ok
+        "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
+        "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
+        "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
+        "404": {$ref: "problems.yaml#/components/responses/NotFound"}
+        "414": {$ref: "problems.yaml#/components/responses/UriTooLong"}
+        "429": {$ref: "problems.yaml#/components/responses/TooManyLogins"}
+        "431": {$ref: "problems.yaml#/components/responses/HeadersTooLarge"}
+        "503": {$ref: "problems.yaml#/components/responses/NodeUnavailable"}
 
 components:
   schemas:
     Check: {type: string, enum: [serializable_read, data_corruption, linearizable_read, non_learner]}
     Index:
+      type: object
+      required: [name, version, links]
       properties:
         name: {type: string}
         version: {type: string}

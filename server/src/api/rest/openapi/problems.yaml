@@ -1,81 +1,574 @@
-problems:
-  # name: [status, title, an example of the detail]
-  types:
-    invalid-key: [400, the key is not valid, the key is empty]
-    invalid-query: [400, the query is not valid, limit must be a number from 1 to 1000]
-    invalid-json: [400, the body is not exactly one JSON value, expected a value at line 1 column 6]
-    invalid-request: [400, the request is not valid, "a write can have If-Match or If-None-Match, not both"]
-    future-revision: [400, there is no such revision yet, the store has not reached this revision]
-    unauthenticated: [401, a login is needed, the name or the password is wrong]
-    forbidden: [403, the request is not allowed, the user lacks a permission for these keys]
-    not-found: [404, no such path, there is nothing at /kvv]
-    key-not-found: [404, the key does not exist, there is no key config/db at revision 42]
-    lease-not-found: [404, there is no such lease, there is no lease 694d7f3b2a10c805]
-    member-not-found: [404, there is no such member, no member is called n9]
-    method-not-allowed: [405, the path does not have this method, /txn does not have GET]
-    conflict: [409, the change conflicts with the current state, another change is under way]
-    would-lose-quorum: [409, the cluster would lose its quorum, too few of the other voters answer]
-    locked: [409, another client holds the lock, worker-1 holds the lock jobs]
-    answer-not-kept: [409, "the write was applied, and its answer is not kept", the write was applied at revision 42]
-    compacted: [410, the revision is no longer kept, the history begins at revision 40]
-    precondition-failed: [412, the key does not meet the request's condition, at revision 43 the key does not exist]
-    too-large: [413, the key or the value is too large, the value is larger than 1048576 bytes]
-    uri-too-long: [414, the path and the query are too long, the path and the query are longer than 64 KiB]
-    idempotency-key-reused: [422, the key is that of another request, this Idempotency-Key was sent with another request]
-    too-many-logins: [429, too many logins have failed, try again in some seconds]
-    headers-too-large: [431, the headers are too large, the request has more than 100 headers]
-    storage: [500, the node's storage failed, the store could not be read]
-    internal: [500, the node failed, the Raft task has stopped]
-    no-leader: [503, no leader is known, no leader is known]
-    leader-changed: [503, the leader changed, the leader changed during the request]
-    unreachable: [503, the cluster cannot be reached, the leader cannot be reached]
-    timeout: [503, the deadline passed, the deadline passed before anything was done]
-    overloaded: [503, the node is overloaded, too many requests are under way]
-    stopping: [503, the node is stopping, the node is stopping]
-    removed: [503, the node was removed from its cluster, the node was removed from its cluster]
-    not-admitted: [503, the cluster refuses the node, the node has another token than the cluster]
-    not-live: [503, the node is not live, the node has stopped]
-    not-ready: [503, the node is not ready, the node is starting]
-    outcome-unknown: [504, the write may or may not be applied, the leader changed]
-    disk-full: [507, the disk is full, the store has reached its quota]
-
-  groups:
-    any: [invalid-request, unauthenticated, forbidden, too-many-logins, uri-too-long, headers-too-large, overloaded, stopping, not-ready]
-    read: [no-leader, leader-changed, unreachable, timeout, removed, not-admitted, storage, internal]
-    write: [read, too-large, outcome-unknown, disk-full]
-    # A write that takes an Idempotency-Key.
-    once: [write, invalid-query, idempotency-key-reused, answer-not-kept]
-    key: [invalid-key, too-large]
-    revision: [compacted, future-revision]
-
-  headers:
-    412: {ETag: {$ref: headers/ETag}}
-    401: {WWW-Authenticate: {required: true, schema: {type: string}}}
-    429: {Retry-After: {$ref: headers/RetryAfter}}
-    503: {Retry-After: {$ref: headers/RetryAfter}}
-    507: {Retry-After: {$ref: headers/RetryAfter}}
-
+# Error responses. `examples` has one entry for each problem type of server/src/api/problem.rs.
 components:
+  responses:
+    BadKey:
+      description: |
+        - `invalid-key`: the key is not valid
+        - `invalid-query`: the query is not valid
+        - `invalid-request`: the request is not valid
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            invalid-key: {$ref: "#/components/examples/invalid-key"}
+            invalid-query: {$ref: "#/components/examples/invalid-query"}
+            invalid-request: {$ref: "#/components/examples/invalid-request"}
+    BadKeyOrRevision:
+      description: |
+        - `future-revision`: there is no such revision yet
+        - `invalid-key`: the key is not valid
+        - `invalid-query`: the query is not valid
+        - `invalid-request`: the request is not valid
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            future-revision: {$ref: "#/components/examples/future-revision"}
+            invalid-key: {$ref: "#/components/examples/invalid-key"}
+            invalid-query: {$ref: "#/components/examples/invalid-query"}
+            invalid-request: {$ref: "#/components/examples/invalid-request"}
+    BadKeyOrValue:
+      description: |
+        - `invalid-json`: the body is not exactly one JSON value
+        - `invalid-key`: the key is not valid
+        - `invalid-query`: the query is not valid
+        - `invalid-request`: the request is not valid
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            invalid-json: {$ref: "#/components/examples/invalid-json"}
+            invalid-key: {$ref: "#/components/examples/invalid-key"}
+            invalid-query: {$ref: "#/components/examples/invalid-query"}
+            invalid-request: {$ref: "#/components/examples/invalid-request"}
+    BadQuery:
+      description: |
+        - `invalid-query`: the query is not valid
+        - `invalid-request`: the request is not valid
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            invalid-query: {$ref: "#/components/examples/invalid-query"}
+            invalid-request: {$ref: "#/components/examples/invalid-request"}
+    BadRequest:
+      description: |
+        - `invalid-request`: the request is not valid
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {invalid-request: {$ref: "#/components/examples/invalid-request"}}
+    BadRevision:
+      description: |
+        - `future-revision`: there is no such revision yet
+        - `invalid-query`: the query is not valid
+        - `invalid-request`: the request is not valid
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            future-revision: {$ref: "#/components/examples/future-revision"}
+            invalid-query: {$ref: "#/components/examples/invalid-query"}
+            invalid-request: {$ref: "#/components/examples/invalid-request"}
+    Unauthenticated:
+      description: |
+        - `unauthenticated`: a login is needed
+      headers: {WWW-Authenticate: {required: true, schema: {type: string}}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {unauthenticated: {$ref: "#/components/examples/unauthenticated"}}
+    Forbidden:
+      description: |
+        - `forbidden`: the request is not allowed
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {forbidden: {$ref: "#/components/examples/forbidden"}}
+    KeyNotFound:
+      description: |
+        - `key-not-found`: the key does not exist
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {key-not-found: {$ref: "#/components/examples/key-not-found"}}
+    LeaseNotFound:
+      description: |
+        - `lease-not-found`: there is no such lease
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {lease-not-found: {$ref: "#/components/examples/lease-not-found"}}
+    MemberNotFound:
+      description: |
+        - `member-not-found`: there is no such member
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {member-not-found: {$ref: "#/components/examples/member-not-found"}}
+    NotFound:
+      description: |
+        - `not-found`: no such path
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {not-found: {$ref: "#/components/examples/not-found"}}
+    AnswerNotKept:
+      description: |
+        - `answer-not-kept`: the write was applied, and its answer is not kept
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {answer-not-kept: {$ref: "#/components/examples/answer-not-kept"}}
+    Conflict:
+      description: |
+        - `conflict`: the change conflicts with the current state
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {conflict: {$ref: "#/components/examples/conflict"}}
+    LockConflict:
+      description: |
+        - `answer-not-kept`: the write was applied, and its answer is not kept
+        - `locked`: another client holds the lock
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            answer-not-kept: {$ref: "#/components/examples/answer-not-kept"}
+            locked: {$ref: "#/components/examples/locked"}
+    MemberConflict:
+      description: |
+        - `conflict`: the change conflicts with the current state
+        - `would-lose-quorum`: the cluster would lose its quorum
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            conflict: {$ref: "#/components/examples/conflict"}
+            would-lose-quorum: {$ref: "#/components/examples/would-lose-quorum"}
+    Compacted:
+      description: |
+        - `compacted`: the revision is no longer kept
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {compacted: {$ref: "#/components/examples/compacted"}}
+    PreconditionFailed:
+      description: |
+        - `precondition-failed`: the key does not meet the request's condition
+      headers: {ETag: {$ref: "common.yaml#/components/headers/ETag"}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {precondition-failed: {$ref: "#/components/examples/precondition-failed"}}
+    TooLarge:
+      description: |
+        - `too-large`: the key or the value is too large
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {too-large: {$ref: "#/components/examples/too-large"}}
+    UriTooLong:
+      description: |
+        - `uri-too-long`: the path and the query are too long
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {uri-too-long: {$ref: "#/components/examples/uri-too-long"}}
+    IdempotencyKeyReused:
+      description: |
+        - `idempotency-key-reused`: the key is that of another request
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {idempotency-key-reused: {$ref: "#/components/examples/idempotency-key-reused"}}
+    TooManyLogins:
+      description: |
+        - `too-many-logins`: too many logins have failed
+      headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {too-many-logins: {$ref: "#/components/examples/too-many-logins"}}
+    HeadersTooLarge:
+      description: |
+        - `headers-too-large`: the headers are too large
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {headers-too-large: {$ref: "#/components/examples/headers-too-large"}}
+    Internal:
+      description: |
+        - `internal`: the node failed
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {internal: {$ref: "#/components/examples/internal"}}
+    StorageOrInternal:
+      description: |
+        - `internal`: the node failed
+        - `storage`: the node's storage failed
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            internal: {$ref: "#/components/examples/internal"}
+            storage: {$ref: "#/components/examples/storage"}
+    ClusterUnavailable:
+      description: |
+        - `leader-changed`: the leader changed
+        - `no-leader`: no leader is known
+        - `not-admitted`: the cluster refuses the node
+        - `not-ready`: the node is not ready
+        - `overloaded`: the node is overloaded
+        - `removed`: the node was removed from its cluster
+        - `stopping`: the node is stopping
+        - `timeout`: the deadline passed
+        - `unreachable`: the cluster cannot be reached
+      headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            leader-changed: {$ref: "#/components/examples/leader-changed"}
+            no-leader: {$ref: "#/components/examples/no-leader"}
+            not-admitted: {$ref: "#/components/examples/not-admitted"}
+            not-ready: {$ref: "#/components/examples/not-ready"}
+            overloaded: {$ref: "#/components/examples/overloaded"}
+            removed: {$ref: "#/components/examples/removed"}
+            stopping: {$ref: "#/components/examples/stopping"}
+            timeout: {$ref: "#/components/examples/timeout"}
+            unreachable: {$ref: "#/components/examples/unreachable"}
+    NodeUnavailable:
+      description: |
+        - `not-ready`: the node is not ready
+        - `overloaded`: the node is overloaded
+        - `stopping`: the node is stopping
+      headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            not-ready: {$ref: "#/components/examples/not-ready"}
+            overloaded: {$ref: "#/components/examples/overloaded"}
+            stopping: {$ref: "#/components/examples/stopping"}
+    NotLive:
+      description: |
+        - `not-live`: the node is not live
+        - `not-ready`: the node is not ready
+        - `overloaded`: the node is overloaded
+        - `stopping`: the node is stopping
+      headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples:
+            not-live: {$ref: "#/components/examples/not-live"}
+            not-ready: {$ref: "#/components/examples/not-ready"}
+            overloaded: {$ref: "#/components/examples/overloaded"}
+            stopping: {$ref: "#/components/examples/stopping"}
+    OutcomeUnknown:
+      description: |
+        - `outcome-unknown`: the write may or may not be applied
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {outcome-unknown: {$ref: "#/components/examples/outcome-unknown"}}
+    DiskFull:
+      description: |
+        - `disk-full`: the disk is full
+      headers: {Retry-After: {$ref: "#/components/headers/RetryAfter"}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+          examples: {disk-full: {$ref: "#/components/examples/disk-full"}}
+
   headers:
     RetryAfter:
       description: Seconds to wait before the next attempt. Another node may answer at once.
       required: true
       schema: {type: integer}
+
   schemas:
     Problem:
       description: An error (RFC 9457).
+      type: object
+      required: [type, title, status, detail]
       properties:
-        type: {type: string, pattern: "^urn:quorate:problem:", description: Each response lists its types. A type never changes its meaning.}
+        type:
+          type: string
+          pattern: "^urn:quorate:problem:"
+          description: Each response lists its types. A type never changes its meaning.
         title: {type: string}
         status: {type: integer}
         detail: {type: string, description: The cause and what to do. It is for people.}
-        outcome?:
-          description: "Of a write. `not-applied`: it did not and will not happen. `unknown`: it may have happened, or may still happen. `applied`: it did happen; only `answer-not-kept` has this."
+        outcome:
+          description: >-
+            Of a write. `not-applied`: it did not and will not happen. `unknown`: it may have happened, or may still
+            happen. `applied`: it did happen; only `answer-not-kept` has this.
           type: string
           enum: [not-applied, unknown, applied]
-        line?: {type: integer, description: Of `invalid-json`.}
-        column?: {type: integer, description: Of `invalid-json`.}
-        bytes_max?: {$ref: schemas/Count, description: "Of `too-large`: the limit."}
-        revision?: {$ref: schemas/Revision, description: Of `precondition-failed` and `answer-not-kept`.}
-        succeeded?: {type: boolean, description: "Of `answer-not-kept`: whether the conditions held."}
-        begins?: {$ref: schemas/Revision, description: "Of `compacted`: the oldest revision that can be read."}
+        line: {type: integer, description: Of `invalid-json`.}
+        column: {type: integer, description: Of `invalid-json`.}
+        bytes_max: {$ref: "common.yaml#/components/schemas/Count", description: "Of `too-large`: the limit."}
+        revision:
+          $ref: "common.yaml#/components/schemas/Revision"
+          description: Of `precondition-failed` and `answer-not-kept`.
+        succeeded: {type: boolean, description: "Of `answer-not-kept`: whether the conditions held."}
+        begins:
+          $ref: "common.yaml#/components/schemas/Revision"
+          description: "Of `compacted`: the oldest revision that can be read."
+
+  examples:
+    invalid-key:
+      summary: the key is not valid
+      value:
+        type: urn:quorate:problem:invalid-key
+        status: 400
+        title: the key is not valid
+        detail: the key is empty
+    invalid-query:
+      summary: the query is not valid
+      value:
+        type: urn:quorate:problem:invalid-query
+        status: 400
+        title: the query is not valid
+        detail: limit must be a number from 1 to 1000
+    invalid-json:
+      summary: the body is not exactly one JSON value
+      value:
+        type: urn:quorate:problem:invalid-json
+        status: 400
+        title: the body is not exactly one JSON value
+        detail: expected a value at line 1 column 6
+    invalid-request:
+      summary: the request is not valid
+      value:
+        type: urn:quorate:problem:invalid-request
+        status: 400
+        title: the request is not valid
+        detail: a write can have If-Match or If-None-Match, not both
+    future-revision:
+      summary: there is no such revision yet
+      value:
+        type: urn:quorate:problem:future-revision
+        status: 400
+        title: there is no such revision yet
+        detail: the store has not reached this revision
+    unauthenticated:
+      summary: a login is needed
+      value:
+        type: urn:quorate:problem:unauthenticated
+        status: 401
+        title: a login is needed
+        detail: the name or the password is wrong
+    forbidden:
+      summary: the request is not allowed
+      value:
+        type: urn:quorate:problem:forbidden
+        status: 403
+        title: the request is not allowed
+        detail: the user lacks a permission for these keys
+    not-found:
+      summary: no such path
+      value: {type: "urn:quorate:problem:not-found", status: 404, title: no such path, detail: there is nothing at /kvv}
+    key-not-found:
+      summary: the key does not exist
+      value:
+        type: urn:quorate:problem:key-not-found
+        status: 404
+        title: the key does not exist
+        detail: there is no key config/db at revision 42
+    lease-not-found:
+      summary: there is no such lease
+      value:
+        type: urn:quorate:problem:lease-not-found
+        status: 404
+        title: there is no such lease
+        detail: there is no lease 694d7f3b2a10c805
+    member-not-found:
+      summary: there is no such member
+      value:
+        type: urn:quorate:problem:member-not-found
+        status: 404
+        title: there is no such member
+        detail: no member is called n9
+    method-not-allowed:
+      summary: the path does not have this method
+      value:
+        type: urn:quorate:problem:method-not-allowed
+        status: 405
+        title: the path does not have this method
+        detail: /txn does not have GET
+    conflict:
+      summary: the change conflicts with the current state
+      value:
+        type: urn:quorate:problem:conflict
+        status: 409
+        title: the change conflicts with the current state
+        detail: another change is under way
+    would-lose-quorum:
+      summary: the cluster would lose its quorum
+      value:
+        type: urn:quorate:problem:would-lose-quorum
+        status: 409
+        title: the cluster would lose its quorum
+        detail: too few of the other voters answer
+    locked:
+      summary: another client holds the lock
+      value:
+        type: urn:quorate:problem:locked
+        status: 409
+        title: another client holds the lock
+        detail: worker-1 holds the lock jobs
+    answer-not-kept:
+      summary: the write was applied, and its answer is not kept
+      value:
+        type: urn:quorate:problem:answer-not-kept
+        status: 409
+        title: the write was applied, and its answer is not kept
+        detail: the write was applied at revision 42
+    compacted:
+      summary: the revision is no longer kept
+      value:
+        type: urn:quorate:problem:compacted
+        status: 410
+        title: the revision is no longer kept
+        detail: the history begins at revision 40
+    precondition-failed:
+      summary: the key does not meet the request's condition
+      value:
+        type: urn:quorate:problem:precondition-failed
+        status: 412
+        title: the key does not meet the request's condition
+        detail: at revision 43 the key does not exist
+    too-large:
+      summary: the key or the value is too large
+      value:
+        type: urn:quorate:problem:too-large
+        status: 413
+        title: the key or the value is too large
+        detail: the value is larger than 1048576 bytes
+    uri-too-long:
+      summary: the path and the query are too long
+      value:
+        type: urn:quorate:problem:uri-too-long
+        status: 414
+        title: the path and the query are too long
+        detail: the path and the query are longer than 64 KiB
+    idempotency-key-reused:
+      summary: the key is that of another request
+      value:
+        type: urn:quorate:problem:idempotency-key-reused
+        status: 422
+        title: the key is that of another request
+        detail: this Idempotency-Key was sent with another request
+    too-many-logins:
+      summary: too many logins have failed
+      value:
+        type: urn:quorate:problem:too-many-logins
+        status: 429
+        title: too many logins have failed
+        detail: try again in some seconds
+    headers-too-large:
+      summary: the headers are too large
+      value:
+        type: urn:quorate:problem:headers-too-large
+        status: 431
+        title: the headers are too large
+        detail: the request has more than 100 headers
+    storage:
+      summary: the node's storage failed
+      value:
+        type: urn:quorate:problem:storage
+        status: 500
+        title: the node's storage failed
+        detail: the store could not be read
+    internal:
+      summary: the node failed
+      value:
+        type: urn:quorate:problem:internal
+        status: 500
+        title: the node failed
+        detail: the Raft task has stopped
+    no-leader:
+      summary: no leader is known
+      value: {type: "urn:quorate:problem:no-leader", status: 503, title: no leader is known, detail: no leader is known}
+    leader-changed:
+      summary: the leader changed
+      value:
+        type: urn:quorate:problem:leader-changed
+        status: 503
+        title: the leader changed
+        detail: the leader changed during the request
+    unreachable:
+      summary: the cluster cannot be reached
+      value:
+        type: urn:quorate:problem:unreachable
+        status: 503
+        title: the cluster cannot be reached
+        detail: the leader cannot be reached
+    timeout:
+      summary: the deadline passed
+      value:
+        type: urn:quorate:problem:timeout
+        status: 503
+        title: the deadline passed
+        detail: the deadline passed before anything was done
+    overloaded:
+      summary: the node is overloaded
+      value:
+        type: urn:quorate:problem:overloaded
+        status: 503
+        title: the node is overloaded
+        detail: too many requests are under way
+    stopping:
+      summary: the node is stopping
+      value:
+        type: urn:quorate:problem:stopping
+        status: 503
+        title: the node is stopping
+        detail: the node is stopping
+    removed:
+      summary: the node was removed from its cluster
+      value:
+        type: urn:quorate:problem:removed
+        status: 503
+        title: the node was removed from its cluster
+        detail: the node was removed from its cluster
+    not-admitted:
+      summary: the cluster refuses the node
+      value:
+        type: urn:quorate:problem:not-admitted
+        status: 503
+        title: the cluster refuses the node
+        detail: the node has another token than the cluster
+    not-live:
+      summary: the node is not live
+      value:
+        type: urn:quorate:problem:not-live
+        status: 503
+        title: the node is not live
+        detail: the node has stopped
+    not-ready:
+      summary: the node is not ready
+      value:
+        type: urn:quorate:problem:not-ready
+        status: 503
+        title: the node is not ready
+        detail: the node is starting
+    outcome-unknown:
+      summary: the write may or may not be applied
+      value:
+        type: urn:quorate:problem:outcome-unknown
+        status: 504
+        title: the write may or may not be applied
+        detail: the leader changed
+    disk-full:
+      summary: the disk is full
+      value:
+        type: urn:quorate:problem:disk-full
+        status: 507
+        title: the disk is full
+        detail: the store has reached its quota
