@@ -3,10 +3,10 @@ paths:
     get:
       operationId: getAuth
       tags: [users]
-      summary: Ask whether a login is required
+      summary: Show whether authentication is enabled
       responses:
         "200": &state
-          description: The state.
+          description: The authentication status.
           content:
             application/json:
               schema:
@@ -16,7 +16,7 @@ paths:
                   enabled: {type: boolean}
                   revision:
                     $ref: "common.yaml#/components/schemas/Count"
-                    description: It grows with each change of the users and roles.
+                    description: Increases with every change to users or roles.
         "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
         "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
@@ -28,8 +28,8 @@ paths:
     put:
       operationId: setAuth
       tags: [users]
-      summary: Switch the login on or off
-      description: It is switched on only if there is a user root who has the role root and can log in.
+      summary: Enable or disable authentication
+      description: Enabling requires a user root who has the role root and can log in.
       requestBody:
         required: true
         content:
@@ -72,7 +72,7 @@ paths:
                 password: {type: string, format: password}
       responses:
         "200":
-          description: Send it as `Bearer` to any node.
+          description: A `Bearer` token that every node accepts.
           content:
             application/json:
               schema:
@@ -82,7 +82,7 @@ paths:
                   token: {type: string}
                   idle_s:
                     $ref: "common.yaml#/components/schemas/Count"
-                    description: It ends at a node that has not seen it for so long.
+                    description: A node rejects the token after this many idle seconds.
         "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
         "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
@@ -98,10 +98,10 @@ paths:
     get:
       operationId: getOwnUser
       tags: [users]
-      summary: Ask who is logged in
+      summary: Show the authenticated user
       responses:
         "200":
-          description: The user. The name is null if no login is required.
+          description: The user. The name is null if authentication is disabled.
           content:
             application/json:
               schema:
@@ -127,7 +127,7 @@ paths:
       summary: List the users
       responses:
         "200":
-          description: In the order of their names.
+          description: Sorted by name.
           content:
             application/json:
               schema:
@@ -146,7 +146,7 @@ paths:
       operationId: addUser
       tags: [users]
       summary: Add a user
-      description: Without a password or its hash, the user can only come with a certificate.
+      description: Without a password or its hash, the user can authenticate only with a certificate.
       requestBody:
         required: true
         content:
@@ -161,7 +161,7 @@ paths:
                 password_hash: &hash {type: [string, "null"], description: A PHC string of argon2id.}
             example: {name: ann, password: correct horse}
       responses: &addedResponses
-        "201": {description: It is added.}
+        "201": {description: Created.}
         "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
         "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
@@ -198,7 +198,7 @@ paths:
       summary: Delete a user
       parameters: *name
       responses: &doneResponses
-        "204": {description: It is done.}
+        "204": {description: Done.}
         "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
         "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
@@ -217,10 +217,10 @@ paths:
     put:
       operationId: setPassword
       tags: [users]
-      summary: Give a user another password
+      summary: Change a user's password
       description: >-
-        It ends the user's tokens. Without the role root, a user can set only the own one, and must send the old one by
-        Basic.
+        Revokes the user's tokens. Users without the role root can change only their own password, and must send the old
+        one with Basic authentication.
       parameters: *name
       requestBody:
         required: true
@@ -234,7 +234,7 @@ paths:
     delete:
       operationId: endTokens
       tags: [users]
-      summary: End all tokens of a user
+      summary: Revoke all tokens of a user
       parameters: *name
       responses: *doneResponses
 
@@ -242,7 +242,7 @@ paths:
     put:
       operationId: grantRole
       tags: [users]
-      summary: Give a user a role
+      summary: Grant a role to a user
       parameters: &pair
         - {$ref: "#/components/parameters/AuthName"}
         - {name: role, in: path, required: true, schema: {$ref: "#/components/schemas/AuthName"}}
@@ -250,7 +250,7 @@ paths:
     delete:
       operationId: revokeRole
       tags: [users]
-      summary: Take a role from a user
+      summary: Revoke a role from a user
       parameters: *pair
       responses: *doneResponses
 
@@ -261,7 +261,7 @@ paths:
       summary: List the roles
       responses:
         "200":
-          description: In the order of their names.
+          description: Sorted by name.
           content:
             application/json:
               schema:
@@ -311,7 +311,7 @@ paths:
     delete:
       operationId: deleteRole
       tags: [users]
-      summary: Delete a role and take it from all users
+      summary: Delete a role and revoke it from all users
       parameters: *name
       responses: *doneResponses
 
@@ -319,15 +319,15 @@ paths:
     put:
       operationId: grantPermission
       tags: [users]
-      summary: Give a role a permission
+      summary: Grant a permission to a role
       description: >-
-        Name the keys by `key`, by `prefix`, or by `from` and perhaps `to`. It replaces a permission for the same keys.
+        Specify the keys with `key`, `prefix`, or `from` and optionally `to`. Replaces any permission for the same keys.
       parameters: &range
         - {$ref: "#/components/parameters/AuthName"}
         - {name: key, in: query, description: One key., schema: {type: string, minLength: 1}}
         - name: prefix
           in: query
-          description: All keys that begin with this. It may be empty.
+          description: All keys with this prefix, which may be empty.
           schema: {type: string}
           example: app/
         - {name: from, in: query, description: This key and those after it., schema: {type: string, minLength: 1}}
@@ -345,7 +345,7 @@ paths:
     delete:
       operationId: revokePermission
       tags: [users]
-      summary: Take the permission for exactly these keys from a role
+      summary: Revoke a role's permission for exactly these keys
       parameters: *range
       responses: *doneResponses
 
@@ -371,7 +371,7 @@ components:
         permissions:
           type: array
           items:
-            description: It has `key`, or `prefix`, or `from` and perhaps `to`.
+            description: Has `key`, `prefix`, or `from` and optionally `to`.
             type: object
             required: [access]
             properties:

@@ -3,10 +3,10 @@ paths:
     get:
       operationId: getHealth
       tags: [cluster]
-      summary: Judge the cluster, and say what to do
+      summary: Assess the cluster's health and recommend an action
       responses:
         "200":
-          description: The verdict, whatever it is. It needs no quorum.
+          description: The verdict, healthy or not. Needs no quorum.
           content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}
         "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
@@ -49,7 +49,7 @@ paths:
     post:
       operationId: addMember
       tags: [cluster]
-      summary: Add a node that runs and waits
+      summary: Add a running node that is waiting to join
       requestBody:
         required: true
         content:
@@ -83,7 +83,7 @@ paths:
         - {$ref: "#/components/parameters/Member"}
         - name: force
           in: query
-          description: Also if too few of the other voters answer to be a quorum.
+          description: Remove the member even if the remaining reachable voters are not a quorum.
           schema: {type: boolean, default: false}
       responses:
         "200": *changed
@@ -105,7 +105,7 @@ paths:
     post:
       operationId: promoteMember
       tags: [cluster]
-      summary: Make a learner a voter
+      summary: Promote a learner to a voter
       parameters: [{$ref: "#/components/parameters/Member"}]
       responses:
         "200": *changed
@@ -127,7 +127,7 @@ paths:
     post:
       operationId: transferLeadership
       tags: [cluster]
-      summary: Hand over the leadership
+      summary: Transfer the leadership
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/Transfer"}, example: {to: n2}}}
@@ -249,7 +249,7 @@ paths:
       parameters: [{$ref: "common.yaml#/components/parameters/Consistency"}]
       responses:
         "200":
-          description: A file for `quorate restore`. If the connection breaks, it is incomplete.
+          description: A file for `quorate restore`. Incomplete if the connection breaks.
           headers: {Content-Disposition: {required: true, schema: {type: string}}}
           content: {application/octet-stream: {schema: {type: string, format: binary}}}
         "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
@@ -280,7 +280,7 @@ components:
       required: [cluster_id, node_id, term, leader, nodes]
       properties:
         cluster_id: {$ref: "#/components/schemas/Id"}
-        node_id: {$ref: "#/components/schemas/Id", description: The node that answers.}
+        node_id: {$ref: "#/components/schemas/Id", description: The responding node.}
         term: {$ref: "common.yaml#/components/schemas/Count"}
         leader: {type: [string, "null"], description: The id of the leader.}
         nodes: {type: array, items: {$ref: "#/components/schemas/Member"}}
@@ -296,11 +296,11 @@ components:
         peer_addrs: {$ref: "#/components/schemas/Addresses"}
         api_addrs: {$ref: "#/components/schemas/Addresses"}
         disk_full: {type: boolean}
-        too_slow: {type: boolean, description: It cannot keep up with the writes.}
-        state_differs: {type: boolean, description: Its state is not that of this node.}
-        why: {type: string, description: Why it is unreachable.}
+        too_slow: {type: boolean, description: The member cannot keep up with the writes.}
+        state_differs: {type: boolean, description: The member's state has diverged from this node's.}
+        why: {type: string, description: Why the member is unreachable.}
     MissingNode:
-      description: A node that is in the flags of this node, and is not a member.
+      description: A configured peer that is not a member.
       type: object
       required: [name, peer_addrs, why]
       properties:
@@ -314,14 +314,12 @@ components:
       properties:
         name: {type: string, minLength: 1}
         peer_addrs: {$ref: "#/components/schemas/Addresses", minItems: 1}
-        learner: {type: boolean, description: It shall never vote.}
+        learner: {type: boolean, description: Add the node as a learner that never votes.}
     Transfer:
       additionalProperties: false
       type: object
       properties:
-        to:
-          type: [string, "null"]
-          description: The name or the id of a voter. The default is the one that has most of the log.
+        to: {type: [string, "null"], description: The name or the id of a voter. Defaults to the most up-to-date voter.}
     MemberChanged:
       type: object
       required: [id]
@@ -336,11 +334,11 @@ components:
         begins:
           type: [integer, "null"]
           format: int64
-          description: The oldest revision that can be read. It is null if no history is kept.
+          description: The oldest readable revision. Null if no history is kept.
         keep_seconds: &limit {$ref: "common.yaml#/components/schemas/Count", description: 0 means no limit.}
         keep_bytes: *limit
     NewRetention:
-      description: What is missing stays as it is.
+      description: Omitted fields are unchanged.
       additionalProperties: false
       type: object
       properties:
@@ -354,7 +352,7 @@ components:
         used_bytes: &used
           type: [integer, "null"]
           format: int64
-          description: It is null until the limits are set for the first time and the store is counted.
+          description: Null until the limits are first set and the store's size is counted.
         txn_ops_max: {$ref: "common.yaml#/components/schemas/Count"}
         txn_rows_max: &txnRows
           type: integer
@@ -367,7 +365,7 @@ components:
           minimum: 1
           description: The bytes that a writing transaction may read.
     NewLimits:
-      description: What is missing stays as it is.
+      description: Omitted fields are unchanged.
       additionalProperties: false
       type: object
       properties:
@@ -377,7 +375,7 @@ components:
         txn_bytes_max: *txnBytes
     Verdict: {type: string, enum: [healthy, degraded, at-risk, down]}
     Safety:
-      description: The answer to a question of an operator.
+      description: Whether an operation is safe, and why.
       type: object
       required: [safe, text]
       properties:
@@ -405,7 +403,7 @@ components:
         reason: {type: string}
         next_step: {type: [string, "null"]}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}}
-        node: {type: string, description: The node that answers.}
+        node: {type: string, description: The responding node.}
         leader: {type: [string, "null"], description: The name of the leader.}
         term: {$ref: "common.yaml#/components/schemas/Count"}
         revision: {$ref: "common.yaml#/components/schemas/Revision"}
@@ -415,7 +413,7 @@ components:
         certificates:
           type: array
           items: {$ref: "#/components/schemas/Certificate"}
-          description: The first to expire comes first. It is empty without TLS.
+          description: Sorted by expiry. Empty without TLS.
         last_backup: {oneOf: [{$ref: "#/components/schemas/LastBackup"}, {type: "null"}]}
         upgrade: {$ref: "#/components/schemas/Safety", description: Whether the nodes can be upgraded now.}
     Certificate:
@@ -426,10 +424,10 @@ components:
         kind:
           type: string
           enum: [client, peer, client-ca, peer-ca]
-          description: What the node shows to clients or peers; or a CA that it trusts.
+          description: A certificate that the node presents to clients or peers, or a CA that it trusts.
         subject: {type: string}
         expires: {$ref: "common.yaml#/components/schemas/Time"}
-        seconds_left: {$ref: "common.yaml#/components/schemas/Count", description: It is 0 after that.}
+        seconds_left: {$ref: "common.yaml#/components/schemas/Count", description: 0 once the certificate has expired.}
     Finding:
       type: object
       required: [verdict, reason, next_step]
@@ -448,9 +446,11 @@ components:
         api_url: {type: [string, "null"]}
         version: {type: [string, "null"]}
         lag_entries: {type: [integer, "null"], format: int64}
-        in_memory: {type: boolean, description: It keeps no data on a disk.}
+        in_memory: {type: boolean, description: The member keeps no data on disk.}
         disk: {oneOf: [{$ref: "#/components/schemas/Disk"}, {type: "null"}]}
-        if_stopped: {$ref: "#/components/schemas/Safety", description: Whether the cluster goes on if this node stops.}
+        if_stopped:
+          $ref: "#/components/schemas/Safety"
+          description: Whether the cluster stays available if this node stops.
         if_lost:
           $ref: "#/components/schemas/Safety"
           description: Whether the data is safe if this node is lost permanently.

@@ -17,7 +17,7 @@ paths:
               else: [{get: {key: counter}}]
       responses:
         "200":
-          description: One of the branches has run.
+          description: One of the branches was executed.
           headers: &replayed {Idempotency-Replayed: {$ref: "common.yaml#/components/headers/Replayed"}}
           content:
             application/json:
@@ -42,13 +42,11 @@ paths:
     get:
       operationId: watch
       tags: [coordination]
-      summary: Follow the changes of a key, of a prefix, or of all keys
-      description: >
-        The answer has no end. It is server-sent events if `Accept` has `text/event-stream`, and else one JSON object in
-        each line.
-
-        A client of lines resumes behind the last revision that is complete: that of `progress`, or of an event with
-        `last`.
+      summary: Watch a key, a prefix or all keys
+      description: >-
+        The response is an endless stream: server-sent events if `Accept` has `text/event-stream`, otherwise one JSON
+        object per line. A client of JSON lines resumes after the last complete revision, which is that of a `progress`
+        message or of an event with `last`.
       parameters:
         - name: key
           in: query
@@ -61,15 +59,15 @@ paths:
           schema: {type: integer, format: int64, minimum: 1}
         - name: prev
           in: query
-          description: Also send each key as it was before.
+          description: Also send each key's previous state.
           schema: {type: boolean, default: false}
         - name: Last-Event-ID
           in: header
-          description: Resume behind the event with this id. It replaces `from_revision`.
+          description: Resume after the event with this id. Overrides `from_revision`.
           schema: {type: string, pattern: '^[0-9]{1,18}(\.[0-9]{1,9})?$'}
       responses:
         "200":
-          description: The messages. The schema is that of one of them.
+          description: The messages. The schema describes one message.
           content:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/WatchMessage"}
@@ -106,7 +104,7 @@ paths:
         - {$ref: "common.yaml#/components/parameters/Limit"}
         - name: after
           in: query
-          description: The `next` of the page before.
+          description: The `next` of the previous page.
           schema: {$ref: "common.yaml#/components/schemas/LeaseId"}
       responses:
         "200":
@@ -133,7 +131,7 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/NewLease"}, example: {ttl: 60}}}
       responses:
         "200": &granted
-          description: The lease lives for `ttl` seconds from now on.
+          description: The lease expires in `ttl` seconds.
           headers: *replayed
           content:
             application/json: {schema: {$ref: "#/components/schemas/Grant"}, example: {id: 694d7f3b2a10c805, ttl: 60}}
@@ -177,13 +175,13 @@ paths:
     delete:
       operationId: revokeLease
       tags: [coordination]
-      summary: End a lease, and delete its keys
+      summary: Revoke a lease and delete its keys
       parameters: &ofLease
         - {$ref: "#/components/parameters/LeaseId"}
         - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       responses:
         "200":
-          description: The lease has ended.
+          description: The lease is revoked.
           headers: *replayed
           content: {application/json: {schema: {$ref: "#/components/schemas/Revoked"}, example: {revision: 44}}}
         "400": {$ref: "problems.yaml#/components/responses/BadQuery"}
@@ -205,8 +203,8 @@ paths:
     post:
       operationId: renewLease
       tags: [coordination]
-      summary: Let the time of a lease begin again
-      description: With authentication, it needs write permission on all keys of the lease.
+      summary: Renew a lease
+      description: With authentication, requires write permission on all keys of the lease.
       parameters: *ofLease
       responses:
         "200": *granted
@@ -251,9 +249,9 @@ paths:
       operationId: acquireLock
       tags: [coordination]
       summary: Wait for a lock
-      description: >
-        The lock is held until it is released, or its lease ends. To fence a write, send it in a transaction with the
-        condition that the `create_revision` of `key` is the `token`.
+      description: >-
+        The lock is held until it is released or its lease ends. To fence a write, send it in a transaction with the
+        condition that the `create_revision` of `key` equals the `token`.
       parameters:
         - {$ref: "#/components/parameters/LockName"}
         - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
@@ -293,13 +291,13 @@ paths:
         - name: token
           in: query
           required: true
-          description: That of the holder.
+          description: The holder's fencing token.
           schema: {type: integer, format: int64, minimum: 1}
           example: 43
         - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       responses:
         "200":
-          description: This token does not hold the lock any more.
+          description: The token no longer holds the lock.
           headers: *replayed
           content:
             application/json:
@@ -326,7 +324,7 @@ components:
       name: name
       in: path
       required: true
-      description: It is written like a key.
+      description: Encoded like a key.
       schema: {type: string, minLength: 1}
       example: jobs
 
@@ -340,8 +338,7 @@ components:
         else: {type: array, items: {$ref: "#/components/schemas/Operation"}}
     Condition:
       description: >-
-        It has exactly one of `mod_revision`, `create_revision`, `version`, `value`, `value_base64`, `lease` and
-        `exists`.
+        Has exactly one of `mod_revision`, `create_revision`, `version`, `value`, `value_base64`, `lease` and `exists`.
       additionalProperties: false
       type: object
       required: [key]
@@ -367,7 +364,7 @@ components:
       type: object
       properties:
         get:
-          description: It has `key` or `prefix`.
+          description: Has `key` or `prefix`.
           additionalProperties: false
           type: object
           properties:
@@ -375,7 +372,7 @@ components:
             prefix: {$ref: "common.yaml#/components/schemas/KeyPrefix"}
             limit: {type: integer, minimum: 1, maximum: 1000}
         put:
-          description: It has `value` or `value_base64`.
+          description: Has `value` or `value_base64`.
           additionalProperties: false
           type: object
           required: [key]
@@ -385,7 +382,7 @@ components:
             value_base64: {$ref: "common.yaml#/components/schemas/Base64"}
             lease: {$ref: "common.yaml#/components/schemas/LeaseId"}
         delete:
-          description: It has `key` or `prefix`.
+          description: Has `key` or `prefix`.
           additionalProperties: false
           type: object
           properties:
@@ -414,7 +411,7 @@ components:
             items: {type: array, items: {$ref: "common.yaml#/components/schemas/Item"}}
             count:
               $ref: "common.yaml#/components/schemas/Count"
-              description: How many keys there are without the limit.
+              description: The number of keys regardless of the limit.
             more: {type: boolean}
         put: {type: object}
         delete: {type: object, required: [count], properties: {count: {$ref: "common.yaml#/components/schemas/Count"}}}
@@ -431,15 +428,17 @@ components:
       required: [type, revision, current]
       properties:
         type: {type: string, const: watching}
-        revision: {$ref: "common.yaml#/components/schemas/Revision", description: The events are later than this.}
+        revision: {$ref: "common.yaml#/components/schemas/Revision", description: Events start after this revision.}
         current: {$ref: "common.yaml#/components/schemas/Revision"}
     WatchProgress:
-      description: Comes every few seconds while nothing else does.
+      description: Sent every few seconds while the watch is idle.
       type: object
       required: [type, revision]
       properties:
         type: {type: string, const: progress}
-        revision: {$ref: "common.yaml#/components/schemas/Revision", description: Everything up to this was sent.}
+        revision:
+          $ref: "common.yaml#/components/schemas/Revision"
+          description: All events up to this revision were sent.
     WatchFailed:
       description: The last message.
       type: object
@@ -468,16 +467,16 @@ components:
       properties:
         id: {$ref: "common.yaml#/components/schemas/LeaseId"}
         ttl: {$ref: "common.yaml#/components/schemas/Ttl"}
-        remaining: {$ref: "common.yaml#/components/schemas/Count", description: Seconds until it ends.}
+        remaining: {$ref: "common.yaml#/components/schemas/Count", description: Seconds until the lease expires.}
         keys: {type: array, items: {$ref: "common.yaml#/components/schemas/Key"}, description: Not in a list of leases.}
     LeasePage:
       type: object
       required: [leases, next]
       properties:
         leases: {type: array, items: {$ref: "#/components/schemas/Lease"}}
-        next: {type: [string, "null"], description: Send it as `after` for the next page. It is null on the last page.}
+        next: {type: [string, "null"], description: The `after` of the next page. Null on the last page.}
     LockRequest:
-      description: It has `lease`, which the client renews, or `ttl` for a new lease. Without both, `ttl` is 60.
+      description: Has `lease`, which the client renews, or `ttl` for a new lease. With neither, `ttl` is 60.
       additionalProperties: false
       type: object
       properties:
@@ -487,19 +486,19 @@ components:
           type: number
           minimum: 0
           maximum: 31536000
-          description: Seconds to wait. 0 only tries. Without it there is no limit.
-        holder: {type: string, maxLength: 1024, description: A text that others see.}
+          description: Seconds to wait. 0 does not wait. The default is no limit.
+        holder: {type: string, maxLength: 1024, description: A label that other clients can see.}
     LockHeld:
       type: object
       required: [name, key, lease, ttl, token]
       properties:
         name: {$ref: "common.yaml#/components/schemas/Key"}
-        key: {$ref: "common.yaml#/components/schemas/Key", description: It exists as long as the lock is held.}
+        key: {$ref: "common.yaml#/components/schemas/Key", description: Exists while the lock is held.}
         lease: {$ref: "common.yaml#/components/schemas/LeaseId"}
         ttl: {$ref: "common.yaml#/components/schemas/Ttl"}
         token:
           $ref: "common.yaml#/components/schemas/Revision"
-          description: The fencing token. It grows with each holder.
+          description: The fencing token, which increases with each holder.
     Lock:
       type: object
       required: [name, holder, waiting, revision]
@@ -521,4 +520,4 @@ components:
       required: [revision, released]
       properties:
         revision: {$ref: "common.yaml#/components/schemas/Revision"}
-        released: {type: boolean, description: Whether this request has released it.}
+        released: {type: boolean, description: Whether this request released the lock.}

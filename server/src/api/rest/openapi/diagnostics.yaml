@@ -20,7 +20,7 @@ paths:
     get:
       operationId: listClients
       tags: [insight]
-      summary: List the clients of all members, the loudest first
+      summary: List the clients of all members, the busiest first
       responses:
         "200":
           description: The clients.
@@ -50,7 +50,7 @@ paths:
     get:
       operationId: getUsage
       tags: [insight]
-      summary: Show what is large and what grows, one level below a prefix
+      summary: Show size and growth, one level below a prefix
       parameters:
         - {$ref: "common.yaml#/components/parameters/Prefix"}
         - {$ref: "common.yaml#/components/parameters/Consistency"}
@@ -79,7 +79,7 @@ paths:
     get:
       operationId: listWriters
       tags: [insight]
-      summary: Show who has changed a key last, or who has made some revisions
+      summary: Show who last changed a key, or who wrote given revisions
       parameters:
         - name: key
           in: query
@@ -156,7 +156,7 @@ paths:
 
 components:
   schemas:
-    Missing: {type: array, items: {type: string}, description: The names of the members that did not answer.}
+    Missing: {type: array, items: {type: string}, description: The names of the members that did not respond.}
     SlowRequests:
       type: object
       required: [threshold_ms, requests, missing]
@@ -168,13 +168,13 @@ components:
       type: object
       required: [time, node, request, client, agent, abandoned, total_ms, parts, why]
       properties:
-        time: {$ref: "common.yaml#/components/schemas/Time", description: When it ended.}
+        time: {$ref: "common.yaml#/components/schemas/Time", description: When the request ended.}
         node: {type: string}
         request: {type: string, examples: [PUT /kv/a]}
         key: {type: string}
         client: {type: string}
         agent: {type: string}
-        abandoned: {type: boolean, description: It ended without an answer.}
+        abandoned: {type: boolean, description: The request ended without a response.}
         total_ms: {type: number}
         parts:
           type: array
@@ -201,7 +201,7 @@ components:
         clients: {type: array, items: {$ref: "#/components/schemas/ClientLoad"}}
         missing: {$ref: "#/components/schemas/Missing"}
     ClientLoad:
-      description: What one program on one host asks of one node.
+      description: The load of one user agent on one host against one node.
       type: object
       required: [address, agent, node, connections, requests_per_second, writes_per_second, bytes_per_second]
       properties:
@@ -259,7 +259,7 @@ components:
         node: {type: string}
         client: {type: string}
         agent: {type: string}
-        revoked: {$ref: "common.yaml#/components/schemas/LeaseId", description: The request was to end this lease.}
+        revoked: {$ref: "common.yaml#/components/schemas/LeaseId", description: The lease that the request revoked.}
     Level: {type: string, enum: [error, warn, info, debug, trace]}
     NewLogLevel:
       additionalProperties: false

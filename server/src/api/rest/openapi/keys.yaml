@@ -8,18 +8,18 @@ paths:
         - {$ref: "common.yaml#/components/parameters/Prefix"}
         - name: limit
           in: query
-          description: At most so many keys and prefixes. `all` streams everything at one revision.
+          description: The maximum number of keys and prefixes. `all` streams everything at one revision.
           schema: {anyOf: [{type: integer, minimum: 1, maximum: 1000}, {type: string, const: all}], default: 100}
-        - {name: after, in: query, description: The `next` of the page before., schema: {type: string}}
+        - {name: after, in: query, description: The `next` of the previous page., schema: {type: string}}
         - name: revision
           in: query
           description: >-
-            Read the store as it was then. With a revision or `now`, all pages of the listing have the same revision.
+            Read the store at this revision. With a revision or `now`, all pages of the listing have the same revision.
           schema: {anyOf: [{type: integer, format: int64, minimum: 1}, {type: string, const: now}]}
         - {name: keys_only, in: query, description: Leave out the values., schema: {type: boolean, default: false}}
         - name: delimiter
           in: query
-          description: Keys that have this behind the prefix are listed as `prefixes`, like folders.
+          description: Keys that contain this after the prefix are grouped into `prefixes`, like folders.
           schema: {type: string, minLength: 1}
           example: /
         - {$ref: "common.yaml#/components/parameters/Consistency"}
@@ -52,7 +52,7 @@ paths:
       parameters:
         - name: prefix
           in: query
-          description: The beginning of the keys. Send this or `all`.
+          description: The key prefix. Send this or `all`.
           schema: {type: string}
           example: tmp/
         - {name: all, in: query, description: Delete every key of the store., schema: {type: boolean, default: false}}
@@ -86,7 +86,7 @@ paths:
         - {$ref: "#/components/parameters/Key"}
         - name: revision
           in: query
-          description: Read the key as it was then.
+          description: Read the key at this revision.
           schema: {type: integer, format: int64, minimum: 1}
         - {$ref: "common.yaml#/components/parameters/Consistency"}
         - {$ref: "#/components/parameters/IfMatch"}
@@ -99,22 +99,22 @@ paths:
             quorate-revision: {$ref: "#/components/headers/Revision"}
             quorate-consistency: {$ref: "#/components/headers/Consistency"}
             quorate-create-revision:
-              description: The write that created the key.
+              description: The revision that created the key.
               required: true
               schema: {$ref: "common.yaml#/components/schemas/Revision"}
             quorate-mod-revision:
-              description: The write that changed it last.
+              description: The revision that last modified the key.
               required: true
               schema: {$ref: "common.yaml#/components/schemas/Revision"}
             quorate-version:
-              description: How many writes it had since it was created.
+              description: The number of writes since the key was created.
               required: true
               schema: {$ref: "common.yaml#/components/schemas/Count"}
-            quorate-lease: {description: Its lease., schema: {$ref: "common.yaml#/components/schemas/LeaseId"}}
+            quorate-lease: {description: The key's lease., schema: {$ref: "common.yaml#/components/schemas/LeaseId"}}
           content: &value
             application/json: {schema: {$ref: "common.yaml#/components/schemas/Document"}, example: {host: db1}}
             application/octet-stream: {schema: {type: string, format: binary}}
-        "304": {description: The key has a tag of `If-None-Match`., headers: *ofKey}
+        "304": {description: The key's ETag matches `If-None-Match`., headers: *ofKey}
         "400": {$ref: "problems.yaml#/components/responses/BadKeyOrRevision"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
         "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
@@ -143,7 +143,7 @@ paths:
         - {$ref: "#/components/parameters/Key"}
         - name: ttl
           in: query
-          description: The key gets a new lease of so many seconds.
+          description: Attach the key to a new lease with this TTL.
           schema: {$ref: "common.yaml#/components/schemas/Ttl"}
         - name: lease
           in: query
@@ -192,7 +192,7 @@ paths:
         - {$ref: "common.yaml#/components/parameters/IdempotencyKey"}
       responses:
         "200":
-          description: The key does not exist any more.
+          description: The key no longer exists.
           headers: *replayed
           content:
             application/json:
@@ -270,7 +270,10 @@ components:
       description: The revision of the store that was read.
       required: true
       schema: {$ref: "common.yaml#/components/schemas/Revision"}
-    Consistency: {description: What the read was., required: true, schema: {type: string, enum: [linearizable, stale]}}
+    Consistency:
+      description: The consistency of the read.
+      required: true
+      schema: {type: string, enum: [linearizable, stale]}
 
   schemas:
     Tags: {type: string, pattern: '^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$'}
@@ -284,7 +287,7 @@ components:
           type: array
           items: {$ref: "common.yaml#/components/schemas/KeyPrefix"}
           description: Only with `delimiter`.
-        next: {type: [string, "null"], description: Send it as `after` for the next page. It is null on the last page.}
+        next: {type: [string, "null"], description: The `after` of the next page. Null on the last page.}
     KeyWritten:
       type: object
       required: [revision, create_revision, version]
@@ -320,4 +323,4 @@ components:
         next:
           type: [integer, "null"]
           format: int64
-          description: Send it as `before` for the next page. It is null on the last page.
+          description: The `before` of the next page. Null on the last page.

@@ -6,12 +6,14 @@ paths:
       summary: Show name, version and links
       responses:
         "200": &index
-          description: The program.
+          description: The server's name and version.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Index"}
               example: {name: quorate, version: 0.1.0, links: {keys: /kv, openapi: /openapi.json}}
-        "303": {description: A browser is sent to `/ui`., headers: {Location: {required: true, schema: {type: string}}}}
+        "303":
+          description: A browser is redirected to `/ui`.
+          headers: {Location: {required: true, schema: {type: string}}}
         "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
         "401": {$ref: "problems.yaml#/components/responses/Unauthenticated"}
         "403": {$ref: "problems.yaml#/components/responses/Forbidden"}
@@ -52,7 +54,7 @@ paths:
     get:
       operationId: getPage
       tags: [node]
-      summary: Open the page for people
+      summary: Open the web UI
       responses:
         "200": {description: The page. It loads its files from `/ui/`., content: {text/html: {schema: {type: string}}}}
         "400": {$ref: "problems.yaml#/components/responses/BadRequest"}
@@ -98,7 +100,7 @@ paths:
     get:
       operationId: probeLive
       tags: [node]
-      summary: Ask whether the process works
+      summary: Liveness probe
       parameters: &checks
         - &verbose
           name: verbose
@@ -132,8 +134,8 @@ paths:
     get:
       operationId: probeReady
       tags: [node]
-      summary: Ask whether the node can serve
-      description: It runs all named checks that are not excluded.
+      summary: Readiness probe
+      description: Runs all named checks that are not excluded.
       parameters: *checks
       responses:
         "200": *ok

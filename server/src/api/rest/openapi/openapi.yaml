@@ -5,32 +5,24 @@ info:
   version: 0.1.0
   summary: A durable, linearizable key-value store.
   license: {name: MIT or Apache-2.0, identifier: MIT OR Apache-2.0}
-  description: >
-    Any node takes any request. Every path with GET also has HEAD. No answer may be cached.
+  description: |
+    Any node accepts any request. Every path with GET also has HEAD. No response may be cached.
 
-
-    A key is any 1 to 4096 bytes. In JSON it is percent-encoded, ready for a path: decode it before you give it to a
-    client that encodes
-
-    parameters by itself. The revision counts the writes of the whole store.
-
+    A key is any 1 to 4096 bytes. In JSON it is percent-encoded, ready for a path: decode it before you pass it to a
+    client that encodes parameters itself. The revision counts the writes of the whole store.
 
     An error is `application/problem+json` (RFC 9457). If a write fails, its `outcome` says whether it was applied, was
-    not, or may have
+    not, or may have been. With an `Idempotency-Key`, a write is always safe to retry.
 
-    been. With an `Idempotency-Key`, it is always safe to send a write again.
-
-
-    Later versions add fields to answers, and types of problems: a client should accept those that it does not know.
-
-    etcd's API is served at the same address, and is not described here.
+    Later versions add response fields and problem types: a client should accept those that it does not know. etcd's API
+    is served at the same address, and is not described here.
 tags:
   - {name: keys, description: "Keys, their values and their history."}
   - {name: coordination, description: "Transactions, watches, leases and locks."}
   - {name: cluster, description: "Health, members, settings and backups."}
-  - {name: insight, description: How the store is used.}
-  - {name: users, description: "The login, users, roles and permissions."}
-  - {name: node, description: "Probes, metrics and pages of the node that is asked."}
+  - {name: insight, description: Diagnostics of how the store is used.}
+  - {name: users, description: "Authentication, users, roles and permissions."}
+  - {name: node, description: "Probes, metrics and pages of the responding node."}
 security: [{}, {token: []}, {password: []}, {certificate: []}]
 
 paths:
@@ -79,6 +71,6 @@ paths:
 
 components:
   securitySchemes:
-    token: {type: http, scheme: bearer, description: Of `POST /auth/login`.}
+    token: {type: http, scheme: bearer, description: A token from `POST /auth/login`.}
     password: {type: http, scheme: basic}
-    certificate: {type: mutualTLS, description: Its common name is the user.}
+    certificate: {type: mutualTLS, description: The certificate's common name is the user name.}

@@ -286,7 +286,7 @@ components:
 
   headers:
     RetryAfter:
-      description: Seconds to wait before the next attempt. Another node may answer at once.
+      description: Seconds to wait before a retry. Another node may respond immediately.
       required: true
       schema: {type: integer}
 
@@ -302,23 +302,23 @@ components:
           description: Each response lists its types. A type never changes its meaning.
         title: {type: string}
         status: {type: integer}
-        detail: {type: string, description: The cause and what to do. It is for people.}
+        detail: {type: string, description: "The cause and the remedy, human-readable."}
         outcome:
           description: >-
-            Of a write. `not-applied`: it did not and will not happen. `unknown`: it may have happened, or may still
-            happen. `applied`: it did happen; only `answer-not-kept` has this.
+            For a write. `not-applied`: it was not and will not be applied. `unknown`: it may have been applied, or may
+            still be. `applied`: it was applied; only for `answer-not-kept`.
           type: string
           enum: [not-applied, unknown, applied]
-        line: {type: integer, description: Of `invalid-json`.}
-        column: {type: integer, description: Of `invalid-json`.}
-        bytes_max: {$ref: "common.yaml#/components/schemas/Count", description: "Of `too-large`: the limit."}
+        line: {type: integer, description: For `invalid-json`.}
+        column: {type: integer, description: For `invalid-json`.}
+        bytes_max: {$ref: "common.yaml#/components/schemas/Count", description: "For `too-large`: the limit."}
         revision:
           $ref: "common.yaml#/components/schemas/Revision"
-          description: Of `precondition-failed` and `answer-not-kept`.
-        succeeded: {type: boolean, description: "Of `answer-not-kept`: whether the conditions held."}
+          description: For `precondition-failed` and `answer-not-kept`.
+        succeeded: {type: boolean, description: "For `answer-not-kept`: whether the conditions held."}
         begins:
           $ref: "common.yaml#/components/schemas/Revision"
-          description: "Of `compacted`: the oldest revision that can be read."
+          description: "For `compacted`: the oldest readable revision."
 
   examples:
     invalid-key:
@@ -407,14 +407,14 @@ components:
         type: urn:quorate:problem:conflict
         status: 409
         title: the change conflicts with the current state
-        detail: another change is under way
+        detail: another change is in progress
     would-lose-quorum:
       summary: the cluster would lose its quorum
       value:
         type: urn:quorate:problem:would-lose-quorum
         status: 409
         title: the cluster would lose its quorum
-        detail: too few of the other voters answer
+        detail: too few of the other voters respond
     locked:
       summary: another client holds the lock
       value:
@@ -522,7 +522,7 @@ components:
         type: urn:quorate:problem:overloaded
         status: 503
         title: the node is overloaded
-        detail: too many requests are under way
+        detail: too many requests are in flight
     stopping:
       summary: the node is stopping
       value:
