@@ -1,5 +1,5 @@
-//! How a node enters a cluster that was bootstrapped without it: the leader admits the node, that is, adds it to the
-//! membership. The node writes this to a record on its disk before it takes part in consensus.
+//! The admission record: the leader has added this node to a cluster that was bootstrapped without it. The node
+//! persists the record before it takes part in consensus.
 
 use prost::Message;
 
@@ -18,8 +18,8 @@ pub struct Admission {
     pub cluster: ClusterId,
     /// The node that was admitted.
     pub node: NodeId,
-    /// The log id of a committed membership that has the node in it. If a later one does not have it, the node was removed.
-    /// Earlier ones, which a new member applies while it catches up, say nothing about it.
+    /// The log id of a committed membership that contains the node. A later membership without the node means that it
+    /// was removed. Earlier ones, which a new member applies while it catches up, are ignored.
     pub at: LogId,
 }
 
@@ -45,7 +45,7 @@ impl Admission {
     /// Reads the file's content.
     ///
     /// # Errors
-    /// The file is damaged, or newer than this program.
+    /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
         let proto: AdmissionProto = decode_file(bytes)?;
         check_version(proto.version, VERSION)?;

@@ -1,22 +1,22 @@
-//! The status of every member, as one node sees it: a pure function of the membership, the known leader and what is observed.
+//! The status of every member as one node sees it, derived from the membership, the known leader and observations.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::types::{Member, Membership, NodeId};
 
-/// What a member is doing, as far as the node that is asked can tell.
+/// The role of a member, as the local node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NodeStatus {
-    /// It leads.
+    /// The leader.
     Leader,
-    /// It votes and follows.
+    /// A voter that follows the leader.
     Follower,
-    /// It receives the log and does not vote.
+    /// A member that receives the log and does not vote.
     Learner,
-    /// It votes and is asking for votes.
+    /// A voter that is campaigning.
     Candidate,
-    /// Attempts to talk to it fail.
+    /// A member that does not respond.
     Unreachable,
 }
 
@@ -39,39 +39,39 @@ impl fmt::Display for NodeStatus {
     }
 }
 
-/// What the local node has recently seen of a member. A node always observes itself as reachable.
+/// The local node's latest observation of a member. A node always observes itself as reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observation {
-    /// Whether the last attempt to talk to it succeeded.
+    /// Whether the last attempt to contact the member succeeded.
     pub reachable: bool,
-    /// Whether it is known to be asking for votes.
+    /// Whether the member is known to be campaigning.
     pub candidate: bool,
 }
 
-/// One member and what it is doing.
+/// A member and its status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its identity.
+    /// The member's id.
     pub id: NodeId,
-    /// Its record in the membership.
+    /// The member's record in the membership.
     pub member: Member,
-    /// What it is doing.
+    /// The member's role.
     pub status: NodeStatus,
-    /// Whether it votes in any configuration that is in force.
+    /// Whether the member votes in any current configuration.
     pub voter: bool,
 }
 
-/// The status of every member, in the order of their ids. The first row that fits decides:
+/// The status of every member, ordered by id. The first matching row decides:
 ///
 /// | member | status |
 /// |---|---|
 /// | observed, and not reachable | unreachable, even if it is still known as the leader |
-/// | is `leader` | leader, even if it is no voter (it leads until its removal is committed) |
+/// | is `leader` | leader, even if not a voter (it leads until its removal is committed) |
 /// | votes in no configuration | learner |
 /// | observed as a candidate | candidate |
 /// | anything else, a voter that was never observed included | follower |
 ///
-/// A `leader` that is no member is not in the list.
+/// A `leader` that is not a member is omitted.
 pub fn classify(
     membership: &Membership,
     leader: Option<NodeId>,

@@ -1,7 +1,7 @@
-//! The time of the cluster: the same on every replica at every entry, and taken from no wall clock.
+//! Cluster time: a replicated logical clock for TTLs and deadlines, independent of any wall clock.
 //!
-//! It says how long the cluster has been led. Every command brings how long its leader had led when it proposed the command
-//! ([`LeaderClock`]). A replica adds that to the time at which the leader's term began ([`ClusterTime`]).
+//! It measures how long the cluster has had a leader. Every command carries its leader's time in office
+//! ([`LeaderClock`]). A replica adds that to the time at which the term began ([`ClusterTime`]).
 //!
 //! ```text
 //! leader of term 3  ├─────────┤ 4 s
@@ -9,22 +9,22 @@
 //! time              0 ─────── 4 s        4 s ──►
 //! ```
 //!
-//! - It never goes back, and never runs faster than the clock of a leader. So what is to last for ten seconds lasts for at least ten seconds,
-//!   by clocks whose rates differ by [`CLOCK_DRIFT_PER_MILLE`](crate::config::CLOCK_DRIFT_PER_MILLE) at most.
-//! - It stands still while there is no leader, and while no quorum confirms the leader. So an outage takes no time away from anybody, not even
-//!   one in which all machines were suspended.
+//! - It is monotonic and never runs faster than a leader's clock. So a TTL of ten seconds lasts at least ten seconds,
+//!   given clock drift of at most [`CLOCK_DRIFT_PER_MILLE`](crate::config::CLOCK_DRIFT_PER_MILLE).
+//! - It stops while there is no leader or no quorum confirms the leader. So an outage does not shorten a TTL, even if
+//!   all machines were suspended.
 //!
-//! No second is counted twice: a command counts only in the term of the leader that says so, and all that a new leader has in its log was
-//! proposed before it was elected.
+//! No interval is counted twice: a command counts only in its leader's term, and everything in a new leader's log was
+//! proposed before its election.
 
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-/// What a leader has led is forgotten with it, as far as no command says so. While a state waits for a deadline, not more than this is lost.
+/// Time that no command has recorded is lost with the leader. While a deadline is pending, this bounds the loss.
 const TICK_INTERVAL_NS: u64 = 10_000_000_000;
 
-/// How long the cluster had been led at some entry.
+/// The cluster time at some entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterTime {
     /// The term of the last command.
@@ -35,32 +35,32 @@ pub struct ClusterTime {
 }
 
 impl ClusterTime {
-    /// The time.
+    /// The current cluster time.
     pub fn now(&self) -> Duration {
         Duration::from_nanos(self.now_ns)
     }
 
-    /// A command of this term is applied, whose leader had led for `led_ns` nanoseconds.
+    /// The time after a command of `term`, proposed `led_ns` nanoseconds into its leader's term.
     #[must_use]
     pub fn after(self, term: u64, led_ns: u64) -> Self {
         let before_ns = if term == self.term { self.before_ns } else { self.now_ns };
         Self { term, before_ns, now_ns: self.now_ns.max(before_ns.saturating_add(led_ns)) }
     }
 
-    /// The time, as far as somebody knows it who has heard that the leader of `term` had led for `led_ns` nanoseconds. All that is older than
-    /// that leader must have been applied.
+    /// Estimates the time from a report that the leader of `term` has led for `led_ns` nanoseconds. All entries of
+    /// earlier terms must have been applied.
     pub fn estimate(self, term: u64, led_ns: u64) -> Duration {
         if term < self.term { self.now() } else { self.after(term, led_ns).now() }
     }
 
-    /// Whether the leader of this term has to tell the time, after it has led for so long: a `deadline` has come, or it waits for one and has not told
-    /// the time for a while.
+    /// Whether the leader of `term` must propose a tick after `led_ns` nanoseconds: `deadline` has passed, or the log
+    /// has not recorded the time for the tick interval.
     pub fn is_due(self, deadline: Duration, term: u64, led_ns: u64) -> bool {
         let now = self.after(term, led_ns);
         now.now() >= deadline || now.now_ns - self.now_ns >= TICK_INTERVAL_NS
     }
 
-    /// The same time in a log whose last applied entry has this term. A restored cluster counts its terms from the beginning.
+    /// The same time in a log whose last applied entry has the term `last`. A restored cluster restarts its terms.
     #[must_use]
     pub fn in_term(self, last: u64) -> Self {
         if self.term > last { Self { term: 0, before_ns: self.now_ns, ..self } } else { self }
@@ -73,7 +73,7 @@ impl ClusterTime {
         [self.term, self.before_ns, self.now_ns].into_iter().flat_map(u64::to_le_bytes).collect()
     }
 
-    /// What [`ClusterTime::encode`] wrote; `None` if the bytes are something else.
+    /// Decodes the output of [`ClusterTime::encode`]; `None` if the bytes are malformed.
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         if bytes.len() != 24 {
             return None;
@@ -83,22 +83,22 @@ impl ClusterTime {
     }
 }
 
-/// How long a leader has led, by its own clock. Only the time after a confirmation counts, up to a limit.
+/// A leader's time in office, by its own clock. Only a limited period after each quorum confirmation counts.
 ///
 /// All arguments are times by the same monotonic clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderClock {
     term: u64,
     led: Duration,
-    /// Up to here it is decided what counts: a confirmation that becomes known later does not change it.
+    /// Time up to here is accounted for: a late confirmation does not change it.
     last_read: Duration,
-    /// When a quorum last confirmed the leader, as far as it was known when the clock was read.
+    /// The last known quorum confirmation.
     confirmed: Duration,
 }
 
 impl LeaderClock {
-    /// How long the leader of `term` has led, in nanoseconds. A confirmation counts for the time `lasts`. The clock begins when it is first read
-    /// in a term.
+    /// How long the leader of `term` has led, in nanoseconds. A confirmation counts for `validity`. The clock starts at
+    /// its first read in a term.
     pub fn read(&mut self, term: u64, now: Duration, validity: Duration) -> u64 {
         if term > self.term {
             *self = Self { term, led: Duration::ZERO, last_read: now, confirmed: now };
@@ -109,7 +109,7 @@ impl LeaderClock {
         u64::try_from(self.led.as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// The leader of `term` learns that a quorum confirmed it `at` this time.
+    /// Records that a quorum confirmed the leader of `term` at the time `at`.
     pub fn confirm(&mut self, term: u64, at: Duration) {
         if term == self.term {
             self.confirmed = self.confirmed.max(at);
@@ -141,7 +141,7 @@ mod tests {
         assert_eq!(ClusterTime::decode(&time.encode()[1..]), None);
     }
 
-    /// Otherwise a long lease would never end in a cluster whose leader is restarted now and then.
+    /// Otherwise a long lease would never expire in a cluster whose leader restarts periodically.
     #[test]
     fn a_tick_is_due_at_a_deadline_and_periodically_before_it() {
         let (time, deadline) = (ClusterTime::default().after(3, SECOND), ms(60_000));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever becomes known, and however late: between two readings the clock runs at most as fast as time.
+        /// Holds between any two reads, however late confirmations arrive.
         #[test]
         fn leader_clock_never_runs_faster_than_real_time(steps in vec((0..900u64, 0..900u64), 1..40)) {
             let (mut clock, mut now, mut before) = (LeaderClock::default(), Duration::ZERO, 0);

@@ -1,4 +1,4 @@
-//! Validated settings that the pure half knows how to judge.
+//! Validated Raft timing: heartbeat interval, election timeouts and the leader lease.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ pub struct Timing {
     election_timeout_max_ms: u64,
 }
 
-/// How much the clocks of two nodes may differ in rate, in parts per thousand (ρ). Working quartz clocks differ far less.
+/// How much the clocks of two nodes may differ in rate, in parts per thousand (ρ). Working quartz clocks differ far
+/// less.
 pub const CLOCK_DRIFT_PER_MILLE: u64 = 50;
 
-/// Why a [`Timing`] would not work.
+/// Why a [`Timing`] is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimingError {
     /// Heartbeats must be at least a millisecond apart.
@@ -43,16 +44,16 @@ pub enum TimingError {
 impl Default for Timing {
     /// Heartbeat 40 ms, election timeout 200 to 400 ms.
     ///
-    /// 200 ms are enough for a busy machine: with timeouts of 200 to 300 ms, two clusters under full load shared two cores with a
-    /// compiler, and the disks of one stood still for 100 ms about once a second. There was no election in half an hour. The longest
-    /// timeout is 400 ms, so that an idle leader may stand still for longer, and two candidates seldom ask for votes at the same time.
+    /// 200 ms suffice on a busy machine: with timeouts of 200 to 300 ms, two fully loaded clusters that shared two
+    /// cores with a compiler, one with 100 ms disk stalls every second, had no election in half an hour. The maximum of
+    /// 400 ms tolerates longer stalls of an idle leader and makes split votes rare.
     fn default() -> Self {
         Self { heartbeat_ms: 40, election_timeout_min_ms: 200, election_timeout_max_ms: 400 }
     }
 }
 
 impl Timing {
-    /// Checks and takes the three times, in milliseconds.
+    /// Validates the three durations, in milliseconds.
     ///
     /// # Errors
     /// See [`TimingError`].
@@ -77,11 +78,11 @@ impl Timing {
         self.heartbeat_ms
     }
 
-    /// How long a leader waits for the answer to a heartbeat, in milliseconds. A later answer does not count. So a round trip
-    /// between two nodes must take less, or the leader believes that it has lost its quorum.
+    /// How long a leader waits for a heartbeat response, in milliseconds. A round trip between two nodes must take
+    /// less, or the leader concludes that it has lost its quorum.
     ///
-    /// One heartbeat at a time is under way to each follower. So the newest answer that a leader has is up to two round trips and a
-    /// heartbeat interval old, and must be younger than the lease.
+    /// One heartbeat at a time is in flight to each follower. So a leader's newest response is up to two round trips
+    /// and a heartbeat interval old, and must be younger than the lease.
     pub fn rpc_timeout_ms(&self) -> u64 {
         let lease = self.election_timeout_max_ms;
         (self.election_timeout_min_ms * 5 / 8).min((lease - self.heartbeat_ms) / 2)
@@ -92,14 +93,14 @@ impl Timing {
         self.election_timeout_min_ms
     }
 
-    /// The longest election timeout, in milliseconds. This is also the lease: for so long after it has heard from a leader, a
-    /// voter grants no vote to another node.
+    /// The longest election timeout, in milliseconds. This is also the leader lease: for this long after contact with a
+    /// leader, a voter grants no vote to another node.
     pub fn election_timeout_max_ms(&self) -> u64 {
         self.election_timeout_max_ms
     }
 
-    /// How long a restarted node neither campaigns nor grants a vote. It may have granted a lease before the restart, and has
-    /// forgotten it: by every clock, that lease must have run out first.
+    /// How long a restarted node neither campaigns nor votes. A lease that it granted before the restart must first
+    /// expire by every clock.
     pub fn quiet_after_restart(&self) -> Duration {
         Duration::from_millis(self.election_timeout_max_ms * (1000 + CLOCK_DRIFT_PER_MILLE) / 1000)
     }

@@ -1,5 +1,5 @@
-//! The CRC-32C of a concatenation, from the CRCs of its parts. `crc32c::crc32c_combine` builds its matrices on every call, which takes longer than
-//! reading a value of several kilobytes.
+//! The CRC-32C of a concatenation, from the CRCs of its parts. `crc32c::crc32c_combine` builds its matrices on every
+//! call, which takes longer than reading a value of several kilobytes.
 
 /// CRC-32C's polynomial. As in a CRC, the highest bit is the coefficient of x⁰.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

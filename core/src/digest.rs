@@ -1,29 +1,29 @@
-//! A digest of what a replica has done to its state, in eight bytes.
+//! An eight-byte digest of the applied changes, to detect divergence between replicas.
 
 use std::fmt;
 
 use crate::value::Value;
 
-/// A hash of every change that was applied and of every response, in order. It is the same on all replicas at the same entry, as
-/// long as their state machines do the same. Cheap to update, unlike a hash of the whole state.
+/// A hash of every applied change and every response, in order. Replicas with deterministic state machines have equal
+/// digests at the same entry. Cheap to update, unlike a hash of the whole state.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Digest(u64);
 
-/// Mixes the bits of what is added: any odd number with many bits set will do.
+/// Mixes the bits of the input: any odd number with many bits set works.
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Digest {
-    /// The digest of a state whose beginning is not known. It never changes, and is compared with nothing.
+    /// The digest of a state with an unknown history. It never changes, and is never compared.
     pub const UNKNOWN: Self = Self(0);
     /// The digest of a replica that has applied nothing.
     pub const NOTHING: Self = Self(1);
 
-    /// The digest as a number, for a disk or a socket.
+    /// The digest as a number, for storage or transmission.
     pub fn to_number(self) -> u64 {
         self.0
     }
 
-    /// The digest that [`Digest::to_number`] gave as `number`.
+    /// The inverse of [`Digest::to_number`].
     pub fn from_number(number: u64) -> Self {
         Self(number)
     }

@@ -1,20 +1,20 @@
-//! Applies every write once, however often it is proposed.
+//! Exactly-once writes: deduplication of proposals that a node retries.
 //!
-//! The node that takes a write from a client gives it a [`Stamp`]: its own id, the number of its start, and the number of the write. If it does
-//! not learn what became of the write, it proposes the same write again, under the same stamp. So the log may have several copies of a
-//! write. Every replica keeps [`AppliedWrites`], and lets only the first copy do something.
+//! The node that receives a write from a client gives it a [`Stamp`]: its node id, its boot epoch and a write number.
+//! If the outcome is unknown, the node proposes the write again with the same stamp, so the log may contain duplicates.
+//! Every replica keeps [`AppliedWrites`] and applies only the first copy.
 //!
-//! The table stays small. The numbers of a node's writes rise, and each stamp says which of the node's writes is the oldest that is still
-//! under way: nobody waits for the outcome of an older one, so copies of it that arrive later do nothing. What is left are a few ranges of
-//! numbers for each node. No responses are kept: every node applies every entry, so the node that took a write sees the response there.
+//! The table stays small. Write numbers increase, and each stamp names the node's oldest write in flight. No client
+//! waits for an older one, so late copies of those are ignored. That leaves a few ranges of numbers per node. Responses
+//! are not stored: the originating node gets the response when it applies the entry.
 //!
-//! The first number of a start is random. If a disk was set back to an older state, the boot epoch may be one that was there before: then new
-//! writes either have numbers that were not used, or do nothing, and are refused.
+//! The first number after a start is random. If a disk was rolled back, a boot epoch may recur: new writes then either
+//! have unused numbers, or are ignored and rejected.
 //!
-//! A node that starts again has forgotten what it had under way, so copies from its earlier starts do nothing once one from the new start was
-//! applied. What is known of a node that was removed is forgotten with the next change of the members. From then on copies of its writes do nothing.
+//! A restarted node has no writes in flight, so once a write of its new boot epoch is applied, older ones are ignored.
+//! A removed node's row is dropped at the next membership change, and its writes are ignored from then on.
 //!
-//! Clients that keep such numbers themselves are described in the Raft thesis, §6.3. Here a node does it for them.
+//! The Raft thesis (§6.3) describes clients that keep such numbers themselves. Here the node does so for them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,7 +33,7 @@ pub struct AppliedWrites {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct NodeWrites {
     boot_epoch: u64,
-    /// Numbers of writes that do nothing any more: rising, with a gap between each two ranges.
+    /// The write numbers to ignore, as ascending ranges that do not touch.
     done: Vec<Range<u64>>,
 }
 
@@ -43,7 +43,7 @@ impl NodeWrites {
         self.done.get(after).is_some_and(|range| range.contains(&number))
     }
 
-    /// Adds a range, and joins those that it touches.
+    /// Adds a range and merges it with those that it touches.
     fn add(&mut self, new: Range<u64>) {
         if new.is_empty() {
             return;
@@ -58,7 +58,7 @@ impl NodeWrites {
 }
 
 impl AppliedWrites {
-    /// Whether the write with this stamp is to be applied now. It counts as applied from then on. `is_member` says whether its node is one.
+    /// Whether to apply the write with this stamp; marks it as applied. `is_member` refers to the stamp's origin.
     pub fn begin(&mut self, stamp: &Stamp, is_member: bool) -> bool {
         if !is_member && !self.origins.contains_key(&stamp.origin) {
             return false;
@@ -78,19 +78,19 @@ impl AppliedWrites {
         true
     }
 
-    /// Forgets all other nodes.
+    /// Drops the rows of nodes that are not needed.
     pub fn retain(&mut self, is_needed: impl Fn(NodeId) -> bool) {
         self.origins.retain(|origin, _| is_needed(*origin));
     }
 
-    /// The rows that differ from those of `before`, encoded; `None` for one that is gone.
+    /// The encoded rows that differ from `before`; `None` for a deleted row.
     pub fn changes<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (NodeId, Option<Bytes>)> + 'a {
         let gone = before.origins.keys().filter(|id| !self.origins.contains_key(id)).map(|id| (*id, None));
         let changed = self.origins.iter().filter(|(id, origin)| before.origins.get(id) != Some(origin));
         changed.map(|(id, origin)| (*id, Some(origin.encode()))).chain(gone)
     }
 
-    /// Adds a row that [`AppliedWrites::changes`] gave; `None` if the bytes are none.
+    /// Adds a row from [`AppliedWrites::changes`]; `None` if the row is malformed.
     pub fn restore(&mut self, id: NodeId, row: &[u8]) -> Option<()> {
         self.origins.insert(id, NodeWrites::decode(row)?);
         Some(())
@@ -165,7 +165,7 @@ mod tests {
     }
 
     proptest! {
-        /// Beside a set of all numbers. Rows can be stored and read after every write.
+        /// Also checks that the rows can be stored and restored after every write.
         #[test]
         fn ranges_match_a_model_set_of_numbers(writes in vec((1..3_u64, 0..40_u64, 0..40_u64), 0..200)) {
             let (mut applied, mut stored) = (AppliedWrites::default(), AppliedWrites::default());
@@ -173,7 +173,8 @@ mod tests {
             for (origin, number, oldest) in writes {
                 let oldest = oldest.min(number);
                 let before = applied.clone();
-                prop_assert_eq!(applied.begin(&stamp(origin, 1, number, oldest), true), !done.contains(&(origin, number)));
+                let is_new = !done.contains(&(origin, number));
+                prop_assert_eq!(applied.begin(&stamp(origin, 1, number, oldest), true), is_new);
                 if applied != before {
                     done.extend((0..oldest).chain([number]).map(|number| (origin, number)));
                 }

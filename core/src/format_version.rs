@@ -1,8 +1,8 @@
-//! Files that a newer program has written.
+//! The error text for files in a newer format.
 
 use std::fmt::Display;
 
-/// What every decoder says of a file whose format is `found`, if this program knows the formats up to `known`.
+/// The error text of every decoder for a file in format `found`, if this binary supports formats up to `known`.
 pub fn newer_format(found: impl Display, known: impl Display) -> String {
     format!("written by a newer program: format {found}, this one knows {known}; start the newer program")
 }

@@ -8,8 +8,8 @@
 //! +---------+---------+--------+---------+-------+
 //! ```
 //!
-//! It is written once, after the log's first segment is durable and before the node sends anything. From then on
-//! a directory without a log is damaged, not empty.
+//! It is written once, after the log's first segment is durable and before the node sends anything. From then on a
+//! directory without a log is corrupt, not empty.
 
 use crate::format_version::newer_format;
 use crate::log::format::LogIdentity;
@@ -23,10 +23,10 @@ const VERSION: u32 = 1;
 /// Why an identity file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// Damaged, or not an identity file.
+    /// Corrupt, or not an identity file.
     #[error("the file is damaged or not an identity file")]
     Invalid,
-    /// Newer than this program.
+    /// Written by a newer version.
     #[error("{}", newer_format(.0, VERSION))]
     UnknownVersion(u32),
 }

@@ -1,10 +1,9 @@
-//! The pure half of Quorate: everything about a replicated state machine that can be decided without a clock, a
-//! thread, a file, a socket or a random number.
+//! The pure half of Quorate: the logic of a replicated state machine that needs no clock, thread, file, socket or
+//! random number.
 //!
-//! openraft does consensus itself. What every user of openraft has to get right around it is here, as functions from values
-//! to values: which bytes an entry becomes, in which order they reach the disk, what a directory found after a crash
-//! means, what peers say to each other, what a command does to the state. The half that performs these decisions is
-//! `quorate`; it performs them on tokio, files and TCP in production, and on simulated ones in the simulator.
+//! openraft implements consensus. This crate has the logic around it, as pure functions: the WAL format and write
+//! order, crash recovery, the peer protocol, and the state machine interface. The `quorate` crate performs the I/O: on
+//! tokio, files and TCP in production, and on simulated ones in the simulator.
 //!
 //! ```text
 //!              quorate: threads, files, sockets, timers (or simulated ones)
@@ -21,8 +20,8 @@
 //!
 //! # A state machine, without a cluster
 //!
-//! A machine is one function of a command and the state, and any map of byte strings can be the state. So a machine is
-//! tested without a cluster:
+//! A state machine is a function of a command and the state, and any ordered map of byte strings can be the state. So
+//! its tests need no cluster:
 //!
 //! ```
 //! use std::collections::BTreeMap;
@@ -30,7 +29,7 @@
 //! use bytes::Bytes;
 //! use quorate_core::{Context, LogId, StateMachine, StateMut};
 //!
-//! /// Every command is a name to greet; the answer is how often that has been done.
+//! /// Every command is a name to greet; the response counts the greetings.
 //! struct Greeter;
 //!
 //! impl StateMachine for Greeter {
@@ -48,16 +47,15 @@
 //!
 //! # What is absent
 //!
-//! No async, no thread, no I/O, no clock, no randomness, no iteration order that depends on hashing, no `unsafe`. Time and
-//! seeds are arguments. `clippy.toml` and a test enforce this. So every decision here can be tested by a call, fuzzed, and
-//! repeated from its inputs.
+//! No async, no threads, no I/O, no clock, no randomness, no hash-dependent iteration order, no `unsafe`. Time and
+//! seeds are arguments. `clippy.toml` and a test enforce this. So every decision can be unit-tested, fuzzed, and
+//! reproduced from its inputs.
 //!
 //! # Formats
 //!
-//! Everything durable and everything on the wire is drawn as byte boxes in the module that owns it ([`log`],
-//! [`snapshot`], [`store_file`], [`wire`], [`identity`]), has a version, and does not depend on openraft's
-//! structs. A decoder returns an error, or a value that keeps every promise of its type. Whatever the bytes, it does not panic,
-//! and it allocates at most a small multiple of their length.
+//! Every disk and wire format is versioned, independent of openraft's structs, and documented in the module that owns
+//! it ([`log`], [`snapshot`], [`store_file`], [`wire`], [`identity`]). A decoder returns an error, or a value that
+//! satisfies the invariants of its type. It never panics, and allocates at most a small multiple of its input.
 
 pub mod admission;
 pub mod bootstrap;
@@ -89,24 +87,24 @@ mod proto;
 mod types;
 mod value;
 
-// The words of Raft.
+// Raft's types.
 pub use types::{
     ClusterId, Command, Entry, FEATURE_LEVEL, LogId, Member, Membership, NodeId, Payload, Stamp, StoredMembership, Vote,
 };
 
-// What a user implements, and what `apply` is given.
+// The state machine interface.
 pub use machine::{Context, StateMachine, StateMut, StateRef, fenced};
 pub use value::{Layout, Value, ValueTail};
 
-// What reading a state costs.
+// Metering of reads.
 pub use metered::{MeteredState, Work};
 
-// What a node says about every member.
+// Member status.
 pub use classify::{MemberStatus, NodeStatus, Observation, classify};
 
-// To compare what replicas did.
+// Divergence detection.
 pub use digest::Digest;
 
-// The errors of decoders.
+// Decoding errors.
 pub use format_version::newer_format;
 pub use proto::DecodeError;

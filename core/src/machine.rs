@@ -1,8 +1,8 @@
 //! The state machine that a user implements.
 //!
-//! A state machine is a deterministic function from (state, command) to (new state, response). Its state lives in an
-//! ordered map of byte strings that Quorate keeps: in memory, on disk, in snapshots, identical on every replica. So a
-//! user writes only [`StateMachine::apply`]; durability, snapshots, catch-up and recovery come with the map.
+//! A state machine is a deterministic function from (state, command) to (new state, response). Its state is an ordered
+//! map of byte strings that Quorate stores and replicates. So a user writes only [`StateMachine::apply`]; durability,
+//! snapshots, catch-up and recovery come with the map.
 //!
 //! ```
 //! use bytes::Bytes;
@@ -38,8 +38,8 @@ pub trait StateRef {
     /// Calls `each` for the pairs from `from` to `to` in key order, until it returns `false`.
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool);
 
-    /// The same pairs in the opposite order: the last one first. The states of a node read no more of them than `each` takes; this default reads
-    /// all.
+    /// As [`range`](Self::range), in reverse order. A node reads only the pairs that `each` consumes; this default
+    /// implementation reads the whole range.
     fn range_back(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, each: &mut dyn FnMut(&Bytes, &Bytes) -> bool) {
         let mut pairs = Vec::new();
         self.range(from, to, &mut |key, value| {
@@ -59,7 +59,7 @@ pub trait StateRef {
         self.range(from, to, &mut |key, value| each(key, value.clone().into()));
     }
 
-    /// The number of keys from `from` to `to`. It visits them all, unless they are within a [counted prefix](Layout::counted).
+    /// The number of keys from `from` to `to`. Scans them, unless they are within a [counted prefix](Layout::counted).
     fn count(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> u64 {
         let mut count = 0;
         self.range_values(from, to, &mut |_, _| {
@@ -75,7 +75,7 @@ pub trait StateMut: StateRef {
     /// Sets `key` to `value`.
     fn put(&mut self, key: Bytes, value: Bytes);
 
-    /// As [`put`](Self::put). If the value is from this state, a node neither reads its tail nor stores that again.
+    /// As [`put`](Self::put). If the value is from this state, a node neither reads nor rewrites its tail.
     fn put_value(&mut self, key: Bytes, value: Value) {
         self.put(key, value.read().unwrap_or_default());
     }
@@ -83,8 +83,8 @@ pub trait StateMut: StateRef {
     /// Removes `key`, if it is there.
     fn delete(&mut self, key: &[u8]);
 
-    /// Says that this program cannot apply the command, for instance because a later version wrote it. Nothing that this `apply`
-    /// did takes effect. The node stops, and logs `why` and the entry. A newer program continues from that entry.
+    /// Reports that this binary cannot apply the command, for instance because a later version wrote it. This `apply`
+    /// has no effect. The node logs `why` and the entry, and stops. A newer binary resumes at that entry.
     fn fail(&mut self, why: String);
 }
 
@@ -119,26 +119,26 @@ impl StateMut for BTreeMap<Bytes, Bytes> {
     }
 }
 
-/// What `apply`, `next_deadline` and `on_deadline` are told. It is the same on every replica.
+/// The context of `apply`, `next_deadline` and `on_deadline`. It is the same on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Context {
-    /// The log id of the entry. No two entries have the same, until the cluster is [restored](Self::restores).
+    /// The log id of the entry. Unique until the cluster is [restored](Self::restores).
     pub log_id: LogId,
     /// The [version](StateMachine::version) of `apply` to use for this command.
     pub version: u32,
-    /// The clock of the cluster: how long it has been led. It never goes back and never jumps forward. It stands still while there is no
-    /// leader, and until every member runs a version of Quorate that has this clock. See [`cluster_time`](crate::cluster_time).
+    /// The [cluster time](crate::cluster_time): how long the cluster has had a leader. It is monotonic and never jumps.
+    /// It stops while there is no leader, and until every member runs a version that supports it.
     pub time: Duration,
-    /// How often the state went on in a new cluster: from a backup, or since one node was forced to go on alone. What the old cluster did last may be
-    /// missing then, and its log ids come again. Counted from [feature level](crate::FEATURE_LEVEL) 3 on.
+    /// How often the state moved to a new cluster, by a restore or `--force-new-cluster`. The old cluster's last writes
+    /// may then be lost, and its log ids recur. Counted from [feature level](crate::FEATURE_LEVEL) 3 on.
     pub restores: u64,
 }
 
-/// A log has fewer entries, and a cluster fewer terms, than two to the power of this.
+/// Log indexes and terms fit into this many bits.
 const NUMBER_BITS: u32 = 48;
 
-/// A number after so many [restores](Context::restores): greater than any before them.
+/// Combines `number` with the count of [restores](Context::restores), so that it exceeds all numbers from before them.
 pub fn fenced(restores: u64, number: u64) -> u64 {
     restores << NUMBER_BITS | number
 }
@@ -149,7 +149,8 @@ impl Context {
         Self { log_id, version: 0, time: Duration::ZERO, restores: 0 }
     }
 
-    /// A fencing token, or an id: greater than that of every entry before, also of those that a [restore](Self::restores) lost.
+    /// A fencing token or unique id: greater than that of every earlier entry, even one lost in a
+    /// [restore](Self::restores).
     ///
     /// ```
     /// use quorate_core::{Context, LogId};
@@ -162,7 +163,7 @@ impl Context {
         fenced(self.restores, self.log_id.index)
     }
 
-    /// The same context after so many restores.
+    /// The same context with another count of restores.
     #[must_use]
     pub fn after_restores(self, restores: u64) -> Self {
         Self { restores, ..self }
@@ -184,47 +185,48 @@ impl Context {
 /// A deterministic state machine.
 ///
 /// `apply` must be a pure function of its arguments: no clock, no randomness, no hash-map iteration order, no static
-/// that outlives it. Every replica runs it on the same commands in the same order and must reach the same state; the
-/// simulator checks that by comparing the replicas' states.
+/// state. Every replica runs it on the same commands in the same order and must reach the same state; the simulator
+/// checks this by comparing the replicas.
 pub trait StateMachine: Send + Sync + 'static {
     /// Applies one committed command and returns the response for the client that proposed it.
     ///
-    /// If a command makes no sense, return a response that says so: a committed entry cannot be refused any more.
+    /// For an invalid command, return an error response: a committed entry can no longer be rejected.
     ///
     /// # Panics
     /// Must not: a command that makes one replica panic makes all of them panic, and again after every restart.
     fn apply(&self, context: &Context, command: &Bytes, state: &mut dyn StateMut) -> Bytes;
 
-    /// The [time](Context::time) at which [`on_deadline`](Self::on_deadline) is to be called; `None` if the state waits for nothing.
+    /// The [time](Context::time) at which to call [`on_deadline`](Self::on_deadline); `None` if no deadline is pending.
     ///
-    /// It is called often, so make it fast: read only one key, say the first of a table that is sorted by time. If a new version adds deadlines,
-    /// return `None` while [`Context::version`] is lower.
+    /// It is called often, so read only one key, such as the first of a table sorted by time. If a new version adds
+    /// deadlines, return `None` while [`Context::version`] is lower.
     fn next_deadline(&self, context: &Context, state: &dyn StateRef) -> Option<Duration> {
         let _ = (context, state);
         None
     }
 
-    /// Does what is due at [`Context::time`]: say, deletes what has expired.
+    /// Does the work that is due at [`Context::time`], such as deleting expired keys.
     ///
-    /// It is called on every replica at the same entry of the log, within about two heartbeats after [`next_deadline`](Self::next_deadline) if a
-    /// quorum answers quickly and the disk keeps up. A command can come in between, so `apply` must compare times itself. If the next deadline has passed afterwards, it
-    /// is called again: so it can remove a few things in each call. It may also be called when nothing is due. The rules for `apply` hold here, too.
+    /// Every replica calls it at the same log entry, about two heartbeats after [`next_deadline`](Self::next_deadline)
+    /// if the quorum and the disk keep up. A command can come first, so `apply` must check expiry itself. It is called
+    /// again while a deadline is overdue, so it can work in small batches. It may also be called when nothing is due.
+    /// The rules for `apply` hold here, too.
     fn on_deadline(&self, context: &Context, state: &mut dyn StateMut) {
         let _ = (context, state);
     }
 
-    /// The newest version of [`apply`](Self::apply) that this program has, from 0. Raise it by one with every change of what
-    /// `apply` does, and keep the old behaviour for commands whose [`Context::version`] is less.
+    /// The newest version of [`apply`](Self::apply) in this binary, from 0. Increment it with every change of
+    /// behaviour, and keep the old behaviour for commands with a lower [`Context::version`].
     ///
-    /// Programs are upgraded one node at a time, and a node that restarts applies old entries again. So no entry is applied with a
-    /// version that some member does not have yet. When the last member runs the new program, the cluster writes that into
-    /// its log, and from that entry on every replica applies the new version. The cluster never goes back to an older version: a
-    /// node whose program lacks the current one is refused.
+    /// Nodes are upgraded one at a time, and a restarted node replays old entries. So no entry is applied with a
+    /// version that some member lacks. When the last member is upgraded, the cluster records that in its log, and every
+    /// replica applies the new version from that entry on. The version never decreases: a node whose binary lacks the
+    /// current one is rejected.
     fn version(&self) -> u32 {
         0
     }
 
-    /// Hints that make a large state faster. A node asks once, when it starts.
+    /// Hints that make a large state faster. A node reads them once, at startup.
     fn layout(&self) -> Layout {
         Layout::default()
     }

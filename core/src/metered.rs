@@ -1,4 +1,4 @@
-//! What it costs to read a state, in units that are the same on every replica.
+//! Deterministic metering of reads, in rows and bytes: the basis of work budgets.
 
 use std::cell::Cell;
 use std::fmt;
@@ -9,13 +9,13 @@ use bytes::Bytes;
 use crate::machine::StateRef;
 use crate::value::Value;
 
-/// What [`MeteredState`] charges for a count, whatever its result is.
+/// The fixed cost of [`StateRef::count`].
 const COUNT: Work = Work::rows(32);
 
 /// An amount of work on a state, or a limit for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Work {
-    /// Rows that were visited. A look-up that finds nothing counts as one.
+    /// Rows visited. A lookup that finds nothing counts as one.
     pub rows: u64,
     /// The lengths of their keys and values.
     pub bytes: u64,
@@ -25,17 +25,17 @@ impl Work {
     /// No limit.
     pub const UNLIMITED: Self = Self { rows: u64::MAX, bytes: u64::MAX };
 
-    /// So many rows without their bytes.
+    /// `rows` rows and no bytes.
     pub const fn rows(rows: u64) -> Self {
         Self { rows, bytes: 0 }
     }
 
-    /// One row with so many bytes.
+    /// One row of `bytes` bytes.
     pub const fn row(bytes: usize) -> Self {
         Self { rows: 1, bytes: bytes as u64 }
     }
 
-    /// Whether it has more rows or more bytes than `limit`.
+    /// Whether the rows or the bytes exceed `limit`.
     pub const fn exceeds(self, limit: Self) -> bool {
         self.rows > limit.rows || self.bytes > limit.bytes
     }
@@ -53,12 +53,12 @@ impl fmt::Display for Work {
     }
 }
 
-/// A state that counts the [`Work`] of its readers, and looks empty once that exceeds a limit.
+/// A state that counts the [`Work`] of its readers, and appears empty once that exceeds a limit.
 ///
 /// A value counts with its whole length, even if it is not read. [`StateRef::count`] counts as 32 rows: use it only on
 /// [counted prefixes](crate::Layout::counted).
 ///
-/// The work depends only on the contents of the state. So `apply` can use it to refuse a command that would keep all others waiting:
+/// The work depends only on the state's contents, so `apply` can use it to reject an overly expensive command:
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -85,12 +85,12 @@ pub struct MeteredState<'a, S: ?Sized> {
 }
 
 impl<'a, S: ?Sized> MeteredState<'a, S> {
-    /// Lets readers of `state` do so much work.
+    /// Meters reads of `state` against `limit`.
     pub fn new(state: &'a S, limit: Work) -> Self {
         Self { state, limit, used: Cell::default() }
     }
 
-    /// Counts other work against the same limit. Returns whether it is within the limit.
+    /// Charges other work against the same limit. Returns whether the total is within the limit.
     pub fn charge(&self, work: Work) -> bool {
         let mut used = self.used.get();
         used += work;

@@ -1,36 +1,36 @@
-//! One process of a node: what it says of itself in every handshake, and what its node has promised by then.
+//! The identity of one process of a node, sent in every handshake, and the node's durable promises.
 //!
-//! [`copied_disk`](crate::copied_disk) judges whether the two fit together.
+//! [`copied_disk`](crate::copied_disk) checks that the two are consistent.
 
 use crate::types::LogId;
 
-/// What a process that runs a node says of itself.
+/// Identifies one process of a node, and the state that it started with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Process {
     /// Counts the starts on this data directory, this one included.
     pub boot_epoch: u64,
-    /// Random, drawn at the start: tells processes on copies of one data directory apart. Zero means that the process has
-    /// not opened its log: it takes no part in consensus, and only asks for a snapshot.
+    /// Random per start, to distinguish processes on copies of one data directory. Zero means that the process has not
+    /// opened its log: it takes no part in consensus, and only requests a snapshot.
     pub run: u64,
-    /// The term of the vote that it started with.
+    /// The term of the stored vote at startup.
     pub term: u64,
-    /// The last entry that it started with, in the log or in a snapshot.
+    /// The last entry at startup, in the log or in a snapshot.
     pub last: Option<LogId>,
 }
 
-/// What a peer has promised. It keeps these promises through every restart, unless its disk was replaced by an older copy.
+/// The state that a peer retains across restarts, unless its disk was replaced by an older copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Promises {
-    /// The newest term in which it has voted or followed a leader.
+    /// The newest term in which the peer has voted or followed a leader.
     pub term: u64,
-    /// The last committed entry that is durable on it.
+    /// The peer's last durable committed entry.
     pub committed: Option<LogId>,
-    /// The last entry that it has acknowledged to the leader of a term, and that term.
+    /// A term, and the last entry that the peer acknowledged to its leader.
     pub acknowledged: Option<(u64, LogId)>,
 }
 
 impl Promises {
-    /// Both these promises and `others`.
+    /// The union of these promises and `others`.
     pub fn with(self, others: Self) -> Self {
         Self {
             term: self.term.max(others.term),
@@ -39,7 +39,7 @@ impl Promises {
         }
     }
 
-    /// Which promise `process` did not have on its disk when it started, in words; `None` if it had all of them.
+    /// Describes a promise that the disk of `process` lacked at startup; `None` if it had all.
     pub(crate) fn broken_by(&self, process: &Process) -> Option<String> {
         let had = || process.last.map_or_else(|| "no entry".to_owned(), |last| format!("entry {last}"));
         let acknowledged = self.acknowledged.filter(|(term, _)| *term == process.term).map(|(_, last)| last);

@@ -1,8 +1,8 @@
-//! The encoding of Raft's types, on disk and on the wire: protocol buffers with explicit tags, and entries of the log.
+//! The disk and wire encoding of Raft's types: protobuf messages with explicit tags, and log entries.
 //!
-//! What a decoder returns keeps every promise of its type; input that breaks one is an error. A decoder never
-//! panics, and allocates at most a small multiple of its input, whatever the bytes. Command bytes are slices of
-//! the input, not copies. Unknown fields are skipped, so that a later version may add some.
+//! A decoder returns an error for input that breaks an invariant of the type. It never panics, and allocates at most a
+//! small multiple of its input. Command bytes are slices of the input, not copies. Unknown fields are skipped, so that
+//! a later version may add some.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +17,13 @@ pub const MEMBERSHIP_BYTES_MAX: usize = 256 * 1024;
 /// Why bytes cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// They are not a protocol buffer of the expected message.
+    /// The bytes are not the expected protobuf message.
     #[error("malformed message: {0}")]
     Malformed(String),
-    /// A field that must be there is not.
+    /// A required field is missing.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// The fields are there, but contradict each other or a rule of the type.
+    /// The fields contradict each other or an invariant of the type.
     #[error("invalid {what}: {why}")]
     Invalid {
         /// What was decoded.
@@ -138,7 +138,7 @@ struct MembershipProto {
 struct StoredMembershipProto {
     #[prost(message, optional, tag = "1")]
     log_id: Option<LogIdProto>,
-    /// A `MembershipProto`, checked for its size before it is taken apart.
+    /// A `MembershipProto`, whose size is checked before it is decoded.
     #[prost(bytes = "bytes", optional, tag = "2")]
     membership: Option<Bytes>,
 }
@@ -206,7 +206,7 @@ pub(crate) fn decode_stored_membership(bytes: Bytes) -> Result<StoredMembership,
 pub(crate) const ENTRY_HEAD_BYTES: usize = 17;
 /// The length in bytes of a stamp: origin u64 | boot epoch u64 | number u64 | oldest u64.
 const STAMP_BYTES: usize = 32;
-/// The length in bytes of the time that a leader had led: nanoseconds u64.
+/// The length in bytes of a command's leader time: nanoseconds u64.
 const TIME_BYTES: usize = 8;
 
 const BLANK: u8 = 0;
@@ -223,8 +223,8 @@ pub(crate) fn command_len(command: &Command) -> usize {
     stamp + command.led_ns.map_or(0, |_| TIME_BYTES) + command.bytes.len()
 }
 
-/// Appends the encoded entry, which is the same on disk and on the wire, except its command's bytes. Those come last and are
-/// returned, so that a writer that can send slices need not copy them.
+/// Appends the encoded entry, identical on disk and on the wire, without its command's bytes. Those come last and are
+/// returned, so that a vectored writer need not copy them.
 pub(crate) fn encode_entry_head<'a>(entry: &'a Entry, out: &mut Vec<u8>) -> Option<&'a Bytes> {
     out.extend_from_slice(&entry.log_id.term.to_le_bytes());
     out.extend_from_slice(&entry.log_id.index.to_le_bytes());

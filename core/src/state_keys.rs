@@ -1,8 +1,8 @@
-//! The keys of the state machine, and those of Quorate itself, in one ordered map.
+//! The store's key space: the state machine's keys and Quorate's internal keys, in one ordered map.
 //!
-//! What Quorate keeps for every state machine lies beside the machine's own pairs. So it is in every commit, snapshot and backup. Its keys
-//! begin with `ff 00`, and the machine never sees them. A machine's own key that begins with `ff` is stored with `01` after that byte: this
-//! keeps the order, and leaves room. All other keys are stored as they are.
+//! Internal keys are stored with the machine's pairs, so they are in every commit, snapshot and backup. They start with
+//! `ff 00` and are hidden from the machine. A machine key that starts with `ff` is escaped with `01` after that byte,
+//! which preserves the order. All other keys are stored unchanged.
 
 use std::borrow::Cow;
 use std::ops::{Bound, Range};
@@ -20,10 +20,10 @@ const RESERVED: u8 = 0xff;
 const QUORATE: u8 = 0x00;
 const MACHINE: u8 = 0x01;
 
-/// All keys of Quorate itself.
+/// The range of internal keys.
 pub const INTERNAL_KEYS: Range<[u8; 2]> = [RESERVED, QUORATE]..[RESERVED, MACHINE];
 
-/// The beginning of the keys of [applied writes](crate::exactly_once).
+/// The key prefix of [applied writes](crate::exactly_once).
 const WRITES: [u8; 3] = [RESERVED, QUORATE, b'w'];
 /// The first key after them.
 const AFTER_WRITES: [u8; 3] = [RESERVED, QUORATE, b'w' + 1];
@@ -34,7 +34,7 @@ pub const TIME: [u8; 3] = [RESERVED, QUORATE, b't'];
 /// The key of the number of [restores](crate::Context::restores).
 pub const RESTORES: [u8; 3] = [RESERVED, QUORATE, b'r'];
 
-/// A key of the state machine, as it is stored.
+/// The stored form of a state machine key.
 pub fn stored(key: &[u8]) -> Cow<'_, [u8]> {
     match key {
         [RESERVED, rest @ ..] => [&[RESERVED, MACHINE], rest].concat().into(),
@@ -42,12 +42,12 @@ pub fn stored(key: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// The same for an end of a range.
+/// The stored form of a range bound.
 pub fn stored_bound(bound: Bound<&[u8]>) -> Bound<Cow<'_, [u8]>> {
     bound.map(stored)
 }
 
-/// A stored key, as the state machine knows it; `None` for one of Quorate's own.
+/// The inverse of [`stored`]; `None` for an internal key.
 pub fn machine_key(key: &[u8]) -> Option<Cow<'_, [u8]>> {
     match key {
         [RESERVED, MACHINE, rest @ ..] => Some([&[RESERVED], rest].concat().into()),
@@ -60,17 +60,17 @@ pub fn is_machine_key(key: &[u8]) -> bool {
     !matches!(key, [RESERVED, second, ..] if *second != MACHINE)
 }
 
-/// The key of what is known of a node's writes.
+/// The key of a node's applied writes.
 pub fn of_writes(origin: NodeId) -> Bytes {
     [&WRITES[..], &origin.0.to_be_bytes()].concat().into()
 }
 
-/// All of these keys.
+/// The key range of all nodes' applied writes.
 pub fn all_writes() -> (Bound<&'static [u8]>, Bound<&'static [u8]>) {
     (Bound::Included(&WRITES), Bound::Excluded(&AFTER_WRITES))
 }
 
-/// The node that one of these keys is of.
+/// The inverse of [`of_writes`]; `None` for any other key.
 pub fn origin(key: &[u8]) -> Option<NodeId> {
     let id = key.strip_prefix(&WRITES[..])?.try_into().ok()?;
     Some(NodeId(u64::from_be_bytes(id)))

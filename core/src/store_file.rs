@@ -1,4 +1,4 @@
-//! The bytes of a store's files: `CURRENT`, which says which store file is in use, and a store file's checksummed blocks.
+//! The store's file formats: `CURRENT`, which names the store file in use, and a store file's checksummed blocks.
 //!
 //! ```text
 //! CURRENT      0        4         6      8            16       20
@@ -7,7 +7,7 @@
 //!              +--------+---------+------+------------+--------+
 //! ```
 //!
-//! The database in a store file sees an array of 4 KiB blocks, numbered from 0. In the file they lie as follows:
+//! The database in a store file sees an array of 4 KiB blocks, numbered from 0. Their layout in the file:
 //!
 //! ```text
 //! offset 0        8 KiB     16 KiB    20 KiB                          16 KiB + 1025 × 4 KiB
@@ -22,9 +22,9 @@
 //!              | "QBLK" | version | 0    | generation | sequence | length | crc32c | 0    | block 0  |
 //!              +--------+---------+------+------------+----------+--------+--------+------+----------+
 //! generation   of the store file, as in its name
-//! sequence     rises with every change of the header; the valid copy with the higher one counts
+//! sequence     increases with every change of the header; the valid copy with the higher one wins
 //! length       what the database sees as the file's length, in bytes
-//! crc32c       u32, over bytes 0..32 and block 0; the same in every version, so that damage is not taken for a later one
+//! crc32c       u32, over bytes 0..32 and block 0; fixed across versions, to tell corruption from a newer format
 //!
 //! sums         1024 × u32: crc32c over generation (u64), block number (u64) and content; 0 where nothing was written,
 //!              1 where the crc is 0
@@ -44,7 +44,7 @@ pub const HEADER_BYTES: usize = 2 * BLOCK_BYTES;
 pub const GROUP_BLOCKS: u64 = BLOCK / 4;
 /// Length of `CURRENT` in bytes.
 pub const CURRENT_BYTES: usize = 20;
-/// The format version of `CURRENT` and of store files, and the first of the database in them: see [`store_index`](crate::store_index).
+/// The format version of `CURRENT` and of store files. [`store_index`](crate::store_index) versions the rows in them.
 pub const FORMAT_VERSION: u16 = 1;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
@@ -55,10 +55,10 @@ const CURRENT_MAGIC: [u8; 4] = *b"QCUR";
 /// Why the bytes of a file cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreFileError {
-    /// The bytes are not what was written.
+    /// The bytes are corrupt.
     #[error("its bytes are not what was written")]
     Damaged,
-    /// A later version of this program wrote them.
+    /// Written by a newer version.
     #[error("{}", newer_format(.0, FORMAT_VERSION))]
     UnknownVersion(u16),
 }
@@ -66,7 +66,7 @@ pub enum StoreFileError {
 /// The header of a store file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Rises with every change.
+    /// Increases with every change.
     pub sequence: u64,
     /// What the database sees as the file's length, in bytes.
     pub len: u64,
@@ -74,14 +74,14 @@ pub struct Header {
     pub block: Box<[u8]>,
 }
 
-/// What the two copies of a header say together.
+/// The result of reading both header copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Headers {
-    /// The one that counts.
+    /// The newest valid copy.
     pub newest: Header,
-    /// The name of the copy that is unreadable, if one is.
+    /// The name of the unreadable copy, if any.
     pub unreadable: Option<&'static str>,
-    /// Whether copy A is older than copy B. Copy A is written first, so no crash causes this: the disk has lost a write.
+    /// Whether copy A is older than copy B. A is written first, so this means a lost write, not a crash.
     pub lost_a: bool,
 }
 
@@ -122,7 +122,7 @@ impl Header {
 /// Reads both copies of the header from the first `2 *` [`HEADER_BYTES`] of a file.
 ///
 /// # Errors
-/// Neither copy is what was written for this generation.
+/// Neither copy is valid for this generation.
 pub fn decode_headers(bytes: &[u8], generation: u64) -> Result<Headers, StoreFileError> {
     let copy = |n: usize| bytes.get(n * HEADER_BYTES..(n + 1) * HEADER_BYTES).unwrap_or_default();
     match (Header::decode(copy(0), generation), Header::decode(copy(1), generation)) {
@@ -137,7 +137,7 @@ pub fn decode_headers(bytes: &[u8], generation: u64) -> Result<Headers, StoreFil
     }
 }
 
-/// Whether the checksum of a copy of the header is right, whatever its version.
+/// Whether a header copy has a valid checksum, whatever its version.
 fn has_valid_crc(copy: &[u8]) -> bool {
     let (head, block) = copy.split_at(BLOCK_BYTES);
     crc32c::crc32c_append(crc32c::crc32c(&head[..32]), block).to_le_bytes() == head[32..36]
@@ -157,7 +157,7 @@ pub fn encode_current(generation: u64) -> Vec<u8> {
 /// The generation of the store file in use, from the content of `CURRENT`.
 ///
 /// # Errors
-/// The bytes are not what [`encode_current`] made.
+/// The bytes are corrupt or have an unknown version.
 pub fn decode_current(bytes: &[u8]) -> Result<u64, StoreFileError> {
     if let Some(generation) = u64_at(bytes, 8).filter(|generation| bytes == encode_current(*generation)) {
         return Ok(generation);
@@ -202,8 +202,8 @@ pub fn block_at(block: u64) -> u64 {
     }
 }
 
-/// Splits `bytes` bytes from the start of `block` into runs that are contiguous in the file. Returns the first block of each
-/// run, and the run's part of the bytes. Block 0 is a run of its own.
+/// Splits `bytes` bytes from the start of `block` into runs that are contiguous in the file. Returns each run's first
+/// block and byte range. Block 0 is a run of its own.
 pub fn runs(mut block: u64, bytes: u64) -> impl Iterator<Item = (u64, Range<usize>)> {
     let mut at = 0;
     std::iter::from_fn(move || {

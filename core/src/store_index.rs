@@ -1,4 +1,5 @@
-//! The bytes of store format 2: rows of the index that refer to value files. [`store_file`](crate::store_file) has the file that holds the index.
+//! Store format 2, with key-value separation: index rows that refer to value files. [`store_file`](crate::store_file)
+//! describes the file that holds the index.
 //!
 //! ```text
 //! row        0 | value
@@ -6,9 +7,9 @@
 //! usage      bytes of all keys and rows u64 | for each value file, in ascending order: file u64 | live bytes u64
 //! ```
 //!
-//! A value file is named `values-<generation>-<number>`, and `file` has those two in its high and its low half. It holds tails one after the
-//! other, without framing. The row has the checksum, so a lost or misdirected write is found like any other damage. The live bytes of a file are
-//! the sum of the lengths in all rows that refer to it. All integers are little-endian.
+//! A value file is named `values-<generation>-<number>`; these are the high and low halves of `file`. It holds
+//! concatenated tails without framing. The checksum is in the row, so lost and misdirected writes are detected. A
+//! file's live bytes are the sum of the lengths in all rows that refer to it. All integers are little-endian.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub const FORMAT_VERSION: u16 = 2;
 const INLINE: u8 = 0;
 const WITH_TAIL: u8 = 1;
 
-/// Names a value file.
+/// The id of a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileId(u64);
 
@@ -30,18 +31,18 @@ impl FileId {
         Self(generation << 32 | 1)
     }
 
-    /// The file that it creates after this one.
+    /// The id of the next file.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.wrapping_add(1))
     }
 
-    /// The generation of the index that created it. Later generations may refer to it, too.
+    /// The generation of the index that created the file. Later generations may refer to it, too.
     pub fn generation(self) -> u64 {
         self.0 >> 32
     }
 
-    /// Its file name.
+    /// The file name.
     pub fn name(self) -> String {
         format!("values-{}-{}", self.generation(), self.0 as u32)
     }
@@ -54,10 +55,10 @@ impl FileId {
     }
 }
 
-/// Where a tail is.
+/// The location of a tail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// In which file.
+    /// The value file.
     pub file: FileId,
     /// In bytes.
     pub offset: u32,
@@ -67,17 +68,17 @@ pub struct Extent {
     pub crc: u32,
 }
 
-/// What the index has for a key.
+/// The index row of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredRow<'a> {
     /// The start of the value; all of it if there is no tail.
     pub head: &'a [u8],
-    /// The rest.
+    /// The location of the rest of the value.
     pub tail: Option<Extent>,
 }
 
 impl<'a> StoredRow<'a> {
-    /// Appends its bytes.
+    /// Appends the encoded row.
     pub fn encode(&self, to: &mut Vec<u8>) {
         to.put_u8(if self.tail.is_some() { WITH_TAIL } else { INLINE });
         if let Some(Extent { file, offset, len, crc }) = self.tail {
@@ -103,7 +104,7 @@ impl<'a> StoredRow<'a> {
     }
 }
 
-/// How much of its files a store uses.
+/// The space in use in a store's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileUsage {
     /// The lengths of all keys and rows.
@@ -113,7 +114,7 @@ pub struct FileUsage {
 }
 
 impl FileUsage {
-    /// Its bytes.
+    /// Encodes the usage.
     pub fn encode(&self) -> Vec<u8> {
         let files = self.live_bytes.iter().flat_map(|(file, live)| [file.0, *live]);
         [self.index_bytes].into_iter().chain(files).flat_map(u64::to_le_bytes).collect()

@@ -1,5 +1,4 @@
-//! Raft's terms as Quorate's own types. None of them is an openraft struct, so the formats on disk and on the wire do not
-//! change when openraft does.
+//! Raft's basic types. They are independent of openraft's, so the disk and wire formats do not change with openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,8 +6,8 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
-/// The identity of one member: random, made once per data directory, never derived from a name or an address and
-/// never used again. Shown as 16 hexadecimal digits, for debugging too.
+/// The identity of one member: random, generated once per data directory, independent of name and address, and never
+/// reused. `Display` and `Debug` show 16 hexadecimal digits.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -101,24 +100,24 @@ impl fmt::Display for Vote {
     }
 }
 
-/// What the membership records about one member: a name for people, and where to reach it.
+/// A member's record in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
-    /// Its name, for people. It is no identity: a wiped node comes back with the same name and another [`NodeId`].
+    /// A human-readable name, not an identity: a wiped node returns with the same name and another [`NodeId`].
     pub name: String,
     /// `host:port` addresses that peers may dial, in order of preference.
     pub peer_addrs: Vec<String>,
     /// `host:port` addresses of the REST API, in order of preference.
     pub api_addrs: Vec<String>,
-    /// Whether it stays a learner even when it has caught up.
+    /// Whether the member stays a learner after it has caught up.
     pub stays_learner: bool,
-    /// Whether it keeps everything in memory. Its data is then lost when its process ends, and another member may replace it.
+    /// Whether the member keeps everything in memory. Its data is lost on exit, and another member may replace it.
     pub in_memory: bool,
-    /// The voter that it replaces once it has caught up. Ignored if that member is no voter any more.
+    /// The voter that this member replaces once it has caught up. Ignored if that node is no longer a voter.
     pub replaces: Option<NodeId>,
-    /// The newest version of the state machine that its program has: see [`StateMachine::version`](crate::StateMachine::version).
+    /// The newest [state machine version](crate::StateMachine::version) that the member's binary supports.
     pub machine_version: u32,
-    /// What its program knows of Quorate's own features: see [`FEATURE_LEVEL`].
+    /// The [`FEATURE_LEVEL`] of the member's binary.
     pub feature_level: u32,
 }
 
@@ -139,18 +138,17 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// The newest version of the state machine that all members have.
+    /// The newest state machine version that all members support.
     pub fn machine_version(&self) -> u32 {
         self.members.values().map(|member| member.machine_version).min().unwrap_or(0)
     }
 
-    /// The highest feature level that all members know: see [`FEATURE_LEVEL`].
+    /// The highest feature level that all members support: see [`FEATURE_LEVEL`].
     pub fn feature_level(&self) -> u32 {
         self.members.values().map(|member| member.feature_level).min().unwrap_or(0)
     }
 
-    /// Whether a cluster with this membership can get to the `next` one: from every configuration to another one there is a joint one in between.
-    /// If it cannot, a node was forced to go on without the others.
+    /// Whether `next` can follow this membership through joint consensus. If not, a new cluster was forced.
     pub fn leads_to(&self, next: &Self) -> bool {
         self.configs.is_empty() || self.configs.iter().any(|config| next.configs.contains(config))
     }
@@ -180,8 +178,8 @@ pub struct StoredMembership {
     pub membership: Membership,
 }
 
-/// What this program knows. Programs are upgraded one node at a time, so a cluster uses a new kind of log entry only when every member knows it.
-/// Its level never falls: a node that knows less is refused.
+/// The feature level of this binary. During a rolling upgrade, a cluster uses a new kind of log entry only once every
+/// member supports it. The cluster's level never decreases: a node with a lower level is rejected.
 ///
 /// | level | what it adds |
 /// |---|---|
@@ -191,35 +189,35 @@ pub struct StoredMembership {
 /// | 4 | [store format 2](crate::store_index), to which each node converts its own store |
 pub const FEATURE_LEVEL: u32 = 4;
 
-/// Says which write of a client a command is: see [`exactly_once`](crate::exactly_once).
+/// Identifies a client's write, for deduplication: see [`exactly_once`](crate::exactly_once).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
-    /// The node that took the write from its client.
+    /// The node that received the write from the client.
     pub origin: NodeId,
     /// Counts the starts of that node.
     pub boot_epoch: u64,
     /// The number of the write since that start. The first one is random.
     pub number: u64,
-    /// The oldest write of the node that was under way when this one was taken.
+    /// The number of the node's oldest write in flight when this one arrived.
     pub oldest: u64,
 }
 
 /// A command for the state machine.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Command {
-    /// Which write it is; none in a cluster that still has a member that does not know stamps.
+    /// The write's identity; `None` while some member does not support stamps.
     pub stamp: Option<Stamp>,
-    /// How long its leader had led when it proposed the command, in nanoseconds: see [`cluster_time`](crate::cluster_time). None in a cluster
-    /// that still has a member that does not know the time.
+    /// The leader's time in office at the proposal, in nanoseconds: see [`cluster_time`](crate::cluster_time). `None`
+    /// while some member does not support cluster time.
     pub led_ns: Option<u64>,
-    /// Whether no client asked for it: it only brings the time, and the state waits for that.
+    /// Whether the command is a tick, which the leader proposes only to advance the cluster time.
     pub is_tick: bool,
     /// Encoded once, where it was proposed.
     pub bytes: Bytes,
 }
 
 impl Command {
-    /// A command that only brings the time.
+    /// A command that only advances the cluster time.
     pub fn tick() -> Self {
         Self { is_tick: true, ..Self::default() }
     }
@@ -260,9 +258,9 @@ pub enum Payload {
 /// One log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its id.
+    /// The entry's id.
     pub log_id: LogId,
-    /// Its content.
+    /// The entry's content.
     pub payload: Payload,
 }
 

@@ -1,7 +1,7 @@
-//! Values that are read only when their bytes are needed.
+//! Lazily loaded values, for key-value separation.
 //!
-//! A node stores a large value in two parts: a short *head* in its index, next to the key, and the *tail* in a value file. Code that needs only the
-//! length or the head reads no tail, and a row that gets another row's tail shares it.
+//! A node stores a large value in two parts: a short *head* in the index, next to the key, and the *tail* in a value
+//! file. Reading the length or the head does not load the tail, and rows can share a tail.
 
 use std::any::Any;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::crc;
 
 /// A byte string of the state that may still be on the disk. Cheap to clone.
 ///
-/// Its methods have the same results on every replica, wherever the bytes are. Only their cost differs: see [`Layout`].
+/// Its methods return the same results on every replica. Only their cost depends on the [`Layout`].
 ///
 /// ```
 /// use std::collections::BTreeMap;
@@ -39,9 +39,9 @@ pub struct Value {
 /// The end of a [`Value`], as a store holds it.
 #[doc(hidden)]
 pub trait ValueTail: Any + Send + Sync {
-    /// Its length.
+    /// The length in bytes.
     fn size(&self) -> usize;
-    /// Its CRC-32C.
+    /// The CRC-32C of the bytes.
     fn crc(&self) -> u32;
     /// `None` if the store has failed.
     fn read(&self) -> Option<Bytes>;
@@ -51,21 +51,21 @@ pub trait ValueTail: Any + Send + Sync {
     }
 }
 
-/// One of so many values is probed to find out whether they are cached.
+/// One in this many values is probed to find out whether the values are cached.
 const PROBE_EVERY: usize = 16;
 
 impl Value {
-    /// Its length in bytes.
+    /// The length in bytes.
     pub fn len(&self) -> usize {
         self.head.len() + self.tail.as_ref().map_or(0, |tail| tail.size())
     }
 
-    /// Whether it has no bytes.
+    /// Whether the value has no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// All its bytes. `None` if the disk cannot be read: the node then discards the result of the `apply` or the query, and stops.
+    /// The whole value. `None` on a disk error: the node then discards the result of the `apply` or query, and stops.
     pub fn read(&self) -> Option<Bytes> {
         match &self.tail {
             None => Some(self.head.clone()),
@@ -74,7 +74,7 @@ impl Value {
         }
     }
 
-    /// Has the disk begin to read values that are about to be [read](Self::read). It reads many at once far faster than one after the other.
+    /// Starts readahead of values that are about to be [read](Self::read). Parallel reads are far faster than serial.
     pub fn prefetch<'a>(values: impl Iterator<Item = &'a Self> + Clone) {
         let tails = values.filter_map(|value| value.tail.as_deref());
         if tails.clone().skip(1).step_by(PROBE_EVERY).any(ValueTail::prefetch) {
@@ -82,7 +82,7 @@ impl Value {
         }
     }
 
-    /// Removes the first `len` bytes and returns them; `None` if it is shorter, or cannot be [read](Self::read).
+    /// Removes and returns the first `len` bytes; `None` if the value is shorter or cannot be [read](Self::read).
     pub fn split_to(&mut self, len: usize) -> Option<Bytes> {
         self.load(len)?;
         Some(self.head.split_to(len))
@@ -102,7 +102,7 @@ impl Value {
         Self { head: [prefix, &self.head].concat().into(), tail: self.tail.clone() }
     }
 
-    /// Makes the head at least so long.
+    /// Makes the head at least `len` bytes long.
     fn load(&mut self, len: usize) -> Option<()> {
         if len > self.head.len() {
             *self = (len <= self.len()).then(|| self.read())??.into();
@@ -110,7 +110,7 @@ impl Value {
         Some(())
     }
 
-    /// Continues a CRC-32C over all its bytes, without reading the tail.
+    /// Continues a CRC-32C over the whole value, without reading the tail.
     pub(crate) fn crc_after(&self, before: u32) -> u32 {
         let head = crc32c::crc32c_append(before, &self.head);
         self.tail.as_ref().map_or(head, |tail| crc::combine(head, tail.crc(), tail.size()))
@@ -153,15 +153,16 @@ impl fmt::Debug for Value {
     }
 }
 
-/// How a [state machine](crate::StateMachine::layout) uses its rows. It changes what operations cost and never their results, so it may differ
-/// between replicas and between releases.
+/// Storage hints of a [state machine](crate::StateMachine::layout). They affect cost but never results, so they may
+/// differ between replicas and between releases.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Layout {
-    /// How many bytes at the start of a large value are kept with its key. [`Value::split_to`] and [`Value::take`] get these without reading the rest.
+    /// How many leading bytes of a large value are stored with its key. [`Value::split_to`] and [`Value::take`] return
+    /// these without reading the rest.
     pub head_len: fn(key: &[u8], value: &Bytes) -> usize,
-    /// Within each of these key prefixes, [`StateRef::count`](crate::StateRef::count) does not visit the rows that it counts. In exchange, every
-    /// put and delete there looks its key up.
+    /// Key prefixes within which [`StateRef::count`](crate::StateRef::count) needs no scan. In exchange, every put and
+    /// delete there does a lookup.
     pub counted: &'static [&'static [u8]],
 }
 

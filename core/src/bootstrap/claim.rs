@@ -1,24 +1,24 @@
-//! What a node keeps of a cluster whose lost member it seems to be: see [`predecessor`](crate::predecessor).
+//! Persistent state of a node that may replace a lost member of a cluster: see [`predecessor`](crate::predecessor).
 
 use prost::Message;
 
 use crate::types::ClusterId;
 
-/// A node that has run alone for so many hours is in use, whoever comes back. Members that were down together are back sooner.
+/// After this many hours a single node counts as in use. Members that were down together return sooner.
 const DOUBT_HOURS_MAX: u32 = 12;
-/// At most so many addresses are kept, unless a member names more.
+/// The most addresses that are stored, unless one member reports more.
 const ADDRS_MAX: usize = 64;
 
-/// A member of a cluster looks for a lost one at this node's address.
+/// A report that a cluster expects one of its lost members at this node's address.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Claim {
     /// The cluster.
     #[prost(uint64, tag = "1")]
     pub cluster: u64,
-    /// The name of the member that looks for the other one.
+    /// The name of the reporting member.
     #[prost(string, tag = "2")]
     pub member: String,
-    /// Where members of the cluster can be reached; empty if the member's program is too old to say so.
+    /// The peer addresses of the cluster's members; empty if the reporting member is too old to send them.
     #[prost(string, repeated, tag = "3")]
     pub peer_addrs: Vec<String>,
 }
@@ -38,19 +38,19 @@ impl Claim {
     }
 }
 
-/// A node has bootstrapped a cluster alone, without a list, and not long ago: it may have lost its data.
+/// Marks a cluster that a node recently bootstrapped without a member list: the node may have lost its data.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Doubt {
-    /// The cluster that it seems to belong to. As long as this is set, the node serves nothing.
+    /// The cluster that the node appears to belong to. While this is set, the node rejects all requests.
     #[prost(message, optional, tag = "1")]
     pub claim: Option<Claim>,
-    /// For how many hours it has served that cluster, in all of its processes.
+    /// The hours of service so far, across restarts.
     #[prost(uint32, tag = "2")]
     pub hours: u32,
 }
 
 impl Doubt {
-    /// What is left of it after one more hour. An hour in which the node serves nothing does not count.
+    /// Advances by one hour; `None` once the doubt expires. Hours in which the node rejects requests do not count.
     #[must_use]
     pub fn after_an_hour(self) -> Option<Self> {
         let hours = self.hours.saturating_add(self.claim.is_none().into());

@@ -1,4 +1,4 @@
-//! The bootstrap of a cluster, seen from one blank node: see [the module](super) for how and why.
+//! The bootstrap state machine of one uninitialized node. [The parent module](super) has the protocol and its proof.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,65 +6,64 @@ use std::time::Duration;
 use super::{Announcement, Ballot, BootstrapError, BootstrapRecord, InitialCluster, Promise};
 use crate::types::{ClusterId, NodeId};
 
-/// What a blank node should do next.
+/// The next step of an uninitialized node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Decision {
-    /// Ask all [peers](Bootstrap::peers) again; some do not answer yet.
+    /// Poll all [peers](Bootstrap::peers) again.
     Ask {
-        /// The names of those that do not answer.
+        /// The names of the peers that have not responded.
         missing: Vec<String>,
     },
-    /// Make this durable, then call [`Bootstrap::kept`].
+    /// Persist this promise, then call [`Bootstrap::on_persisted`].
     Keep(Promise),
-    /// Enough initial members have accepted this record, so the cluster is bootstrapped: enter it, and initialize consensus
-    /// with the record's membership.
+    /// Enough initial members have accepted this record: enter the cluster, and initialize Raft with its membership.
     Found(BootstrapRecord),
-    /// A peer on the list belongs to this cluster, which was bootstrapped without this node: ask to be admitted.
+    /// A listed peer belongs to a cluster that was bootstrapped without this node: request admission.
     Join {
-        /// Its name.
+        /// The peer's name.
         peer: String,
-        /// Its cluster.
+        /// The peer's cluster.
         cluster: ClusterId,
     },
 }
 
-/// How many nodes of a list of `listed` have to promise a ballot.
+/// How many of `listed` nodes must promise a ballot.
 pub(super) fn promises_needed(listed: usize) -> usize {
     // `2q − n > (q − 1) / 2`, and not below zero.
     (1..=listed).find(|q| 2 * q > listed + (q - 1) / 2).unwrap_or(listed)
 }
 
-/// How many of a record's `initial_members` have to accept it, with `listed` nodes on the list.
+/// How many of a record's `initial_members` must accept it, with `listed` nodes on the list.
 pub(super) fn acceptances_needed(listed: usize, initial_members: usize) -> usize {
     let tolerated = initial_members.saturating_sub(1) / 2;
     (listed - promises_needed(listed) + tolerated + 1).max(initial_members / 2 + 1)
 }
 
-/// The bootstrap of a cluster, seen from one blank node. Pure. In each round, say what time it is and pass in every
-/// peer's announcement or silence. Then do what [`Bootstrap::decide`] says, until it asks again.
+/// The bootstrap state machine of one uninitialized node. In each round, pass in the time and every peer's announcement
+/// or silence. Then follow [`Bootstrap::decide`] until it returns [`Decision::Ask`].
 #[derive(Debug)]
 pub struct Bootstrap {
     list: InitialCluster,
     own: Announcement,
     saved: Promise,
-    /// The last announcement of each node that was seen, by name, this node's included. What they say was kept stays true.
+    /// The last announcement of each node, including this one, by name. The promises in them stay valid.
     announcements: BTreeMap<String, Announcement>,
-    /// The names of the peers that answered last time.
+    /// The names of the peers that responded to the last poll.
     present: BTreeSet<String>,
     now: Duration,
     grace: Duration,
-    /// From when on a part of the list is enough.
+    /// From this time on, a quorum of the list is enough.
     grace_end: Duration,
-    /// The record of the cluster, if a peer says that it was bootstrapped with this node among its initial members.
+    /// The cluster's record, if a peer reports that this node is one of its initial members.
     bootstrapped: Option<BootstrapRecord>,
     /// A listed peer, and its cluster, which was bootstrapped without this node.
     join_peer: Option<(String, ClusterId)>,
 }
 
 impl Bootstrap {
-    /// Begins, or continues with what was kept before a restart. A part of the list is enough once no new node was heard of
-    /// for `grace`.
+    /// Starts, or resumes from the promise `saved` before a restart. A quorum of the list is enough once no new node
+    /// has appeared for `grace`.
     ///
     /// # Errors
     /// This node's name is not on the list, or this node has accepted a record with another list. A single node may
@@ -110,33 +109,33 @@ impl Bootstrap {
         Ok(bootstrap)
     }
 
-    /// The announcement to show peers.
+    /// The announcement to send to peers.
     pub fn announcement(&self) -> &Announcement {
         &self.own
     }
 
-    /// What the node has kept so far.
+    /// The last persisted promise.
     pub fn promise(&self) -> &Promise {
         &self.saved
     }
 
-    /// The peers to ask: names and addresses.
+    /// The names and addresses of the peers to poll.
     pub fn peers(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
         self.list.members.iter().filter(|(name, _)| **name != self.own.name)
     }
 
-    /// Says how much time has passed since [`Bootstrap::new`].
+    /// Sets the time elapsed since [`Bootstrap::new`].
     pub fn handle_time(&mut self, now: Duration) {
         self.now = now;
     }
 
-    /// The node at the address of `listed` does not answer.
+    /// Records that the node at the address of `listed` did not respond.
     pub fn handle_silence(&mut self, listed: &str) {
         self.present.remove(listed);
     }
 
-    /// Takes the announcement that the node at the address of `listed` showed. An error about one peer may be overruled by what
-    /// another peer says: handle all announcements first, and report an error only if [`Bootstrap::decide`] still asks.
+    /// Handles the announcement from the address of `listed`. Another peer may overrule an error: handle all
+    /// announcements first, and report an error only if [`Bootstrap::decide`] still returns [`Decision::Ask`].
     ///
     /// # Errors
     /// See [`BootstrapError`].
@@ -167,7 +166,7 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// How the settings of another node differ from this node's, in words.
+    /// Describes how another node's list or token differs from this node's.
     fn difference(&self, announcement: &Announcement) -> String {
         let only = |here: &[String], there: &[String]| {
             let only: Vec<_> = here.iter().filter(|entry| !there.contains(entry)).map(String::as_str).collect();
@@ -181,19 +180,18 @@ impl Bootstrap {
         format!("another initial cluster: it has {there} where this node has {here}")
     }
 
-    /// The announcement of a node that belongs to a cluster.
+    /// Handles the announcement of a node that belongs to a cluster.
     fn handle_member(&mut self, listed: &str, announcement: Announcement) -> Result<(), BootstrapError> {
         let names_us = |r: &&BootstrapRecord| r.cluster_id().0 == announcement.cluster && r.contains(self.own.node_id);
         let known = announcement.record.as_ref().into_iter().chain(&self.saved.record).find(names_us);
-        // The cluster was bootstrapped with this node's id, whether this node accepted the record or not. No other record can be
-        // bootstrapped any more.
+        // If the record contains this node's id, it is final, whether or not this node accepted it.
         self.bootstrapped = self.bootstrapped.take().or(known.cloned());
         if self.bootstrapped.is_some() {
             return Ok(());
         }
         let (peer, cluster) = (listed.to_owned(), ClusterId(announcement.cluster));
         let same_token = announcement.record.as_ref().is_none_or(|r| r.token == self.list.token);
-        // Do not join a cluster because an unexpected node answers at a listed address.
+        // Do not join a cluster just because an unexpected node responds at a listed address.
         if announcement.name != listed || !same_token {
             return Err(BootstrapError::AlreadyBootstrapped { peer, cluster });
         }
@@ -201,7 +199,7 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// Says that what [`Decision::Keep`] gave is durable.
+    /// Reports that the promise from [`Decision::Keep`] is durable.
     pub fn on_persisted(&mut self, promise: Promise) {
         self.own.promised = promise.promised;
         self.own.accepted = promise.accepted;
@@ -210,7 +208,7 @@ impl Bootstrap {
         self.saved = promise;
     }
 
-    /// What to do now.
+    /// The next step.
     pub fn decide(&self) -> Decision {
         if let Some(record) = self.bootstrapped.as_ref().or_else(|| self.chosen()) {
             return Decision::Found(BootstrapRecord { bootstrapped: true, ..record.clone() });
@@ -225,7 +223,7 @@ impl Bootstrap {
         Decision::Ask { missing: missing.cloned().collect() }
     }
 
-    /// A record that names this node and that enough of its initial members have accepted under one ballot.
+    /// A record that contains this node and that enough of its initial members have accepted under one ballot.
     fn chosen(&self) -> Option<&BootstrapRecord> {
         let listed = self.list.members.len();
         let accepted = self.announcements.values().filter_map(Announcement::acceptance);
@@ -235,7 +233,7 @@ impl Bootstrap {
                 let node = self.announcements.get(&member.name);
                 node.is_some_and(|node| node.node_id == member.node_id && node.accepted == Some(*ballot))
             });
-            // What is accepted in memory can be forgotten, so then all listed nodes have to accept.
+            // An in-memory node can forget its acceptance, so all listed nodes must accept.
             let in_memory = initial_members.iter().any(|member| member.in_memory);
             votes.count() >= if in_memory { listed } else { acceptances_needed(listed, initial_members.len()) }
         };
@@ -243,7 +241,7 @@ impl Bootstrap {
         chosen.find(|record| record.contains(self.own.node_id))
     }
 
-    /// What is to be kept next, if anything.
+    /// The next promise to persist, if any.
     fn next_promise(&self) -> Option<Promise> {
         let saved = &self.saved;
         let announcements = || self.announcements.values();
@@ -262,7 +260,7 @@ impl Bootstrap {
         let greatest = announcements().filter_map(|announcement| announcement.promised).max();
         if greatest.is_some() && greatest == saved.promised {
             if saved.accepted == saved.promised {
-                // This node has accepted; now the others have to.
+                // This node has accepted, and waits for the others.
                 return None;
             }
             if let Some(ballot) = greatest.filter(|ballot| ballot.node_id == self.own.node_id) {
@@ -278,19 +276,19 @@ impl Bootstrap {
         Promise { promised: Some(ballot), accepted: Some(ballot), record: Some(record), ..self.saved.clone() }
     }
 
-    /// The announcements of this node and of those that are present.
+    /// The announcements of this node and of the reachable peers.
     fn reachable(&self) -> impl Iterator<Item = &Announcement> {
         let here = |name: &String| *name == self.own.name || self.present.contains(name);
         self.announcements.iter().filter(move |(name, _)| here(name)).map(|(_, announcement)| announcement)
     }
 
-    /// How many nodes of the list have to promise.
+    /// How many listed nodes must promise.
     fn quorum(&self) -> usize {
         let listed = self.list.members.len();
         if self.reachable().any(|announcement| announcement.in_memory) { listed } else { promises_needed(listed) }
     }
 
-    /// Whether it is this node's turn to begin a ballot.
+    /// Whether this node should start a ballot.
     fn should_propose(&self) -> bool {
         let here = self.present.len() + 1;
         let is_first = self.present.first().is_none_or(|first| self.own.name < *first);
@@ -311,7 +309,7 @@ impl Bootstrap {
         }
         let (listed, here) = (self.list.members.len(), self.present.len() + 1);
         let is_all = promised.len() == listed || promised.len() == here && self.now >= self.grace_end;
-        // A node that is present but does not promise may be unable to reach this node, and so not hear of the ballot.
+        // A reachable peer that has not promised may be unable to reach this node and learn of the ballot.
         let is_late = self.now >= self.grace_end.saturating_add(self.grace);
         (is_all || is_late).then(|| BootstrapRecord::new(&self.list, promised.into_iter()))
     }
@@ -328,8 +326,9 @@ impl BootstrapRecord {
         self.membership().members.contains_key(&NodeId(node_id))
     }
 
-    /// Whether the record and the list have the same token and the same single member. That member has chosen the record by
-    /// accepting it, so its address no longer matters. With an ephemeral port, the address changes at every start.
+    /// Whether the record and the list have the same token and the same single member. That member has chosen the
+    /// record by accepting it, so its address no longer matters. With an ephemeral port, the address changes at every
+    /// start.
     fn differs_only_in_own_address(&self, list: &InitialCluster) -> bool {
         let names = self.initial_members.iter().map(|member| &member.name);
         self.token == list.token && list.members.len() == 1 && names.eq(list.members.keys())

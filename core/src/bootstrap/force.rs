@@ -1,44 +1,44 @@
 //! `--force-new-cluster`: the majority is lost permanently, and a surviving node continues as a cluster of one.
 //!
-//! It keeps its id, its state and its log, including entries that may not have been committed: they were proposed, so
-//! either outcome is legal. What the lost members had acknowledged without it is gone. The new cluster has an id of its
-//! own, so members of the old one are refused in the handshake. A node that is to take part again has to join again.
+//! The node keeps its id, state and log, including uncommitted entries: they were proposed, so either outcome is legal.
+//! Writes that only the lost members acknowledged are gone. The new cluster has a new id, so the handshake rejects
+//! members of the old one: they must join again.
 //!
 //! ```text
 //!   bootstrapped or admitted
 //!        │ a start with the flag
 //!        ▼
-//!   record: forced, under way ◄─────────────────────────────┐
+//!   record: forced, in progress ◄───────────────────────────┐
 //!        │ any start continues from here: the log gets      │ a start with the flag
 //!        ▼ a vote and a membership of this node alone       │
 //!   record: forced, done ──── a start without the flag ────► record: armed again
 //! ```
 //!
-//! The record is replaced atomically. So a crash leaves either a node of the old cluster, or a node that becomes the new
-//! cluster at its next start, with or without the flag. The flag works *once*: as long as every start has it, nothing more
-//! happens, even when others have joined since. A start without the flag arms it again.
+//! The record is replaced atomically, so a crash leaves either a node of the old cluster or a node that completes the
+//! change at its next start, with or without the flag. The flag takes effect *once*: while every start has it, nothing
+//! more happens, even after other nodes have joined. A start without the flag arms it again.
 
 use prost::Message;
 
 use super::BootstrapRecord;
 use crate::types::{ClusterId, NodeId};
 
-/// What only the record of a forced cluster has.
+/// The additional fields in the record of a forced cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct ForcedProto {
     /// The cluster that the node belonged to.
     #[prost(uint64, tag = "1")]
     from: u64,
-    /// Random: no two forced clusters have the same id, not even of copies of one disk.
+    /// Random, so that forced clusters have distinct ids even if they come from copies of one disk.
     #[prost(uint64, tag = "2")]
     nonce: u64,
 }
 
-/// How far forcing a new cluster has come. Not part of the cluster id's hash.
+/// The progress of forcing a new cluster. Not part of the cluster id's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 enum ForceStage {
-    /// It was not forced, or may be forced again.
+    /// The cluster was not forced, or may be forced again.
     Armed = 0,
     /// The log may still be that of the old cluster.
     InProgress = 1,
@@ -46,25 +46,25 @@ enum ForceStage {
     Done = 2,
 }
 
-/// What a start has to do about `--force-new-cluster`.
+/// What a starting node must do about `--force-new-cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Forcing {
     /// Nothing.
     No,
-    /// Nothing: an earlier start has done it, and every start since had the flag.
+    /// Nothing: an earlier start forced the cluster, and every start since had the flag.
     DoneBefore,
-    /// The flag is set, but this node belongs to no cluster that it could continue.
+    /// The flag is set, but this node belongs to no cluster.
     NoCluster,
-    /// Make a [`BootstrapRecord::forced`] durable, then continue as with [`Forcing::Finish`].
+    /// Persist a [`BootstrapRecord::forced`], then continue as with [`Forcing::Finish`].
     Begin,
-    /// Make the node of this record the only member in the log, then make its [`BootstrapRecord::done`] durable.
+    /// Make this record's node the only member in the log, then persist [`BootstrapRecord::done`].
     Finish(BootstrapRecord),
-    /// Make this record durable: the flag is no longer set, so it can work again later.
+    /// Persist this record, which arms the flag again.
     Arm(BootstrapRecord),
 }
 
-/// Decides what a start has to do. `asked` is whether it has the flag; `cluster` is the one that the node belongs to.
+/// Decides what a starting node must do. `cluster` is the cluster that the node belongs to.
 pub fn forcing(has_flag: bool, record: Option<&BootstrapRecord>, cluster: ClusterId) -> Forcing {
     match (record.map(|record| (record, record.stage())), has_flag) {
         (Some((record, ForceStage::InProgress)), _) => Forcing::Finish(record.clone()),
@@ -77,8 +77,8 @@ pub fn forcing(has_flag: bool, record: Option<&BootstrapRecord>, cluster: Cluste
 }
 
 impl BootstrapRecord {
-    /// The record of a new cluster that has a node as its only member, and continues from what that node has of the cluster
-    /// `from`. Its log does not say so yet. `nonce` is random.
+    /// The record of a single-node cluster that continues from the node's data of the cluster `from`. The log does not
+    /// reflect the change yet. `nonce` is random.
     pub fn forced(
         from: ClusterId,
         nonce: u64,
@@ -91,7 +91,7 @@ impl BootstrapRecord {
         Self { forced, step: ForceStage::InProgress as u32, ..Self::single_node(token, name, node_id, peer_addrs) }
     }
 
-    /// The cluster that the node belonged to before, if this one was forced.
+    /// The node's previous cluster, if this cluster was forced.
     pub fn forced_from(&self) -> Option<ClusterId> {
         self.forced.as_ref().map(|forced| ClusterId(forced.from))
     }
@@ -149,7 +149,7 @@ mod tests {
         ] {
             assert_eq!(forcing(has_flag, record, cluster), expected, "{has_flag} {record:?}");
         }
-        // A record that was accepted, but not bootstrapped, is no cluster.
+        // An accepted record that is not bootstrapped does not count as a cluster.
         let accepted = BootstrapRecord { bootstrapped: false, ..old };
         assert_eq!(forcing(true, Some(&accepted), ClusterId::NONE), Forcing::NoCluster);
     }

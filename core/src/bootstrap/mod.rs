@@ -1,65 +1,61 @@
-//! Bootstrap a cluster from a static list: every node gets the same list and starts in any order. No node is special.
+//! Static cluster bootstrap: all nodes get the same list and start in any order. No node is special.
 //!
-//! Node ids are random, so the nodes have to hear of each other before there can be a first membership. It need not contain the
-//! whole list: if enough nodes bootstrap the cluster, the others cannot bootstrap a second one. A node that comes later asks to be
-//! admitted.
+//! Node ids are random, so the nodes must discover each other to form the first membership. It need not contain the
+//! whole list: once a quorum has bootstrapped, the other nodes cannot form a second cluster, and request admission.
 //!
-//! # How
+//! # Protocol
 //!
-//! Bootstrap is one decision of Paxos (Lamport, *Paxos Made Simple*, 2001) among the nodes of the list. They decide on a
-//! [`BootstrapRecord`]: the initial members with their ids. Nodes only read from each other. Each one shows its
-//! [`Announcement`], which says what the node has kept, durably, in its [`Promise`]. Each one reads the announcements of all
-//! others, again and again, and changes its own.
+//! Bootstrap is single-decree Paxos (Lamport, *Paxos Made Simple*, 2001) among the listed nodes. They decide on a
+//! [`BootstrapRecord`]: the initial members with their ids. Nodes only poll each other. Each publishes an
+//! [`Announcement`] with its durable [`Promise`], reads all other announcements repeatedly, and updates its own.
 //!
 //! ```text
-//!   the first by name of the nodes that are present: keep an own ballot, greater than any seen
-//!       others see it ────► keep it as promised, if it is greater than what they have promised
-//!   it sees enough promises ────► keep a record as accepted, under its ballot: the record that the promising nodes have
-//!       accepted under the greatest ballot; if they have accepted none, a new one, of exactly these nodes
-//!       others see it ────► keep it as accepted, if they have promised nothing greater
-//!   any node sees that enough initial members of a record have accepted it under one ballot ────► it is bootstrapped
+//! the proposer (the first reachable node by name) promises its own ballot, greater than any seen
+//!     the others ────► promise it, if it is greater than their last promise
+//! the proposer sees a quorum of promises ────► accepts a record under its ballot: the one that the quorum has
+//!     accepted under the greatest ballot or, if there is none, a new one of exactly these nodes
+//!     the others ────► accept it, unless they have promised a greater ballot
+//! any node sees that enough initial members have accepted a record under one ballot ────► bootstrapped
 //! ```
 //!
-//! Whatever is kept is durable before the announcement shows it. A ballot contains the id of its node, and that node accepts one
-//! record under it: so there is one record for a ballot. A node waits for the whole list for a while (its *grace*, counted
-//! from when it last heard of a new node). After that, a part of the list is enough.
+//! A promise is durable before it is announced. A ballot contains its proposer's id, and the proposer accepts one
+//! record under it, so each ballot has one record. A node waits for the whole list for a *grace period*, which restarts
+//! when a new node appears. After that, a quorum is enough.
 //!
-//! A peer that belongs to a cluster takes precedence over all this. If that cluster's record names the node as an initial member,
-//! the node enters the cluster; otherwise it asks to be admitted. So a node that lost its disk does not bootstrap a second cluster
-//! beside its old one.
+//! A peer that belongs to a cluster takes precedence. If that cluster's record contains the node, the node enters the
+//! cluster; otherwise it requests admission. So a node that lost its disk does not bootstrap a second cluster.
 //!
-//! # Why no two clusters are bootstrapped
+//! # Safety
 //!
-//! Of a list of `n` nodes `q` have to promise, the least majority with `2q − n > (q − 1) / 2`: 2 of 3, 3 of 4, 4 of 5, 5
-//! of 7. A record of `m` initial members, `m ≥ q`, is bootstrapped once `a` of them have accepted it under one ballot. `a` is the
-//! least number with `a + q − n > (m − 1) / 2` that is also a majority of `m`: 2 of 2, 3 of 3, 3 of 3 or 4, 3 of 4, 4 of 5, 5 of 5.
+//! Of `n` listed nodes `q` must promise, the least majority with `2q − n > (q − 1) / 2`: 2 of 3, 3 of 4, 4 of 5, 5
+//! of 7. A record of `m ≥ q` initial members is bootstrapped once `a` of them have accepted it under one ballot. `a` is
+//! the least majority of `m` with `a + q − n > (m − 1) / 2`: 2 of 2, 3 of 3, 3 of 3 or 4, 3 of 4, 4 of 5, 5 of 5.
 //!
-//! Let `R` be bootstrapped under ballot `B`, and let at most `(m − 1) / 2` of its initial members, a minority, ever lose their disk
-//! (their names then come back with new ids and nothing kept). Then every record that is accepted under a later ballot is `R`. The
-//! proof is by induction over ballots. The node of a ballot `B' > B` saw `q` names promise it. At least `a + q − n` of them are
-//! names of initial members that had accepted `R` under `B`, which is more than have lost their disk. So at least one of them
-//! still has its disk. That node accepted `R` before it promised `B'`, since it accepts nothing under less than it has promised. So
-//! it showed a record accepted under `B` or later, but before `B'`. The record under the greatest such ballot is `R`: under `B`
-//! there is no other record, and under later ballots there is none by induction. So the node of `B'` could only take `R`. If a node
-//! is wiped later, what it promised or accepted before stays true, and so does an old announcement of it.
+//! Let `R` be bootstrapped under ballot `B`, and let at most `(m − 1) / 2` of its initial members ever lose their disk
+//! (their names then return with new ids and no promise). Then every record accepted under a later ballot is `R`, by
+//! induction over ballots. The proposer of `B' > B` saw `q` promises. At least `a + q − n` of them carry names of
+//! initial members that accepted `R` under `B`. That is more than have lost their disk, so one of them still has it.
+//! That node accepted `R` before it promised `B'`, since it accepts no ballot below its promise. So it announced a
+//! record accepted under a ballot in `B..B'`. The record under the greatest such ballot is `R`: `B` has no other
+//! record, and by induction neither has a later ballot. So the proposer of `B'` had to choose `R`. Wiping a node later
+//! does not invalidate its earlier promises, acceptances or announcements.
 //!
-//! So crashes, restarts and pauses at any point are harmless, and so is the loss of the disks of a minority of the initial members.
-//! Two disjoint groups cannot both bootstrap, since `q` is a majority. The order in which a list is written does not matter: it
-//! is a map by name. Another list, or another token, means another cluster: its announcements are refused.
+//! So the protocol tolerates crashes, restarts and pauses at any point, and disk loss at a minority of the initial
+//! members. Two disjoint groups cannot both bootstrap, since `q` is a majority. The list is a map by name, so its order
+//! does not matter. Announcements with another list or token belong to another cluster and are rejected.
 //!
-//! **The limit** is that of the quorums themselves. Two of three nodes may bootstrap a cluster. Suppose that the third has never
-//! been there, one of these two loses its disk, and the other cannot be reached. Then the wiped node and the third know of nothing,
-//! and bootstrap an empty cluster. This cannot happen once the third has joined, or if it was among the initial members. In a
-//! cluster of two, one disk is not a minority. Blank nodes cannot tell this from a first start of the two.
+//! **Limitation.** Two of three nodes may bootstrap a cluster. Suppose that the third has never started, one of the two
+//! loses its disk, and the other is unreachable. The wiped node and the third then bootstrap an empty cluster: they
+//! cannot distinguish this from a first start, and one disk of two is not a minority. This cannot happen once the third
+//! node has joined, or if it was an initial member.
 //!
-//! # Why one cluster is bootstrapped
+//! # Liveness
 //!
-//! Suppose that `q` nodes of the list are up and reach each other, and that no peer belongs to a cluster. One of them is the first
-//! by name. Its ballot becomes the greatest, and all promise it. If it takes a record over, that is bootstrapped when enough of its
-//! initial members are up. A new record names only nodes that have just made their promise.
+//! Suppose that `q` listed nodes are up and connected, and that no peer belongs to a cluster. The ballot of the first
+//! by name becomes the greatest, and all promise it. An adopted record is bootstrapped when enough of its initial
+//! members are up. A new record contains only nodes that have just promised.
 //!
-//! A node that keeps everything in memory forgets its promises when it restarts. As soon as such a node is present, all nodes of the
-//! list have to be there, to promise and to accept.
+//! An in-memory node forgets its promises on restart. If one is present, all listed nodes must promise and accept.
 
 mod claim;
 mod decide;
@@ -86,76 +82,76 @@ pub use crate::compat::bootstrap::*;
 
 /// The file's name in the data directory.
 pub const FILE_NAME: &str = "bootstrap";
-/// The name that the first release (f27805c) gave the same file.
+/// The file's name in the first release (f27805c).
 pub const FORMER_FILE_NAME: &str = "founding";
 
-/// The token of a cluster for which none was set.
+/// The cluster token if none is configured.
 pub const DEFAULT_TOKEN: &str = "quorate";
 
-/// The list that `--initial-cluster` and `--initial-cluster-token` give.
+/// The values of `--initial-cluster` and `--initial-cluster-token`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialCluster {
-    /// Tells apart clusters that have the same list.
+    /// Distinguishes clusters that have the same list.
     pub token: String,
     /// The peer addresses (`host:port`) of each node, by name.
     pub members: BTreeMap<String, Vec<String>>,
 }
 
-/// What a node shows its peers while there is no cluster.
+/// The state that a node publishes to its peers, during bootstrap and in pings.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Announcement {
-    /// [`InitialCluster::hash`] of its list.
+    /// [`InitialCluster::hash`] of the node's list.
     #[prost(uint64, tag = "1")]
     pub list: u64,
-    /// Its name on the list.
+    /// The node's name on the list.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// Its id.
+    /// The node's id.
     #[prost(uint64, tag = "3")]
     pub node_id: u64,
-    /// Where peers reach it.
+    /// The addresses for peers.
     #[prost(string, repeated, tag = "4")]
     pub peer_addrs: Vec<String>,
-    /// Where clients reach it.
+    /// The addresses for clients.
     #[prost(string, repeated, tag = "5")]
     pub api_addrs: Vec<String>,
-    /// The greatest ballot that it has promised.
+    /// The greatest promised ballot.
     #[prost(message, optional, tag = "12")]
     pub promised: Option<Ballot>,
-    /// The ballot under which it has accepted a record.
+    /// The ballot under which the node has accepted a record.
     #[prost(message, optional, tag = "6")]
     pub accepted: Option<Ballot>,
-    /// The cluster that it belongs to; 0 if none.
+    /// The node's cluster; 0 if none.
     #[prost(uint64, tag = "7")]
     pub cluster: u64,
-    /// The record that bootstrapped that cluster, if the node knows it. While there is no cluster, the record that it has accepted.
+    /// The record that bootstrapped that cluster, if known. Before bootstrap, the accepted record.
     #[prost(message, optional, tag = "8")]
     pub record: Option<BootstrapRecord>,
-    /// Whether its disk is full, so that it takes no commands.
+    /// Whether the node's disk is full, so that it accepts no commands.
     #[prost(bool, tag = "9")]
     pub disk_full: bool,
-    /// Whether it keeps everything in memory. This never changes for one id.
+    /// Whether the node keeps everything in memory. This never changes for one id.
     #[prost(bool, tag = "10")]
     pub in_memory: bool,
-    /// Whether it takes no part in a bootstrap, and waits to be admitted to a cluster.
+    /// Whether the node waits for admission to a cluster instead of taking part in a bootstrap.
     #[prost(bool, tag = "11")]
     pub waits: bool,
-    /// Of a member: the last term in which it has voted, durably.
+    /// For a member: the term of its last durable vote.
     #[prost(uint64, tag = "13")]
     pub term: u64,
-    /// Of a member: the index of the last committed entry that is durable on it.
+    /// For a member: the index of its last durable committed entry.
     #[prost(uint64, optional, tag = "14")]
     pub committed_index: Option<u64>,
     /// The term of that entry.
     #[prost(uint64, tag = "16")]
     pub committed_term: u64,
-    /// The token of its cluster, or the one that it was started with.
+    /// The token of the node's cluster, or the configured token.
     #[prost(string, tag = "15")]
     pub token: String,
-    /// The entries of its list, for people.
+    /// The entries of the node's list, for error messages.
     #[prost(string, repeated, tag = "17")]
     pub entries: Vec<String>,
-    /// Whether it cannot connect to the leader that it follows, and so cannot forward requests.
+    /// Whether the node cannot connect to its leader, and so cannot forward requests.
     #[prost(bool, tag = "18")]
     pub misses_leader: bool,
     /// See [`Member::machine_version`](crate::Member::machine_version).
@@ -164,15 +160,15 @@ pub struct Announcement {
     /// See [`FEATURE_LEVEL`](crate::FEATURE_LEVEL).
     #[prost(uint32, tag = "21")]
     pub feature_level: u32,
-    /// Digests of what it has done to its state, at some entries.
+    /// The node's state digests at selected entries.
     #[prost(message, repeated, tag = "20")]
     pub digests: Vec<DigestAt>,
 }
 
-/// What a leader adds to its [`Announcement`], as more fields of the same message.
+/// The fields that a leader appends to its [`Announcement`] message.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct LeaderAnnouncement {
-    /// The ids of the followers that cannot keep up with what is written.
+    /// The ids of the followers that cannot keep up with the write rate.
     #[prost(uint64, repeated, tag = "30")]
     pub too_slow: Vec<u64>,
 }
@@ -189,13 +185,13 @@ pub struct DigestAt {
 }
 
 impl Announcement {
-    /// What its node has promised as a member: see [`crate::process`].
+    /// The node's promises as a member: see [`crate::process`].
     pub fn promises(&self) -> Promises {
         let committed = self.committed_index.map(|index| LogId::new(self.committed_term, index));
         Promises { term: self.term, committed, acknowledged: None }
     }
 
-    /// The same announcement, with what the node has promised as a member.
+    /// Sets the node's promises as a member.
     #[must_use]
     pub fn with_promises(self, promises: &Promises) -> Self {
         let committed_term = promises.committed.map_or(0, |last| last.term);
@@ -203,13 +199,13 @@ impl Announcement {
     }
 }
 
-/// FNV-1a, which never changes, unlike std's hasher. It has to tell lists apart that differ by accident, not by attack.
+/// FNV-1a, which is stable, unlike std's hasher. It need only detect accidental differences.
 fn hash(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |h, b| (h ^ u64::from(*b)).wrapping_mul(0x0000_0100_0000_01b3))
 }
 
 impl InitialCluster {
-    /// Tells lists apart. It must never change for a list: it is on disks and on the wire.
+    /// Identifies the list. The hash must never change: it is stored on disk and sent to peers.
     pub fn hash(&self) -> u64 {
         let mut bytes = Vec::new();
         let mut add = |text: &str| {
@@ -220,13 +216,13 @@ impl InitialCluster {
         for (name, addrs) in &self.members {
             add(name);
             addrs.iter().for_each(|addr| add(addr));
-            // No address is empty, so this marks where the next name begins.
+            // No address is empty, so this marks the start of the next name.
             add("");
         }
         hash(&bytes)
     }
 
-    /// What [`InitialCluster::hash`] was in the first release (f27805c): the hash of a debug text.
+    /// [`InitialCluster::hash`] as the first release (f27805c) computed it, from the `Debug` output.
     fn former_hash(&self) -> u64 {
         let Self { token, members } = self;
         hash(format!("FoundingList {{ token: {token:?}, members: {members:?} }}").as_bytes())
@@ -238,7 +234,7 @@ impl InitialCluster {
     }
 }
 
-/// Why a node cannot bootstrap or enter a cluster with its list. Trying again does not help: an operator has to act.
+/// Why a node cannot bootstrap or enter a cluster with its list. Retrying does not help: an operator must act.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BootstrapError {
@@ -254,9 +250,9 @@ pub enum BootstrapError {
     /// A peer was started with another list or token.
     #[error("peer {peer:?} was started with {difference}; give every node the same list and token")]
     OtherList {
-        /// Its name on the list.
+        /// The peer's name on the list.
         peer: String,
-        /// How its list or token differs from this node's.
+        /// How the peer's list or token differs from this node's.
         difference: String,
     },
     /// The address of another listed name is this node's own.
@@ -270,18 +266,18 @@ pub enum BootstrapError {
         /// This node's name.
         own: String,
     },
-    /// Another member of the cluster has the name that this one was started with.
+    /// Another member has this node's configured name.
     #[error(
         "this node was started with the name {name:?}, which is another member's: the cluster knows this one as \
          {known:?}. Start it with that name, or with one that no member has"
     )]
     NameTaken {
-        /// What it was started with.
+        /// The configured name.
         name: String,
-        /// What the membership has.
+        /// This node's name in the membership.
         known: String,
     },
-    /// The node at the address of a listed name has another name. That node gets [`BootstrapError::OwnAddress`], and stops.
+    /// The node at a listed address has another name. That node stops with [`BootstrapError::OwnAddress`].
     #[error(
         "the address of {listed:?} in the initial cluster is answered by a node named {answered:?}: correct the name \
          there, or the list"
@@ -289,10 +285,10 @@ pub enum BootstrapError {
     OtherName {
         /// The name on the list.
         listed: String,
-        /// The name on the announcement.
+        /// The name in the announcement.
         answered: String,
     },
-    /// The peers belong to a cluster that this node is no member of, and cannot join.
+    /// The peers belong to a cluster that this node is not a member of and cannot join.
     #[error(
         "peer {peer:?} already belongs to cluster {cluster}, which does not admit this node. The data directory \
          of this node is empty, and it does not bootstrap a second cluster. If it lost its disk, remove the member that has its \
@@ -301,10 +297,10 @@ pub enum BootstrapError {
     AlreadyBootstrapped {
         /// The name of the peer.
         peer: String,
-        /// Its cluster.
+        /// The peer's cluster.
         cluster: ClusterId,
     },
-    /// A member of a cluster looks for another one at this node's address, and does not say for which.
+    /// A member of a cluster expects another member at this node's address, and does not identify it.
     #[error(
         "{member:?}, a member of cluster {cluster}, looks for another node at the address of this one. This node has no data, and does not \
          bootstrap a second cluster. If it has lost its disk, start it with the address of a member to join. If it is to begin a \
@@ -313,10 +309,10 @@ pub enum BootstrapError {
     InPlaceOfAnother {
         /// The name of the member.
         member: String,
-        /// Its cluster.
+        /// The member's cluster.
         cluster: ClusterId,
     },
-    /// The cluster that this node asks does not admit it.
+    /// The cluster rejected this node's request for admission.
     #[error("the cluster does not admit this node: {0}")]
     NotAdmitted(String),
     /// A peer came back with another identity after this node had accepted a record.

@@ -11,7 +11,6 @@ use crate::types::NodeId;
 
 const GRACE: Duration = Duration::from_secs(10);
 
-/// What a node has on its disk.
 #[derive(Clone, Debug, Default)]
 struct Disk {
     promise: Option<Promise>,
@@ -24,22 +23,22 @@ struct Node {
     name: String,
     id: u64,
     disk: Disk,
-    /// Set while it runs and belongs to no cluster.
+    /// Set while the node runs and belongs to no cluster.
     process: Option<Bootstrap>,
     running: bool,
     /// The time since this start.
     age: Duration,
 }
 
-/// A step of a run. The numbers are nodes, modulo their count.
+/// A step of a run. The numbers are node indexes, modulo the node count.
 #[derive(Clone, Debug)]
 enum Step {
-    /// The first looks at the second.
+    /// The first node polls the second.
     Poll(usize, usize),
-    /// The first cannot reach the second.
+    /// The first node cannot reach the second.
     PollFails(usize, usize),
     Act(usize),
-    /// It acts, and crashes: before the result is durable (`false`), or after that, but before a peer sees it (`true`).
+    /// The node crashes before its decision is durable (`false`), or afterwards but before a peer sees it (`true`).
     ActAndCrash(usize, bool),
     Crash(usize),
     Start(usize),
@@ -122,13 +121,13 @@ impl World {
             None => process.handle_silence(&name),
             Some(Ok(())) => {}
             Some(Err(_)) if !matches!(process.decide(), Decision::Ask { .. }) => {}
-            // It stops itself: an operator has to act.
+            // The node stops: an operator must act.
             Some(Err(BootstrapError::Changed(_))) => self.crash(at),
             Some(Err(error)) => panic!("{error}"),
         }
     }
 
-    /// Does one thing that the node decides; `durable` says whether it gets onto the disk.
+    /// Performs one decision of the node; `durable` is whether the result reaches the disk.
     fn act(&mut self, at: usize, durable: bool) -> bool {
         let node = &mut self.nodes[at];
         let Some(process) = &mut node.process else { return false };
@@ -139,7 +138,7 @@ impl World {
                 process.on_persisted(promise);
             }
             Decision::Found(record) => {
-                // The cluster is bootstrapped, whether this node gets to write that down or not.
+                // The cluster is bootstrapped whether or not this node persists the record.
                 if durable {
                     (node.disk.bootstrapped, node.process) = (Some(record.clone()), None);
                 }
@@ -183,7 +182,7 @@ impl World {
         }
     }
 
-    /// Time passes, and every running node sees all others, and acts.
+    /// Time passes, and every running node polls all others and acts.
     fn round(&mut self) {
         for at in 0..self.nodes.len() {
             self.step(&Step::Wait(at));
@@ -231,8 +230,8 @@ fn some_running(world: &mut World, running: u8) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, ..ProptestConfig::default() })]
 
-    /// Whatever happens, there is at most one cluster, unless the initial members of the first have lost too many disks. If no
-    /// disk was lost, all nodes enter the cluster once they have been up for a while.
+    /// There is at most one cluster, unless its initial members have lost too many disks. Without disk loss, all nodes
+    /// eventually enter it.
     #[test]
     fn at_most_one_cluster_forms_and_all_nodes_eventually_join(
         size in 1..8_usize,
@@ -253,7 +252,7 @@ proptest! {
         }
     }
 
-    /// If as many nodes as have to promise reach each other, they bootstrap a cluster, though the other nodes never start.
+    /// A connected quorum bootstraps a cluster even if the other nodes never start.
     #[test]
     fn a_quorum_of_nodes_eventually_bootstraps(size in 1..8_usize, shift in 0..8_usize, steps in steps(0)) {
         let mut world = World::new(size);
@@ -264,7 +263,8 @@ proptest! {
             let mine = |n: &usize| up.contains(&(n % size));
             let theirs = match step {
                 Step::Poll(a, b) | Step::PollFails(a, b) => mine(a) && mine(b),
-                Step::Act(a) | Step::ActAndCrash(a, _) | Step::Crash(a) | Step::Start(a) | Step::Wipe(a) | Step::Wait(a) => mine(a),
+                Step::Act(a) | Step::ActAndCrash(a, _) => mine(a),
+                Step::Crash(a) | Step::Start(a) | Step::Wipe(a) | Step::Wait(a) => mine(a),
             };
             if theirs {
                 world.step(step);
@@ -277,7 +277,7 @@ proptest! {
     }
 }
 
-/// The limit that the module's documentation names, step by step. It also shows that this model can see a second cluster.
+/// The limitation in the module's documentation. Also shows that the model can detect a second cluster.
 #[test]
 fn wiped_one_of_two_members_can_form_a_second_cluster_with_a_new_node() {
     let mut world = World::new(3);
@@ -291,7 +291,7 @@ fn wiped_one_of_two_members_can_form_a_second_cluster_with_a_new_node() {
     assert!(world.clusters().len() == 2 && world.exceeds_tolerance());
 }
 
-/// If all three are initial members, a wiped one cannot bootstrap again, not even before the third has learnt of the bootstrap.
+/// A wiped node cannot bootstrap again, even before the third initial member has learnt of the bootstrap.
 #[test]
 fn wiped_one_of_three_members_cannot_form_a_second_cluster() {
     for (wiped, other, away) in [(0, 1, 2), (0, 2, 1), (1, 0, 2), (1, 2, 0), (2, 0, 1), (2, 1, 0)] {

@@ -1,4 +1,4 @@
-//! The record that bootstraps a cluster, and what a node must not forget until there is one.
+//! The files of a bootstrap: the record that the nodes agree on, and each node's Paxos promise.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -17,13 +17,13 @@ const VERSION: u32 = 1;
 /// The name of the file with a [`Promise`] in the data directory.
 pub const PROMISE_FILE_NAME: &str = "promise";
 
-/// Orders the attempts to bootstrap. No two are the same, since a node id is never used again.
+/// A Paxos ballot. Ballots are unique, since a node id is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub struct Ballot {
     /// Counts the attempts.
     #[prost(uint64, tag = "1")]
     pub round: u64,
-    /// The node that began it.
+    /// The proposer.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
 }
@@ -44,8 +44,7 @@ pub(super) struct InitialMemberProto {
     feature_level: u32,
 }
 
-/// What a cluster is bootstrapped with: the token, and the initial members with their ids. The file with this
-/// content in a data directory says that the cluster was bootstrapped.
+/// The token and the initial members of a cluster. A data directory with this file belongs to a bootstrapped cluster.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct BootstrapRecord {
     #[prost(uint32, tag = "1")]
@@ -59,20 +58,20 @@ pub struct BootstrapRecord {
     pub bootstrapped: bool,
     #[prost(message, optional, tag = "5")]
     pub(super) forced: Option<ForcedProto>,
-    /// A [`super::force::Step`].
+    /// A `ForceStage`.
     #[prost(uint32, tag = "6")]
     pub(super) step: u32,
-    /// Set as long as the node is not certain that it was right to bootstrap the cluster.
+    /// Set while the node cannot rule out that it replaces a lost member of another cluster.
     #[prost(message, optional, tag = "7")]
     pub doubt: Option<Doubt>,
 }
 
-/// What a node must not forget as long as there is no cluster: see [the module](super).
+/// The durable Paxos state of a node during bootstrap: see [the module](super).
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Promise {
     #[prost(uint32, tag = "1")]
     pub(super) version: u32,
-    /// The node that it belongs to.
+    /// The node that made the promise.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
     /// [`InitialCluster::hash`] of the list.
@@ -81,12 +80,12 @@ pub struct Promise {
     /// The node accepts nothing under a lesser ballot.
     #[prost(message, optional, tag = "4")]
     pub(super) promised: Option<Ballot>,
-    /// The ballot under which it has accepted `record`.
+    /// The ballot under which the node has accepted `record`.
     #[prost(message, optional, tag = "5")]
     pub(super) accepted: Option<Ballot>,
     #[prost(message, optional, tag = "6")]
     pub(super) record: Option<BootstrapRecord>,
-    /// The cluster that the node is to ask for its place, instead of bootstrapping one.
+    /// The cluster to join instead of bootstrapping one.
     #[prost(message, optional, tag = "7")]
     pub claim: Option<Claim>,
 }
@@ -104,16 +103,16 @@ impl RecordFileError {
         Self { what: format!("the record is damaged: {why}"), is_newer: false }
     }
 
-    /// Whether nothing is damaged: a newer program has written it.
+    /// Whether the file is intact, but was written by a newer version.
     pub fn is_newer(&self) -> bool {
         self.is_newer
     }
 }
 
 impl BootstrapRecord {
-    /// A new record of the nodes that promised, as they announce themselves now.
+    /// A new record of the nodes that promised, from their current announcements.
     pub(super) fn new<'a>(list: &InitialCluster, nodes: impl Iterator<Item = &'a Announcement> + Clone) -> Self {
-        // A program that does not know the field computes the cluster's id without it. So it is there only if all know it.
+        // Older versions compute the cluster id without this field, so it is set only if all nodes support it.
         let feature_level = nodes.clone().map(|announcement| announcement.feature_level).min().unwrap_or(0);
         let initial_members = nodes.map(|announcement| InitialMemberProto {
             node_id: announcement.node_id,
@@ -134,8 +133,8 @@ impl BootstrapRecord {
         Self { version: VERSION, token: token.to_owned(), initial_members, bootstrapped: true, ..Self::default() }
     }
 
-    /// The same record, with this [state machine version](crate::StateMachine::version) and this [feature level](crate::FEATURE_LEVEL) for
-    /// its nodes.
+    /// Sets the [state machine version](crate::StateMachine::version) and the [feature level](crate::FEATURE_LEVEL) of
+    /// all initial members.
     #[must_use]
     pub fn with_versions(mut self, machine_version: u32, feature_level: u32) -> Self {
         for member in &mut self.initial_members {
@@ -175,7 +174,7 @@ impl BootstrapRecord {
     /// Reads the file's content.
     ///
     /// # Errors
-    /// The file is damaged, or newer than this program.
+    /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
         let record: Self = decode_file(bytes)?;
         check_version(record.version, VERSION)?;
@@ -189,7 +188,7 @@ impl Promise {
         Self { version: VERSION, node_id, list, ..Self::default() }
     }
 
-    /// The record that was accepted, if one was.
+    /// The accepted record, if any.
     pub fn record(&self) -> Option<&BootstrapRecord> {
         self.record.as_ref()
     }
@@ -202,7 +201,7 @@ impl Promise {
     /// Reads the file's content.
     ///
     /// # Errors
-    /// The file is damaged, or newer than this program.
+    /// The file is corrupt, or was written by a newer version.
     pub fn from_file(bytes: &[u8]) -> Result<Self, RecordFileError> {
         let promise: Self = decode_file(bytes)?;
         check_version(promise.version, VERSION)?;

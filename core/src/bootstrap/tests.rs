@@ -19,7 +19,7 @@ fn fresh(list: &InitialCluster, name: &str, id: u64) -> Bootstrap {
     Bootstrap::new(list.clone(), own(name, id), None, GRACE).expect("listed")
 }
 
-/// Keeps what is to be kept; returns the decision after that.
+/// Persists all pending promises and returns the next decision.
 fn settle(node: &mut Bootstrap) -> Decision {
     loop {
         match node.decide() {
@@ -29,7 +29,7 @@ fn settle(node: &mut Bootstrap) -> Decision {
     }
 }
 
-/// All nodes see each other and act; returns their decisions.
+/// All nodes poll each other and act; returns their decisions.
 fn round(nodes: &mut [Bootstrap]) -> Vec<Decision> {
     for to in 0..nodes.len() {
         for from in (0..nodes.len()).filter(|from| *from != to) {
@@ -62,7 +62,7 @@ fn missing(names: &[&str]) -> Decision {
     Decision::Ask { missing: names.iter().map(|name| (*name).to_owned()).collect() }
 }
 
-/// The proof in the module's documentation needs this of the numbers.
+/// The safety proof in the module's documentation relies on these inequalities.
 #[test]
 fn quorum_intersection_exceeds_the_tolerated_disk_losses() {
     for listed in 1..=30 {
@@ -97,7 +97,7 @@ fn a_quorum_bootstraps_after_the_grace_period_and_a_late_node_joins() {
     let mut nodes = vec![fresh(&list, "a", 1), fresh(&list, "b", 2)];
     nodes.iter_mut().for_each(|node| node.handle_time(GRACE / 2));
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
-    // The grace period begins again with every node that comes.
+    // The grace period restarts with every new node.
     nodes.iter_mut().for_each(|node| node.handle_time(GRACE));
     assert!(round(&mut nodes).iter().all(|decision| *decision == missing(&["c"])));
     nodes.iter_mut().for_each(|node| node.handle_time(GRACE * 3 / 2));
@@ -139,7 +139,7 @@ fn nodes_without_a_quorum_never_bootstrap() {
     assert_eq!(bootstrap_all(&mut nodes)[0].membership().members.len(), 4);
 }
 
-/// An initial member that was slow, or crashed before its acceptance was durable, is in the record all the same.
+/// An initial member that was slow, or crashed before its acceptance was durable, is still in the record.
 #[test]
 fn an_initial_member_that_missed_the_bootstrap_enters_late() {
     let list = list(&["a", "b", "c"]);
@@ -149,7 +149,7 @@ fn an_initial_member_that_missed_the_bootstrap_enters_late() {
     let mut late = fresh(&list, "c", 3);
     late.handle_announcement("a", bootstrapped.clone()).expect("names c");
     assert_eq!(late.decide(), Decision::Found(BootstrapRecord { bootstrapped: true, ..record.clone() }));
-    // The same if it has accepted the record before, and a peer that lost its disk answers first.
+    // The same if it has already accepted the record, and a wiped peer responds first.
     let ballot = Some(Ballot { round: 1, node_id: 1 });
     let accepted = Promise { promised: ballot, accepted: ballot, record: Some(record), ..Promise::new(3, list.hash()) };
     let mut again = Bootstrap::new(list.clone(), own("c", 3), Some(accepted), GRACE).expect("listed");
@@ -161,12 +161,12 @@ fn an_initial_member_that_missed_the_bootstrap_enters_late() {
     let mut wiped = fresh(&list, "c", 99);
     wiped.handle_announcement("a", bootstrapped.clone()).expect("it may ask");
     assert_eq!(wiped.decide(), Decision::Join { peer: "a".into(), cluster });
-    // It does not join a cluster of another list.
+    // The node does not join a cluster with another token.
     let mut other = fresh(&InitialCluster { token: "other".to_owned(), ..list }, "c", 99);
     assert!(matches!(other.handle_announcement("a", bootstrapped), Err(BootstrapError::AlreadyBootstrapped { .. })));
 }
 
-/// A node in memory forgets what it has accepted when it restarts, so all listed nodes must have accepted.
+/// An in-memory node forgets its acceptance on restart, so all listed nodes must have accepted.
 #[test]
 fn in_memory_nodes_require_acceptance_by_all_listed_nodes() {
     let list = list(&["a", "b", "c"]);
@@ -245,7 +245,7 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
     let again = || Bootstrap::new(list.clone(), own("a", 1), saved.clone(), GRACE).expect("listed");
     assert_eq!(again().announcement(), nodes[0].announcement());
 
-    // The others have not seen what it accepted, so they bootstrap without it, and it comes too late.
+    // The others have not seen its acceptance, so they bootstrap without it.
     let mut others = survivors(&nodes);
     assert!(others.iter().all(|node| node.announcement().accepted.is_none() && node.announcement().promised.is_some()));
     round(&mut others);
@@ -257,7 +257,7 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
     late.handle_announcement("b", member).expect("it may ask");
     assert_eq!(late.decide(), Decision::Join { peer: "b".into(), cluster });
 
-    // One of them has seen it: that record is bootstrapped once all three have accepted it, though the first is away by then.
+    // One peer has seen the acceptance: that record is bootstrapped although the proposer is down.
     let mut others = survivors(&nodes);
     others[1].handle_announcement("a", nodes[0].announcement().clone()).expect("the same list");
     others[1].handle_silence("a");
@@ -351,8 +351,7 @@ fn files_round_trip_and_detect_corruption() {
     }
 }
 
-/// A node of the first release (f27805c) may have stopped between its acceptance and the bootstrap. That release hashed the same
-/// list in another way.
+/// A node of the first release (f27805c), which hashed lists differently, may have stopped after its acceptance.
 #[test]
 fn a_record_accepted_by_the_first_release_stays_valid() {
     let members = BTreeMap::from([("n1".to_owned(), vec!["127.0.0.1:18902".to_owned()])]);

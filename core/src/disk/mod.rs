@@ -1,19 +1,18 @@
-//! The disk interface: what Quorate asks of a file system, and what it may rely on.
+//! The file system interface: the operations that Quorate needs, and the durability guarantees that it relies on.
 //!
-//! Everything that writes happens inside a [`Worker`]: a piece of code that does synchronous I/O in steps, and is called
-//! again when a step's I/O *has taken place*. In production a worker is a thread of its own (no executor hop per call), and its
-//! I/O has taken place when the calls return. In the simulator a worker is a task: its step runs at once against a
-//! journal, then virtual time passes operation by operation, and a kill or a power loss meanwhile cuts the journal
-//! between two operations. Both drive the same code.
+//! All writes happen in a [`Worker`], which does synchronous I/O in steps and is called back when a step's I/O *has
+//! completed*. In production a worker is a thread (no executor hop per call), and its I/O has completed when the calls
+//! return. In the simulator a worker is a task: its step runs at once against a journal, then virtual time passes
+//! operation by operation, and a kill or power loss truncates the journal between two operations.
 //!
-//! # Duties of a binding
+//! # Requirements for an implementation
 //!
 //! 1. A read sees every earlier write through any handle of the same process, synced or not. A read past the end is
-//!    short, never padded and never an error. One system call may read less than there is, or nothing: callers use
-//!    [`File::read_at`], which does not take that for the end of the file.
+//!    short, never padded and never an error. One system call may return fewer bytes than are available, or none:
+//!    callers use [`File::read_at`], which does not mistake that for the end of the file.
 //! 2. After [`File::sync`] returns `Ok`, the file's content and length at the time of the call survive power loss.
-//!    After it returns `Err`, it can never be known whether a write since the last good sync is durable: the caller must not
-//!    sync again and trust the result (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
+//!    After `Err`, the durability of writes since the last successful sync is unknown: the caller must not retry the
+//!    sync and trust the result (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
 //! 3. A created, renamed or removed directory entry survives power loss only after [`Disk::sync_dir`] of its
 //!    directory returns `Ok` (Pillai et al., "All File Systems Are Not Created Equal", OSDI 2014).
 //! 4. [`Disk::rename`] is atomic: after a crash the target is the old file or the new one.
@@ -25,21 +24,21 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// How many reads in a row may read nothing before the end of the file, until [`File::read_at`] fails.
+/// [`File::read_at`] fails after this many consecutive empty reads before the end of the file.
 const EMPTY_READS_MAX: u32 = 100;
 
 /// A file that is open for reading and writing. Dropping it closes it and syncs nothing.
 #[expect(clippy::len_without_is_empty, reason = "a file is no collection, and no caller needs is_empty")]
 pub trait File: Debug + Send + Sync + 'static {
-    /// Reads into `buf` from `offset`; returns how many bytes were read, which is less than `buf` holds only at the end of
-    /// the file. A binding does not override this: it makes a whole read of the calls below.
+    /// Reads into `buf` from `offset` and returns the number of bytes read, which is short only at the end of the file.
+    /// Do not override this method: it builds a complete read from the methods below.
     ///
-    /// The end of the file is where a read returns nothing, and the file's length says the same. Neither is enough
-    /// alone: `preadv2` with `RWF_NOWAIT` returns 0 before the end on Linux 5.9 and 5.10 (readv(2), BUGS), a signal or a
-    /// network file system makes reads short.
+    /// The end of the file is where a read returns nothing and the file's length agrees. Neither is enough alone:
+    /// `preadv2` with `RWF_NOWAIT` returns 0 before the end on Linux 5.9 and 5.10 (readv(2), BUGS), and signals or
+    /// network file systems cause short reads.
     ///
     /// # Errors
-    /// Whatever the operating system says; also if reads return nothing, again and again, before the end of the file.
+    /// Any OS error, or repeated empty reads before the end of the file.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut got = self.read_cached(offset, buf);
         let mut retries = 0;
@@ -63,27 +62,26 @@ pub trait File: Debug + Send + Sync + 'static {
         Ok(got)
     }
 
-    /// Reads what is available without waiting for the disk: all that was asked for, a part, or nothing. A short read says
-    /// nothing about the rest, not even whether there is more.
+    /// Reads what is available without blocking: everything, a part, or nothing. A short read does not indicate the end
+    /// of the file.
     fn read_cached(&self, offset: u64, buf: &mut [u8]) -> usize {
         let _ = (offset, buf);
         0
     }
 
-    /// One read, which waits for the disk. It may return less than there is.
+    /// One blocking read, which may be short.
     ///
     /// # Errors
-    /// Whatever the operating system says. `Interrupted` and `WouldBlock` mean that it is to be called again.
+    /// Any OS error. Retry after `Interrupted` and `WouldBlock`.
     fn read_once(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
 
-    /// Begins to read these bytes into a cache, if the system can do that. Returns whether they were known not to be there.
+    /// Starts readahead of this range, if supported. Returns whether the range was known to be uncached.
     fn prefetch(&self, offset: u64, len: u64) -> bool {
         let _ = (offset, len);
         false
     }
 
-    /// Makes the next read of these bytes come from the disk and not from a cache, if the system can do that. What was
-    /// written and is not yet on the disk is kept.
+    /// Evicts this range from the cache, if supported, so that the next read goes to the disk. Dirty data is kept.
     fn drop_cached(&self, offset: u64, len: u64) {
         let _ = (offset, len);
     }
@@ -91,30 +89,30 @@ pub trait File: Debug + Send + Sync + 'static {
     /// Writes all of `data` at `offset`, extending the file with zeros if `offset` is past its end.
     ///
     /// # Errors
-    /// Whatever the operating system says; an unknown part may have been written.
+    /// Any OS error; an unknown part may have been written.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
 
     /// The length in bytes.
     ///
     /// # Errors
-    /// Whatever the operating system says.
+    /// Any OS error.
     fn len(&self) -> io::Result<u64>;
 
-    /// Cuts or extends the file; new bytes are zero.
+    /// Truncates or extends the file; new bytes are zero.
     ///
     /// # Errors
-    /// Whatever the operating system says.
+    /// Any OS error.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves space for the first `len` bytes, so that writing there cannot fail because the disk is full. Extends the
-    /// file to `len` with zeros.
+    /// Reserves space for the first `len` bytes, so that writing there cannot fail because the disk is full. Extends
+    /// the file to `len` with zeros.
     ///
     /// # Errors
-    /// `StorageFull`, or whatever the operating system says.
+    /// `StorageFull`, or any other OS error.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
-    /// As [`allocate`](Self::allocate), but on a file system that cannot reserve space this only extends the file, and writes nothing:
-    /// see [`is_reserved`](Self::is_reserved).
+    /// As [`allocate`](Self::allocate), but on a file system that cannot reserve space this only extends the file and
+    /// writes nothing: see [`is_reserved`](Self::is_reserved).
     ///
     /// # Errors
     /// As [`allocate`](Self::allocate).
@@ -122,19 +120,19 @@ pub trait File: Debug + Send + Sync + 'static {
         self.allocate(len)
     }
 
-    /// Whether the disk has set aside space for all bytes of the file.
+    /// Whether space is reserved for the whole file.
     ///
     /// # Errors
-    /// Whatever the operating system says.
+    /// Any OS error.
     fn is_reserved(&self) -> io::Result<bool> {
         Ok(true)
     }
 
-    /// Turns the file into one of `len` bytes, all zeros, with space reserved for them. A binding keeps the space that the
-    /// file has, if it can: to free it and allocate it again is slow on many file systems.
+    /// Resets the file to `len` zero bytes with reserved space. Implementations keep the allocated space if they can:
+    /// freeing and reallocating it is slow on many file systems.
     ///
     /// # Errors
-    /// As [`allocate`](Self::allocate); what the file holds is then unknown.
+    /// As [`allocate`](Self::allocate); the content is then unknown.
     fn clear(&self, len: u64) -> io::Result<()> {
         self.set_len(0)?;
         self.allocate(len)
@@ -143,20 +141,20 @@ pub trait File: Debug + Send + Sync + 'static {
     /// Makes content and length durable (`fdatasync`).
     ///
     /// # Errors
-    /// See duty 2 of the module: the error is final.
+    /// Final: see requirement 2 of the module.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// How [`Disk::open`] treats a file that exists or does not.
+/// Whether [`Disk::open`] expects the file to exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It must exist; opened for reading only.
+    /// The file must exist; read-only.
     Read,
-    /// It must exist; opened for reading and writing.
+    /// The file must exist; read-write.
     Existing,
-    /// It must not exist.
+    /// The file must not exist.
     CreateNew,
-    /// It is created if it does not exist.
+    /// The file is created if it does not exist.
     Create,
 }
 
@@ -164,7 +162,7 @@ pub enum OpenMode {
 #[derive(Debug)]
 #[must_use]
 pub enum Step<D> {
-    /// I/O was done; [`Worker::done`] gets the value once that I/O has taken place.
+    /// I/O was issued; [`Worker::done`] gets the value once it has completed.
     Done(D),
     /// There is nothing to do until [`Wake::wake`] is called.
     Idle,
@@ -172,7 +170,7 @@ pub enum Step<D> {
     Stop,
 }
 
-/// Code that does I/O in steps. See the module.
+/// A loop of synchronous I/O steps, which runs on a thread or in the simulator.
 pub trait Worker: Send + 'static {
     /// What [`Worker::work`] passes to [`Worker::done`].
     type Done: Send + 'static;
@@ -180,11 +178,11 @@ pub trait Worker: Send + 'static {
     /// Does the I/O of one step, synchronously. It must not publish the outcome: [`Worker::done`] does.
     fn work(&mut self) -> Step<Self::Done>;
 
-    /// The I/O of the step has taken place: publish its outcome. Does no I/O.
+    /// Publishes the outcome of a step whose I/O has completed. Does no I/O.
     fn done(&mut self, done: Self::Done);
 }
 
-/// Wakes a worker that returned [`Step::Idle`]. A wake while the worker works is not lost.
+/// Wakes a worker that returned [`Step::Idle`]. A wakeup during a step is not lost.
 pub trait Wake: Clone + Debug + Send + Sync + 'static {
     /// Makes the worker call [`Worker::work`] again.
     fn wake(&self);
@@ -202,37 +200,37 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     /// Opens a file.
     ///
     /// # Errors
-    /// `NotFound` or `AlreadyExists`, depending on `mode`, or whatever the operating system says.
+    /// `NotFound` or `AlreadyExists`, depending on `mode`, or any other OS error.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Self::File>;
 
     /// The names in a directory, sorted.
     ///
     /// # Errors
-    /// `NotFound`, or whatever the operating system says.
+    /// `NotFound`, or any other OS error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Creates a directory and its parents; no error if it is there. Durable on return.
+    /// Creates a directory and its parents, unless it exists. Durable on return.
     ///
     /// # Errors
-    /// Whatever the operating system says.
+    /// Any OS error.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// `NotFound`, or whatever the operating system says.
+    /// `NotFound`, or any other OS error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// Renames a file within its directory. Replaces an existing file of the new name.
     ///
     /// # Errors
-    /// Whatever the operating system says.
+    /// Any OS error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Makes a directory's entries durable.
     ///
     /// # Errors
-    /// See duty 2 of the module: the error is final.
+    /// Final: see requirement 2 of the module.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Takes the exclusive lock of `dir`, which must exist.
@@ -241,20 +239,20 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     /// `WouldBlock` if another process holds it.
     fn lock(&self, dir: &Path) -> io::Result<Self::Lock>;
 
-    /// Whether `dir` is still the directory that was locked by `lock`. It is not if it was removed, moved away, or replaced by
-    /// another one. Open files can still be written and synced then, but the next process does not find them.
+    /// Whether `dir` is still the directory that `lock` locked, and was not removed, moved or replaced. Otherwise open
+    /// files can still be written and synced, but the next process does not find them.
     ///
-    /// A binding whose directories cannot vanish need not check.
+    /// An implementation whose directories cannot vanish need not check.
     ///
     /// # Errors
-    /// Whatever the operating system says; the answer is then unknown.
+    /// Any OS error; the result is then unknown.
     fn holds(&self, dir: &Path, lock: &Self::Lock) -> io::Result<bool> {
         let _ = (dir, lock);
         Ok(true)
     }
 
-    /// Tells processes that believe to hold the lock of the same directory that this one is about to write there: see
-    /// [`is_taken`](Self::is_taken). Who only reads does not call it, and changes nothing.
+    /// Fences other processes that believe they hold this directory's lock, before this process writes there: see
+    /// [`is_taken`](Self::is_taken). Read-only users do not call it.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -263,22 +261,22 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether another process has [taken](Self::take) `dir` since `lock` was taken: on a network file system a lock can be lost.
+    /// Whether another process has [taken](Self::take) `dir` since `lock`: a network file system can lose a lock.
     ///
     /// # Errors
-    /// Whatever the operating system says; the answer is then unknown.
+    /// Any OS error; the result is then unknown.
     fn is_taken(&self, dir: &Path, lock: &Self::Lock) -> io::Result<bool> {
         let _ = (dir, lock);
         Ok(false)
     }
 
-    /// The size of the volume that holds `dir`, in bytes, used and free; `None` if it is unknown or unlimited.
+    /// The total size in bytes of the volume that holds `dir`; `None` if unknown or unlimited.
     fn volume_bytes(&self, dir: &Path) -> Option<u64> {
         let _ = dir;
         None
     }
 
-    /// How many bytes this process can still write on the volume that holds `path`; `None` if it is unknown or unlimited.
+    /// The bytes available to this process on the volume that holds `path`; `None` if unknown or unlimited.
     fn free_bytes(&self, path: &Path) -> Option<u64> {
         let _ = path;
         None
@@ -306,11 +304,10 @@ pub fn read_file<D: Disk>(disk: &D, path: &Path) -> io::Result<Vec<u8>> {
     Ok(buf)
 }
 
-/// Replaces `path` by a file of this content, atomically and durably: a temporary file beside it is written, synced,
-/// renamed over it, and the directory synced.
+/// Replaces `path` atomically and durably: writes and syncs a temporary file, renames it, and syncs the directory.
 ///
 /// # Errors
-/// The first one that occurs. `path` is then still the whole old file, or already the whole new one.
+/// The first I/O error. `path` is then either the complete old file or the complete new one.
 pub fn replace_file<D: Disk>(disk: &D, path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
     let file = disk.open(&temporary, OpenMode::Create)?;

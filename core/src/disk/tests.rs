@@ -1,4 +1,4 @@
-//! [`File::read_at`] makes a whole read of single reads that may be short or fail.
+//! [`File::read_at`] builds a complete read from single reads that may be short or fail.
 
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,14 +10,14 @@ const CONTENT: &[u8] = b"0123456789";
 /// What one read does.
 #[derive(Clone, Copy, Debug)]
 enum Read {
-    /// Brings at most this many bytes.
+    /// Returns at most this many bytes.
     Most(usize),
     Fails(ErrorKind),
 }
 
 use Read::{Fails, Most};
 
-/// A file of ten bytes. After the scripted reads, every read brings all that was asked for.
+/// A file of ten bytes. After the scripted reads, every read is complete.
 #[derive(Debug)]
 struct Scripted {
     cached: usize,

@@ -1,4 +1,4 @@
-//! Segment and batch headers: encode, decode, check. See the [module](super) for the byte boxes.
+//! WAL segment and batch headers: encoding, decoding and validation. The [parent module](super) has the layouts.
 
 use bytes::Buf;
 
@@ -7,7 +7,7 @@ use crate::types::NodeId;
 
 /// Batches start at multiples of this many bytes.
 pub const BLOCK_BYTES: u64 = 4096;
-/// The greatest length of a segment. Recovery reads segments whole, and refuses a longer file: no log wrote it.
+/// The maximum segment length. Recovery reads whole segments, and rejects a longer file as corrupt.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// Length of a batch header in bytes.
 pub const BATCH_HEADER_BYTES: usize = 64;
@@ -29,7 +29,7 @@ pub fn parse_segment_name(name: &str) -> Option<u64> {
     parse_name(name, segment_name)
 }
 
-/// The name of a spare file: a segment that is not needed any more, kept to become another segment.
+/// The name of a spare file: an obsolete segment that is kept for reuse.
 pub fn spare_name(segment: u64) -> String {
     format!("log-{segment:016x}.spare")
 }
@@ -49,19 +49,19 @@ fn parse_name(name: &str, name_of: fn(u64) -> String) -> Option<u64> {
 /// The identity of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogIdentity {
-    /// Random, made once per data directory, never shown to a client.
+    /// Random, generated once per data directory, never shown to a client.
     pub uuid: u128,
     /// The node the log belongs to.
     pub node_id: NodeId,
 }
 
-/// Why bytes are no header of this log.
+/// Why bytes are not a header of this log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
-    /// Zeros, or a torn or damaged write.
+    /// Zeros, a torn write, or corruption.
     #[error("no valid header")]
     Invalid,
-    /// Valid, but newer than this program.
+    /// Valid, but written by a newer version.
     #[error("{}", newer_format(.0, FORMAT_VERSION))]
     UnknownVersion(u32),
 }
@@ -104,7 +104,7 @@ pub fn decode_segment_header(block: &[u8]) -> Result<(LogIdentity, u64), HeaderE
 /// What a batch is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchKind {
-    /// First of a segment: what older segments would be needed for.
+    /// The first batch of a segment: a checkpoint of the state in older segments.
     Base = 0,
     /// Records.
     Data = 1,
@@ -112,18 +112,18 @@ pub enum BatchKind {
     Seal = 2,
 }
 
-/// A batch's place in the log.
+/// A decoded batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Its kind.
+    /// The batch's kind.
     pub kind: BatchKind,
-    /// Its segment.
+    /// The segment number.
     pub segment: u64,
-    /// Its own offset in the segment, in bytes.
+    /// The batch's offset in the segment, in bytes.
     pub offset: u64,
     /// The number of the batch, counted over the life of the log.
     pub sequence: u64,
-    /// Header CRC of the batch before it.
+    /// Header CRC of the previous batch.
     pub prev_crc: u32,
     /// Length of the body in bytes.
     pub body_len: u32,
@@ -145,7 +145,7 @@ pub fn padded_len(body_len: usize) -> u64 {
     ((BATCH_HEADER_BYTES + body_len) as u64).div_ceil(BLOCK_BYTES) * BLOCK_BYTES
 }
 
-/// A batch as it goes to disk: header, body, padding. Also returns the header CRC, which the next batch repeats.
+/// Encodes a batch: header, body, padding. Also returns the header CRC, which the next batch refers to.
 ///
 /// `buf` is the encoded body after 64 bytes that the caller left free for the header.
 ///
@@ -180,7 +180,7 @@ pub fn encode_batch(
     (buf, crc)
 }
 
-/// Reads the batch header at `offset` of a segment, and checks that it belongs to this log and this place.
+/// Reads the batch header at `offset` of a segment, and checks that it belongs to this log and position.
 ///
 /// # Errors
 /// See [`HeaderError`].
@@ -208,7 +208,7 @@ pub fn decode_batch_header(uuid: u128, segment: u64, offset: u64, block: &[u8]) 
     Ok(BatchHeader { kind, segment, offset, sequence, prev_crc, body_len, body_crc, crc })
 }
 
-/// The body of the batch whose header was found in `segment_bytes`, if it is whole.
+/// The body of the batch with this header in `segment_bytes`, if it is complete and its CRC matches.
 pub fn batch_body<'a>(header: &BatchHeader, segment_bytes: &'a [u8]) -> Option<&'a [u8]> {
     let start = usize::try_from(header.offset).ok()?.checked_add(BATCH_HEADER_BYTES)?;
     let body = segment_bytes.get(start..start.checked_add(header.body_len as usize)?)?;

@@ -1,10 +1,9 @@
-//! The replicated log on disk, as pure code: the bytes of a batch ([`mod@format`]), the records in it ([`record`]), the order
-//! in which bytes and syncs reach the disk ([`writer`]), and what a directory means that is found after a crash
-//! ([`recovery`]).
+//! The write-ahead log (WAL) that stores the Raft log, without its I/O: batches ([`mod@format`]), their records
+//! ([`record`]), group commit and the order of writes and syncs ([`writer`]), and crash recovery ([`recovery`]).
 //!
-//! There is one stream of records (entries, votes, committed, truncate, purge) in segment files, so no second file is needed
-//! for their order. Records are written in *flush batches*; batch N+1 is written only after batch N is durable. So after
-//! a crash at most the last batch can be incomplete, and that one was never acknowledged.
+//! All records (entries, votes, committed, truncate, purge) form one ordered stream in segment files. They are written
+//! in *flush batches*; batch N+1 is written only after batch N is durable. So after a crash at most the last batch is
+//! incomplete, and that one was never acknowledged.
 //!
 //! # A segment
 //!
@@ -16,11 +15,10 @@
 //!                 every batch starts at a multiple of 4096 and is padded with zeros to the next
 //! ```
 //!
-//! A segment is preallocated, its header is written, and the file and then the directory are synced before anything else goes
-//! into it. A file that is not needed any more may become another segment: it is cleared, gets its header, is
-//! synced, and only then is renamed. A block that was synced with other bytes than zeros is never
-//! changed. From time to time, a batch is written together with zeros for the batches after it: this makes syncing those
-//! cheaper.
+//! A segment is preallocated, its header is written, and the file and then the directory are synced before the first
+//! batch. An obsolete segment may be recycled: it is cleared, gets its header, is synced, and only then is renamed. A
+//! synced block with non-zero content is never changed. Occasionally a batch is written together with zeros for the
+//! following batches, which makes their syncs cheaper.
 //!
 //! # Segment header (little endian)
 //!
@@ -42,14 +40,14 @@
 //! +-------+---------+------+-----+----------+---------+--------+----------+----------+----------+----------+------+
 //! ```
 //!
-//! `prev crc` is the header CRC of the batch before, across segments, so batches form a chain. The log uuid is random
-//! and never shown to a client: no command can contain bytes that look like a batch of this log.
+//! `prev crc` is the header CRC of the previous batch, across segments, so batches form a chain. The log uuid is random
+//! and never shown to a client, so no command can contain bytes that pass for a batch of this log.
 //!
-//! Kinds: **base** is the first batch of every segment. It repeats what older segments would be needed for (boot
-//! epoch, vote, committed, purged, last log id) and where the previous segment ends, so that old segments can be deleted
-//! without losing the vote. **data** holds records. **seal** is empty. It is written and synced by
-//! itself soon after the log goes idle, always after a base, and before a vote counts as saved. A sealed batch has a
-//! valid successor, so damage to it cannot be mistaken for a torn tail.
+//! Kinds: **base** is the first batch of every segment. It repeats the state from older segments (boot epoch, vote,
+//! committed, purged, last log id) and the end of the previous segment, so that old segments can be deleted without
+//! losing the vote. **data** holds records. **seal** is empty. It is written and synced separately: soon after the log
+//! goes idle, after every base, and before a vote counts as saved. A sealed batch has a valid successor, so its
+//! corruption cannot be mistaken for a torn tail.
 
 pub mod format;
 pub mod purge;

@@ -1,19 +1,18 @@
-//! How much of a log is purged.
+//! Log compaction: how many entries are purged.
 
-/// The entries at the beginning of a log that are not needed for its own node. All numbers are indexes of last entries, and `None` stands
-/// for no entry.
+/// The prefix of a log that its own node no longer needs. Numbers are indexes of last entries; `None` means no entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Purgeable {
-    /// These have to go, since the log is too long.
+    /// Entries up to here must be purged, because the log is too long.
     pub must: Option<u64>,
-    /// These may go, too.
+    /// Entries up to here may be purged.
     pub may: Option<u64>,
 }
 
 impl Purgeable {
-    /// What a log can do without that has a snapshot up to `snapshot`. The last `keep_entries` before its end stay, for followers that are a
-    /// little behind. `excess` is for a log that is too long: what has to go, and what goes with it, so that the log is not too long again
-    /// at once.
+    /// The purgeable prefix of a log with a snapshot up to `snapshot`. The last `keep_entries` before it stay, for
+    /// lagging followers. If the log is too long, `excess` has the index that must be purged, and the index that should
+    /// be, so that the log does not exceed its limit again at once.
     pub fn new(snapshot: Option<u64>, keep_entries: u64, excess: Option<(u64, u64)>) -> Self {
         match excess {
             Some((least, most)) => Self { must: snapshot.min(Some(least)), may: snapshot.min(Some(least.max(most))) },
@@ -21,7 +20,7 @@ impl Purgeable {
         }
     }
 
-    /// Up to which entry to purge, given the first that another node still needs. A need of what has to go does not count.
+    /// The last index to purge, given the first that a follower still needs. A need at or below `must` is ignored.
     pub fn up_to(self, needed: Option<u64>) -> Option<u64> {
         let needed = needed.filter(|first| Some(*first) > self.must);
         needed.map_or(self.may, |first| self.may.min(first.checked_sub(1))).max(self.must)

@@ -1,10 +1,11 @@
-//! The records in a batch's body.
+//! The WAL records in a batch's body.
 //!
 //! ```text
 //! record:  kind u8 | length u32 | content
 //!
 //! 1 entry     term u64 | index u64 | payload kind u8 | payload
-//!             0 blank    1 command    2 membership    3 stamp | command    4 time | command    5 stamp | time | command    6 time (a tick)
+//!             0 blank   1 command   2 membership   3 stamp | command   4 time | command
+//!             5 stamp | time | command   6 time (a tick)
 //! 2 vote      term u64 | node u64 | committed u8
 //! 3 committed term u64 | index u64
 //! 4 truncate  present u8 | term u64 | index u64      entries after this id are gone (all of them if absent)
@@ -45,12 +46,12 @@ pub enum Record {
     Purge(LogId),
 }
 
-/// What the first batch of a segment repeats from older segments.
+/// The state from older segments that the first batch of a segment repeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Base {
     /// Counts starts of this node on this directory.
     pub boot_epoch: u64,
-    /// Segments before this one are not needed any more.
+    /// Segments before this one are obsolete.
     pub first_segment: u64,
     /// The segment before this one; 0 if this is the first ever.
     pub previous_segment: u64,
@@ -66,7 +67,7 @@ pub struct Base {
     pub last: Option<LogId>,
 }
 
-/// Why a body that passed its CRC cannot be read: a bug or a newer writer, not a torn write.
+/// Why a body with a valid CRC cannot be decoded: a bug or a newer writer, not a torn write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct RecordError(pub String);
@@ -188,7 +189,7 @@ fn decode_content(kind: u8, content: &Bytes) -> Result<Record, RecordError> {
 /// Command bytes are slices of `body`, not copies.
 ///
 /// # Errors
-/// The body is not a sequence of records this program knows.
+/// The body is not a sequence of known records.
 pub fn decode_at(body: &Bytes, at: usize) -> Result<Option<(Record, usize)>, RecordError> {
     if at == body.len() {
         return Ok(None);
@@ -203,7 +204,7 @@ pub fn decode_at(body: &Bytes, at: usize) -> Result<Option<(Record, usize)>, Rec
     Ok(Some((record, start + len)))
 }
 
-/// The CRC of an encoded record, kept in its [`RecordLocation`](super::writer::RecordLocation).
+/// The CRC of an encoded record, stored in its [`RecordLocation`](super::writer::RecordLocation).
 pub fn checksum(record: &[u8]) -> u32 {
     crc32c::crc32c(record)
 }
@@ -234,7 +235,7 @@ pub fn encode_base(base: &Base, out: &mut Vec<u8>) {
 /// Reads a base batch's body.
 ///
 /// # Errors
-/// The body is no base.
+/// The body is not a valid base.
 pub fn decode_base(body: &[u8]) -> Result<Base, RecordError> {
     let mut cursor = RecordCursor(body);
     let base = Base {

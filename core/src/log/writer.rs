@@ -1,4 +1,4 @@
-//! Decides which bytes reach the disk in which order. Pure: it returns [`Flush`]es, and the caller performs them.
+//! The WAL writer: group commit and segment rotation. Pure: it returns [`Flush`]es, and the caller performs them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,20 +9,18 @@ use super::format::{
 use super::record::{self, Base, Record};
 use crate::types::LogId;
 
-/// Zeros are written ahead of the batches, one such part (1/16) of a segment at a time. The first sync of reserved space has to
-/// record that the space is now written, which is a third of its cost on most file systems. With one entry per batch, less than
-/// one batch in two hundred brings zeros, so the 99th percentile does not include them. This is off on a full disk: see
-/// [`LogWriter::zero_ahead`].
+/// Zeros are written ahead of the batches, 1/16 of a segment at a time. The first sync of preallocated space must mark
+/// it as written, which is a third of its cost on most file systems. With one entry per batch, fewer than one batch in
+/// 200 writes zeros, so the 99th percentile is unaffected. Off on a full disk: see [`LogWriter::zero_ahead`].
 const ZEROED_DIVISOR: u64 = 16;
-/// Zeros double what is written. So there are none while the recent batches have more bytes than this on average: their syncs are few, and take the
-/// time of their data.
+/// Zeros double the write volume, so none are written while the average batch is larger than this: such batches need
+/// few syncs, whose time is dominated by the data.
 const ZEROED_BATCH_BYTES_MAX: u64 = 4 * BLOCK_BYTES;
 
 /// Sizes, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
-    /// Preallocated length of a segment, at most [`SEGMENT_BYTES_MAX`]. A batch that does not fit into an empty segment gets a
-    /// longer one.
+    /// Preallocated length of a segment, at most [`SEGMENT_BYTES_MAX`]. An oversized batch gets a longer segment.
     pub segment_bytes: u64,
     /// The most bytes in one batch; further records wait for the next one. A single record may be longer.
     pub batch_bytes_max: usize,
@@ -37,48 +35,46 @@ impl Default for LogOptions {
 /// One operation on the log's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteStep {
-    /// Create the segment's file (it does not exist), all zeros, reserve `len` bytes, write `header` at 0, sync the file,
-    /// sync the directory.
+    /// Create the segment's file (it does not exist), all zeros, reserve `len` bytes, write `header` at 0, sync the
+    /// file, sync the directory.
     Create {
-        /// Its number.
+        /// The segment number.
         segment: u64,
         /// Bytes to reserve.
         len: u64,
-        /// Its first block.
+        /// The first block.
         header: Vec<u8>,
     },
     /// Write `bytes` at `offset`.
     Write {
-        /// Where to.
+        /// The segment number.
         segment: u64,
         /// In bytes.
         offset: u64,
-        /// One whole batch, padded, and zeros for batches to come if that space has not been written before.
+        /// One padded batch, followed by zeros for later batches if that space has not been written before.
         bytes: Vec<u8>,
     },
     /// Sync the segment's file.
     Sync {
-        /// Which one.
+        /// The segment number.
         segment: u64,
     },
-    /// Cut the segment's file to `len` bytes. Nothing is written to it any more, and this frees the reserved space after its end
-    /// before the next segment needs space. The step is optional, since bytes after the end are ignored: skip it to keep the
-    /// whole file for a later segment.
+    /// Truncate a closed segment to `len` bytes, to free its preallocated space before the next segment needs any.
+    /// Optional, since bytes after the end are ignored: skip this step to recycle the whole file.
     Trim {
-        /// Which one.
+        /// The segment number.
         segment: u64,
-        /// Where its last batch ends.
+        /// The end of the last batch.
         len: u64,
     },
-    /// Remove the segment's file, or keep it for a segment that is created later. If a crash undoes that, recovery removes
-    /// the file.
+    /// Remove or recycle the segment's file. If a crash undoes that, recovery removes the file.
     Delete {
-        /// Which one.
+        /// The segment number.
         segment: u64,
     },
 }
 
-/// Where an entry's record was put.
+/// The location of an entry's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordLocation {
     /// Segment number.
@@ -91,18 +87,18 @@ pub struct RecordLocation {
     pub crc: u32,
 }
 
-/// A unit of work: perform the steps in order; if all succeed, everything pushed before and including ticket
-/// `through` is durable. If one fails, nothing more may ever be written to the log.
+/// One group commit: perform the steps in order. If all succeed, all records up to and including ticket `through` are
+/// durable. If one fails, the log must never be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Flush {
-    /// In this order.
+    /// The I/O to perform, in order.
     pub steps: Vec<WriteStep>,
     /// The last ticket (see [`LogWriter::push`]) that this flush makes durable.
     pub through: u64,
-    /// The entries in this flush: ticket, id, place.
+    /// The entries in this flush: ticket, id, location.
     pub placed: Vec<(u64, LogId, RecordLocation)>,
-    /// Whether the last batch has a valid successor once this is done.
+    /// Whether the last batch has a valid successor after this flush.
     pub sealed: bool,
 }
 
@@ -117,16 +113,16 @@ pub struct Resume {
     pub delete: Vec<u64>,
     /// Sequence of the last valid batch.
     pub sequence: u64,
-    /// Its header CRC.
+    /// The header CRC of that batch.
     pub prev_crc: u32,
-    /// Its segment, offset and bytes as read, to be written again before anything else; `None` in an empty log.
+    /// That batch's segment, offset and bytes, to be rewritten before anything else; `None` in an empty log.
     pub last_batch: Option<(u64, u64, Vec<u8>)>,
 }
 
 /// The pure log writer.
 ///
-/// How to use it: [`LogWriter::open`] gives the first flush. Then [`push`](Self::push) records as they come. Whenever no flush is
-/// under way, perform what [`next_batch`](Self::next_batch) returns. After each flush, the first one included, call
+/// [`LogWriter::open`] returns the first flush. Then [`push`](Self::push) records as they arrive. Whenever no flush is
+/// in flight, perform the result of [`next_batch`](Self::next_batch). After each flush, including the first, call
 /// [`on_done`](Self::on_done).
 #[derive(Debug)]
 pub struct LogWriter {
@@ -155,12 +151,12 @@ pub struct LogWriter {
 }
 
 impl LogWriter {
-    /// Continues a log. The flush makes the recovered state durable before the node answers any request: it writes the last
-    /// valid batch again (after a `kill -9` it may have been read from the page cache only), and opens a new segment,
-    /// since a recovered one is never appended to.
+    /// Opens a log. The flush makes the recovered state durable before the node serves any request: it rewrites the
+    /// last valid batch (after `kill -9` that may exist only in the page cache) and starts a new segment, since a
+    /// recovered segment is never appended to.
     ///
     /// # Panics
-    /// If the boot epochs are used up: [`recover`](super::recover) refuses such a log.
+    /// If the boot epochs are exhausted: [`recover`](super::recover) rejects such a log.
     pub fn open(log: LogIdentity, options: LogOptions, resume: Resume) -> (Self, Flush) {
         let last_segment = resume.segments.keys().next_back().copied().unwrap_or(0);
         let mut steps = Vec::new();
@@ -196,18 +192,18 @@ impl LogWriter {
         (writer, Flush { steps, through: 0, placed: Vec::new(), sealed: true })
     }
 
-    /// The number of this start of the node.
+    /// The boot epoch, which counts the starts of the node.
     pub fn boot_epoch(&self) -> u64 {
         self.base.boot_epoch
     }
 
-    /// Sets [`LogOptions::segment_bytes`] for the segments to come: small ones while the disk is full.
+    /// Sets [`LogOptions::segment_bytes`] for future segments. Use small ones while the disk is full.
     pub fn set_segment_bytes(&mut self, bytes: u64) {
         self.options.segment_bytes = bytes;
     }
 
-    /// Turns writing zeros ahead of the batches on or off. Turn it off on a full disk: if the file system copies on write,
-    /// overwriting the zeros takes as much space again, while reserved space that was never written takes none.
+    /// Enables or disables writing zeros ahead of the batches. Disable it on a full disk: on a copy-on-write file
+    /// system, overwriting zeros needs new space, while unwritten preallocated space does not.
     pub fn zero_ahead(&mut self, enabled: bool) {
         self.zeroes_ahead = enabled;
     }
@@ -220,12 +216,12 @@ impl LogWriter {
         self.pushed
     }
 
-    /// Asks for a seal after the last batch, if it has none and nothing else is queued.
+    /// Requests a seal after the last batch, if it has none and nothing else is queued.
     pub fn push_seal(&mut self) {
         self.seal_wanted = true;
     }
 
-    /// The next flush; `None` if there is nothing to do, or a flush is under way.
+    /// The next flush; `None` if there is nothing to do, or a flush is in flight.
     pub fn next_batch(&mut self) -> Option<Flush> {
         if self.in_flight {
             return None;
@@ -245,7 +241,7 @@ impl LogWriter {
         Some(Flush { steps, through: self.flushed, placed, sealed: self.sealed })
     }
 
-    /// Says that the last flush was performed without an error.
+    /// Reports that the last flush succeeded.
     pub fn on_done(&mut self) {
         self.in_flight = false;
     }
@@ -254,7 +250,7 @@ impl LogWriter {
         let mut buf = Vec::with_capacity(self.expected_batch_len());
         buf.resize(BATCH_HEADER_BYTES, 0);
         let (mut entries, mut has_vote) = (Vec::new(), false);
-        // The base of a roll that this batch needs must not yet contain this batch's records.
+        // If this batch causes a rotation, the new base must not include its records.
         let mut after = self.base.clone();
         while let Some(next) = self.queue.front() {
             let full = buf.len() + record::encoded_len(next) > self.options.batch_bytes_max;
@@ -315,7 +311,7 @@ impl LogWriter {
         needed.map_or(self.segment, |(&segment, _)| segment)
     }
 
-    /// Starts the next segment, with room for a batch of `len` bytes, and deletes the segments that are not needed any more.
+    /// Starts the next segment, with space for a batch of `len` bytes, and deletes obsolete segments.
     fn rotate(&mut self, len: u64, steps: &mut Vec<WriteStep>) {
         let previous_segment = self.segment;
         self.base.previous_segment = previous_segment;

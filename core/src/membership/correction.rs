@@ -1,24 +1,24 @@
-//! Decides what a member tells the leader about itself: it compares its record in the membership with how it was started.
+//! Compares a member's record with its configuration, to decide which update it sends to the leader.
 
 use crate::types::Member;
 
-/// What is wrong in the record of a member.
+/// The outdated parts of a member's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Correction {
-    /// The addresses for peers that the record is to have.
+    /// The peer addresses that the record should have.
     pub peer_addrs: Vec<String>,
-    /// No leader reaches the member at the addresses that it advertises. So `peer_addrs` also has the one at which it listens.
+    /// No leader reaches the member at its advertised addresses, so `peer_addrs` includes its listen address.
     pub is_unreached: bool,
-    /// It has another name.
+    /// The member's name has changed.
     pub is_renamed: bool,
-    /// It runs another program.
+    /// The member's state machine version or feature level has changed.
     pub is_upgraded: bool,
 }
 
-/// What a member that is `actual` has to tell; `None` if its `record` is right.
+/// The update that a member configured as `actual` must send; `None` if its `record` is current.
 ///
-/// `listens` is where it listens, if that is an address that it does not advertise. `is_unreachable`: other nodes answer it, and yet it has not
-/// heard of a leader for long.
+/// `listener` is its listen address, if not advertised. `no_leader` is whether peers respond, yet no leader has
+/// contacted the member for a long time.
 pub fn correction(record: &Member, actual: &Member, listener: Option<&String>, no_leader: bool) -> Option<Correction> {
     let with_listener: Vec<_> = actual.peer_addrs.iter().chain(listener).cloned().collect();
     let advertises = !actual.peer_addrs.is_empty();
@@ -53,7 +53,7 @@ mod tests {
     fn correction_reports_outdated_fields_of_the_member_record() {
         let api = |addr: &str| Member { api_addrs: vec![addr.into()], ..at("a") };
         let renamed = |addrs| Member { name: "n2".into(), ..at(addrs) };
-        // The record, the member, where else it listens, whether it hears nobody; what it tells.
+        // Columns: record, actual member, listen address, no leader, expected correction.
         let rows = [
             (at("a"), at("a"), None, false, None),
             (at("a"), at("b"), None, false, Some("b")),

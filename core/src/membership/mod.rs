@@ -1,25 +1,25 @@
-//! Decides changes of the membership: what the leader proposes for a request, or why it refuses, as a function of the
-//! membership in force and of what the leader sees of the members.
+//! Membership changes: what the leader proposes for a request, or why it rejects it, as a function of the current
+//! membership and the members' replication progress.
 //!
 //! | request | condition | result |
 //! |---|---|---|
-//! | any | the configuration is joint | nothing yet: the change under way is finished first |
-//! | add | the node is a member already | nothing: it is done |
-//! | | no member has its name | added as a learner |
-//! | | members have its name, none of them answers, and the voter among them, if any, is in memory | added as a learner that replaces that voter; the learners among them are removed |
-//! | | any other member has its name | refused: the name is taken |
-//! | remove | a learner | its record is removed |
-//! | | the last voter | refused |
-//! | | a voter, and a majority of the other voters cannot be counted on | refused unless forced |
-//! | | any other voter | a joint change without it |
-//! | promote | a learner that is reachable, has space and has caught up, and a quorum can be counted on afterwards | a joint change that adds it, and removes the voter that it replaces |
-//! | move | its addresses are not those in its record | its record is replaced |
+//! | any | the configuration is joint | wait for the change in progress |
+//! | add | the node is already a member | done |
+//! | | no member has its name | add a learner |
+//! | | its namesakes are unreachable, and learners or in memory | add a learner that replaces them |
+//! | | any other member has its name | reject: the name is taken |
+//! | remove | a learner | remove its record |
+//! | | the last voter | reject |
+//! | | a voter, and no majority of the other voters is available | reject unless forced |
+//! | | any other voter | joint change without it |
+//! | promote | an available, caught-up learner, and a quorum remains | joint change; a replaced voter leaves |
+//! | move | its addresses differ from its record | replace its record |
 //!
-//! A voter can be counted on if it is reachable and has space. If the disks of so many voters are full that nobody can write, one without space
-//! counts, too, as long as it has the whole log: members with more space can be added.
+//! A member is available if it is reachable and has disk space. If full disks block all writes, a voter without space
+//! counts too, provided that it has the whole log: this allows adding members with more space.
 //!
-//! A voter that is replaced counts until its successor has caught up and the joint change is committed. So a lost
-//! minority can be replaced, but a lost majority cannot.
+//! A replaced learner leaves at once. A replaced voter counts until its successor has caught up and the joint change is
+//! committed. So a lost minority can be replaced, but a lost majority cannot.
 
 pub mod correction;
 pub mod retry;
@@ -37,19 +37,19 @@ pub use crate::compat::membership::*;
 /// A learner has caught up when it lacks at most this many entries.
 pub const CAUGHT_UP_ENTRIES: u64 = 256;
 
-/// What the leader sees of a member.
+/// The leader's view of one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberProgress {
-    /// Whether it has answered recently.
+    /// Whether the member has responded recently.
     pub reachable: bool,
-    /// Whether its disk is full: then it takes no commands, and nothing that comes after one.
+    /// Whether the member's disk is full: it then accepts no command, and no entry after one.
     pub disk_full: bool,
-    /// How many entries of the leader's log it lacks; `None` if that is not known yet.
+    /// How many entries the member lags behind the leader; `None` if not known yet.
     pub behind: Option<u64>,
 }
 
 impl MemberProgress {
-    /// Whether it could vote at once.
+    /// Whether the member could become a voter now.
     fn is_ready(self) -> bool {
         self.reachable && self.behind.is_some_and(|entries| entries <= CAUGHT_UP_ENTRIES)
     }
@@ -60,32 +60,32 @@ impl MemberProgress {
 pub enum Change {
     /// This node becomes a member.
     Add {
-        /// Its id.
+        /// The node's id.
         id: NodeId,
-        /// Its record, as it describes itself. [`Member::replaces`] is decided here.
+        /// The record that the node submitted. [`Member::replaces`] is decided here.
         member: Member,
     },
     /// A member leaves.
     Remove {
-        /// Which.
+        /// The member's id.
         id: NodeId,
-        /// Also if too few of the others can be reached.
+        /// Remove the member even if too few other voters are reachable.
         force: bool,
     },
     /// A learner becomes a voter.
     Promote {
-        /// Which.
+        /// The learner's id.
         id: NodeId,
     },
-    /// A member is at other addresses, has another name, or runs another program.
+    /// A member has new addresses, a new name or a new version.
     Move {
-        /// Which.
+        /// The member's id.
         id: NodeId,
-        /// Its name; empty if it has not changed. Ignored while another member has that name.
+        /// The new name; empty if unchanged. Ignored while another member has that name.
         name: String,
-        /// Where peers reach it.
+        /// The addresses for peers.
         peer_addrs: Vec<String>,
-        /// Where clients reach it.
+        /// The addresses for clients.
         api_addrs: Vec<String>,
         /// See [`Member::machine_version`]. It may not be less than the version that the cluster applies.
         machine_version: u32,
@@ -95,7 +95,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The node that it is about.
+    /// The affected node.
     pub fn id(&self) -> NodeId {
         match self {
             Self::Add { id, .. } | Self::Remove { id, .. } | Self::Promote { id } | Self::Move { id, .. } => *id,
@@ -132,9 +132,9 @@ pub enum Verdict {
     Propose(Proposal),
     /// Nothing to do: the membership is already as requested.
     Done,
-    /// Ask again when the change under way is finished.
+    /// Retry when the change in progress is finished.
     Wait,
-    /// The change is refused.
+    /// The change is rejected.
     Refuse(MembershipError),
 }
 
@@ -142,7 +142,7 @@ fn reject(kind: MemberErrorKind, text: String) -> Verdict {
     Verdict::Refuse(MembershipError::new(kind, text))
 }
 
-/// The member that `who` means: an id of 16 hexadecimal digits, or a name.
+/// Resolves `who`, an id of 16 hexadecimal digits or a name, to a member.
 ///
 /// # Errors
 /// No member has this id or name, or several have this name.
@@ -168,14 +168,14 @@ pub fn find(membership: &Membership, who: &str) -> Result<NodeId, MembershipErro
 /// The members as their leader sees them.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderView<'a> {
-    /// The membership in force, committed.
+    /// The current committed membership.
     pub membership: &'a Membership,
-    /// What is seen of each member. A member that is not in it has not been seen.
+    /// The progress of each member. A missing member has not been seen yet.
     pub seen: &'a BTreeMap<NodeId, MemberProgress>,
 }
 
 impl LeaderView<'_> {
-    /// What to do about a request: see the [module](self).
+    /// Decides a request: see the table of the [module](self).
     pub fn decide(self, change: Change) -> Verdict {
         if self.membership.is_joint() {
             return Verdict::Wait;
@@ -203,8 +203,8 @@ impl LeaderView<'_> {
         }
     }
 
-    /// What a leader proposes by itself: the end of a joint configuration, and promotions of learners that are ready. Learners
-    /// that replace a voter come first: a larger configuration with a lost voter in it tolerates fewer failures.
+    /// What a leader proposes without a request: the end of a joint configuration, or the promotion of a ready learner.
+    /// Replacements come first: a larger configuration with a lost voter tolerates fewer failures.
     pub fn next_step(self) -> Option<Proposal> {
         if self.membership.is_joint() {
             return Some(Proposal::Finish);
@@ -222,7 +222,7 @@ impl LeaderView<'_> {
         self.seen.get(&id).copied().unwrap_or_default()
     }
 
-    /// Refuses a node whose program lacks something that the cluster uses.
+    /// Rejects a node whose binary is older than the cluster's version or feature level.
     fn reject_old(self, member: &Member) -> Option<Verdict> {
         let Member { name, machine_version: version, feature_level: level, .. } = member;
         let (needed_version, needed_level) = (self.membership.machine_version(), self.membership.feature_level());
@@ -323,7 +323,7 @@ impl LeaderView<'_> {
         now.filter(|id| Some(*id) != remove).chain(add).collect()
     }
 
-    /// Why no quorum of these voters can be counted on, in words; `None` if one can.
+    /// Describes why no quorum of these voters is available; `None` if one is.
     fn lacks_quorum(self, voters: &BTreeSet<NodeId>) -> Option<String> {
         let has_space = |id| self.progress(id).reachable && !self.progress(id).disk_full;
         let has_all = |id| self.progress(id).reachable && self.progress(id).behind == Some(0);

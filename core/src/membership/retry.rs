@@ -1,18 +1,18 @@
-//! Requests for a change that are sent again after an attempt whose outcome is uncertain.
+//! Retries of membership requests after an attempt with an unknown outcome.
 //!
-//! | request | may be sent again | is done when |
+//! | request | retryable | done when |
 //! |---|---|---|
-//! | add, join | yes | there is a member with this name and these addresses, or this id |
-//! | remove | by the id of the member: another node may have its name by then | no member has the id |
-//! | promote | by the id | it votes |
-//! | move | yes | the leader says so |
-//! | transfer | to the id of a member | the leader says so |
-//! | transfer to any member | no: each one would hand over once more | |
+//! | add, join | yes | a member has this name and these addresses, or this id |
+//! | remove | by id: another node may have the name by then | no member has the id |
+//! | promote | by id | the member votes |
+//! | move | yes | the leader confirms |
+//! | transfer | by id | the leader confirms |
+//! | transfer to any member | no: each retry would transfer again | |
 
 use crate::types::{Membership, NodeId};
 use crate::wire::MemberAction;
 
-/// The name or id by which a request means a member; `None` if it names none.
+/// The name or id of the member that a request refers to, if any.
 pub fn names(action: &MemberAction) -> Option<&str> {
     match action {
         MemberAction::Remove { who, .. } | MemberAction::Promote { who } => Some(who),
@@ -35,17 +35,17 @@ pub fn by_id(action: MemberAction, id: NodeId) -> MemberAction {
     }
 }
 
-/// The id that `who` is; `None` if it can only be a name.
+/// Parses `who` as an id; `None` if it can only be a name.
 pub fn id_of(who: &str) -> Option<NodeId> {
     who.parse().ok().filter(|_| who.len() == 16)
 }
 
-/// Whether a request may be sent again, if the member that it names is named by its id.
+/// Whether a request may be retried, provided that it refers to its member by id.
 pub fn is_retryable(action: &MemberAction) -> bool {
     !matches!(action, MemberAction::Transfer { to: None } | MemberAction::Admit { .. })
 }
 
-/// The node that a request is about, if the members show that it is done.
+/// The affected node, if the membership shows that the request was applied.
 pub fn done(action: &MemberAction, members: &Membership) -> Option<NodeId> {
     match action {
         _ if members.is_joint() => None,
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn membership_shows_whether_a_request_was_applied() {
-        // 1 and 2 vote, 3 learns.
+        // 1 and 2 are voters, 3 is a learner.
         let members = Membership {
             configs: vec![[NodeId(1), NodeId(2)].into()],
             members: [(NodeId(1), member("a")), (NodeId(2), member("b")), (NodeId(3), member("c"))].into(),

@@ -93,7 +93,7 @@ fn a_new_member_starts_as_a_learner() {
     assert_eq!(decide(&membership, &[LOST], add(2, elsewhere.clone())), members(&[(2, elsewhere)], &[]));
 }
 
-/// A node that asked to be admitted, and lost its disk before the answer came, comes back with another id.
+/// A node that lost its disk while its admission was in flight returns with another id.
 #[test]
 fn an_unreachable_learner_is_replaced_by_a_node_of_the_same_name() {
     let mut membership = cluster(&[named("a"), named("b")], 1);
@@ -129,7 +129,7 @@ fn an_in_memory_member_is_replaced_once_it_is_unreachable() {
     let swap = Proposal::Voters { add: Some(NodeId(4)), remove: Some(NodeId(3)) };
     assert_eq!(LeaderView { membership: &membership, seen: &seen(&states) }.next_step(), Some(swap.clone()));
 
-    // It is promoted before a learner that replaces no voter.
+    // The successor is promoted before a learner that replaces no voter.
     let mut crowded = membership.clone();
     crowded.members.insert(NodeId(0), in_memory("d"));
     let mut with_zero = seen(&states);
@@ -139,13 +139,13 @@ fn an_in_memory_member_is_replaced_once_it_is_unreachable() {
     // The successor is lost, too: its record is removed, and the next one replaces the old voter.
     states[3] = LOST;
     assert_eq!(decide(&membership, &states, add(5, in_memory("c"))), members(&[(5, successor(3))], &[4]));
-    // A member that is no voter any more is not replaced.
+    // A member that is no longer a voter is not replaced.
     membership.configs[0].remove(&NodeId(3));
     states[3] = READY;
     let view = LeaderView { membership: &membership, seen: &seen(&states) };
     assert_eq!(view.next_step(), Some(Proposal::Voters { add: Some(NodeId(4)), remove: None }));
 
-    // The successor of a learner that was to stay one stays one, too.
+    // The successor of a permanent learner is a permanent learner.
     let learner = Member { stays_learner: true, ..in_memory("l") };
     let membership = cluster(&[named("a"), learner.clone()], 1);
     assert_eq!(decide(&membership, &[READY, LOST], add(3, in_memory("l"))), members(&[(3, learner)], &[2]));
@@ -182,7 +182,7 @@ fn a_learner_is_promoted_when_it_is_ready() {
     for behind in [None, Some(CAUGHT_UP_ENTRIES + 1)] {
         assert_eq!(rejected(promote(3, MemberProgress { behind, ..READY })), MemberErrorKind::Conflict);
     }
-    // By itself the leader promotes only learners that are not to stay learners, and none that cannot be reached.
+    // The leader automatically promotes neither permanent nor unreachable learners.
     let next_step = |states: &[MemberProgress]| LeaderView { membership: &membership, seen: &seen(states) }.next_step();
     assert_eq!(next_step(&[READY; 4]), Some(Proposal::Voters { add: Some(NodeId(3)), remove: None }));
     assert_eq!(next_step(&[READY, READY, LOST, READY]), None);
@@ -207,7 +207,7 @@ fn new_addresses_replace_the_record_and_keep_the_rest_of_it() {
     assert_eq!(decide(&membership, &[READY], moved("b:2380")), Verdict::Done);
     let new = Member { peer_addrs: vec!["z:1".into()], ..old };
     assert_eq!(decide(&membership, &[READY], moved("z:1")), members(&[(2, new.clone())], &[]));
-    // A name that another member has is ignored; the new address is taken over all the same.
+    // A name that is taken is ignored; the new address still applies.
     assert_eq!(decide(&membership, &[READY], renamed("a", "z:1")), members(&[(2, new.clone())], &[]));
     let called_c = Member { name: "c".into(), ..new };
     assert_eq!(decide(&membership, &[READY], renamed("c", "z:1")), members(&[(2, called_c)], &[]));
@@ -241,7 +241,7 @@ fn the_machine_version_never_decreases() {
     let add = |machine_version| Change::Add { id: NodeId(3), member: has("c", machine_version) };
     assert_eq!(decide(&membership, &[READY, READY], add(2)), members(&[(3, has("c", 2))], &[]));
     assert_eq!(rejected(decide(&membership, &[READY, READY], add(1))), MemberErrorKind::Conflict);
-    // An upgrade that is not finished may be taken back.
+    // An unfinished upgrade may be rolled back.
     let membership = cluster(&[has("a", 2), has("b", 3)], 2);
     assert_eq!(decide(&membership, &[READY, READY], runs(2)), members(&[(2, has("b", 2))], &[]));
 }
@@ -257,15 +257,14 @@ fn a_full_disk_counts_for_the_quorum_only_if_writes_are_blocked() {
     assert_eq!(decide(&three, &[READY, FULL, READY, READY], remove(2, false)), voters(None, Some(2)));
     let promote = || Change::Promote { id: NodeId(4) };
     assert_eq!(rejected(decide(&three, &[READY, READY, READY, FULL], promote())), MemberErrorKind::Conflict);
-    // Where all are full, a member with space can be added.
+    // If all disks are full, a member with space can be added.
     assert_eq!(decide(&three, &[FULL, FULL, FULL, READY], promote()), voters(Some(4), None));
     let behind = MemberProgress { behind: Some(1), ..FULL };
     assert_eq!(rejected(decide(&three, &[FULL, behind, behind, READY], promote())), MemberErrorKind::WouldLoseQuorum);
 }
 
 proptest! {
-    /// Every proposal that is not forced leaves a reachable quorum, and one that has space if there was one, and no voter leaves except the one that is removed or
-    /// replaced.
+    /// The quorum also has disk space if it had before, and only the removed or replaced voter leaves.
     #[test]
     fn every_unforced_proposal_keeps_a_reachable_quorum(
         voting in 1..6u64,
@@ -274,12 +273,13 @@ proptest! {
         removes in any::<bool>(),
         replaces in proptest::option::of(1..9u64),
     ) {
-        let names: Vec<_> = (1..=8).map(|n| Member { replaces: replaces.map(NodeId), ..named(&format!("n{n}")) }).collect();
+        let replaces = replaces.map(NodeId);
+        let names: Vec<_> = (1..=8).map(|n| Member { replaces, ..named(&format!("n{n}")) }).collect();
         let membership = cluster(&names, voting);
         let state = |([reachable, disk_full], behind): ([bool; 2], _)| MemberProgress { reachable, disk_full, behind };
         let states: Vec<_> = states.into_iter().map(state).collect();
         let can_write = |voters: &[u64]| {
-            let fit = voters.iter().filter(|id| states[**id as usize - 1].reachable && !states[**id as usize - 1].disk_full);
+            let fit = voters.iter().map(|id| states[*id as usize - 1]).filter(|s| s.reachable && !s.disk_full);
             fit.count() * 2 > voters.len()
         };
         let before: Vec<u64> = (1..=voting).collect();

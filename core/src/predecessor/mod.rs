@@ -1,25 +1,25 @@
-//! Whether a node without data is the successor of a lost member.
+//! Split-brain protection for a first node that lost its disk: detects that an empty node replaces a lost member.
 //!
-//! The first node of a cluster can be started without a list of initial members; the others join it. If it loses its disk, the same
-//! command starts a node that knows nobody, and that would bootstrap a second, empty cluster. It has no address to ask. But the
-//! members of the old cluster still dial its address, and say in the handshake [whom they want](DialTarget) to reach there.
+//! A cluster's first node can start without a list of initial members; the others join it. If it loses its disk, the
+//! same command starts a node that knows no peer and would bootstrap a second, empty cluster. But the members of the
+//! old cluster still dial its address, and their handshake names the [member they expect](DialTarget) there.
 //!
-//! So a blank node without a list first [listens](Listening) for a moment. If it is wanted, it asks that cluster to be admitted, as a
-//! node that was told to join does, until that cluster [is gone](is_gone). If nobody dials it, it bootstraps a cluster: a single node has
-//! to work without others. That cluster stays in doubt for a while, since all members may have been down or cut off.
+//! So an empty node without a list first [listens](Listening) briefly. If a cluster expects it, it requests admission
+//! like a joining node, until that cluster [is gone](is_gone). Otherwise it bootstraps, since a single node must work
+//! without peers. The new cluster stays in doubt for a while: all members may have been down or partitioned.
 //!
-//! | the member that dials wants | a blank node | alone, in doubt | refuses requests | alone for long |
+//! | the dialling member expects | empty node | in doubt | rejecting requests | settled |
 //! |---|---|---|---|---|
-//! | a node with another name or token | ignores it | ignores it | ignores it | ignores it |
-//! | one with this name, and hears from it | listens on | ignores it | serves again | ignores it |
-//! | one with this name, and cannot tell yet | listens on | ignores it | ignores it | ignores it |
-//! | one with this name, which is lost | asks to be admitted | refuses requests | ignores it | logs it |
-//! | another node, and does not say which | stops, with a reason | logs it | ignores it | logs it |
+//! | another name or token | ignore | ignore | ignore | ignore |
+//! | this name, and has contact with that member | keep listening | ignore | serve again | ignore |
+//! | this name, and contact is not known yet | keep listening | ignore | ignore | ignore |
+//! | this name, and that member is lost | request admission | reject requests | ignore | log |
+//! | another node, which it does not name | stop with an error | log | ignore | log |
 //!
-//! The last row is that of programs before these fields. An address can be used again, and settings can be copied from one cluster to
-//! another. So a foreign cluster may dial a production node that is alone. That must not stop it: this takes the name, the token, a member
-//! that is really lost, and a cluster that is new. A node with a list, even one that names only itself, is never judged. Members say that
-//! they miss one that was removed, but not where they are: its machine may be meant for something else now.
+//! The last row covers versions that send no dial target. Addresses get reused and configurations get copied, so a
+//! foreign cluster may dial a single production node. That must not stop the node: name and token must match, the
+//! member must be lost, and the local cluster must be new. A node with a list, even of itself alone, is exempt. Members
+//! report a removed member as lost, but without their addresses: its machine may have been repurposed.
 
 use std::time::Duration;
 
@@ -32,42 +32,42 @@ use crate::wire::{Contact, DialTarget};
 #[allow(deprecated)]
 pub use crate::compat::predecessor::*;
 
-/// By now a member knows whether the node that it wants is lost: it misses three of its pings, which come every second or two.
+/// Within this time a member detects a lost peer: three missed pings, at intervals of one or two seconds.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Where a node stands that was started without a list, and has no other members.
+/// The state of a node that was started without a list and has no other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SingleNodeState {
-    /// It belongs to no cluster.
+    /// The node belongs to no cluster.
     Blank,
-    /// It has bootstrapped a cluster not long ago.
+    /// The node has recently bootstrapped a cluster.
     InDoubt,
-    /// The same, and a member of another cluster has said that it looks for this node.
+    /// In doubt, and a member of another cluster has claimed this node.
     Refusing,
-    /// It has been alone in its cluster for long, or others have joined it.
+    /// The node has run alone for a long time, or others have joined it.
     Settled,
 }
 
-/// What the node does about a member of another cluster that dials it.
+/// The reaction to a connection from a member of another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
     /// Nothing.
     Ignore,
-    /// It logs that another cluster looks for a node at its address.
+    /// Log that another cluster expects a node at this address.
     Tell,
-    /// It takes requests again.
+    /// Serve requests again.
     Serve,
-    /// It takes no more requests.
+    /// Reject all requests.
     Refuse,
-    /// It bootstraps no cluster, and stops.
+    /// Stop without bootstrapping.
     Stop,
-    /// It bootstraps no cluster before it knows more.
+    /// Wait for more information before bootstrapping.
     Listen,
-    /// It asks that cluster to be admitted.
+    /// Request admission to that cluster.
     Join,
 }
 
-/// What to do: see the table of the [module](self). `name` and `token` are the node's own.
+/// Applies the table of the [module](self). `name` and `token` are the local node's.
 pub fn classify_dial(state: SingleNodeState, name: &str, token: &str, target: Option<&DialTarget>) -> Verdict {
     let Some(target) = target else {
         return match state {
@@ -76,7 +76,7 @@ pub fn classify_dial(state: SingleNodeState, name: &str, token: &str, target: Op
             SingleNodeState::Refusing => Verdict::Ignore,
         };
     };
-    // A node that joined without a token does not know that of its cluster.
+    // A node that joined without a token does not know its cluster's token.
     let is_other_token = !target.has_token(token) && !target.has_token(DEFAULT_TOKEN) && token != DEFAULT_TOKEN;
     if !target.is_named(name) || is_other_token {
         return Verdict::Ignore;
@@ -91,8 +91,8 @@ pub fn classify_dial(state: SingleNodeState, name: &str, token: &str, target: Op
     }
 }
 
-/// Whether the cluster that looked for a node no longer exists. `answers` has what is at each address of its other members: a cluster,
-/// [`ClusterId::NONE`] for a node that belongs to none, or `None` for silence. Those that are silent must be too few for a quorum.
+/// Whether the claiming cluster no longer exists. `responses` has the cluster at each address of its other members:
+/// [`ClusterId::NONE`] for an empty node, `None` for no response. The silent members must be too few for a quorum.
 pub fn is_gone(responses: &[Option<ClusterId>]) -> bool {
     let silent = responses.iter().filter(|response| response.is_none()).count();
     let members = responses.len() + 1;
@@ -101,34 +101,34 @@ pub fn is_gone(responses: &[Option<ClusterId>]) -> bool {
         && responses.iter().flatten().all(|cluster| *cluster == ClusterId::NONE)
 }
 
-/// What a blank node has heard since it began to listen.
+/// The claims that an empty node has received while it waits to bootstrap.
 #[derive(Clone, Debug)]
 pub struct Listening {
     timeout: Duration,
     strongest: Option<(Verdict, Claim)>,
 }
 
-/// What a blank node does after it has listened.
+/// The next step of an empty node that listens for claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum ListenResult {
-    /// It listens on.
+    /// Keep listening.
     NotYet,
-    /// It bootstraps a cluster.
+    /// Bootstrap a cluster.
     Nobody,
-    /// It asks this cluster to be admitted, or stops if it has no address to ask.
+    /// Request admission to this cluster, or stop if the claim has no address.
     Join(Claim),
-    /// It stops: it has no address to ask.
+    /// Stop: the claim has no address.
     Stop(Claim),
 }
 
 impl Listening {
-    /// Listens for so long: a member that is up dials every address of its cluster within that time.
+    /// Listens for `timeout`, within which a running member dials every address of its cluster.
     pub fn new(timeout: Duration) -> Self {
         Self { timeout, strongest: None }
     }
 
-    /// A member has dialled, and [`classify_dial`] says this about it. What says most counts.
+    /// Records a connection and its verdict from [`classify_dial`]. The strongest verdict wins.
     pub fn observe(&mut self, verdict: Verdict, claim: Claim) {
         let outranks = |(before, known): &(Verdict, Claim)| {
             verdict > *before || (verdict == *before && known.peer_addrs.is_empty())
@@ -138,7 +138,7 @@ impl Listening {
         }
     }
 
-    /// What to do `after` this time.
+    /// The next step `after` this much time of listening.
     pub fn decide(&self, after: Duration) -> ListenResult {
         match &self.strongest {
             Some((Verdict::Join, claim)) => ListenResult::Join(claim.clone()),

@@ -1,29 +1,29 @@
-//! Simulates a first node and two members that have joined it, with lost disks, restarts and broken links, in any order.
+//! Simulates a first node and two joined members, with lost disks, restarts and broken links, in any order.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A member dials its peers, and is heard by them, once in this time.
+/// The interval at which a member dials its peers.
 const SECOND: Duration = Duration::from_secs(1);
-/// A member misses another one after so many seconds.
+/// A member considers a peer lost after this many seconds.
 const MISSED_AFTER: u32 = 3;
-/// A member that has found the lost one elsewhere is believed for so many seconds, though others miss that one.
+/// For this many seconds, one member's contact with the lost node overrides the reports of the others.
 const BELIEVED_FOR: u32 = 5;
-/// Everything that must happen has happened after so many seconds in which nothing goes wrong.
+/// The system converges within this many fault-free seconds.
 const SETTLE_SECONDS: usize = 20;
 
 /// The disk of the first node.
 #[derive(Clone, Debug, PartialEq)]
 enum Disk {
-    /// That of the old cluster's member.
+    /// The disk of the old cluster's member.
     Member,
     Empty,
-    /// It is to ask that cluster; without addresses it does not start.
+    /// The node must join the claiming cluster; without addresses it does not start.
     Claimed(Claim),
-    /// It has bootstrapped another cluster.
+    /// The node has bootstrapped a second cluster.
     Second(Option<Claim>),
-    /// It was admitted to the old cluster under a new id.
+    /// The node was admitted to the old cluster under a new id.
     Admitted,
 }
 
@@ -40,7 +40,7 @@ struct Member {
     is_linked: bool,
     had_contact: bool,
     missed: u32,
-    /// Whether it remembers that the first node was removed; then it looks for it at the address that it was told to join.
+    /// Whether the member remembers the first node's removal; it then dials its configured join address.
     saw_removal: bool,
 }
 
@@ -50,7 +50,7 @@ struct World {
     process: Process,
     members: [Member; 2],
     is_removed: bool,
-    /// The member that has found the lost one elsewhere, and for how long it is still believed.
+    /// The member that has contact with the lost node elsewhere, and the seconds for which that report stays valid.
     found: Option<(usize, u32)>,
 }
 
@@ -164,7 +164,7 @@ impl World {
             Step::Kill => self.process = Process::Down,
             Step::Wipe => (self.disk, self.process) = (Disk::Empty, Process::Down),
             Step::Remove => {
-                // It takes a quorum, and a node that is removed stops.
+                // Removal needs a quorum, and a removed node stops.
                 if self.members.iter().all(|member| member.is_up) && !self.is_removed && self.disk != Disk::Member {
                     self.is_removed = true;
                     self.members.iter_mut().for_each(|member| member.saw_removal = true);
@@ -212,21 +212,22 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, ..ProptestConfig::default() })]
 
-    /// Whatever has happened, two clusters do not serve side by side for long, and nothing that the second one took is deleted. The
-    /// limit: the lost node was removed, and no member that has seen this still runs.
+    /// Two clusters never serve side by side for long, and no write of the second is deleted. The exception: the lost
+    /// node was removed, and no running member saw the removal.
     #[test]
     fn a_wiped_first_node_rejoins_its_cluster_or_serves_nothing(steps in steps()) {
         let mut world = World::new();
         for step in &steps {
             let had_second = matches!(world.disk, Disk::Second(_));
             world.step(step);
-            prop_assert!(!had_second || matches!(step, Step::Wipe) || matches!(world.disk, Disk::Second(_)), "{world:?}");
+            let has_second = matches!(world.disk, Disk::Second(_));
+            prop_assert!(!had_second || matches!(step, Step::Wipe) || has_second, "{world:?}");
         }
         let is_known = !world.is_removed || world.members.iter().any(|member| member.saw_removal);
         world.settle();
         prop_assert!(!world.serves_a_second_cluster() || !is_known, "{world:?}");
         if !matches!(world.disk, Disk::Member | Disk::Second(_)) {
-            // What the log of the node says is enough: an address to join, or to remove the lost member.
+            // The remedies in the node's log suffice: an address to join, or removal of the lost member.
             if let Disk::Claimed(claim) = &mut world.disk {
                 claim.peer_addrs = vec!["n2:1".into()];
             }
@@ -237,7 +238,7 @@ proptest! {
     }
 }
 
-/// A foreign cluster whose member is at another address dials a node that is alone and new.
+/// A foreign cluster whose member is at another address dials a new single node.
 #[test]
 fn a_single_node_serves_while_the_dialled_member_is_alive_elsewhere() {
     let target = |contact| DialTarget { name: "n1".into(), token: DEFAULT_TOKEN.into(), peer_addrs: vec![], contact };
@@ -245,7 +246,7 @@ fn a_single_node_serves_while_the_dialled_member_is_alive_elsewhere() {
     for contact in [Contact::NotYet, Contact::Lately] {
         assert_eq!(decided(SingleNodeState::InDoubt, contact), Verdict::Ignore);
     }
-    // It was down for a while, and is back.
+    // The member was down for a while, and is back.
     assert_eq!(decided(SingleNodeState::InDoubt, Contact::Lost), Verdict::Refuse);
     assert_eq!(decided(SingleNodeState::Refusing, Contact::Lately), Verdict::Serve);
 }

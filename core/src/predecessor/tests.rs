@@ -17,7 +17,7 @@ fn every_combination_has_the_verdict_of_the_table() {
         (Contact::NotYet, [Listen, Ignore, Ignore, Ignore]),
         (Contact::Lost, [Join, Refuse, Ignore, Tell]),
     ];
-    // A token that was not set may be any.
+    // The default token matches any token.
     for (own, theirs, is_other) in [
         (DEFAULT_TOKEN, DEFAULT_TOKEN, false),
         ("a", DEFAULT_TOKEN, false),
@@ -49,7 +49,7 @@ fn the_strongest_verdict_wins_and_an_undecided_peer_extends_the_wait() {
         assert_eq!(listening.decide(within), ListenResult::Nobody, "{verdict:?}");
     }
     listening.observe(Verdict::Stop, claim("n2"));
-    // A newer program may say more.
+    // A newer member may still send a dial target.
     assert_eq!(listening.decide(Duration::ZERO), ListenResult::NotYet);
     assert_eq!(listening.decide(within), ListenResult::Stop(claim("n2")));
     listening.observe(Verdict::Listen, claim("n3"));
@@ -103,7 +103,7 @@ fn new_addresses_come_first_and_are_deduplicated() {
 fn doubt_ends_after_twelve_hours_of_service_across_restarts() {
     let mut doubt = Some(Doubt::default());
     for hour in 1..12 {
-        // Each process reads what the last one has kept.
+        // Each process reads what the previous one stored.
         let kept = doubt.and_then(Doubt::after_an_hour).expect("it is in doubt").encode_to_vec();
         doubt = Some(Doubt::decode(&kept[..]).expect("it is whole"));
         assert_eq!(doubt.as_ref().map(|doubt| doubt.hours), Some(hour));

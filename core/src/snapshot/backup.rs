@@ -1,7 +1,7 @@
-//! A backup: a snapshot as one sequence of bytes, with manifest, chunks and trailer one after the other.
+//! The backup file: a snapshot's manifest, chunks and trailer, concatenated.
 //!
-//! A backup that `etcdctl snapshot save` wrote has a *seal* behind its trailer, since that program demands one: zeros up to a multiple of
-//! 512 bytes, then the SHA-256 of all before. The seal must have this shape. Its hash is not compared: every part has a checksum of its own.
+//! `etcdctl snapshot save` requires a *footer* after the trailer: zeros up to a multiple of 512 bytes, then the SHA-256
+//! of all preceding bytes. Only the footer's shape is checked, since every part has its own checksum.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -10,24 +10,23 @@ use super::{
 };
 use crate::state_keys::machine_key;
 
-/// The most bytes in one part: each has been sent in one frame.
+/// The most bytes in one part: each was sent in one frame.
 const PART_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The hash of a seal begins at a multiple of this.
+/// The footer's hash starts at a multiple of this.
 const FOOTER_ALIGN_BYTES: u64 = 512;
 const FOOTER_HASH_BYTES: usize = 32;
 
 /// One part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The first.
+    /// The first part.
     Manifest(Manifest),
-    /// Encoded, for a [`ChunkVerifier`](super::ChunkVerifier).
+    /// An encoded chunk, for a [`ChunkVerifier`].
     Chunk(Bytes),
-    /// The last.
+    /// The last part.
     Trailer(Trailer),
 }
 
-/// What has to come next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum NextPart {
     #[default]
@@ -36,8 +35,8 @@ enum NextPart {
     FooterOrEnd,
 }
 
-/// Splits the bytes of a backup into its parts. [`PartReader::push`] bytes as they come, then take parts until there is
-/// none. After the last bytes, call [`PartReader::finish`].
+/// Splits the bytes of a backup into its parts. [`PartReader::push`] bytes as they arrive, then take all complete
+/// parts. After the last bytes, call [`PartReader::finish`].
 ///
 /// It holds no more bytes than were pushed, and no more than one part needs.
 #[derive(Debug, Default)]
@@ -49,15 +48,15 @@ pub struct PartReader {
 }
 
 impl PartReader {
-    /// Takes the next bytes.
+    /// Appends the next bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.unread.extend_from_slice(bytes);
     }
 
-    /// The next part, if all of it is there.
+    /// The next part, if it is complete.
     ///
     /// # Errors
-    /// The bytes do not begin a part, or begin another one than must come next.
+    /// The bytes are not the start of the expected part.
     pub fn next_part(&mut self) -> Result<Option<Part>, SnapshotError> {
         let part = match self.expected {
             NextPart::Manifest => {
@@ -80,7 +79,7 @@ impl PartReader {
         Ok(part)
     }
 
-    /// Says that there are no more bytes.
+    /// Marks the end of the input.
     ///
     /// # Errors
     /// The backup is not complete.
@@ -94,7 +93,7 @@ impl PartReader {
         }
     }
 
-    /// Whether the bytes behind the trailer are a seal, as far as they go.
+    /// Whether the bytes after the trailer are a prefix of a footer.
     fn is_footer_prefix(&self) -> bool {
         let zeros = self.footer_zeros();
         self.unread.len() <= zeros + FOOTER_HASH_BYTES && self.unread.iter().take(zeros).all(|byte| *byte == 0)
@@ -104,7 +103,7 @@ impl PartReader {
         (self.taken_bytes.next_multiple_of(FOOTER_ALIGN_BYTES) - self.taken_bytes) as usize
     }
 
-    /// The bytes of the next part, if all of them are there. `len` gives their number from the header.
+    /// The bytes of the next part, if it is complete. `len` computes its length from the header.
     fn take(
         &mut self,
         header_bytes: usize,
@@ -127,7 +126,7 @@ impl PartReader {
     }
 }
 
-/// Checks that the bytes that are pushed are one whole backup.
+/// Verifies that the pushed bytes are one complete backup.
 #[derive(Debug, Default)]
 pub struct BackupVerifier {
     reader: PartReader,
@@ -139,15 +138,15 @@ impl BackupVerifier {
     /// Checks the next bytes.
     ///
     /// # Errors
-    /// Something in them is damaged, or out of order.
+    /// A part is corrupt or out of order.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
         self.push_and_visit(bytes, |_| {})
     }
 
-    /// As [`BackupVerifier::push`], and calls `visit` with the key of each pair of the state machine that these bytes complete.
+    /// As [`BackupVerifier::push`], and calls `visit` with each state machine key that these bytes complete.
     ///
     /// # Errors
-    /// Something in them is damaged, or out of order.
+    /// A part is corrupt or out of order.
     pub fn push_and_visit(&mut self, bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<(), SnapshotError> {
         self.push_and_visit_pairs(bytes, |key, _| visit(key))
     }
@@ -155,7 +154,7 @@ impl BackupVerifier {
     /// As [`BackupVerifier::push_and_visit`], with the value of each pair.
     ///
     /// # Errors
-    /// Something in them is damaged, or out of order.
+    /// A part is corrupt or out of order.
     pub fn push_and_visit_pairs(
         &mut self,
         bytes: &[u8],
@@ -178,7 +177,7 @@ impl BackupVerifier {
         Ok(())
     }
 
-    /// Says that there are no more bytes. Returns how many pairs of the state machine there are.
+    /// Marks the end of the input. Returns the number of state machine pairs.
     ///
     /// # Errors
     /// The backup is not complete.
@@ -256,7 +255,11 @@ mod tests {
         }
 
         #[test]
-        fn corruption_and_truncation_are_detected(pairs in 0_u32..20, at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
+        fn corruption_and_truncation_are_detected(
+            pairs in 0_u32..20,
+            at in any::<prop::sample::Index>(),
+            flip in 1..=255_u8,
+        ) {
             let (_, mut bytes) = backup(pairs);
             let at = at.index(bytes.len());
             prop_assert!(read(&bytes[..at], 4096).is_err());

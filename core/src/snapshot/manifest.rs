@@ -20,15 +20,15 @@ const MAGIC: [u8; 4] = *b"QSNM";
 pub(super) const HEADER_BYTES: usize = 16;
 const WHAT: &str = "snapshot manifest";
 
-/// The last entry that a state includes, and the membership in force after it. It is stored beside the pairs of
-/// a state machine store, and sent before a snapshot's chunks.
+/// The last entry that a state includes, and the membership at that entry. It is stored with the pairs of a state
+/// machine store, and sent before a snapshot's chunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     /// The last applied entry; `None` if there was none.
     pub applied: Option<LogId>,
     /// The last membership up to that entry.
     pub membership: StoredMembership,
-    /// The digest of what was done up to that entry.
+    /// The state digest at that entry.
     pub digest: Digest,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn encoded_len(header: &[u8]) -> Result<usize, SnapshotError> {
 }
 
 impl Manifest {
-    /// Encodes it as drawn in the module's documentation.
+    /// Encodes the manifest.
     pub fn encode(&self) -> Bytes {
         let message = ManifestProto {
             applied: self.applied.map(LogIdProto::from),
@@ -71,7 +71,7 @@ impl Manifest {
     /// Reads what [`Manifest::encode`] wrote.
     ///
     /// # Errors
-    /// The bytes are damaged or of a version that is not known here.
+    /// The bytes are corrupt or have an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         check_magic(WHAT, bytes, MAGIC)?;
         if bytes.len() < HEADER_BYTES || encoded_len(bytes)? != bytes.len() {
@@ -109,7 +109,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn manifest_round_trips_and_detects_corruption(manifest in manifest(), at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
+        fn manifest_round_trips_and_detects_corruption(
+            manifest in manifest(),
+            at in any::<prop::sample::Index>(),
+            flip in 1..=255_u8,
+        ) {
             let mut bytes = manifest.encode().to_vec();
             prop_assert_eq!(Manifest::decode(&bytes).unwrap(), manifest);
             let offset = at.index(bytes.len());

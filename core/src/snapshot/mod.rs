@@ -1,15 +1,15 @@
-//! The format in which a state is sent from one node to another: a manifest, chunks of key-value pairs, a trailer.
+//! The snapshot format, for transfers between nodes and for backups: a manifest, chunks of key-value pairs, a trailer.
 //!
-//! A snapshot is the pairs of a state in key order, cut into *chunks* of about [`CHUNK_BYTES`], each checksummed, and
-//! a *trailer* with the totals that all chunks must add up to. Its [`Manifest`] says which log entry it covers and which
-//! membership was in force there. All integers are little-endian.
+//! A snapshot is the pairs of a state in key order, split into checksummed *chunks* of about [`CHUNK_BYTES`], and a
+//! *trailer* with the totals of all chunks. Its [`Manifest`] has the last log entry that it covers and the membership
+//! at that entry. All integers are little-endian.
 //!
 //! ```text
 //! chunk    0        4         6      8            16       20         24       28
 //!          +--------+---------+------+------------+--------+----------+--------+---------------------------+
 //!          | "QSNC" | version | cut  | sequence   | pairs  | body len | crc32c | body                      |
 //!          +--------+---------+------+------------+--------+----------+--------+---------------------------+
-//! body     pairs × [ key len u32 | value len u32 | key | value ], keys strictly rising, over all chunks
+//! body     pairs × [ key len u32 | value len u32 | key | value ], keys strictly ascending across all chunks
 //! cut      1: the value of the last pair continues in the next chunk, whose first pair has the same key; else 0
 //! crc32c   over bytes 0..24 and the body
 //!
@@ -17,18 +17,18 @@
 //!          +--------+---------+------+------------+------------+------------+-------------+-------+
 //!          | "QSNT" | version | 0    | chunks     | pairs      | bytes      | crc of crcs | crc32c|
 //!          +--------+---------+------+------------+------------+------------+-------------+-------+
-//! pairs        a pair whose value is cut counts once
+//! pairs        a pair with a split value counts once
 //! bytes        the encoded lengths of all chunks, headers included
 //! crc of crcs  crc32c over the chunks' crc32c fields (4 bytes each) in order
 //! crc32c       over bytes 0..36
 //! ```
 //!
-//! Chunks are numbered from 0. An empty state has no chunk, only a trailer. A value may be of any length: one that is longer
-//! than a chunk is cut, so that frames and the parts of a backup stay small.
+//! Chunks are numbered from 0. An empty state has no chunk, only a trailer. A value longer than a chunk is split, so
+//! that frames and the parts of a backup stay small.
 //!
 //! A transfer that was interrupted continues at a [`ResumePoint`].
 //!
-//! A *backup* is a file with manifest, chunks and trailer, one after the other: see [`PartReader`].
+//! A *backup* is a file with the manifest, chunks and trailer concatenated: see [`PartReader`].
 
 mod backup;
 mod manifest;
@@ -44,8 +44,8 @@ pub use resume::ResumePoint;
 
 use crate::format_version::newer_format;
 
-/// A chunk is closed once its body has at least this many bytes, so it is larger by at most one pair. A longer value is cut
-/// into pieces of this length.
+/// A chunk is closed once its body has at least this many bytes, so it exceeds this by at most one pair. A longer value
+/// is split into pieces of this length.
 pub const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The longest key in bytes: every chunk must fit into a frame.
@@ -67,23 +67,23 @@ const PAIR_HEADER_BYTES: usize = 8;
 /// Why bytes are not a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// Written by a program that is newer than this one.
+    /// Written by a newer version.
     #[error("{what}: {}", newer_format(version, FORMAT_VERSION))]
     UnknownVersion {
-        /// Which part.
+        /// The affected part.
         what: &'static str,
-        /// What it says.
+        /// The part's format version.
         version: u16,
     },
     /// Bytes are missing, changed or added.
     #[error("{what} is damaged: {why}")]
     Damaged {
-        /// Which part.
+        /// The affected part.
         what: &'static str,
         /// What is wrong with it.
         why: &'static str,
     },
-    /// Each part is whole, but together they are not one snapshot.
+    /// Each part is intact, but together they are not one snapshot.
     #[error("snapshot chunks do not fit together: {0}")]
     Inconsistent(&'static str),
     /// A key of more than [`KEY_BYTES_MAX`].
@@ -109,7 +109,7 @@ pub struct Trailer {
 }
 
 impl Trailer {
-    /// Encodes it as drawn in the module's documentation.
+    /// Encodes the trailer.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(TRAILER_BYTES);
         out.put_slice(&TRAILER_MAGIC);
@@ -127,7 +127,7 @@ impl Trailer {
     /// Reads what [`Trailer::encode`] wrote.
     ///
     /// # Errors
-    /// The bytes are damaged or of a version that is not known here.
+    /// The bytes are corrupt or have an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         const WHAT: &str = "snapshot trailer";
         if bytes.len() != TRAILER_BYTES {
@@ -175,13 +175,13 @@ fn check_magic(what: &'static str, bytes: &[u8], magic: [u8; 4]) -> Result<(), S
     }
 }
 
-/// Cuts pairs into chunks. [`ChunkWriter::push`] pairs in key order. Take chunks with [`ChunkWriter::finish_chunk`] while
-/// [`ChunkWriter::is_full`], and all that are left at the end. Then take the [`ChunkWriter::trailer`].
+/// Splits pairs into chunks. [`ChunkWriter::push`] pairs in key order. Call [`ChunkWriter::finish_chunk`] while
+/// [`ChunkWriter::is_full`], and for all remaining chunks at the end. Then take the [`ChunkWriter::trailer`].
 #[derive(Debug, Default)]
 pub struct ChunkWriter {
     body: BytesMut,
     pairs: u32,
-    /// Finished bodies that end within a value, with their numbers of pairs. They come before the open chunk.
+    /// Finished bodies that end within a value, with their pair counts. They precede the open chunk.
     cut: VecDeque<(BytesMut, u32)>,
     tally: Trailer,
 }
@@ -256,18 +256,18 @@ impl ChunkWriter {
 /// One decoded chunk. Its keys and values share the encoded bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// Its number, from 0.
+    /// The chunk's number, from 0.
     pub sequence: u64,
-    /// Its pairs, one at least; keys rise strictly.
+    /// At least one pair, with strictly ascending keys.
     pub pairs: Vec<(Bytes, Bytes)>,
     /// Whether the value of the last pair continues in the next chunk.
     pub is_cut: bool,
 }
 
-/// The length of the encoded chunk that begins with this header.
+/// The length of the encoded chunk that starts with this header.
 ///
 /// # Errors
-/// These bytes do not begin a chunk, or one of an unknown version.
+/// The bytes are not a chunk header, or have an unknown version.
 pub fn chunk_len(header: &[u8]) -> Result<usize, SnapshotError> {
     const WHAT: &str = "snapshot chunk";
     check_magic(WHAT, header, CHUNK_MAGIC)?;
@@ -281,7 +281,7 @@ impl Chunk {
     /// Reads one encoded chunk, which must fill `bytes` exactly.
     ///
     /// # Errors
-    /// The bytes are damaged or of a version that is not known here.
+    /// The bytes are corrupt or have an unknown version.
     pub fn decode(bytes: &Bytes) -> Result<Self, SnapshotError> {
         const WHAT: &str = "snapshot chunk";
         if chunk_len(bytes)? != bytes.len() {
@@ -326,12 +326,11 @@ impl Chunk {
     }
 }
 
-/// Checks that chunks, given in order, and a trailer are one whole snapshot. It keeps a value that is cut until all of it is
-/// there.
+/// Verifies that a sequence of chunks and a trailer are one complete snapshot. Reassembles split values.
 #[derive(Debug, Default)]
 pub struct ChunkVerifier {
     tally: Trailer,
-    /// The key of the last whole pair.
+    /// The key of the last complete pair.
     last_key: Option<Bytes>,
     /// A pair whose value continues in the next chunk: its key, and the pieces so far.
     partial: Option<(Bytes, Vec<Bytes>)>,
@@ -341,7 +340,7 @@ impl ChunkVerifier {
     /// Decodes and checks the next chunk. Returns the pairs that it completes.
     ///
     /// # Errors
-    /// It is damaged, is not the next one, or its keys do not rise from the previous chunk's.
+    /// The chunk is corrupt or out of order, or its keys do not follow the previous chunk's.
     pub fn chunk(&mut self, bytes: &Bytes) -> Result<Vec<(Bytes, Bytes)>, SnapshotError> {
         let Chunk { sequence, mut pairs, is_cut } = Chunk::decode(bytes)?;
         if sequence != self.tally.chunks {
@@ -380,17 +379,17 @@ impl ChunkVerifier {
         self.tally
     }
 
-    /// The point from which a sender can continue without remembering what it has sent; `None` if it has to send everything.
-    /// This drops a value that is not whole: it is sent again.
+    /// The point at which a stateless sender can resume; `None` if it must send everything. Drops an incomplete value,
+    /// which is sent again.
     pub fn resume(&mut self) -> Option<ResumePoint> {
         self.partial = None;
         self.last_key.clone().map(|after| ResumePoint { tally: self.tally, after })
     }
 
-    /// Checks that the chunks add up to what the trailer says.
+    /// Checks that the chunks add up to the trailer's totals.
     ///
     /// # Errors
-    /// They do not.
+    /// The totals differ, or the last value is incomplete.
     pub fn finish(&self, trailer: &Trailer) -> Result<(), SnapshotError> {
         if self.partial.is_some() {
             return Err(SnapshotError::Inconsistent("the last value is cut and does not continue"));
@@ -450,7 +449,12 @@ mod tests {
         }
 
         #[test]
-        fn a_corrupt_byte_is_detected(pairs in pairs(), cut in 1_usize..10, at in any::<prop::sample::Index>(), flip in 1..=255_u8) {
+        fn a_corrupt_byte_is_detected(
+            pairs in pairs(),
+            cut in 1_usize..10,
+            at in any::<prop::sample::Index>(),
+            flip in 1..=255_u8,
+        ) {
             let (mut chunks, trailer) = encode(&pairs, cut);
             prop_assume!(!chunks.is_empty());
             let which = at.index(chunks.len());
@@ -466,7 +470,11 @@ mod tests {
         }
 
         #[test]
-        fn lost_swapped_and_duplicate_chunks_are_detected(pairs in pairs(), cut in 1_usize..5, at in any::<prop::sample::Index>()) {
+        fn lost_swapped_and_duplicate_chunks_are_detected(
+            pairs in pairs(),
+            cut in 1_usize..5,
+            at in any::<prop::sample::Index>(),
+        ) {
             let (chunks, trailer) = encode(&pairs, cut);
             prop_assume!(chunks.len() >= 2);
             let which = at.index(chunks.len() - 1);
@@ -503,7 +511,7 @@ mod tests {
         assert!(error.to_string().contains("format 9, this one knows 1"), "{error}");
     }
 
-    /// Pairs whose values are cut, some of them just above the limit.
+    /// Pairs with split values, some just above the limit.
     fn large_pairs() -> impl Strategy<Value = Pairs> {
         let len =
             prop_oneof![0..9_usize, (0..4_usize, 0..3_usize).prop_map(|(n, more)| (n * CHUNK_BYTES + more).max(1) - 1)];
@@ -529,7 +537,11 @@ mod tests {
         }
 
         #[test]
-        fn a_transfer_resumes_after_any_chunk(pairs in large_pairs(), cut in 1_usize..4, at in any::<prop::sample::Index>()) {
+        fn a_transfer_resumes_after_any_chunk(
+            pairs in large_pairs(),
+            cut in 1_usize..4,
+            at in any::<prop::sample::Index>(),
+        ) {
             let (chunks, _) = encode(&pairs, cut);
             let (mut verifier, mut out) = (ChunkVerifier::default(), Pairs::new());
             let mut take = |verifier: &mut ChunkVerifier, chunk: &Bytes| {
@@ -562,7 +574,7 @@ mod tests {
             std::iter::from_fn(|| writer.finish_chunk()).collect::<Vec<_>>()
         };
         let cut = chunks(&[(b"b", CHUNK_BYTES + 1)]);
-        // Another key's second chunk has the right number, and is whole.
+        // Another key's second chunk is intact and has the expected number.
         for other in [b"a", b"c"] {
             let mut verifier = ChunkVerifier::default();
             verifier.chunk(&cut[0]).unwrap();

@@ -1,4 +1,4 @@
-//! Encodes keys as bytes that have the same order as the keys.
+//! Order-preserving key encoding.
 //!
 //! ```text
 //! number        big endian, of its own width; the sign bit of signed ones is flipped
@@ -9,7 +9,7 @@
 //! tuple, array  one after the other
 //! ```
 //!
-//! No encoded key is the beginning of another one, so a key's end is known, whatever follows it.
+//! No encoded key is a prefix of another, so keys can be concatenated.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub trait EncodeKey {
 
 /// A key of a [`Table`](super::Table). To implement it for your own type, convert that to a tuple and back.
 pub trait Key: EncodeKey + Sized {
-    /// Takes a key from the beginning of `bytes`; `None` if they do not begin with a key of this type.
+    /// Consumes a key from the start of `bytes`; `None` if they do not start with a key of this type.
     fn decode(bytes: &mut &[u8]) -> Option<Self>;
 }
 
@@ -231,7 +231,7 @@ mod tests {
         #[test]
         fn key_encoding_round_trips_and_preserves_order(
             numbers: [(u16, i64, bool); 2],
-            texts in proptest::array::uniform2(("[\u{0}\u{1}a-c\u{ff}]{0,4}", proptest::collection::vec(0..3_u8, 0..4))),
+            texts in proptest::array::uniform2(("[\u{0}\u{1}a-c\u{ff}]{0,4}", prop::collection::vec(0..3_u8, 0..4))),
         ) {
             let [(a, b, c), (d, e, f)] = numbers;
             check_order(&a, &d);

@@ -1,7 +1,7 @@
-//! State machines of your own types: commands, responses and state are types that serde can encode.
+//! Typed state machines: commands, responses and stored values are serde types.
 //!
-//! The state is in [`Table`]s and [`Cell`]s. These are constants, each of which names a part of the replicated map. So a state may
-//! be larger than memory, and a snapshot sends what changed and not everything.
+//! The state consists of [`Table`]s and [`Cell`]s: constants that each name a part of the replicated map. So a state
+//! may be larger than memory, and a snapshot sends only what changed.
 //!
 //! ```
 //! use std::collections::BTreeMap;
@@ -52,20 +52,20 @@
 //! assert_eq!(Queue.apply(&context, Command::Take, &mut state), Some("cook".to_owned()));
 //! ```
 //!
-//! # Things that end by themselves
+//! # Expiry
 //!
-//! Locks, sessions and caches need time, and `apply` must not look at a clock. [`Context::time`] is the clock of the cluster, and the same on every
-//! replica. To let something last ten seconds, store `context.time + 10 s` as its end. It ends there on every replica, and not earlier. It lasts
-//! longer if there is no leader for a while, since nobody can renew it then. [`on_deadline`](StateMachine::on_deadline) is called a little after the
-//! end, and a command can come in between: so `apply` compares the times itself.
+//! Locks, sessions and caches need time, but `apply` must not read a clock. [`Context::time`] is the cluster time,
+//! which is the same on every replica. For a TTL of ten seconds, store `context.time + 10 s` as the expiry. Time stops
+//! while there is no leader, since no client can renew then. [`on_deadline`](StateMachine::on_deadline) is called
+//! shortly after the expiry, and a command can come first, so `apply` must check the expiry itself.
 //!
 //! ```
 //! # use std::time::Duration;
 //! # use quorate_core::typed::{State, StateMachine, Table};
 //! # use quorate_core::Context;
-//! /// Who holds a lock, and until when.
+//! /// The holder and the expiry of each lock.
 //! const LOCKS: Table<String, (String, Duration)> = Table::new("locks");
-//! /// The same by time, to find the next one.
+//! /// The locks ordered by expiry.
 //! const ENDS: Table<(Duration, String), ()> = Table::new("ends");
 //!
 //! struct Locks;
@@ -102,21 +102,21 @@
 //! }
 //! ```
 //!
-//! # How types may change
+//! # Changing types
 //!
-//! Commands stay in the log, and values in the state, while programs are upgraded. Both are MessagePack with the names of
-//! fields. So you may add a field that has `#[serde(default)]`, or a variant. What is renamed or removed can no longer be
-//! read: the node then stops, and logs the entry and what is wrong with it. A program that knows the type continues from there.
-//! Propose a new variant only once every node runs a program that knows it.
+//! Commands in the log and values in the state outlive upgrades. Both are MessagePack with field names, so you may add
+//! a variant, or a field with `#[serde(default)]`. A renamed or removed item can no longer be decoded: the node logs
+//! the entry and the error, and stops. A binary that knows the type resumes there. Propose a new variant only once
+//! every node supports it.
 //!
-//! However, values and responses have to be the same bytes on every replica, whatever program it runs. So make a new field of a
-//! value or a response an `Option` that is left out if it is `None`
-//! (`#[serde(default, skip_serializing_if = "Option::is_none")]`), and set it only in a new version of `apply`.
+//! Values and responses must encode to the same bytes on every replica, whatever its version. So make a new field of a
+//! value or response an `Option` with `#[serde(default, skip_serializing_if = "Option::is_none")]`, and set it only in
+//! a new version of `apply`.
 //!
-//! # How `apply` may change
+//! # Changing `apply`
 //!
-//! If you change what `apply` does, give it a new [version](StateMachine::version). The change takes effect on all replicas at the
-//! same entry, once all members run the new program. So nodes can be upgraded one after another while the cluster serves:
+//! If you change the behaviour of `apply`, give it a new [version](StateMachine::version). The change takes effect on
+//! all replicas at the same entry, once all members are upgraded. This allows rolling upgrades:
 //!
 //! ```
 //! # use quorate_core::typed::{Cell, State, StateMachine};
@@ -141,11 +141,11 @@
 //! }
 //! ```
 //!
-//! You may delete the code of an old version once no log has an entry of it any more: after the next snapshot of every node.
-//! If `apply` changes without a new version, replicas with different programs differ from then on. They detect this and report it.
-//! Replicas that all restart with the new program agree, and some old commands may have another effect than before.
+//! You may delete the code of an old version once no log has its entries: after the next snapshot of every node. If
+//! `apply` changes without a new version, replicas with different binaries diverge, and report that. Replicas that all
+//! restart with the new binary agree, but replayed commands may have a different effect.
 //!
-//! Stored values have to be the same bytes on every replica: keep sets and maps in `BTreeSet` and `BTreeMap`, not in hashed ones.
+//! For the same reason, store sets and maps as `BTreeSet` and `BTreeMap`, not as hash tables.
 
 mod key;
 mod table;
@@ -168,32 +168,32 @@ use crate::machine::{self, Context, StateMut, StateRef};
 pub trait StateMachine: Send + Sync + 'static {
     /// What is proposed, replicated and applied.
     type Command: Serialize + DeserializeOwned;
-    /// The answer to the client that proposed the command.
+    /// The response to the client that proposed the command.
     type Response: Serialize + DeserializeOwned;
 
     /// Applies one committed command.
     ///
-    /// All its changes of the state take effect together. If a command makes no sense, return a response that says so: a
-    /// committed entry cannot be refused any more.
+    /// Its changes take effect atomically. For an invalid command, return an error response: a committed entry can no
+    /// longer be rejected.
     ///
     /// # Panics
     /// Must not: a command that makes one replica panic makes all of them panic.
     fn apply(&self, context: &Context, command: Self::Command, state: &mut State<'_>) -> Self::Response;
 
-    /// The [time](Context::time) at which [`on_deadline`](Self::on_deadline) is to be called; `None` if the state waits for nothing. See
-    /// [`quorate_core::StateMachine::next_deadline`](crate::StateMachine::next_deadline).
+    /// The [time](Context::time) at which to call [`on_deadline`](Self::on_deadline); `None` if no deadline is pending.
+    /// See [`quorate_core::StateMachine::next_deadline`](crate::StateMachine::next_deadline).
     fn next_deadline(&self, context: &Context, state: &State<'_>) -> Option<Duration> {
         let _ = (context, state);
         None
     }
 
-    /// Does what is due at [`Context::time`]: see [`quorate_core::StateMachine::on_deadline`](crate::StateMachine::on_deadline), and the
-    /// [module](self) for an example.
+    /// Does the work that is due at [`Context::time`]. The [module](self) has an example, and
+    /// [`quorate_core::StateMachine::on_deadline`](crate::StateMachine::on_deadline) the details.
     fn on_deadline(&self, context: &Context, state: &mut State<'_>) {
         let _ = (context, state);
     }
 
-    /// The newest version of [`apply`](Self::apply) that this program has, from 0: see
+    /// The newest version of [`apply`](Self::apply) in this binary, from 0: see
     /// [`quorate_core::StateMachine::version`](crate::StateMachine::version), and the [module](self) for an example.
     fn version(&self) -> u32 {
         0
@@ -203,12 +203,12 @@ pub trait StateMachine: Send + Sync + 'static {
 /// The replicated state, for [`Table`]s and [`Cell`]s.
 pub struct State<'a> {
     pairs: &'a mut dyn StateMut,
-    /// The first value that could not be read or written, in words. Later failures may only follow from it.
+    /// The first encoding or decoding error. Later errors may be consequences of it.
     failure: OnceCell<String>,
 }
 
 impl<'a> State<'a> {
-    /// The state in a map: the replicated one, or that of a test.
+    /// Wraps a map: the replicated one, or a test's.
     ///
     /// ```
     /// # use quorate_core::typed::{Cell, State};
@@ -237,7 +237,7 @@ impl<'a> State<'a> {
     /// ```
     ///
     /// # Errors
-    /// The first value that could not, in words. Do not use anything that was read since.
+    /// The first encoding or decoding error. Discard everything that was read since.
     pub fn check(&self) -> Result<(), String> {
         self.failure.get().map_or(Ok(()), |why| Err(why.clone()))
     }
@@ -249,7 +249,7 @@ impl std::fmt::Debug for State<'_> {
     }
 }
 
-/// Runs `query` on a state that it can only read, and returns its result.
+/// Runs `query` on a read-only state and returns its result.
 ///
 /// ```
 /// # use quorate_core::typed::{Cell, State, query};
@@ -261,7 +261,7 @@ impl std::fmt::Debug for State<'_> {
 /// ```
 ///
 /// # Errors
-/// The first value that could not be read as its type, in words.
+/// The first decoding error.
 pub fn query<T>(pairs: &dyn StateRef, query: impl FnOnce(&State<'_>) -> T) -> Result<T, String> {
     let mut pairs = ReadOnly(pairs);
     let state = State::new(&mut pairs);
@@ -269,7 +269,7 @@ pub fn query<T>(pairs: &dyn StateRef, query: impl FnOnce(&State<'_>) -> T) -> Re
     state.check().map(|()| found)
 }
 
-/// Turns a typed state machine into a [`quorate_core::StateMachine`](crate::StateMachine), which a node and the simulator run.
+/// Adapts a typed state machine to [`quorate_core::StateMachine`](crate::StateMachine), for a node or the simulator.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Typed<M>(pub M);
 
@@ -289,14 +289,14 @@ impl<M: StateMachine> machine::StateMachine for Typed<M> {
     }
 
     fn next_deadline(&self, context: &Context, pairs: &dyn StateRef) -> Option<Duration> {
-        // If a value cannot be read, `on_deadline` is called at once, and says so.
+        // On a decoding error, `on_deadline` is called at once and reports it.
         query(pairs, |state| self.0.next_deadline(context, state)).unwrap_or(Some(Duration::ZERO))
     }
 
     fn on_deadline(&self, context: &Context, pairs: &mut dyn StateMut) {
         let mut state = State::new(pairs);
         self.0.on_deadline(context, &mut state);
-        // Reads what the next call depends on.
+        // Surfaces decoding errors of `next_deadline`, which cannot report them itself.
         let _ = self.0.next_deadline(context, &state);
         if let Err(why) = state.check() {
             pairs.fail(why);
@@ -308,7 +308,7 @@ impl<M: StateMachine> machine::StateMachine for Typed<M> {
     }
 }
 
-/// The bytes of a command, a response or a value.
+/// Encodes a command, a response or a value.
 ///
 /// ```
 /// # use quorate_core::typed::{decode, encode};
@@ -318,12 +318,12 @@ impl<M: StateMachine> machine::StateMachine for Typed<M> {
 /// ```
 ///
 /// # Errors
-/// Why its type's `Serialize` failed, in words.
+/// The error of the type's `Serialize` implementation.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, String> {
     rmp_serde::to_vec_named(value).map(Bytes::from).map_err(|error| error.to_string())
 }
 
-/// The value in `bytes`, and nothing after it.
+/// Decodes a value, which must fill `bytes` exactly.
 ///
 /// ```
 /// # use quorate_core::typed::{decode, encode};
@@ -334,7 +334,7 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, String> {
 /// ```
 ///
 /// # Errors
-/// Why they are no value of this type, in words.
+/// The bytes are not a value of this type.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let mut rest = bytes;
     let value = rmp_serde::from_read(&mut rest).map_err(|error| error.to_string())?;
@@ -403,7 +403,7 @@ mod tests {
         }
     }
 
-    /// Remembers why a command was given up.
+    /// Records why an `apply` failed.
     #[derive(Default)]
     struct Pairs {
         map: BTreeMap<Bytes, Bytes>,

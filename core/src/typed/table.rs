@@ -1,4 +1,4 @@
-//! Parts of the replicated map that have a name and a type.
+//! Named, typed parts of the replicated map.
 //!
 //! ```text
 //! row of a table:  name | 00 | key        cell:  name | 01
@@ -41,7 +41,7 @@ impl<T> Cell<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Cell<T> {
-    /// Its value, if it has one.
+    /// The cell's value, if any.
     ///
     /// ```
     /// # use quorate_core::typed::{Cell, State};
@@ -57,7 +57,7 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
         state.read(self.name, &key_prefix(self.name, CELL))
     }
 
-    /// Gives it a value.
+    /// Sets the value.
     ///
     /// ```
     /// # use quorate_core::typed::{Cell, State};
@@ -73,7 +73,7 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
         state.write(self.name, key_prefix(self.name, CELL), value);
     }
 
-    /// Gives it the value that `change` makes of what it has, and returns that.
+    /// Replaces the value with the result of `change`, and returns the new value.
     ///
     /// ```
     /// # use quorate_core::typed::{Cell, State};
@@ -90,7 +90,7 @@ impl<T: Serialize + DeserializeOwned> Cell<T> {
         value
     }
 
-    /// Removes its value.
+    /// Removes the value.
     ///
     /// ```
     /// # use quorate_core::typed::{Cell, State};
@@ -305,7 +305,7 @@ impl<K, V> Iter<'_, K, V> {
     }
 }
 
-/// A row of the table of this name.
+/// Decodes a row of the table `name`.
 fn row<K: Key, V: DeserializeOwned>(name: &str, key: &[u8], value: &[u8]) -> Result<(K, V), String> {
     let mut rest = &key[name.len() + 1..];
     let key = K::decode(&mut rest).filter(|_| rest.is_empty()).ok_or_else(|| "a key of another type".to_owned())?;
@@ -365,7 +365,7 @@ fn key_prefix(name: &str, kind: u8) -> Vec<u8> {
     raw_key
 }
 
-/// The decoded value. If there is none, keeps the reason for [`State::check`].
+/// Returns the decoded value, or records the error for [`State::check`].
 fn record_failure<T>(failure: &OnceCell<String>, name: &str, decoded: Result<T, String>) -> Option<T> {
     let what = |why| format!("{name:?} has something else than this program expects: {why}");
     decoded.map_err(|why| _ = failure.set(what(why))).ok()
@@ -439,7 +439,7 @@ mod tests {
                 ROWS.insert(&mut state, key, value);
             }
             let expect = |keys: (Bound<u16>, Bound<u16>)| {
-                // An ordered map of std panics where a range is the wrong way round.
+                // `BTreeMap::range` panics on an inverted range.
                 rows.iter().filter(|(key, _)| keys.contains(key)).map(|(k, v)| (*k, v.clone())).collect::<Vec<_>>()
             };
             let all = [

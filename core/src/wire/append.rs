@@ -8,7 +8,7 @@ use super::rope::{Rope, field_len};
 use crate::proto::{DecodeError, LogIdProto, VoteProto, command_len, decode_entry, encode_entry_head};
 use crate::types::{Entry, LogId, Payload, Vote};
 
-/// The most entries that one request may carry. It keeps what a decoder allocates close to the size of the request.
+/// The most entries in one request. This keeps a decoder's allocations proportional to the request.
 pub const ENTRIES_MAX: usize = 16 * 1024;
 
 /// What a leader sends to a follower. [`AppendRequest::decode`] checks that:
@@ -27,16 +27,16 @@ pub struct AppendRequest {
     pub entries: Vec<Entry>,
 }
 
-/// What a follower answers.
+/// A follower's response to an [`AppendRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendResponse {
-    /// Its log matches the leader's up to here, and is durable up to here.
+    /// The follower's log matches the leader's and is durable up to this entry.
     Success(Option<LogId>),
-    /// Its log does not have this entry, the request's `prev`.
+    /// The follower's log lacks this entry, the request's `prev`.
     Conflict(LogId),
-    /// It has promised this greater vote.
+    /// The follower has this greater vote.
     HigherVote(Vote),
-    /// Its disk is full: it accepts no command, and no entry after one. It still accepts everything else.
+    /// The follower's disk is full: it accepts no command and no entry after one, but everything else.
     DiskFull,
 }
 
@@ -51,12 +51,12 @@ impl AppendRequest {
         self.entries.last().map(|e| e.log_id).or(self.prev)
     }
 
-    /// All entries that it says the leader has, in their order.
+    /// The ids of `prev` and of all entries, in order.
     pub fn ids(&self) -> impl Iterator<Item = LogId> + '_ {
         self.prev.into_iter().chain(self.entries.iter().map(|e| e.log_id))
     }
 
-    /// The payload of its frame.
+    /// The frame payload.
     pub fn encode(&self) -> Vec<Bytes> {
         let mut rope = Rope::default();
         rope.message_field(VOTE_TAG, &VoteProto::from(&self.vote));
@@ -78,7 +78,7 @@ impl AppendRequest {
         rope.finish()
     }
 
-    /// About how many bytes `entry` takes in a request: exact enough to decide what fits into a frame.
+    /// The approximate encoded size of `entry`: accurate enough to decide what fits into a frame.
     pub fn entry_bytes(entry: &Entry) -> usize {
         let content = match &entry.payload {
             Payload::Blank => 0,
@@ -97,7 +97,7 @@ impl AppendRequest {
     /// Reads a request. Commands are slices of `payload`.
     ///
     /// # Errors
-    /// The payload is malformed, or breaks one of the rules of the type.
+    /// The payload is malformed, or breaks an invariant of the type.
     pub fn decode(mut payload: Bytes) -> Result<Self, DecodeError> {
         let (mut vote, mut prev, mut leader_commit, mut entries) = (None, None, None, Vec::new());
         while payload.has_remaining() {
@@ -125,7 +125,7 @@ impl AppendRequest {
         Ok(request)
     }
 
-    /// Checks the three rules of the type.
+    /// Checks the three invariants of the type.
     fn check(&self) -> Result<(), DecodeError> {
         if !self.vote.committed {
             return Err(invalid("the sender is not a leader"));
@@ -174,7 +174,7 @@ enum OutcomeProto {
 }
 
 impl AppendResponse {
-    /// The payload of its frame.
+    /// The frame payload.
     pub fn encode(&self) -> Vec<Bytes> {
         let outcome = match self {
             Self::Success(Some(id)) => OutcomeProto::Success((*id).into()),
@@ -250,7 +250,11 @@ pub(super) mod tests {
         }
 
         #[test]
-        fn a_request_that_breaks_an_invariant_is_rejected(request in append_request(), at in any::<prop::sample::Index>(), how in 0..5) {
+        fn a_request_that_breaks_an_invariant_is_rejected(
+            request in append_request(),
+            at in any::<prop::sample::Index>(),
+            how in 0..5,
+        ) {
             prop_assume!(!request.entries.is_empty());
             let mut bad = request;
             let at = at.index(bad.entries.len());

@@ -1,5 +1,5 @@
-//! What a member adds to its [`Hello`](super::Hello) when it dials another member: whom it wants to reach, in words that a node without
-//! data can compare with its own settings. Older programs skip it, and do not send it.
+//! An extension of [`Hello`](super::Hello) that describes the dialled member, so that a node without data can compare
+//! it with its own configuration. Older versions neither read nor send it.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,37 +10,37 @@ use crate::proto::DecodeError;
 
 /// The most bytes of a token that are compared.
 const TOKEN_BYTES_MAX: usize = 256;
-/// The most bytes that the addresses may have together.
+/// The maximum total length of the addresses.
 const ADDRS_BYTES_MAX: usize = 1024;
-/// What the fields of a [`Hello`](super::Hello) take without its name, at most, and the lengths of the fields here.
+/// An upper bound for the other fields of a [`Hello`](super::Hello) and for the length prefixes here.
 const REST_BYTES_MAX: usize = 512;
 const _: () = assert!(
     FRAME_HEADER_BYTES + 2 * NAME_BYTES_MAX + TOKEN_BYTES_MAX + ADDRS_BYTES_MAX + REST_BYTES_MAX <= HANDSHAKE_BYTES_MAX
 );
 
-/// Whether a member hears from the one that it wants to reach. The numbers are on the wire.
+/// Whether the dialling member has contact with its target. The numbers are on the wire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Contact {
-    /// It has not heard from it, and does not run for long enough to tell.
+    /// No contact yet, but the member has not run long enough to consider the target lost.
     #[default]
     NotYet = 0,
-    /// It has heard from it a moment ago, wherever that node is.
+    /// Recent contact, at any address.
     Lately = 1,
-    /// It has not heard from it for some seconds.
+    /// No contact for several seconds.
     Lost = 2,
 }
 
 /// The member that the dialling node wants to reach.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DialTarget {
-    /// Its name in the membership.
+    /// The target's name in the membership.
     pub name: String,
     /// The token of the cluster, as far as the dialling node knows it.
     pub token: String,
-    /// Where members of the cluster can be reached, the dialling node first.
+    /// The peer addresses of the cluster's members, the dialling node's first.
     pub peer_addrs: Vec<String>,
-    /// Whether the dialling node hears from it.
+    /// Whether the dialling node has contact with the target.
     pub contact: Contact,
 }
 
@@ -56,7 +56,7 @@ struct TargetProto {
     contact: u32,
 }
 
-/// A field of the message that a hello is.
+/// An additional field of the hello message.
 #[derive(Clone, PartialEq, Message)]
 struct FieldProto {
     #[prost(message, optional, tag = "11")]
@@ -64,21 +64,21 @@ struct FieldProto {
 }
 
 impl DialTarget {
-    /// Whether it has this name.
+    /// Whether the target has this name.
     pub fn is_named(&self, name: &str) -> bool {
         self.name == truncated(name, NAME_BYTES_MAX)
     }
 
-    /// Whether its cluster has this token.
+    /// Whether the target's cluster has this token.
     pub fn has_token(&self, token: &str) -> bool {
         self.token == truncated(token, TOKEN_BYTES_MAX)
     }
 
-    /// What follows the payload of a [`Hello`](super::Hello). What is too long is cut, and addresses that do not fit are left out.
+    /// The bytes to append to a [`Hello`](super::Hello). Truncates long fields and omits addresses that do not fit.
     pub fn encode(&self) -> Bytes {
         let mut free_bytes = ADDRS_BYTES_MAX;
         let fits = |addr: &&String| {
-            // Each has a key and a length.
+            // Each address also has a protobuf key and length.
             let bytes = addr.len() + 4;
             let fits = bytes <= free_bytes;
             free_bytes -= if fits { bytes } else { 0 };
@@ -93,10 +93,10 @@ impl DialTarget {
         FieldProto { target: Some(target) }.encode_to_vec().into()
     }
 
-    /// Reads it from the payload of a hello; `None` if an older program has sent that, or a node that wants to reach no member.
+    /// Reads the target from a hello's payload; `None` if the sender is an older version or dials no member.
     ///
     /// # Errors
-    /// It is no hello.
+    /// The payload is not a hello.
     pub fn decode(payload: Bytes) -> Result<Option<Self>, DecodeError> {
         let FieldProto { target } = without_magic(payload)?;
         Ok(target.map(|proto| {

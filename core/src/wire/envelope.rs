@@ -1,4 +1,4 @@
-//! What a member adds to its [`Response`] when it gives a read index: how long it has led. Older programs skip it, and do not send it.
+//! An extension of read index [`Response`]s with the leader's time in office. Older versions neither read nor send it.
 
 use bytes::Bytes;
 use prost::Message;
@@ -6,16 +6,16 @@ use prost::Message;
 use super::Response;
 use crate::proto::DecodeError;
 
-/// A response, as it is sent.
+/// A response with its optional extension.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResponseEnvelope {
     /// The response.
     pub response: Response,
-    /// With a [read index](Response::ReadIndex): how long the leader has led in the term of that entry, in nanoseconds.
+    /// With a [read index](Response::ReadIndex): the leader's time in office in that entry's term, in nanoseconds.
     pub led_ns: Option<u64>,
 }
 
-/// A field of the message that a read index is.
+/// An additional field of the read index message.
 #[derive(Clone, PartialEq, Message)]
 struct FieldProto {
     #[prost(uint64, optional, tag = "11")]
@@ -29,7 +29,7 @@ impl From<Response> for ResponseEnvelope {
 }
 
 impl ResponseEnvelope {
-    /// The `what` and the payload of its frame.
+    /// The message type (`what`) and the frame payload.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         let (what, mut payload) = self.response.encode();
         if self.led_ns.is_some() {
@@ -38,7 +38,7 @@ impl ResponseEnvelope {
         (what, payload)
     }
 
-    /// Reads an answer.
+    /// Reads a response.
     ///
     /// # Errors
     /// As [`Response::decode`].

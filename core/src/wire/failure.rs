@@ -1,5 +1,4 @@
-//! Why a request failed, and whether it may have been applied. The same types serve a program that asks its own node, and a node
-//! that asks another one.
+//! Why a request failed, and whether it may have been applied. The same types serve local and forwarded requests.
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,16 +9,16 @@ use crate::types::ClusterId;
 /// A write that is not known to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// It was not applied and never will be: trying again cannot apply it twice.
+    /// The write was not applied and never will be: a retry is safe.
     #[error("not applied: {0}")]
     NotApplied(Reason),
-    /// It may have been applied, or may still be applied: trying again can apply it twice.
+    /// The write may have been applied, or may still be: a retry can apply it twice.
     #[error("outcome unknown: {0}")]
     Unknown(Reason),
 }
 
 impl WriteError {
-    /// Why.
+    /// The cause of the failure.
     pub fn reason(&self) -> &Reason {
         match self {
             Self::NotApplied(reason) | Self::Unknown(reason) => reason,
@@ -31,10 +30,10 @@ impl WriteError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Reason {
-    /// No leader is known: an election is under way, or there is no quorum.
+    /// No leader is known: an election is in progress, or there is no quorum.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader was replaced while the request was under way.
+    /// The leader changed while the request was in flight.
     #[error("the leader changed")]
     LeaderChanged,
     /// The deadline passed.
@@ -43,17 +42,18 @@ pub enum Reason {
     /// A bounded queue is full, or the disk or the state machine does not keep up.
     #[error("the node is overloaded")]
     Overloaded,
-    /// The leader's disk is full, or the disks of so many voters that the others are no quorum. The text names these nodes, with
-    /// their ids. Writes are accepted again when there is space; reads go on meanwhile.
+    /// The disk of the leader is full, or those of so many voters that no quorum remains. The text has their names and
+    /// ids. Reads continue, and writes resume when there is space.
     #[error(
-        "the disk is full{at}{0}: free some space, or set a smaller reserve on a small volume; writes are then taken again",
+        "the disk is full{at}{0}: free some space, or set a smaller reserve on a small volume; writes are then \
+         taken again",
         at = if .0.is_empty() { "" } else { " at " }
     )]
     DiskFull(String),
     /// The command is too large.
     #[error("{bytes} bytes are more than the limit of {bytes_max}")]
     TooLarge {
-        /// Its size.
+        /// The command's size.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
@@ -61,13 +61,13 @@ pub enum Reason {
     /// The node is stopping or has stopped.
     #[error("the node is stopping")]
     Stopping,
-    /// The node was removed from its cluster: ask another one.
+    /// The node was removed from its cluster: use another node.
     #[error("this node was removed from cluster {0}: ask another one")]
     Removed(ClusterId),
-    /// The cluster does not let the node take part, so the node stops: ask another one.
+    /// The cluster rejects the node, so the node stops: use another node.
     #[error("the cluster does not let this node take part: {0}")]
     NotAdmitted(String),
-    /// The node that was asked cannot do that yet.
+    /// The node cannot serve this request yet.
     #[error("not ready: {0}")]
     NotReady(String),
     /// The leader, or a quorum, cannot be reached.
@@ -76,17 +76,16 @@ pub enum Reason {
     /// This node's storage failed; the node stops.
     #[error("storage failed: {0}")]
     Storage(String),
-    /// The node has stopped by itself, for another reason than its storage.
+    /// The node has stopped after a failure other than of its storage.
     #[error("{0}")]
     Failed(String),
-    /// The request makes no sense.
+    /// The request is invalid.
     #[error("invalid request: {0}")]
     Invalid(String),
 }
 
 impl Reason {
-    /// The same reason, when it comes from a peer and is passed on to the client: a node that failed is then a peer that cannot be
-    /// reached.
+    /// Translates a peer's reason for the client: a failed peer is reported as unreachable.
     #[must_use]
     pub fn of_peer(self) -> Self {
         match self {
@@ -123,7 +122,7 @@ impl WriteError {
                 (proto.bytes, proto.bytes_max) = (*bytes, *bytes_max);
                 (5, "")
             }
-            // For a client that asks through another node, each of these means that the peer is stopping.
+            // To a client whose request was forwarded, each of these means that the peer is stopping.
             Reason::Stopping | Reason::Removed(_) | Reason::NotAdmitted(_) => (6, ""),
             Reason::NotReady(text) => (7, text.as_str()),
             Reason::Unreachable(text) => (8, text.as_str()),

@@ -1,34 +1,34 @@
-//! A question that the program around a node asks the program around another one, and the reply. Both are opaque here.
+//! Fanout queries: opaque requests and replies between the applications on two nodes.
 //!
-//! They travel as more fields of a ping ([`Request::Bootstrap`](super::Request::Bootstrap)) and of its response. So they need no feature level:
-//! an older program skips the field, logs nothing, and answers the ping.
+//! They are additional fields of a ping ([`Request::Bootstrap`](super::Request::Bootstrap)) and of its response. So
+//! they need no feature level: an older version silently skips the field and responds to the ping.
 
 use bytes::Bytes;
 use prost::Message;
 
-/// The longest question, without its topic.
+/// The maximum length of a query's body.
 pub const QUERY_BYTES_MAX: usize = 64 << 10;
-/// The longest answer. It shares a connection with heartbeats.
+/// The maximum length of a reply, which shares a connection with heartbeats.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
 
-/// What a member is asked.
+/// A query to one member.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct FanoutQuery {
-    /// Says which handler answers it.
+    /// Selects the handler.
     #[prost(string, tag = "1")]
     pub topic: String,
-    /// What the handler gets.
+    /// The handler's input.
     #[prost(bytes = "bytes", tag = "2")]
     pub body: Bytes,
 }
 
-/// What it says.
+/// A member's reply to a [`FanoutQuery`].
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum FanoutReply {
-    /// What its handler returned.
+    /// The handler's output.
     #[prost(bytes = "bytes", tag = "32")]
     Answer(Bytes),
-    /// Why there is no answer.
+    /// Why the query was rejected.
     #[prost(string, tag = "33")]
     Refusal(String),
 }
@@ -43,12 +43,12 @@ struct FieldsProto {
 }
 
 impl FanoutQuery {
-    /// The payload of a ping that asks this.
+    /// The payload of a ping with this query.
     pub fn into_ping(self) -> Bytes {
         FieldsProto { query: Some(self), reply: None }.encode_to_vec().into()
     }
 
-    /// The question in the payload of a ping, if it has one.
+    /// The query in the payload of a ping, if any.
     pub fn in_ping(payload: &Bytes) -> Option<Self> {
         FieldsProto::decode(payload.clone()).ok()?.query
     }
@@ -60,7 +60,7 @@ impl FanoutReply {
         FieldsProto { query: None, reply: Some(self) }.encode_to_vec().into()
     }
 
-    /// The reply in the payload of a response. That of an older program has none.
+    /// The reply in the payload of a response; `None` from an older version.
     pub fn in_response(payload: &Bytes) -> Option<Self> {
         FieldsProto::decode(payload.clone()).ok()?.reply
     }

@@ -1,4 +1,4 @@
-//! Frames: see the drawing in the [module](super).
+//! Framing of the peer protocol. The [parent module](super) has the layout.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -17,26 +17,25 @@ const UNCHECKED_BYTES: usize = 8;
 pub enum FrameKind {
     /// The first frame of the side that dialled.
     Hello = 1,
-    /// The answer that accepts the connection.
+    /// Accepts the connection.
     Welcome = 2,
-    /// The answer that refuses the connection, which is closed after it.
+    /// Rejects the connection, which is then closed.
     Refused = 3,
-    /// Asks for one response with the same id.
+    /// A request, which gets one response with the same id.
     Request = 4,
-    /// Answers the request with this id.
+    /// The response to the request with this id.
     Response = 5,
     /// The next request of a stream; the first one opens it.
     StreamItem = 6,
-    /// The answer to the oldest unanswered request of a stream.
+    /// The response to the oldest pending request of a stream.
     StreamReply = 7,
-    /// The sender neither sends nor wants any more of this stream.
+    /// Closes the stream in both directions.
     StreamEnd = 8,
-    /// Asks for a [`FrameKind::Pong`], to learn whether the peer is there.
+    /// A keepalive, which requests a [`FrameKind::Pong`].
     Ping = 9,
-    /// The answer to a [`FrameKind::Ping`].
+    /// The response to a [`FrameKind::Ping`].
     Pong = 10,
-    /// The beginning of a response that is larger than a frame, or its next part. The last part is a
-    /// [`FrameKind::Response`].
+    /// A part of a response that is larger than a frame. The last part is a [`FrameKind::Response`].
     ResponsePart = 11,
 }
 
@@ -49,40 +48,40 @@ impl FrameKind {
     }
 }
 
-/// One frame, received whole and with the right checksum.
+/// One complete frame with a valid checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// Its role on the connection.
+    /// The frame's role on the connection.
     pub kind: FrameKind,
-    /// Which message the payload is.
+    /// The message type of the payload.
     pub what: u8,
-    /// The request or the stream it belongs to.
+    /// The id of the request or stream.
     pub id: u64,
     /// The message.
     pub payload: Bytes,
 }
 
-/// Why bytes are no frame. The next frame cannot be found after such an error: close the connection.
+/// Why bytes are not a frame. The stream cannot be resynchronized after such an error: close the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The frame is larger than allowed.
     #[error("a frame of {bytes} bytes where at most {bytes_max} are allowed")]
     TooLarge {
-        /// Its length.
+        /// The frame's length.
         bytes: u64,
         /// The limit.
         bytes_max: u64,
     },
-    /// The peer address that was configured is that of a REST API.
+    /// The configured peer address belongs to a REST API.
     #[error("it speaks HTTP: this is the address of a REST API; use the peer address")]
     Http,
     /// The length is less than that of a header.
     #[error("a frame that is shorter than its header")]
     TooShort,
-    /// The bytes are not those that were sent.
+    /// The frame was corrupted in transit.
     #[error("a frame with a wrong checksum")]
     Checksum,
-    /// The frame is whole, but this version does not know its kind.
+    /// The frame is intact, but this version does not know its kind.
     #[error("a frame of unknown kind {0}")]
     UnknownKind(u8),
 }
@@ -108,11 +107,11 @@ pub fn encode_frame(kind: FrameKind, what: u8, id: u64, payload: Vec<Bytes>) -> 
     Ok(std::iter::once(Bytes::from(header)).chain(payload).collect())
 }
 
-/// Takes the next whole frame from the front of `buf`; `None` if more bytes are needed. The payload is a slice of
-/// `buf`'s memory. It allocates nothing for bytes that have not come.
+/// Takes the next complete frame from the front of `buf`; `None` if more bytes are needed. The payload is a slice of
+/// `buf`'s memory. Nothing is allocated for bytes that have not arrived.
 ///
 /// # Errors
-/// See [`FrameError`]. A length above `bytes_max` is refused as soon as it is read.
+/// See [`FrameError`]. A length above `bytes_max` is rejected as soon as it is read.
 pub fn decode_frame(buf: &mut BytesMut, bytes_max: usize) -> Result<Option<Frame>, FrameError> {
     let Some(length) = buf.first_chunk().map(|b| u32::from_le_bytes(*b)) else { return Ok(None) };
     let bytes = u64::from(length) + 4;

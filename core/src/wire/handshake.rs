@@ -1,4 +1,4 @@
-//! The handshake: two nodes say which node, process and cluster they are, and one may refuse the other.
+//! The peer handshake: two nodes exchange their node, process and cluster ids, and either may reject the other.
 
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -8,10 +8,10 @@ use crate::process::Process;
 use crate::proto::{DecodeError, LogIdProto};
 use crate::types::{ClusterId, LogId, NodeId};
 
-/// The version of the protocol that this program speaks.
+/// The protocol version of this binary.
 pub const PROTOCOL_VERSION: u32 = 2;
 
-/// The most bytes that a frame of the handshake may have. An unknown sender cannot make a node hold more.
+/// The maximum size of a handshake frame. It limits the memory that an unknown peer can make a node use.
 pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 
 /// The most bytes that a node's name may have in the handshake.
@@ -32,44 +32,43 @@ pub enum Purpose {
 /// The first frame of the side that dialled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The oldest protocol version it speaks.
+    /// The oldest protocol version that the sender supports.
     pub version_min: u32,
-    /// The newest.
+    /// The newest protocol version that the sender supports.
     pub version_max: u32,
-    /// Its cluster, or [`ClusterId::NONE`].
+    /// The sender's cluster, or [`ClusterId::NONE`].
     pub cluster_id: ClusterId,
-    /// Its node id.
+    /// The sender's node id.
     pub node_id: NodeId,
-    /// Which of its processes it is.
+    /// The sender's process.
     pub process: Process,
-    /// Its name, for people.
+    /// The sender's name, for messages.
     pub name: String,
-    /// The node that it wants to reach; `None` if it does not know its id yet.
+    /// The id of the dialled node; `None` if not known yet.
     pub expect: Option<NodeId>,
     /// What the connection is for.
     pub purpose: Purpose,
-    /// The newest committed membership that it knows of and may rely on: see
-    /// [`Admission::at`](crate::admission::Admission::at). If a peer knows a later membership without this node, the node was
-    /// removed.
+    /// The sender's newest reliable committed membership: see [`Admission::at`](crate::admission::Admission::at). If a
+    /// peer knows a later membership without the sender, the sender was removed.
     pub membership: Option<LogId>,
 }
 
-/// The answer that accepts the connection.
+/// The response that accepts the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// The protocol version to speak.
+    /// The negotiated protocol version.
     pub version: u32,
     /// The cluster of the accepting side, or [`ClusterId::NONE`].
     pub cluster_id: ClusterId,
-    /// Its node id.
+    /// The node id of the accepting side.
     pub node_id: NodeId,
-    /// Which of its processes it is.
+    /// The process of the accepting side.
     pub process: Process,
-    /// Its name, for people.
+    /// The name of the accepting side, for messages.
     pub name: String,
 }
 
-/// Why a node refuses a connection. The numbers are on the wire.
+/// Why a node rejects a connection. The numbers are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum RejectCode {
@@ -79,12 +78,11 @@ pub enum RejectCode {
     Version = 1,
     /// The two nodes belong to different clusters.
     OtherCluster = 2,
-    /// The dialled node is not the expected one: another node has the address now. Or no node was expected, and both nodes have
-    /// the same id.
+    /// Another node than the expected one has the address. Or no node was expected, and both have the same id.
     NotThisNode = 3,
     /// The dialling node was removed from the cluster.
     Removed = 4,
-    /// The dialling node has been seen with this boot epoch in another process, or with a later one: its disk is an older copy.
+    /// This boot epoch or a later one was seen in another process of the dialling node: its disk is an older copy.
     StaleEpoch = 5,
     /// One of the two belongs to no cluster yet.
     NoCluster = 6,
@@ -110,23 +108,23 @@ impl RejectCode {
     }
 }
 
-/// A refusal and its reason.
+/// The rejection of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("refused ({code:?}): {text}")]
 pub struct HandshakeError {
-    /// For programs.
+    /// The machine-readable reason.
     pub code: RejectCode,
-    /// For people.
+    /// The human-readable reason.
     pub text: String,
 }
 
 impl HandshakeError {
-    /// A refusal.
+    /// Creates a rejection.
     pub fn new(code: RejectCode, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
 
-    /// Whether the refused process must never take part with the disk that it has: see [`crate::copied_disk`].
+    /// Whether the rejected process must never take part with its current disk: see [`crate::copied_disk`].
     pub fn is_stale_disk(&self) -> bool {
         matches!(self.code, RejectCode::StaleEpoch | RejectCode::Copied | RejectCode::RolledBack)
     }
@@ -224,7 +222,7 @@ pub(super) fn truncated(text: &str, bytes_max: usize) -> String {
 }
 
 impl Hello {
-    /// The payload of a [`FrameKind::Hello`](super::FrameKind::Hello) frame. A name that is too long is cut.
+    /// The payload of a [`FrameKind::Hello`](super::FrameKind::Hello) frame. A long name is truncated.
     pub fn encode(&self) -> Vec<Bytes> {
         with_magic(&HelloProto {
             version_min: self.version_min,
@@ -243,7 +241,7 @@ impl Hello {
     /// Reads the payload.
     ///
     /// # Errors
-    /// It is no hello.
+    /// The payload is not a valid hello.
     pub fn decode(payload: Bytes) -> Result<Self, DecodeError> {
         let proto: HelloProto = without_magic(payload)?;
         let invalid = |why| DecodeError::Invalid { what: "hello", why };
@@ -268,7 +266,7 @@ impl Hello {
         })
     }
 
-    /// The version to speak with the sender of this hello.
+    /// Negotiates the protocol version with the sender of this hello.
     ///
     /// # Errors
     /// The two have no version in common.
@@ -284,7 +282,7 @@ impl Hello {
 }
 
 impl Welcome {
-    /// The payload of a [`FrameKind::Welcome`](super::FrameKind::Welcome) frame. A name that is too long is cut.
+    /// The payload of a [`FrameKind::Welcome`](super::FrameKind::Welcome) frame. A long name is truncated.
     pub fn encode(&self) -> Vec<Bytes> {
         with_magic(&WelcomeProto {
             version: self.version,
@@ -299,7 +297,7 @@ impl Welcome {
     /// Reads the payload.
     ///
     /// # Errors
-    /// It is no welcome, or it chose a version that this program does not speak.
+    /// The payload is not a welcome, or has an unsupported protocol version.
     pub fn decode(payload: Bytes) -> Result<Self, DecodeError> {
         let proto: WelcomeProto = without_magic(payload)?;
         if proto.version != PROTOCOL_VERSION {
@@ -316,7 +314,7 @@ impl Welcome {
 }
 
 impl HandshakeError {
-    /// The payload of a [`FrameKind::Refused`](super::FrameKind::Refused) frame. A text that is too long is cut.
+    /// The payload of a [`FrameKind::Refused`](super::FrameKind::Refused) frame. A long text is truncated.
     pub fn encode(&self) -> Vec<Bytes> {
         with_magic(&RejectProto { code: self.code as u32, text: truncated(&self.text, NAME_BYTES_MAX) })
     }
@@ -324,7 +322,7 @@ impl HandshakeError {
     /// Reads the payload.
     ///
     /// # Errors
-    /// It is no refusal.
+    /// The payload is not a rejection.
     pub fn decode(payload: Bytes) -> Result<Self, DecodeError> {
         let proto: RejectProto = without_magic(payload)?;
         Ok(Self { code: RejectCode::from_number(proto.code), text: proto.text })
@@ -348,7 +346,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn round_trips(ids in any::<(u64, u64, u64, u32, u32)>(), name in ".{0,40}", expect in any::<Option<u64>>(), membership in proptest::option::of(log_id())) {
+        fn round_trips(
+            ids in any::<(u64, u64, u64, u32, u32)>(),
+            name in ".{0,40}",
+            expect in any::<Option<u64>>(),
+            membership in proptest::option::of(log_id()),
+        ) {
             let hello = Hello {
                 version_min: ids.3.min(ids.4),
                 version_max: ids.3.max(ids.4),

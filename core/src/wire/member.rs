@@ -1,4 +1,4 @@
-//! Requests to change the membership, and the leader's answers.
+//! Membership change requests, and the leader's responses.
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,57 +9,57 @@ use crate::types::{ClusterId, LogId, Member, NodeId};
 /// The change that is requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberAction {
-    /// A blank node asks to be admitted. If it asks again with the same id, the answer is the same.
+    /// An uninitialized node requests admission. A retry with the same id gets the same response.
     Join {
-        /// Its id.
+        /// The node's id.
         id: NodeId,
-        /// Its record, as it describes itself.
+        /// The node's own record.
         member: Member,
-        /// Its own addresses in its initial cluster, if it asks because of that list; empty if it was configured to join.
+        /// The node's addresses in its initial cluster, if it joins because of that list; empty if configured to join.
         listed_as: Vec<String>,
     },
-    /// Admit the blank node at these addresses.
+    /// Admit the uninitialized node at these addresses.
     Add {
-        /// Its name.
+        /// The node's name.
         name: String,
-        /// Where it is.
+        /// The node's peer addresses.
         peer_addrs: Vec<String>,
-        /// Whether it is to stay a learner.
+        /// Whether the node stays a learner.
         stays_learner: bool,
     },
-    /// Sent to the node that was added: it has been admitted.
+    /// Notifies an added node of its admission.
     Admit {
         /// The cluster.
         cluster: ClusterId,
-        /// A committed membership that names it.
+        /// A committed membership that contains the node.
         at: LogId,
     },
     /// Remove a member.
     Remove {
-        /// Its id or name.
+        /// The member's id or name.
         who: String,
-        /// Also if too few of the others can be reached.
+        /// Remove the member even if too few other voters are reachable.
         force: bool,
     },
     /// Make a learner a voter.
     Promote {
-        /// Its id or name.
+        /// The learner's id or name.
         who: String,
     },
     /// Make another voter the leader.
     Transfer {
-        /// Its id or name; `None` leaves the choice to the leader.
+        /// The voter's id or name; `None` leaves the choice to the leader.
         to: Option<String>,
     },
-    /// A member reports its current addresses, its name, and the version of its program.
+    /// A member reports its current addresses, name and version.
     Moved {
-        /// Its id.
+        /// The member's id.
         id: NodeId,
-        /// Its name; empty if it has not changed.
+        /// The new name; empty if unchanged.
         name: String,
-        /// Where peers reach it.
+        /// The addresses for peers.
         peer_addrs: Vec<String>,
-        /// Where clients reach it.
+        /// The addresses for clients.
         api_addrs: Vec<String>,
         /// See [`Member::machine_version`].
         machine_version: u32,
@@ -68,38 +68,38 @@ pub enum MemberAction {
     },
 }
 
-/// A change of the membership, for the leader. Answered by [`Response::Member`](super::Response::Member) or
+/// A membership change for the leader. The response is [`Response::Member`](super::Response::Member) or
 /// [`Response::NotLeader`](super::Response::NotLeader).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRequest {
-    /// How long the sender will wait for an answer, in milliseconds from the receipt of the request.
+    /// The sender's timeout, in milliseconds from the receipt of the request.
     pub deadline_ms: u64,
     /// The change that is requested.
     pub action: MemberAction,
 }
 
-/// The answer when the change is done.
+/// The response to a successful change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberDone {
     /// The cluster.
     pub cluster: ClusterId,
     /// The member that was changed; after a transfer, the new leader.
     pub node: NodeId,
-    /// The log id of a committed membership that has the change in it.
+    /// The log id of a committed membership that includes the change.
     pub at: LogId,
 }
 
-/// Why a change is refused. The numbers are on the wire.
+/// Why a change is rejected. The numbers are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum MemberErrorKind {
-    /// It conflicts with the current state. It may succeed later.
+    /// The change conflicts with the current state, and may succeed later.
     Conflict = 0,
     /// No member has this name or id.
     NotFound = 1,
     /// Too few voters of the new configuration can be reached.
     WouldLoseQuorum = 2,
-    /// The node to be changed does not answer.
+    /// The affected node does not respond.
     Unreachable = 3,
     /// Another member has this name or address, and keeps it.
     Taken = 4,
@@ -107,13 +107,13 @@ pub enum MemberErrorKind {
     OtherToken = 5,
 }
 
-/// A change that is refused: nothing was done.
+/// A rejected change, which had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct MembershipError {
-    /// For programs.
+    /// The machine-readable reason.
     pub kind: MemberErrorKind,
-    /// For people: what was wrong, and what to do.
+    /// The human-readable cause and remedy.
     pub text: String,
 }
 
@@ -127,7 +127,7 @@ impl MemberErrorKind {
 }
 
 impl MembershipError {
-    /// A refusal.
+    /// Creates a rejection.
     pub fn new(kind: MemberErrorKind, text: impl Into<String>) -> Self {
         Self { kind, text: text.into() }
     }

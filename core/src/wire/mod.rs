@@ -8,12 +8,12 @@
 //! length  of everything after these four bytes; little-endian, as all integers here
 //! crc32c  of everything after these eight bytes
 //! kind    [`FrameKind`]: the frame's role on the connection
-//! what    which message the payload is ([`Request`], [`Response`], ...)
+//! what    the message type of the payload ([`Request`], [`Response`], ...)
 //! id      of the request or the stream that the frame belongs to
 //! ```
 //!
-//! The dialling side sends a [`Hello`], the accepting side answers with [`Welcome`] or [`HandshakeError`]; then frames of all
-//! other kinds follow. Everything in a payload is a protocol buffer with explicit tags.
+//! The dialling side sends a [`Hello`], and the accepting side responds with [`Welcome`] or [`HandshakeError`]. Frames
+//! of all other kinds follow. Payloads are protobuf messages with explicit tags.
 
 mod append;
 mod dial_target;

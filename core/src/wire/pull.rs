@@ -1,8 +1,8 @@
-//! Pulling a snapshot: a node that has lost its state asks a peer for a snapshot, outside of consensus.
+//! Snapshot pull: a node that has lost its state requests a snapshot from a peer, outside of consensus.
 //!
-//! The puller opens a stream with [`PullRequest::Begin`]. Each of its requests asks for one part: the manifest, the
-//! chunks, then the trailer, as [`crate::snapshot`] encodes them. A failure is also the last part. If the puller has the
-//! beginning of a snapshot, it says of which one and how much. If the manifest that comes is the same, the chunks continue there.
+//! The puller opens a stream with [`PullRequest::Begin`]. Each request fetches one part: the manifest, the chunks, then
+//! the trailer, as [`crate::snapshot`] encodes them. A failure also ends the stream. If the puller reports a partial
+//! snapshot and the peer's manifest is the same, the chunks resume after that prefix.
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,26 +13,26 @@ use crate::proto::DecodeError;
 use crate::snapshot::ResumePoint;
 use crate::types::LogId;
 
-/// What the side that pulls sends.
+/// A request of the pulling node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PullRequest {
-    /// Opens the stream, and asks for its first part.
+    /// Opens the stream, and requests its first part.
     Begin {
-        /// The snapshot must cover this entry: an older one is of no use.
+        /// The snapshot must cover this entry.
         at_least: LogId,
-        /// The beginning of a snapshot that the puller has from an earlier attempt.
+        /// The puller's partial snapshot from an earlier attempt.
         begun: Option<PullProgress>,
     },
-    /// Asks for one more part.
+    /// Requests the next part.
     Next,
 }
 
-/// The beginning of a snapshot.
+/// A partially received snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullProgress {
     /// The snapshot's encoded manifest.
     pub manifest: Bytes,
-    /// How far it goes.
+    /// The end of the received prefix.
     pub point: ResumePoint,
 }
 
@@ -48,16 +48,16 @@ struct BeginProto {
     point: Bytes,
 }
 
-/// What the side that serves answers.
+/// A response of the serving node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PulledPart {
-    /// The first: an encoded manifest.
+    /// The first part: the encoded manifest.
     Begin(Bytes),
     /// The next encoded chunk.
     Chunk(Bytes),
-    /// The last: the encoded trailer.
+    /// The last part: the encoded trailer.
     End(Bytes),
-    /// The last: the peer has no snapshot that new, or cannot read it.
+    /// The last part: the peer has no sufficiently new snapshot, or cannot read it.
     Failed(WriteError),
 }
 
@@ -68,7 +68,7 @@ impl PulledPart {
     }
 }
 
-// Not used by other streams, so that a peer of an older version does not mistake one for another.
+// Distinct from the codes of other streams, so that an older peer cannot confuse them.
 const BEGIN: u8 = 48;
 const NEXT: u8 = 49;
 const MANIFEST: u8 = 50;
@@ -82,7 +82,7 @@ impl PullRequest {
         what == BEGIN
     }
 
-    /// The `what` and the payload of its frame.
+    /// The message type (`what`) and the frame payload.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
             Self::Begin { at_least, begun } => {
@@ -118,7 +118,7 @@ impl PullRequest {
 }
 
 impl PulledPart {
-    /// The `what` and the payload of its frame.
+    /// The message type (`what`) and the frame payload.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
             Self::Begin(bytes) => (MANIFEST, vec![bytes.clone()]),

@@ -16,31 +16,31 @@ pub(super) struct Rope {
 }
 
 impl Rope {
-    /// The fields of a message that has no large payload.
+    /// Appends the fields of a message that has no large payload.
     pub(super) fn message(&mut self, message: &impl Message) -> &mut Self {
         message.encode(&mut self.tail).expect("a vector grows");
         self
     }
 
-    /// One length-delimited field.
+    /// Appends a length-delimited field.
     pub(super) fn field(&mut self, tag: u32, bytes: &Bytes) -> &mut Self {
         self.field_head(tag, bytes.len());
         self.bytes(bytes)
     }
 
-    /// One message field.
+    /// Appends a message field.
     pub(super) fn message_field(&mut self, tag: u32, message: &impl Message) -> &mut Self {
         self.field_head(tag, message.encoded_len());
         self.message(message)
     }
 
-    /// Key and length of a field whose content follows.
+    /// Appends the key and length of a field whose content follows.
     pub(super) fn field_head(&mut self, tag: u32, len: usize) {
         encode_key(tag, WireType::LengthDelimited, &mut self.tail);
         encode_varint(len as u64, &mut self.tail);
     }
 
-    /// Bytes as they are.
+    /// Appends raw bytes, without copying large ones.
     pub(super) fn bytes(&mut self, bytes: &Bytes) -> &mut Self {
         if bytes.len() < COPY_BYTES_MAX {
             self.tail.extend_from_slice(bytes);
@@ -51,7 +51,7 @@ impl Rope {
         self
     }
 
-    /// Bytes that are copied.
+    /// Appends a copy of raw bytes.
     pub(super) fn copy(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
     }

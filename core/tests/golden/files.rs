@@ -1,4 +1,4 @@
-//! Golden files: bytes as text that people can read and diff, in `testdata/` of the package that is tested.
+//! Golden files: readable, diffable hex dumps in `testdata/` of the package under test.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

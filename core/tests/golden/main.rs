@@ -1,9 +1,8 @@
-//! Compares every format, to the byte, with files in `testdata/`: what was once written stays readable, and what is written
-//! now is the same as in those files.
+//! Compares every format byte for byte with the golden files in `testdata/`, in both encoding and decoding.
 //!
-//! If one of these tests fails, a format has changed. Data in the old format must stay readable: give the format a
-//! new version, keep reading this one, and add files of the new version beside these. While no version has been
-//! released, `QUORATE_BLESS=1 cargo test -p quorate-core --test golden` writes the files again.
+//! A failure means that a format has changed. Old data must stay readable: give the format a new version, keep the old
+//! decoder, and add files for the new version. For an unreleased version, `QUORATE_BLESS=1 cargo test -p quorate-core
+//! --test golden` rewrites the files.
 
 #![expect(clippy::disallowed_methods, reason = "a test may read its files; what it tests may not")]
 
@@ -70,7 +69,7 @@ fn stamped(text: &'static str) -> Command {
     Command { stamp: Some(stamp), ..command(text) }
 }
 
-/// As they are in the log and in appends.
+/// The encoding is the same in the log and in appends.
 #[test]
 fn commands_with_a_stamp_and_the_time() {
     let led_ns = Some(4_200_000_000);
@@ -152,7 +151,7 @@ fn identity_file() {
     assert_eq!(identity::decode(&stored), Ok(LOG));
 }
 
-/// What a node that is alone on its list keeps and bootstraps.
+/// The promise and the record of a single-node bootstrap.
 fn bootstrapped(in_memory: bool) -> (Promise, BootstrapRecord) {
     let addrs = vec!["n1:2380".to_owned()];
     let list = InitialCluster { token: "quorate".to_owned(), members: [("n1".to_owned(), addrs.clone())].into() };
@@ -222,7 +221,7 @@ fn snapshot() {
     assert_eq!(read, pairs.map(|(key, value)| (Bytes::from(key), Bytes::from(value))));
     verifier.finish(&Trailer::decode(&trailer).expect("whole")).expect("they belong together");
 
-    // A value that is cut: of zeros, which the files leave out.
+    // A split value. It consists of zeros, which the dumps omit.
     let long = (Bytes::from("long"), Bytes::from(vec![0; CHUNK_BYTES + 3]));
     let (mut writer, mut verifier) = (ChunkWriter::default(), ChunkVerifier::default());
     writer.push(&long.0, &long.1).expect("values may be long");
@@ -248,7 +247,7 @@ fn unframe(stored: &Bytes) -> (u8, Bytes) {
     (frame.what, frame.payload)
 }
 
-/// Compares a message in its frame with the file of this name, and takes what the file holds out of its frame.
+/// Compares a framed message with the golden file of this name, and returns the file's payload.
 fn golden_frame(name: &str, kind: FrameKind, (what, payload): (u8, Vec<Bytes>)) -> (u8, Bytes) {
     unframe(&golden(name, &frame(kind, what, payload)))
 }

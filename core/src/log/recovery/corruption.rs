@@ -1,4 +1,4 @@
-//! Why recovery refuses a log.
+//! WAL corruption: why recovery rejects a log.
 
 use crate::format_version::newer_format;
 use crate::log::format::{FORMAT_VERSION, segment_name};
@@ -14,16 +14,16 @@ use crate::types::LogId;
 pub struct LogCorruption {
     /// The segment, as in the file's name.
     pub segment: u64,
-    /// Where in the file, in bytes.
+    /// The byte offset in the file.
     pub offset: u64,
-    /// What is wrong there.
+    /// The kind of corruption.
     pub kind: CorruptionKind,
 }
 
-/// What is wrong.
+/// The kinds of WAL corruption.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CorruptionKind {
-    /// No segment has a valid base, yet this node has been in use. The error names the place where one must have been durable.
+    /// No segment has a valid base, yet this node has been in use. The error points to where a base was durable.
     #[error("no segment has a valid base batch, but this data directory has been in use")]
     NoBase,
     /// A segment that the newest base needs is missing.
@@ -35,13 +35,13 @@ pub enum CorruptionKind {
     /// A segment's first block is unreadable though the segment was in use.
     #[error("the segment header is unreadable")]
     BadHeader,
-    /// The file is of a format this program does not know.
+    /// The file has an unknown format version.
     #[error("{}", newer_format(.0, FORMAT_VERSION))]
     UnknownVersion(u32),
     /// The segment belongs to another log.
     #[error("this segment belongs to another node or another log")]
     OtherLog,
-    /// A batch passes its checksum but holds no records this program knows, or is of a format that it does not know.
+    /// A batch has a valid checksum, but unknown records or an unknown format version.
     #[error("{0}")]
     Unreadable(String),
     /// A base contradicts the batches before it.
@@ -50,7 +50,7 @@ pub enum CorruptionKind {
     /// The file is longer than any segment.
     #[error("the file has {0} bytes, more than any segment of a log")]
     TooLong(u64),
-    /// No log can count this far, however long it runs: something else wrote this.
+    /// A counter has a value that no log can reach: the file was not written by a log writer.
     #[error("a counter of the log is beyond what a log can reach")]
     CounterTooHigh,
     /// An entry does not follow the one before it.
@@ -64,18 +64,18 @@ pub enum CorruptionKind {
     StoreBehindPurge {
         /// Last purged entry.
         purged: LogId,
-        /// What the store has.
+        /// The last entry that the store has applied.
         applied: Option<LogId>,
     },
 }
 
 impl CorruptionKind {
-    /// Whether nothing is damaged: a newer program has written it.
+    /// Whether the log is intact, but was written by a newer version.
     pub fn is_newer(&self) -> bool {
         matches!(self, Self::UnknownVersion(_) | Self::Unreadable(_))
     }
 
-    /// The letter of the [cases](super) that end in this damage. The other kinds are damage wherever they are found.
+    /// The letter of the [recovery case](super) that reports this kind, if any.
     fn case(&self) -> Option<char> {
         match self {
             Self::BadBatch => Some('F'),

@@ -1,31 +1,32 @@
-//! Decides what a log directory means that is found after a crash: scan → facts → decision table → plan. Pure.
+//! WAL crash recovery: scan → facts → decision table → plan. Pure.
 //!
-//! [`scan_segment`] turns the bytes of one file into [`SegmentFacts`]; [`recover`] decides over all of them and
-//! replays. Errors and tests name the cases below. An error has only the letter: "recovery case F".
+//! [`scan_segment`] turns the bytes of one file into [`SegmentFacts`]; [`recover`] classifies all segments and replays
+//! them. Errors and tests name the cases below. An error has only the letter: "recovery case F".
 //!
-//! The decision for each segment is [`verdict`]. It depends on where the segment lies relative to the newest valid base, and on
-//! what its batches look like:
+//! The [`verdict`] for a segment depends on its batches and on its position relative to the newest valid base:
 //!
-//! | case | position | batches | verdict | what happened |
+//! | case | position | batches | verdict | cause |
 //! |---|---|---|---|---|
-//! | A | before the newest base's `first_segment` | any | delete | the purge after which it was not needed was durable, its removal was not |
-//! | B | inner | valid up to the successor's `previous_end` | keep | it was closed properly; bytes after that end are a tail that an earlier recovery cut |
-//! | C | newest | valid, then zeros | keep | the last flush was whole |
-//! | D | newest | valid, then a bad batch, nothing after it | cut | a torn flush, which was never acknowledged |
-//! | E | after the newest base | no valid batch | delete | the start of a new segment was interrupted; its base was never durable |
-//! | F1 | inner | anything else | damage | all of it was durable before the successor's base was written |
-//! | F2 | newest | valid, then a bad batch, then a batch with a higher sequence | damage | a batch is written only after its predecessor is durable, so the predecessor was damaged later |
-//! | F3 | after the newest base | a valid batch, readable or not | damage | something was written after a base, so that base had been durable |
+//! | A | before `first_segment` | any | delete | the purge was durable, the file's removal was not |
+//! | B | inner | valid up to the next `previous_end` | keep | closed properly; later bytes are a tail cut earlier |
+//! | C | newest | valid, then zeros | keep | the last flush was complete |
+//! | D | newest | valid, then bad, then nothing | cut | a torn flush, which was never acknowledged |
+//! | E | after | none valid | delete | an interrupted rotation; the base was never durable |
+//! | F1 | inner | anything else | damage | the segment was durable before the next base was written |
+//! | F2 | newest | valid, bad, then a higher sequence | damage | a batch is durable before its successor is written |
+//! | F3 | after | one valid, readable or not | damage | a write after the base proves that the base was durable |
 //!
 //! The cases of the directory as a whole:
 //!
-//! | case | what is found | verdict | what happened |
+//! | case | finding | verdict | cause |
 //! |---|---|---|---|
-//! | G | no valid batch, no identity, no store | fresh | the first start was interrupted; this node has never sent anything |
-//! | H | no valid base, but one of these | damage | there was a log |
-//! | I | a segment is missing that the newest base needs; or all are, beside an identity or a store | damage | a segment is deleted only after a base without it is durable |
-//! | J | the log disagrees with the store at its applied id, or does not reach it | reset the log to that id, keep the vote | a snapshot was installed, and the crash came before the log was purged up to it |
-//! | K | the log is purged beyond the store | damage | the log is purged only below the durable state, so the store has lost that |
+//! | G | no valid batch, identity or store | fresh | an interrupted first start; the node never sent anything |
+//! | H | no valid base, but one of these three | damage | there was a log |
+//! | I | a needed segment is missing | damage | a segment is deleted only after a base without it is durable |
+//! | J | the log lacks the store's applied id | reset to that id, keep the vote | a crash after a snapshot install |
+//! | K | the log is purged beyond the store | damage | purges stop at the durable state, so the store lost data |
+//!
+//! *Damage* is corruption. Case I includes a directory with an identity or a store but no segment.
 
 mod corruption;
 mod replay;
@@ -49,7 +50,7 @@ use crate::types::LogId;
 #[allow(deprecated)]
 pub use crate::compat::recovery::*;
 
-/// Boot epochs, segment numbers and sequences stay below this, so that none wraps around and repeats itself.
+/// Boot epochs, segment numbers and sequences stay below this, so that none wraps around.
 pub const COUNTER_MAX: u64 = u64::MAX / 2;
 
 /// Where a segment lies relative to the newest valid base.
@@ -59,22 +60,22 @@ pub enum Position {
     Before,
     /// Needed, and not the newest.
     Inner,
-    /// The one with the newest valid base.
+    /// The segment with the newest valid base.
     Newest,
-    /// After it.
+    /// After that segment.
     After,
 }
 
 /// What to do with a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A leftover: remove it.
+    /// Remove the leftover segment.
     Delete,
-    /// Replay it.
+    /// Replay the segment.
     Keep,
-    /// Replay its valid batches. What comes after them was never acknowledged.
+    /// Replay the valid batches. The torn tail after them was never acknowledged.
     Cut,
-    /// Refuse to go on.
+    /// Report corruption and stop.
     Damage,
 }
 
@@ -87,19 +88,19 @@ pub struct Recovered {
     pub resume: Resume,
     /// Segment, offset and length of the last valid batch, to be read and written again.
     pub last_batch_at: Option<(u64, u64, u64)>,
-    /// The entries after the purged one, consecutive: id, place, whether it carries a membership.
+    /// The consecutive entries after the purged one: id, location, and whether the entry carries a membership.
     pub entries: Vec<(LogId, RecordLocation, bool)>,
-    /// A torn tail that is cut: segment and offset.
+    /// The segment and offset of a truncated torn tail.
     pub cut: Option<(u64, u64)>,
     /// Whether the log was reset to the store's applied id.
     pub reset: bool,
 }
 
-/// Decides what the segments of a directory mean. `log` is the identity if the directory has one; `applied` is what
-/// the store has durably applied.
+/// Recovers the log from the segments of a directory. `log` is the directory's identity, if any; `applied` is the last
+/// entry that the store has durably applied.
 ///
 /// # Errors
-/// The first [`Damage`] in log order. No file may be changed then.
+/// The first [`LogCorruption`] in log order. No file may be changed then.
 pub fn recover(
     segments: &BTreeMap<u64, SegmentFacts>,
     log: Option<LogIdentity>,
@@ -115,13 +116,13 @@ pub fn recover(
     }
     let newest = segments.values().rev().find_map(|f| f.base.as_ref().map(|base| (f.segment, base)));
     let Some((newest, newest_base)) = newest else { return without_base(segments, log, applied) };
-    // Case F3. If a damaged base had been durable, segments that the base before it needs may have been deleted.
+    // Case F3. If the corrupt base was durable, segments that the previous base needs may have been deleted.
     let superseded = segments.range(newest.saturating_add(1)..).find(|(_, facts)| facts.any_valid_batch());
     if let Some((_, facts)) = superseded {
         check_readable(facts, Position::Newest)?;
         return Err(corruption(facts.segment, facts.end(), CorruptionKind::BadBatch));
     }
-    // Case I comes before the table: without the missing segment, the one before it would seem to end in the wrong place.
+    // Check case I first: otherwise the segment before the missing one would seem to end at the wrong offset.
     if let Some(missing) = (newest_base.first_segment..newest).find(|number| !segments.contains_key(number)) {
         return Err(corruption(missing, 0, CorruptionKind::MissingSegment));
     }
@@ -198,8 +199,8 @@ fn without_base(
     Ok(Recovered { log: None, resume, last_batch_at: None, entries: Vec::new(), cut: None, reset: false })
 }
 
-/// The damage that makes a segment unusable. If an inner segment itself shows none, the damaged batch is the base of the next
-/// segment, since only that says where the inner one ends.
+/// Locates the corruption of an unusable segment. If an inner segment looks intact, the corrupt batch is the next
+/// segment's base, which records where the inner one ends.
 fn bad_batch(segments: &BTreeMap<u64, SegmentFacts>, facts: &SegmentFacts, position: Position) -> LogCorruption {
     let next = facts.segment.checked_add(1).and_then(|next| segments.get(&next));
     match next.filter(|next| next.base.is_none() && position == Position::Inner && facts.tail != Tail::Overtaken) {

@@ -1,4 +1,4 @@
-//! The log that results from the records of the segments that are kept, and from what the store has applied.
+//! WAL replay: rebuilds the log from the remaining segments, and reconciles it with the store.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ impl Replay {
             return Err(corruption(facts.segment, BLOCK_BYTES, CorruptionKind::BadBatch));
         };
         let summary = |b: &Base| (b.vote, b.committed, b.purged, b.last);
-        // A recovery may reset the log to a snapshot in a base; then nothing before that base counts.
+        // A base that resets the log to a snapshot supersedes all earlier segments.
         if first || base.first_segment == facts.segment {
             self.entries.clear();
             self.segments.clear();
@@ -86,7 +86,7 @@ pub(super) fn finish(
     cut: Option<(u64, u64)>,
     applied: Option<LogId>,
 ) -> Result<Recovered, LogCorruption> {
-    // Entries below the purged one may be left where their segment was kept for others.
+    // Purged entries may remain in a segment that later entries still need.
     let purged = replay.state.purged;
     replay.entries.retain(|(id, ..)| Some(id.index) > purged.map(|p| p.index));
     if let Some(purged) = purged

@@ -1,4 +1,4 @@
-//! What the bytes of one segment file hold. Nothing is decided here.
+//! Scans one segment file into facts. The parent module makes the decisions.
 
 use bytes::Bytes;
 
@@ -10,10 +10,10 @@ use crate::log::record::{self, Base, Record};
 use crate::log::writer::RecordLocation;
 use crate::types::{LogId, Payload};
 
-/// A record that was found, entries without their payload.
+/// A scanned record. Entries are without their payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// An entry: its id, where its record is, whether it carries a membership.
+    /// An entry: its id, its location, and whether it carries a membership.
     Entry(LogId, RecordLocation, bool),
     /// Any other record.
     Other(Record),
@@ -22,9 +22,9 @@ pub enum Found {
 /// One valid batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundBatch {
-    /// Its header.
+    /// The batch's header.
     pub header: BatchHeader,
-    /// Its records; none in a base or a seal.
+    /// The batch's records; none in a base or a seal.
     pub records: Vec<Found>,
 }
 
@@ -33,27 +33,26 @@ pub struct FoundBatch {
 pub enum Tail {
     /// Zeros, or the end of the file.
     Clean,
-    /// Something that is no valid batch, and no valid batch anywhere after it.
+    /// Invalid bytes, with no valid batch after them.
     Torn,
-    /// Something that is no valid batch, and after it a valid batch header with a higher sequence. Or the file ends inside a batch
-    /// that was whole.
+    /// Invalid bytes followed by a valid batch header with a higher sequence, or a file truncated inside a valid batch.
     Overtaken,
 }
 
 /// What one segment file holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentFacts {
-    /// Its number, from the file's name.
+    /// The segment number, from the file's name.
     pub segment: u64,
-    /// The identity of the log, from its header.
+    /// The identity of the log, from the segment header.
     pub header: Result<LogIdentity, HeaderError>,
-    /// Its base, if the first batch is a valid one.
+    /// The base, if the first batch is a valid one.
     pub base: Option<Base>,
     /// The chain of valid batches from the start, base included.
     pub batches: Vec<FoundBatch>,
-    /// What comes after them.
+    /// What follows the valid batches.
     pub tail: Tail,
-    /// A batch of the chain that passes its checksum but cannot be read, since a newer program has written it: where and why.
+    /// The offset of a batch with a valid checksum that a newer version wrote, and why it cannot be decoded.
     pub unreadable: Option<(u64, String)>,
 }
 
@@ -68,7 +67,7 @@ impl SegmentFacts {
     }
 }
 
-/// Reads one segment file. `log` is the identity that it should have, if that is known; else the one in its header is taken.
+/// Scans one segment file. `log` is the expected identity, if known; otherwise the header's identity is used.
 pub fn scan_segment(segment: u64, bytes: &Bytes, log: Option<LogIdentity>) -> SegmentFacts {
     let header = match decode_segment_header(bytes) {
         Ok((log, number)) if number == segment => Ok(log),
@@ -84,7 +83,7 @@ pub fn scan_segment(segment: u64, bytes: &Bytes, log: Option<LogIdentity>) -> Se
     let mut previous: Option<BatchHeader> = None;
     while let Some(block) = usize::try_from(offset).ok().and_then(|at| bytes.get(at..)).filter(|b| !b.is_empty()) {
         let found = match decode_batch_header(uuid, segment, offset, block) {
-            // It must not be taken for a torn tail, and cut.
+            // A newer batch must not be truncated as a torn tail.
             Err(error @ HeaderError::UnknownVersion(_)) => {
                 facts.unreadable = Some((offset, error.to_string()));
                 return facts;
@@ -102,7 +101,7 @@ pub fn scan_segment(segment: u64, bytes: &Bytes, log: Option<LogIdentity>) -> Se
             })
             .filter(|header| batch_body(header, bytes).is_some());
         let Some(header) = found else { break };
-        // Space is reserved before it is written, so no crash leaves a batch without its padding. Only cutting the file does.
+        // Space is preallocated, so only file truncation, never a crash, leaves a batch without its padding.
         if header.end() > bytes.len() as u64 {
             facts.tail = Tail::Overtaken;
             return facts;
@@ -130,7 +129,7 @@ const ZEROS: [u8; BLOCK_BYTES as usize] = [0; BLOCK_BYTES as usize];
 
 fn tail(uuid: u128, segment: u64, from: u64, last_sequence: Option<u64>, bytes: &Bytes) -> Tail {
     let rest = usize::try_from(from).ok().and_then(|at| bytes.get(at..)).unwrap_or(&[]);
-    // Block by block: a preallocated segment is mostly zeros, and a comparison of blocks is many times faster.
+    // A preallocated segment is mostly zeros, and comparing whole blocks is many times faster.
     if rest.chunks(ZEROS.len()).all(|chunk| *chunk == ZEROS[..chunk.len()]) {
         return Tail::Clean;
     }

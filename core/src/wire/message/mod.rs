@@ -17,31 +17,31 @@ use crate::types::{Command, LogId, Member, NodeId, Stamp, StoredMembership, Vote
 /// RequestVote (Raft §5.2), or a pre-vote (§9.6 of the Raft thesis).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoteRequest {
-    /// The term asked for, and the candidate.
+    /// The requested term, and the candidate.
     pub vote: Vote,
     /// The candidate's last entry.
     pub last_log_id: Option<LogId>,
-    /// Whether the leader asked for this election. Its lease then does not prevent a vote.
+    /// Whether the leader requested this election. Its lease then does not prevent a vote.
     pub leadership_transfer: bool,
 }
 
-/// The answer to a [`VoteRequest`].
+/// The response to a [`VoteRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoteResponse {
-    /// What the voter has promised.
+    /// The voter's current vote.
     pub vote: Vote,
-    /// Whether it grants the request.
+    /// Whether the vote is granted.
     pub granted: bool,
     /// The voter's last entry.
     pub last_log_id: Option<LogId>,
 }
 
-/// A leader asks another voter to take over (§3.10 of the Raft thesis).
+/// Leadership transfer: a leader asks another voter to take over (§3.10 of the Raft thesis).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransferLeader {
     /// The leader's vote.
     pub from: Vote,
-    /// The node that is to lead.
+    /// The new leader.
     pub to: NodeId,
     /// The leader's last entry.
     pub last_log_id: Option<LogId>,
@@ -50,18 +50,18 @@ pub struct TransferLeader {
 /// Why a node does not take over leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferError {
-    /// It has promised another vote meanwhile.
+    /// The node's vote has changed meanwhile.
     VoteChanged {
         /// The leader's vote in the request.
         expected: Vote,
-        /// Its own.
+        /// The node's vote.
         actual: Vote,
     },
-    /// Its log is not durable that far.
+    /// The node's durable log does not reach the leader's last entry.
     LogNotFlushed {
         /// The leader's last entry in the request.
         expected: Option<LogId>,
-        /// Its own last durable entry.
+        /// The node's last durable entry.
         actual: Option<LogId>,
     },
 }
@@ -69,11 +69,11 @@ pub enum TransferError {
 /// A client's write that a node forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardWrite {
-    /// The node that took it from the client.
+    /// The node that received the write from the client.
     pub origin: NodeId,
-    /// How often it was forwarded before.
+    /// How often the write was forwarded before.
     pub hops: u32,
-    /// How long the sender will wait for an answer, in milliseconds from the receipt of the request.
+    /// The sender's timeout, in milliseconds from the receipt of the request.
     pub deadline_ms: u64,
     /// The command, encoded and stamped by `origin`.
     pub command: Command,
@@ -82,22 +82,22 @@ pub struct ForwardWrite {
 /// A request. It gets one [`Response`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// One append outside a stream; answered by [`Response::Append`].
+    /// One append outside a stream; the response is [`Response::Append`].
     Append(AppendRequest),
-    /// Answered by [`Response::Vote`].
+    /// A vote request; the response is [`Response::Vote`].
     Vote(VoteRequest),
-    /// Answered by [`Response::Vote`].
+    /// A pre-vote request; the response is [`Response::Vote`].
     PreVote(VoteRequest),
-    /// Answered by [`Response::TransferLeader`].
+    /// A leadership transfer; the response is [`Response::TransferLeader`].
     TransferLeader(TransferLeader),
-    /// Answered by [`Response::Written`] or [`Response::NotLeader`].
+    /// A forwarded write; the response is [`Response::Written`] or [`Response::NotLeader`].
     Write(ForwardWrite),
-    /// Asks for the read index: the entry that must be applied before a linearizable read. Answered by [`Response::ReadIndex`] or
-    /// [`Response::NotLeader`].
+    /// Requests the read index: the entry that must be applied before a linearizable read. The response is
+    /// [`Response::ReadIndex`] or [`Response::NotLeader`].
     ReadIndex,
-    /// A step of bootstrapping a cluster; answered by [`Response::Bootstrap`].
+    /// A step of bootstrapping a cluster; the response is [`Response::Bootstrap`].
     Bootstrap(Bytes),
-    /// Answered by [`Response::Member`] or [`Response::NotLeader`].
+    /// A membership change; the response is [`Response::Member`] or [`Response::NotLeader`].
     Member(MemberRequest),
 }
 
@@ -106,14 +106,14 @@ pub enum Request {
 pub struct LeaderHint {
     /// The leader's node id.
     pub id: NodeId,
-    /// Its record, with its addresses.
+    /// The leader's record, with its addresses.
     pub member: Member,
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// To any request: it failed.
+    /// Any request failed.
     Failed(WriteError),
     /// To [`Request::Append`].
     Append(AppendResponse),
@@ -125,12 +125,12 @@ pub enum Response {
     Written {
         /// The entry.
         log_id: LogId,
-        /// What the state machine answered; `None` if the write had been applied before, at an earlier entry.
+        /// The state machine's response; `None` if an earlier entry had already applied the write.
         response: Option<Bytes>,
     },
     /// The read index: the entry that must be applied before the read.
     ReadIndex(LogId),
-    /// The request was not applied: this node does not lead.
+    /// The request was not applied: this node is not the leader.
     NotLeader(Option<LeaderHint>),
     /// To [`Request::Bootstrap`].
     Bootstrap(Bytes),
@@ -141,11 +141,11 @@ pub enum Response {
 /// What a snapshot covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotMeta {
-    /// The last entry it covers.
+    /// The last included entry.
     pub last_log_id: Option<LogId>,
-    /// The membership in force there.
+    /// The membership at that entry.
     pub last_membership: StoredMembership,
-    /// The digest of what was done up to that entry.
+    /// The state digest at that entry.
     pub digest: Digest,
 }
 
@@ -156,8 +156,8 @@ pub enum SnapshotPart {
     Begin {
         /// The leader's vote.
         vote: Vote,
-        /// What it covers. [`SnapshotPart::decode`] checks that nothing in it is from a later term than `vote`, and
-        /// that its membership was not written after it.
+        /// The snapshot's metadata. [`SnapshotPart::decode`] checks that its last entry is not from a later term than
+        /// `vote`, and that its membership is not newer than that entry.
         meta: SnapshotMeta,
     },
     /// The next encoded chunk.
@@ -166,19 +166,19 @@ pub enum SnapshotPart {
     End(Bytes),
 }
 
-/// The answers of a snapshot stream.
+/// A response of a snapshot stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotReply {
-    /// Acknowledges the oldest part that is not acknowledged yet: another may be sent.
+    /// Acknowledges the oldest unacknowledged part: another may be sent.
     Taken,
-    /// Acknowledges [`SnapshotPart::Begin`], from a receiver that has the beginning from an earlier transfer: continue after it.
+    /// Acknowledges [`SnapshotPart::Begin`]; the receiver has a prefix from an earlier transfer, so resume after it.
     GoOn(ResumePoint),
-    /// The receiver is still at work. It sends this at regular intervals, however long a sync or an installation takes. So a sender
-    /// that receives nothing at all may give up.
+    /// A keepalive, sent periodically however long a sync or an installation takes. So a sender that receives nothing
+    /// at all may time out.
     Working,
-    /// The last answer: the receiver's vote. The snapshot is installed, unless this vote is greater than the sender's.
+    /// The final response: the receiver's vote. The snapshot is installed, unless this vote exceeds the sender's.
     Installed(Vote),
-    /// The last answer: it was not installed.
+    /// The final response: the snapshot was not installed.
     Failed(WriteError),
 }
 
@@ -423,7 +423,7 @@ impl ForwardWrite {
 }
 
 impl Request {
-    /// The `what` and the payload of its frame.
+    /// The message type (`what`) and the frame payload.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
             Self::Append(request) => (what::APPEND, request.encode()),
@@ -457,7 +457,7 @@ impl Request {
 }
 
 impl Response {
-    /// The `what` and the payload of its frame.
+    /// The message type (`what`) and the frame payload.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
             Self::Failed(failure) => (what::FAILED, failure.encode()),
@@ -509,7 +509,7 @@ impl Response {
 }
 
 impl SnapshotPart {
-    /// The `what` and the payload of its frame.
+    /// The message type (`what`) and the frame payload.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
             Self::Begin { vote, meta } => {
@@ -563,7 +563,7 @@ impl SnapshotReply {
         what == what::SNAPSHOT_WORKING
     }
 
-    /// The `what` and the payload of its frame.
+    /// The message type (`what`) and the frame payload.
     pub fn encode(&self) -> (u8, Vec<Bytes>) {
         match self {
             Self::Taken => (what::SNAPSHOT_ACK, vec![]),

@@ -1,4 +1,4 @@
-//! Every message round-trips; bytes that are no message are errors.
+//! Every message round-trips, and malformed bytes are errors.
 
 use proptest::option;
 use proptest::prelude::*;
@@ -117,7 +117,12 @@ proptest! {
     }
 
     #[test]
-    fn truncated_or_garbled_bytes_never_panic(request in request(), garbage in bytes(), what in 0..40u8, cut in 0..99usize) {
+    fn truncated_or_garbled_bytes_never_panic(
+        request in request(),
+        garbage in bytes(),
+        what in 0..40u8,
+        cut in 0..99usize,
+    ) {
         let (kind, mut payload) = joined(request.encode());
         payload.truncate(payload.len().saturating_sub(cut));
         let _ = Request::decode(kind, payload);

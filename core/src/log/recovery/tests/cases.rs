@@ -87,13 +87,13 @@ fn file(disk: &mut FakeDisk, segment: u64) -> &mut Vec<u8> {
     disk.synced.get_mut(&segment).expect("the segment exists")
 }
 
-/// Its segment and offset.
+/// The segment and offset of the last batch.
 fn last_batch(disk: &FakeDisk) -> (u64, usize) {
     let (segment, offset, _) = disk.recover(true).expect("whole").last_batch_at.expect("a batch");
     (segment, offset as usize)
 }
 
-/// Segment and offset of the damage, whose text has to name this case.
+/// The segment and offset of the corruption, whose message must name this case.
 fn corruption_at(disk: &FakeDisk, case: char) -> (u64, usize) {
     let error = disk.recover(true).expect_err("damage");
     assert!(error.to_string().ends_with(&format!("(recovery case {case})")), "{error}");

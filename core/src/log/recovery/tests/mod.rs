@@ -16,7 +16,7 @@ use crate::types::{Entry, NodeId, Payload, Vote};
 const LOG: LogIdentity = LogIdentity { uuid: 0xfeed, node_id: NodeId(7) };
 const SMALL: LogOptions = LogOptions { segment_bytes: 8 * BLOCK_BYTES, batch_bytes_max: 3000 };
 
-/// Segment files with what is on the medium and what was written since the last sync.
+/// Segment files: their durable content, and the writes since the last sync.
 #[derive(Clone, Default)]
 struct FakeDisk {
     synced: BTreeMap<u64, Vec<u8>>,
@@ -59,7 +59,7 @@ impl FakeDisk {
         }
     }
 
-    /// Loses, sector by sector, what was not synced.
+    /// Loses unsynced writes, sector by sector.
     fn power_loss(&mut self, mut keep: impl FnMut() -> bool) {
         for write in std::mem::take(&mut self.unsynced) {
             self.apply(&write, |_| keep());
@@ -114,7 +114,7 @@ fn model(records: &[Record]) -> (Vec<LogId>, Option<Vote>) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// After crashes at any point, all that was acknowledged is there, and all that is there was pushed, in order.
+    /// After crashes at any point, the log is a prefix of the pushed records that includes all acknowledged ones.
     #[test]
     fn acknowledged_records_survive_and_nothing_is_invented(actions in proptest::collection::vec(action(), 1..60)) {
         let mut disk = FakeDisk::default();
@@ -185,7 +185,9 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_never_panic(files in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..20_000), 0..3)) {
+    fn arbitrary_bytes_never_panic(
+        files in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..20_000), 0..3),
+    ) {
         let facts = (1..).zip(files).map(|(n, bytes)| (n, scan_segment(n, &bytes.into(), Some(LOG)))).collect();
         let _ = recover(&facts, Some(LOG), None);
     }
@@ -209,7 +211,7 @@ fn sample_log() -> FakeDisk {
     disk
 }
 
-/// The base before the bad one needs segments that were deleted after it: recovery must not report those as missing.
+/// The previous base needs segments that were since deleted: recovery must not report those as missing.
 #[test]
 fn a_corrupt_newest_base_is_reported_instead_of_purged_segments() {
     let mut disk = FakeDisk::default();
@@ -236,14 +238,14 @@ fn a_corrupt_newest_base_is_reported_instead_of_purged_segments() {
     let newest = *last.key();
     let error = recovered(&disk).expect_err("the base was durable");
     assert_eq!((error.segment, error.offset), (newest, BLOCK_BYTES), "{error}");
-    // Nothing else is left but a segment that was just being created.
+    // Only a segment that was being created remains besides.
     disk.synced.retain(|segment, _| *segment == newest);
     disk.synced.insert(newest + 1, vec![0; 4 * BLOCK_BYTES as usize]);
     let error = recovered(&disk).expect_err("the base was durable");
     assert_eq!((error.segment, &error.kind), (newest, &CorruptionKind::NoBase), "{error}");
 }
 
-/// Rot in the only base, then a power loss while the next segment was begun.
+/// Corruption of the only base, then a power loss during rotation.
 #[test]
 fn a_lost_only_base_is_reported_at_its_segment() {
     let mut disk = sample_log();
@@ -257,7 +259,7 @@ fn a_lost_only_base_is_reported_at_its_segment() {
     assert_eq!((error.segment, error.offset, error.kind), (oldest, BLOCK_BYTES, CorruptionKind::NoBase));
 }
 
-/// Its checksums are right, but no log writes such a base. So this is no interrupted start of a segment, which could be deleted.
+/// The checksums are valid, so this is not an interrupted rotation that could be deleted.
 #[test]
 fn a_base_that_needs_later_segments_is_corruption() {
     let mut disk = sample_log();
@@ -280,7 +282,7 @@ fn a_base_that_needs_later_segments_is_corruption() {
     }
 }
 
-/// One flipped bit in any block that a sealed log needs: recovery refuses, or the block is not needed any more.
+/// After a bit flip anywhere in a sealed log, recovery fails or returns all entries.
 #[test]
 fn corruption_of_sealed_data_is_never_truncated_as_a_torn_tail() {
     let whole = sample_log();
@@ -305,7 +307,7 @@ fn corruption_of_sealed_data_is_never_truncated_as_a_torn_tail() {
     assert!(rejected > 100, "only {rejected} flips were seen");
 }
 
-/// No crash makes a segment shorter than its last batch, so a file that was cut there has lost durable data.
+/// No crash makes a segment shorter than its last batch, so such a file has lost durable data.
 #[test]
 fn a_segment_truncated_inside_a_batch_is_corruption() {
     let whole = sample_log();
@@ -324,7 +326,7 @@ fn a_segment_truncated_inside_a_batch_is_corruption() {
     assert_eq!(cut.recover(true).expect("only reserved space is gone").entries.len(), 20);
 }
 
-/// A newer program may go on in a segment of this one, and its last flush must not be cut as if it were torn.
+/// A newer version may append to an existing segment. Its last flush must not be truncated as a torn tail.
 #[test]
 fn a_batch_of_a_newer_format_is_rejected_and_not_truncated() {
     let mut disk = sample_log();
@@ -359,7 +361,7 @@ fn an_exhausted_counter_is_rejected_and_never_wraps() {
     }
 }
 
-/// A scan finds each record where the flush said that it is, with the same CRC.
+/// A scan finds each record at the location and with the CRC that the flush reported.
 #[test]
 fn writer_and_recovery_agree_on_record_locations() {
     let mut disk = FakeDisk::default();
@@ -426,7 +428,7 @@ fn segments_are_zero_filled_ahead_of_small_batches() {
         }
         writer.on_done();
     }
-    // Of 1,000 blocks one in 17 brings 16 more, and each segment begins with zeros.
+    // Of 1,000 blocks one in 17 is followed by 16 zero blocks, and each segment starts with zeros.
     assert!((58..=66).contains(&longer), "{longer} writes end with zeros");
 }
 
