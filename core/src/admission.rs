@@ -71,6 +71,6 @@ mod tests {
         }
         let newer = encode_file(&AdmissionProto { version: 2, ..AdmissionProto::default() });
         let error = Admission::from_file(&newer).unwrap_err();
-        assert!(error.is_newer() && error.to_string().contains("format 2, this one knows 1"), "{error}");
+        assert!(error.is_newer() && error.to_string().contains("format 2, this binary supports 1"), "{error}");
     }
 }

@@ -140,7 +140,7 @@ mod tests {
     fn duplicate_writes_are_ignored_in_any_order() {
         let mut writes = AppliedWrites::default();
         assert!(writes.begin(&stamp(1, 1, 0, 0), true));
-        assert!(!writes.begin(&stamp(1, 1, 0, 0), true), "a copy");
+        assert!(!writes.begin(&stamp(1, 1, 0, 0), true), "a duplicate");
         assert!(writes.begin(&stamp(2, 1, 0, 0), true), "another node's");
         assert!(writes.begin(&stamp(1, 1, 2, 0), true) && writes.begin(&stamp(1, 1, 1, 0), true), "in any order");
         assert!(writes.begin(&stamp(1, 1, 9, 7), true));
@@ -194,8 +194,8 @@ mod tests {
         fn garbage_is_rejected_without_a_panic(row in vec(any::<u8>(), 0..100)) {
             let mut writes = AppliedWrites::default();
             if writes.restore(NodeId(1), &row).is_some() {
-                let kept: Vec<_> = writes.changes(&AppliedWrites::default()).collect();
-                prop_assert_eq!(kept, [(NodeId(1), Some(Bytes::from(row)))]);
+                let rows: Vec<_> = writes.changes(&AppliedWrites::default()).collect();
+                prop_assert_eq!(rows, [(NodeId(1), Some(Bytes::from(row)))]);
             }
         }
     }

@@ -24,7 +24,7 @@ const VERSION: u32 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// Corrupt, or not an identity file.
-    #[error("the file is damaged or not an identity file")]
+    #[error("the file is corrupt or not an identity file")]
     Invalid,
     /// Written by a newer version.
     #[error("{}", newer_format(.0, VERSION))]

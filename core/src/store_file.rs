@@ -56,7 +56,7 @@ const CURRENT_MAGIC: [u8; 4] = *b"QCUR";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreFileError {
     /// The bytes are corrupt.
-    #[error("its bytes are not what was written")]
+    #[error("its content is corrupt")]
     Damaged,
     /// Written by a newer version.
     #[error("{}", newer_format(.0, FORMAT_VERSION))]

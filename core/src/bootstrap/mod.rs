@@ -243,8 +243,8 @@ pub enum BootstrapError {
     NotListed(String),
     /// This node was started with another list or token before, and has accepted a record.
     #[error(
-        "this node has accepted a bootstrap record of another initial cluster, or of another token: start it with those \
-         again. If no listed node has ever served, wipe the data directories of all listed nodes and start again"
+        "this node has accepted a bootstrap record of another initial cluster, or of another token: start it with \
+         those again. If no listed node has ever served, wipe the data directories of all listed nodes and start again"
     )]
     ListChanged,
     /// A peer was started with another list or token.
@@ -257,8 +257,8 @@ pub enum BootstrapError {
     },
     /// The address of another listed name is this node's own.
     #[error(
-        "the initial cluster has {listed:?} at the address of this node, which was started with the name {own:?}: correct \
-         one of the two"
+        "the initial cluster has {listed:?} at the address of this node, which was started with the name {own:?}: \
+         correct one of the two"
     )]
     OwnAddress {
         /// The name on the list.
@@ -279,8 +279,8 @@ pub enum BootstrapError {
     },
     /// The node at a listed address has another name. That node stops with [`BootstrapError::OwnAddress`].
     #[error(
-        "the address of {listed:?} in the initial cluster is answered by a node named {answered:?}: correct the name \
-         there, or the list"
+        "the node at the address of {listed:?} in the initial cluster is named {answered:?}: correct its name or the \
+         list"
     )]
     OtherName {
         /// The name on the list.
@@ -291,8 +291,8 @@ pub enum BootstrapError {
     /// The peers belong to a cluster that this node is not a member of and cannot join.
     #[error(
         "peer {peer:?} already belongs to cluster {cluster}, which does not admit this node. The data directory \
-         of this node is empty, and it does not bootstrap a second cluster. If it lost its disk, remove the member that has its \
-         name from the cluster, and start it again"
+         of this node is empty, and it does not bootstrap a second cluster. If it lost its disk, remove the member \
+         that has its name from the cluster, and start it again"
     )]
     AlreadyBootstrapped {
         /// The name of the peer.
@@ -302,9 +302,9 @@ pub enum BootstrapError {
     },
     /// A member of a cluster expects another member at this node's address, and does not identify it.
     #[error(
-        "{member:?}, a member of cluster {cluster}, looks for another node at the address of this one. This node has no data, and does not \
-         bootstrap a second cluster. If it has lost its disk, start it with the address of a member to join. If it is to begin a \
-         new cluster, start it with an initial cluster that names only this node"
+        "{member:?}, a member of cluster {cluster}, looks for another node at the address of this one. This node \
+         has no data, and does not bootstrap a second cluster. If it has lost its disk, start it with the address of \
+         a member to join. To create a new cluster, start it with an initial cluster that names only this node"
     )]
     InPlaceOfAnother {
         /// The name of the member.
@@ -318,8 +318,9 @@ pub enum BootstrapError {
     /// A peer came back with another identity after this node had accepted a record.
     #[error(
         "peer {0:?} has another identity than in the bootstrap record that this node has accepted, and no listed node \
-         says that the cluster was bootstrapped with it: the peer lost its disk meanwhile. If no node has ever served, wipe \
-         the data directories of all listed nodes and start again; otherwise start the other initial members first"
+         says that the cluster was bootstrapped with it: the peer lost its disk meanwhile. If no node has ever \
+         served, wipe the data directories of all listed nodes and start again; otherwise start the other initial \
+         members first"
     )]
     Changed(String),
 }

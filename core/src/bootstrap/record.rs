@@ -100,7 +100,7 @@ pub struct RecordFileError {
 
 impl RecordFileError {
     fn corrupt(why: impl Display) -> Self {
-        Self { what: format!("the record is damaged: {why}"), is_newer: false }
+        Self { what: format!("the record is corrupt: {why}"), is_newer: false }
     }
 
     /// Whether the file is intact, but was written by a newer version.
@@ -229,6 +229,6 @@ pub(crate) fn check_version(version: u32, ours: u32) -> Result<(), RecordFileErr
     match version.cmp(&ours) {
         Ordering::Equal => Ok(()),
         Ordering::Greater => Err(RecordFileError { what: newer_format(version, ours), is_newer: true }),
-        Ordering::Less => Err(RecordFileError::corrupt(format_args!("no program has written format {version}"))),
+        Ordering::Less => Err(RecordFileError::corrupt(format_args!("invalid format version {version}"))),
     }
 }

@@ -120,7 +120,7 @@ fn a_quorum_bootstraps_after_the_grace_period_and_a_late_node_joins() {
     let accepted = Promise { promised: ballot, accepted: ballot, record: Some(other), ..Promise::new(3, list.hash()) };
     for saved in [None, Some(accepted)] {
         let mut late = Bootstrap::new(list.clone(), own("c", 3), saved, GRACE).expect("listed");
-        late.handle_announcement("a", member.clone()).expect("it may ask");
+        late.handle_announcement("a", member.clone()).expect("it may request admission");
         assert_eq!(late.decide(), Decision::Join { peer: "a".into(), cluster });
     }
 }
@@ -159,7 +159,7 @@ fn an_initial_member_that_missed_the_bootstrap_enters_late() {
     assert!(matches!(again.decide(), Decision::Found(_)));
     // The same name under another id is another node, which the cluster may or may not admit.
     let mut wiped = fresh(&list, "c", 99);
-    wiped.handle_announcement("a", bootstrapped.clone()).expect("it may ask");
+    wiped.handle_announcement("a", bootstrapped.clone()).expect("it may request admission");
     assert_eq!(wiped.decide(), Decision::Join { peer: "a".into(), cluster });
     // The node does not join a cluster with another token.
     let mut other = fresh(&InitialCluster { token: "other".to_owned(), ..list }, "c", 99);
@@ -254,7 +254,7 @@ fn a_crashed_proposer_resumes_or_is_replaced() {
     assert_eq!(bootstrapped.membership().configs, vec![[2, 3].map(NodeId).into_iter().collect()]);
     let (mut late, cluster) = (again(), bootstrapped.cluster_id());
     let member = Announcement { cluster: cluster.0, record: Some(bootstrapped), ..own("b", 2) };
-    late.handle_announcement("b", member).expect("it may ask");
+    late.handle_announcement("b", member).expect("it may request admission");
     assert_eq!(late.decide(), Decision::Join { peer: "b".into(), cluster });
 
     // One peer has seen the acceptance: that record is bootstrapped although the proposer is down.

@@ -88,7 +88,7 @@ fn a_failed_read_is_an_error_and_not_end_of_file() {
     let never = [Most(0); EMPTY_READS_MAX as usize];
     let error = read(3, &never, 0, 10).unwrap_err();
     assert!(error.to_string().contains("offset 3"), "{error}");
-    assert_eq!(error.kind(), ErrorKind::Other, "neither damage nor the end of the file");
+    assert_eq!(error.kind(), ErrorKind::Other, "neither corruption nor the end of the file");
     assert_eq!(
         read(3, &[Most(2), Fails(ErrorKind::PermissionDenied)], 0, 10).unwrap_err().kind(),
         ErrorKind::PermissionDenied

@@ -167,7 +167,7 @@ impl LogWriter {
             steps.push(WriteStep::Sync { segment });
         }
         steps.extend(resume.delete.iter().map(|&segment| WriteStep::Delete { segment }));
-        let boot_epoch = resume.base.boot_epoch.checked_add(1).expect("recovery refuses a log that has no epoch left");
+        let boot_epoch = resume.base.boot_epoch.checked_add(1).expect("recovery rejects a log that has no epoch left");
         let mut writer = Self {
             log,
             options,

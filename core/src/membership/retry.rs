@@ -101,7 +101,7 @@ mod tests {
             assert!(is_retryable(action), "{action:?}");
         }
         let joint = Membership { configs: vec![[NodeId(1), NodeId(2)].into(), [NodeId(1)].into()], ..members };
-        assert_eq!(done(&remove(who(4)), &joint), None, "the change may still be taken back");
+        assert_eq!(done(&remove(who(4)), &joint), None, "the change may still be rolled back");
         assert!(!is_retryable(&MemberAction::Transfer { to: None }));
     }
 

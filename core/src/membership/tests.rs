@@ -86,7 +86,7 @@ fn nothing_is_changed_while_the_configuration_is_joint() {
 fn a_new_member_starts_as_a_learner() {
     let membership = cluster(&[named("a")], 1);
     assert_eq!(decide(&membership, &[READY], add(2, named("b"))), members(&[(2, named("b"))], &[]));
-    assert_eq!(decide(&membership, &[READY], add(1, named("x"))), Verdict::Done, "asked again with the same id");
+    assert_eq!(decide(&membership, &[READY], add(1, named("x"))), Verdict::Done, "a retry with the same id");
     assert_eq!(rejected(decide(&membership, &[LOST], add(2, named("a")))), MemberErrorKind::Taken);
     let elsewhere = Member { peer_addrs: vec!["a:2380".into()], ..named("b") };
     assert_eq!(rejected(decide(&membership, &[READY], add(2, elsewhere.clone()))), MemberErrorKind::Conflict);
@@ -100,7 +100,7 @@ fn an_unreachable_learner_is_replaced_by_a_node_of_the_same_name() {
     assert_eq!(
         rejected(decide(&membership, &[READY, READY], add(3, named("b")))),
         MemberErrorKind::Conflict,
-        "it answers"
+        "it is reachable"
     );
     assert_eq!(decide(&membership, &[READY, LOST], add(3, named("b"))), members(&[(3, named("b"))], &[2]));
     membership.configs[0].insert(NodeId(2));
@@ -176,7 +176,7 @@ fn a_learner_is_promoted_when_it_is_ready() {
         decide(&membership, &states, Change::Promote { id: NodeId(id) })
     };
     assert_eq!(promote(3, READY), voters(Some(3), None));
-    assert_eq!(promote(4, READY), voters(Some(4), None), "asked for");
+    assert_eq!(promote(4, READY), voters(Some(4), None), "on request");
     assert_eq!(rejected(promote(2, READY)), MemberErrorKind::Conflict);
     assert_eq!(rejected(promote(3, LOST)), MemberErrorKind::Unreachable);
     for behind in [None, Some(CAUGHT_UP_ENTRIES + 1)] {
@@ -285,8 +285,8 @@ proptest! {
         let before: Vec<u64> = (1..=voting).collect();
         let change = if removes { remove(who, false) } else { Change::Promote { id: NodeId(who) } };
         let verdict = decide(&membership, &states, change);
-        let unasked = LeaderView { membership: &membership, seen: &seen(&states) }.next_step().map(Verdict::Propose);
-        for verdict in [Some(verdict), unasked].into_iter().flatten() {
+        let automatic = LeaderView { membership: &membership, seen: &seen(&states) }.next_step().map(Verdict::Propose);
+        for verdict in [Some(verdict), automatic].into_iter().flatten() {
             if let Verdict::Propose(Proposal::Voters { add, remove }) = verdict {
                 let after: Vec<u64> = (1..=8).filter(|id| {
                     (*id <= voting && remove != Some(NodeId(*id))) || add == Some(NodeId(*id))

@@ -144,7 +144,7 @@ impl World {
                     self.process = if claim.peer_addrs.is_empty() { Process::Down } else { Process::Runs };
                     self.disk = Disk::Claimed(claim);
                 }
-                ListenResult::Stop(_) => panic!("every member says whom it wants"),
+                ListenResult::Stop(_) => panic!("every member sends a dial target"),
             }
         }
         let is_asked = |member: &Member| member.is_up && member.is_linked;

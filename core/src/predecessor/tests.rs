@@ -104,12 +104,12 @@ fn doubt_ends_after_twelve_hours_of_service_across_restarts() {
     let mut doubt = Some(Doubt::default());
     for hour in 1..12 {
         // Each process reads what the previous one stored.
-        let kept = doubt.and_then(Doubt::after_an_hour).expect("it is in doubt").encode_to_vec();
-        doubt = Some(Doubt::decode(&kept[..]).expect("it is whole"));
+        let stored = doubt.and_then(Doubt::after_an_hour).expect("it is in doubt").encode_to_vec();
+        doubt = Some(Doubt::decode(&stored[..]).expect("it is intact"));
         assert_eq!(doubt.as_ref().map(|doubt| doubt.hours), Some(hour));
     }
     let claim = Some(Claim { cluster: 7, ..Claim::default() });
-    let refuses = doubt.clone().map(|doubt| Doubt { claim, ..doubt });
-    assert_eq!(refuses.clone().and_then(Doubt::after_an_hour), refuses);
+    let rejecting = doubt.clone().map(|doubt| Doubt { claim, ..doubt });
+    assert_eq!(rejecting.clone().and_then(Doubt::after_an_hour), rejecting);
     assert_eq!(doubt.and_then(Doubt::after_an_hour), None);
 }

@@ -88,7 +88,7 @@ impl PartReader {
         match self.expected {
             NextPart::FooterOrEnd if [0, footer_bytes].contains(&self.unread.len()) => Ok(()),
             NextPart::FooterOrEnd => Err(corrupt("backup", "bytes after the trailer")),
-            NextPart::Manifest => Err(corrupt("backup", "it is no backup, or its beginning is missing")),
+            NextPart::Manifest => Err(corrupt("backup", "it is not a backup, or its start is missing")),
             NextPart::ChunkOrTrailer => Err(corrupt("backup", "it ends too early")),
         }
     }
@@ -114,7 +114,7 @@ impl PartReader {
         }
         let len = len(&self.unread[..header_bytes])?;
         if len > PART_BYTES_MAX {
-            return Err(corrupt("backup", "a part is larger than any that is written"));
+            return Err(corrupt("backup", "a part exceeds the maximum size"));
         }
         if self.unread.len() < len {
             return Ok(None);
@@ -238,12 +238,12 @@ mod tests {
             let chunk = writer.finish_chunk().expect("there is a pair");
             let plain = [Manifest::default().encode(), chunk, writer.trailer().encode()].concat();
             let zeros = plain.len().next_multiple_of(512) - plain.len();
-            let mut sealed = [&plain[..], &vec![0; zeros], &[9; 32]].concat();
-            assert_eq!(read(&sealed, 31), Ok(read(&plain, 31).expect("it is whole")));
-            assert!(read(&sealed[..sealed.len() - 1], 31).is_err());
-            assert!(read(&[&sealed[..], &[0]].concat(), 31).is_err());
-            sealed[plain.len()] = 1;
-            assert_eq!(read(&sealed, 31).is_err(), zeros > 0);
+            let mut with_footer = [&plain[..], &vec![0; zeros], &[9; 32]].concat();
+            assert_eq!(read(&with_footer, 31), Ok(read(&plain, 31).expect("it is intact")));
+            assert!(read(&with_footer[..with_footer.len() - 1], 31).is_err());
+            assert!(read(&[&with_footer[..], &[0]].concat(), 31).is_err());
+            with_footer[plain.len()] = 1;
+            assert_eq!(read(&with_footer, 31).is_err(), zeros > 0);
         }
     }
 

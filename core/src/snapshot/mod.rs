@@ -76,7 +76,7 @@ pub enum SnapshotError {
         version: u16,
     },
     /// Bytes are missing, changed or added.
-    #[error("{what} is damaged: {why}")]
+    #[error("{what} is corrupt: {why}")]
     Damaged {
         /// The affected part.
         what: &'static str,
@@ -84,7 +84,7 @@ pub enum SnapshotError {
         why: &'static str,
     },
     /// Each part is intact, but together they are not one snapshot.
-    #[error("snapshot chunks do not fit together: {0}")]
+    #[error("snapshot chunks are inconsistent: {0}")]
     Inconsistent(&'static str),
     /// A key of more than [`KEY_BYTES_MAX`].
     #[error("a key is too long for a snapshot: more than {KEY_BYTES_MAX} bytes")]
@@ -165,8 +165,7 @@ fn check_magic(what: &'static str, bytes: &[u8], magic: [u8; 4]) -> Result<(), S
         return Err(corrupt(what, "too short"));
     }
     if bytes[..4] != magic {
-        let why =
-            "it does not begin as one: it may be another file, a compressed one, or an error message that was saved";
+        let why = "wrong magic number: this may be another file, a compressed file, or a saved error message";
         return Err(corrupt(what, why));
     }
     match u16::from_le_bytes([bytes[4], bytes[5]]) {
@@ -294,7 +293,7 @@ impl Chunk {
         let is_cut = match bytes[6..8] {
             [0, 0] => false,
             [1, 0] => true,
-            _ => return Err(corrupt(WHAT, "a mark that this version does not know")),
+            _ => return Err(corrupt(WHAT, "unknown flag")),
         };
         let count = u32_at(bytes, 16) as usize;
         let mut rest = bytes.slice(CHUNK_HEADER_BYTES..);
@@ -304,17 +303,17 @@ impl Chunk {
         let mut pairs: Vec<(Bytes, Bytes)> = Vec::with_capacity(count);
         for _ in 0..count {
             if rest.len() < PAIR_HEADER_BYTES {
-                return Err(corrupt(WHAT, "a pair is cut off"));
+                return Err(corrupt(WHAT, "a pair is truncated"));
             }
             let (key_len, value_len) = (u32_at(&rest, 0) as usize, u32_at(&rest, 4) as usize);
             let mut pair = rest.split_off(PAIR_HEADER_BYTES);
             if pair.len() < key_len || pair.len() - key_len < value_len {
-                return Err(corrupt(WHAT, "a pair is cut off"));
+                return Err(corrupt(WHAT, "a pair is truncated"));
             }
             let key = pair.split_to(key_len);
             let value = pair.split_to(value_len);
             if pairs.last().is_some_and(|(last, _)| *last >= key) {
-                return Err(corrupt(WHAT, "keys do not rise"));
+                return Err(corrupt(WHAT, "keys are out of order"));
             }
             pairs.push((key, value));
             rest = pair;
@@ -344,13 +343,13 @@ impl ChunkVerifier {
     pub fn chunk(&mut self, bytes: &Bytes) -> Result<Vec<(Bytes, Bytes)>, SnapshotError> {
         let Chunk { sequence, mut pairs, is_cut } = Chunk::decode(bytes)?;
         if sequence != self.tally.chunks {
-            return Err(SnapshotError::Inconsistent("a chunk is missing, repeated or out of order"));
+            return Err(SnapshotError::Inconsistent("a chunk is missing, duplicated or out of order"));
         }
         let is_one_piece = is_cut && pairs.len() == 1;
         let (first, piece) = pairs.first_mut().expect("a chunk has a pair");
         if let Some((key, mut pieces)) = self.partial.take() {
             if *first != key {
-                return Err(SnapshotError::Inconsistent("a value that is cut does not continue"));
+                return Err(SnapshotError::Inconsistent("a split value does not continue in the next chunk"));
             }
             pieces.push(piece.clone());
             if is_one_piece {
@@ -360,7 +359,7 @@ impl ChunkVerifier {
                 *piece = pieces.concat().into();
             }
         } else if self.last_key.as_ref().is_some_and(|last| last >= first) {
-            return Err(SnapshotError::Inconsistent("keys do not rise from one chunk to the next"));
+            return Err(SnapshotError::Inconsistent("keys are out of order across chunks"));
         }
         if is_cut && let Some((key, piece)) = pairs.pop() {
             self.partial = Some((key, vec![piece]));
@@ -392,7 +391,7 @@ impl ChunkVerifier {
     /// The totals differ, or the last value is incomplete.
     pub fn finish(&self, trailer: &Trailer) -> Result<(), SnapshotError> {
         if self.partial.is_some() {
-            return Err(SnapshotError::Inconsistent("the last value is cut and does not continue"));
+            return Err(SnapshotError::Inconsistent("the last value is incomplete"));
         }
         if self.tally != *trailer {
             return Err(SnapshotError::Inconsistent("the trailer does not match the chunks"));
@@ -508,7 +507,7 @@ mod tests {
         bytes[4] = 9;
         let error = Trailer::decode(&bytes).unwrap_err();
         assert_eq!(error, SnapshotError::UnknownVersion { what: "snapshot trailer", version: 9 });
-        assert!(error.to_string().contains("format 9, this one knows 1"), "{error}");
+        assert!(error.to_string().contains("format 9, this binary supports 1"), "{error}");
     }
 
     /// Pairs with split values, some just above the limit.
@@ -578,7 +577,7 @@ mod tests {
         for other in [b"a", b"c"] {
             let mut verifier = ChunkVerifier::default();
             verifier.chunk(&cut[0]).unwrap();
-            assert!(verifier.finish(&verifier.tally()).is_err(), "half a value is none");
+            assert!(verifier.finish(&verifier.tally()).is_err(), "the value is incomplete");
             let other = &chunks(&[(other, CHUNK_BYTES + 1)])[1];
             assert!(matches!(verifier.chunk(other), Err(SnapshotError::Inconsistent(_))));
         }

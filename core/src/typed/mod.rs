@@ -276,11 +276,11 @@ pub struct Typed<M>(pub M);
 impl<M: StateMachine> machine::StateMachine for Typed<M> {
     fn apply(&self, context: &Context, command: &Bytes, pairs: &mut dyn StateMut) -> Bytes {
         let mut state = State::new(pairs);
-        let response = decode(command).map_err(|why| format!("this program does not know the command: {why}"));
+        let response = decode(command).map_err(|why| format!("this binary does not know the command: {why}"));
         let response = response.and_then(|command| {
             let response = self.0.apply(context, command, &mut state);
             state.check()?;
-            encode(&response).map_err(|why| format!("the response cannot be written: {why}"))
+            encode(&response).map_err(|why| format!("the response cannot be encoded: {why}"))
         });
         response.unwrap_or_else(|why| {
             pairs.fail(why);

@@ -367,7 +367,7 @@ fn key_prefix(name: &str, kind: u8) -> Vec<u8> {
 
 /// Returns the decoded value, or records the error for [`State::check`].
 fn record_failure<T>(failure: &OnceCell<String>, name: &str, decoded: Result<T, String>) -> Option<T> {
-    let what = |why| format!("{name:?} has something else than this program expects: {why}");
+    let what = |why| format!("{name:?} holds data that this binary cannot decode: {why}");
     decoded.map_err(|why| _ = failure.set(what(why))).ok()
 }
 
@@ -375,7 +375,7 @@ impl State<'_> {
     fn write<T: Serialize>(&mut self, name: &str, raw_key: Vec<u8>, value: &T) {
         match encode(value) {
             Ok(value) => self.pairs.put(raw_key.into(), value),
-            Err(why) => _ = self.failure.set(format!("what is to be stored in {name:?} cannot be written: {why}")),
+            Err(why) => _ = self.failure.set(format!("a value for {name:?} cannot be encoded: {why}")),
         }
     }
 
@@ -420,7 +420,7 @@ mod tests {
         }
         Table::<u16, u8>::new("rows").insert(&mut state, &2, &9);
         assert_eq!(ROWS.iter(&state).count(), 2);
-        let why = state.check().expect_err("a number is no text");
+        let why = state.check().expect_err("a number is not a string");
         assert!(why.contains("rows") && why.contains("integer"), "{why}");
 
         let state = State::new(&mut pairs);

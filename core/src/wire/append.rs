@@ -108,7 +108,7 @@ impl AppendRequest {
             }
             let len = usize::try_from(decode_varint(&mut payload)?).unwrap_or(usize::MAX);
             if len > payload.len() {
-                return Err(DecodeError::Malformed("a field is cut off".to_owned()));
+                return Err(DecodeError::Malformed("a field is truncated".to_owned()));
             }
             let field = payload.split_to(len);
             match tag {
@@ -137,7 +137,7 @@ impl AppendRequest {
                 return Err(invalid("entries are not consecutive"));
             }
             if last.is_some_and(|last| id.term < last.term) {
-                return Err(invalid("terms fall"));
+                return Err(invalid("terms decrease"));
             }
             last = Some(id);
         }

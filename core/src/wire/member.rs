@@ -271,7 +271,7 @@ impl MemberRequest {
 
     pub(super) fn decode(payload: Bytes) -> Result<Self, DecodeError> {
         let RequestProto { deadline_ms, action } = RequestProto::decode(payload)?;
-        let action = match action.ok_or(DecodeError::Missing("what is to be done"))? {
+        let action = match action.ok_or(DecodeError::Missing("the action"))? {
             ActionProto::Join(JoinProto { member, listed_as }) => {
                 let (id, member) = member.into_parts();
                 MemberAction::Join { id, member, listed_as }

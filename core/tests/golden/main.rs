@@ -135,7 +135,7 @@ fn log_segments() {
         (*number, scan_segment(*number, &stored, Some(LOG)))
     });
     let facts = facts.collect();
-    let recovered = recover(&facts, Some(LOG), Some(LogId::new(3, 0))).expect("the files are whole");
+    let recovered = recover(&facts, Some(LOG), Some(LogId::new(3, 0))).expect("the files are intact");
     let base = &recovered.resume.base;
     assert_eq!((base.boot_epoch, base.vote), (1, Some(VOTE)));
     assert_eq!((base.committed, base.purged, base.last), {
@@ -217,9 +217,9 @@ fn snapshot() {
     let chunk = golden("snapshot-chunk-v1", &writer.finish_chunk().expect("three pairs"));
     let trailer = golden("snapshot-trailer-v1", &writer.trailer().encode());
     let mut verifier = ChunkVerifier::default();
-    let read = verifier.chunk(&chunk).expect("whole");
+    let read = verifier.chunk(&chunk).expect("intact");
     assert_eq!(read, pairs.map(|(key, value)| (Bytes::from(key), Bytes::from(value))));
-    verifier.finish(&Trailer::decode(&trailer).expect("whole")).expect("they belong together");
+    verifier.finish(&Trailer::decode(&trailer).expect("intact")).expect("they belong together");
 
     // A split value. It consists of zeros, which the dumps omit.
     let long = (Bytes::from("long"), Bytes::from(vec![0; CHUNK_BYTES + 3]));
@@ -242,7 +242,7 @@ fn frame(kind: FrameKind, what: u8, payload: Vec<Bytes>) -> Vec<u8> {
 
 fn unframe(stored: &Bytes) -> (u8, Bytes) {
     let mut buf = BytesMut::from(&stored[..]);
-    let frame = decode_frame(&mut buf, FRAME_BYTES_MAX).expect("whole").expect("complete");
+    let frame = decode_frame(&mut buf, FRAME_BYTES_MAX).expect("intact").expect("complete");
     assert!(buf.is_empty() && frame.id == 77);
     (frame.what, frame.payload)
 }
@@ -445,7 +445,7 @@ fn store_files() {
     let block = |byte: u8| vec![byte; store_file::BLOCK_BYTES].into();
     let newest = store_file::Header { sequence: 5, len: 3 * 4096, block: block(0xb0) };
     let stored = golden("store-header-v1", &newest.encode(7));
-    let read = store_file::decode_headers(&[&stored[..], &stored].concat(), 7).expect("it is whole");
+    let read = store_file::decode_headers(&[&stored[..], &stored].concat(), 7).expect("it is intact");
     assert_eq!(read.newest, newest);
     let sums = [1, 1024, 1025].map(|n| store_file::checksum(7, n, &vec![n as u8; store_file::BLOCK_BYTES]));
     golden("store-sums-v1", &sums.map(u32::to_le_bytes).concat());

@@ -112,9 +112,9 @@ pub fn scan_segment(segment: u64, bytes: &Bytes, log: Option<LogIdentity>) -> Se
                 facts.batches.push(FoundBatch { header, records });
             }
             Err(error) => {
-                let what = format!("this one does not know what a whole batch holds ({error})");
+                let what = format!("this binary cannot decode an intact batch ({error})");
                 facts.unreadable =
-                    Some((offset, format!("written by a newer program: {what}; start the newer program")));
+                    Some((offset, format!("written by a newer version: {what}; start the newer binary")));
                 return facts;
             }
         }

@@ -319,7 +319,7 @@ pub(super) fn unknown_kind(what: &'static str) -> DecodeError {
 
 pub(super) fn decode_resume_point(payload: Bytes) -> Result<ResumePoint, DecodeError> {
     ResumePoint::decode(payload)
-        .map_err(|_| DecodeError::Invalid { what: "point to go on from", why: "this version cannot read it" })
+        .map_err(|_| DecodeError::Invalid { what: "resume point", why: "this version cannot read it" })
 }
 
 fn single_part(message: &impl Message) -> Vec<Bytes> {

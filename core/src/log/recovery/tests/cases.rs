@@ -89,13 +89,13 @@ fn file(disk: &mut FakeDisk, segment: u64) -> &mut Vec<u8> {
 
 /// The segment and offset of the last batch.
 fn last_batch(disk: &FakeDisk) -> (u64, usize) {
-    let (segment, offset, _) = disk.recover(true).expect("whole").last_batch_at.expect("a batch");
+    let (segment, offset, _) = disk.recover(true).expect("intact").last_batch_at.expect("a batch");
     (segment, offset as usize)
 }
 
 /// The segment and offset of the corruption, whose message must name this case.
 fn corruption_at(disk: &FakeDisk, case: char) -> (u64, usize) {
-    let error = disk.recover(true).expect_err("damage");
+    let error = disk.recover(true).expect_err("the log is corrupt");
     assert!(error.to_string().ends_with(&format!("(recovery case {case})")), "{error}");
     (error.segment, error.offset as usize)
 }

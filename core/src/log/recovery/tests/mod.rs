@@ -121,7 +121,7 @@ proptest! {
         let mut pushed: Vec<Record> = Vec::new();
         let mut durable = 0;
         let open = |disk: &mut FakeDisk, known: bool| {
-            let recovered = disk.recover(known).expect("no damage was done");
+            let recovered = disk.recover(known).expect("nothing was corrupted");
             let (writer, first) = LogWriter::open(LOG, SMALL, recovered.resume.clone());
             first.steps.iter().for_each(|step| disk.perform(step));
             (writer, recovered)
@@ -164,7 +164,7 @@ proptest! {
                     }
                     let mut coins = coins;
                     disk.power_loss(|| { coins = coins.rotate_left(1); !power || coins & 1 == 1 });
-                    let again = disk.recover(true).expect("no damage was done");
+                    let again = disk.recover(true).expect("nothing was corrupted");
                     let (next, recovered) = open(&mut disk, true);
                     prop_assert_eq!(&again.entries, &recovered.entries);
                     writer = next;
@@ -172,7 +172,7 @@ proptest! {
                     let found: Vec<LogId> = recovered.entries.iter().map(|(id, ..)| *id).collect();
                     let state = (found, recovered.resume.base.vote);
                     let matching = (durable..=pushed.len()).find(|&n| model(&pushed[..n]) == state);
-                    prop_assert!(matching.is_some(), "{:?} is no state after ticket {}", state, durable);
+                    prop_assert!(matching.is_some(), "{:?} matches no state after ticket {}", state, durable);
                     // The log is now a prefix of what was pushed; the rest is lost and is not pushed again.
                     pushed.truncate(matching.unwrap_or(0));
                     durable = pushed.len();
@@ -276,7 +276,7 @@ fn a_base_that_needs_later_segments_is_corruption() {
         file.resize(BLOCK_BYTES as usize, 0);
         file.extend(batch);
         disk.synced.insert(next, file);
-        let error = disk.recover(true).expect_err("a base that cannot be");
+        let error = disk.recover(true).expect_err("the base is impossible");
         assert_eq!((error.segment, error.offset), (next, BLOCK_BYTES));
         assert!(matches!(error.kind, CorruptionKind::Unreadable(_)), "{error}");
     }
@@ -286,7 +286,7 @@ fn a_base_that_needs_later_segments_is_corruption() {
 #[test]
 fn corruption_of_sealed_data_is_never_truncated_as_a_torn_tail() {
     let whole = sample_log();
-    let expected = whole.recover(true).expect("whole").entries;
+    let expected = whole.recover(true).expect("intact").entries;
     assert_eq!(expected.len(), 20);
     let mut rejected = 0;
     for (&segment, bytes) in &whole.synced {
@@ -341,9 +341,9 @@ fn a_batch_of_a_newer_format_is_rejected_and_not_truncated() {
     let file = disk.synced.get_mut(&newest).expect("exists");
     file.resize(file.len().max(end + batch.len()), 0);
     file[end..end + batch.len()].copy_from_slice(&batch);
-    let error = disk.recover(true).expect_err("this program cannot read all of the log");
+    let error = disk.recover(true).expect_err("this binary cannot read all of the log");
     assert_eq!((error.segment, error.offset), (newest, last.end()));
-    assert!(error.kind.is_newer() && error.to_string().contains("format 2, this one knows 1"), "{error}");
+    assert!(error.kind.is_newer() && error.to_string().contains("format 2, this binary supports 1"), "{error}");
 }
 
 #[test]
@@ -379,7 +379,7 @@ fn writer_and_recovery_agree_on_record_locations() {
             placed.extend(flush.placed.into_iter().map(|(_, id, location)| (id, location, false)));
         }
     }
-    assert_eq!(disk.recover(true).expect("whole").entries, placed);
+    assert_eq!(disk.recover(true).expect("intact").entries, placed);
     for (_, location, _) in &placed {
         let at = location.offset as usize;
         let record = &disk.synced[&location.segment][at..at + location.len as usize];
@@ -392,19 +392,19 @@ fn rotation_trims_the_old_segment_before_allocating_the_next() {
     let (mut writer, _) = LogWriter::open(LOG, SMALL, Resume::default());
     writer.on_done();
     writer.set_segment_bytes(5 * BLOCK_BYTES);
-    let mut rolls = 0;
+    let mut rotations = 0;
     for index in 0..20 {
         let payload = Payload::Command(Bytes::from(vec![1; 2900]).into());
         writer.push(Record::Entry(Entry { log_id: LogId::new(1, index), payload }));
         let steps = writer.next_batch().expect("a record is queued").steps;
         writer.on_done();
         let Some(create) = steps.iter().position(|s| matches!(s, WriteStep::Create { .. })) else { continue };
-        rolls += 1;
+        rotations += 1;
         let WriteStep::Create { segment, len, .. } = &steps[create] else { unreachable!("found") };
         assert_eq!(*len, 5 * BLOCK_BYTES);
         assert!(matches!(steps[create - 1], WriteStep::Trim { segment: trimmed, .. } if trimmed == segment - 1));
     }
-    assert!(rolls > 5, "{rolls} rolls");
+    assert!(rotations > 5, "{rotations} rotations");
 }
 
 /// Zeros are written ahead of batches, in few writes, and never after the segment's end.
@@ -507,7 +507,7 @@ fn purging_deletes_segments_and_keeps_the_vote() {
     assert!(!disk.synced.contains_key(&1));
     let facts: BTreeMap<_, _> =
         disk.synced.iter().map(|(&n, b)| (n, scan_segment(n, &b.clone().into(), Some(LOG)))).collect();
-    let recovered = recover(&facts, Some(LOG), Some(LogId::new(3, 37))).expect("whole");
+    let recovered = recover(&facts, Some(LOG), Some(LogId::new(3, 37))).expect("intact");
     assert_eq!(recovered.resume.base.vote, Some(vote));
     assert_eq!(recovered.entries.first().map(|(id, ..)| id.index), Some(36));
     let behind = recover(&facts, Some(LOG), Some(LogId::new(3, 20))).expect_err("the store is too old");
